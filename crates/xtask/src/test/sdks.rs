@@ -119,7 +119,8 @@ pub(super) fn black_box(
     binary: &Path,
     (cargos, tests): (&[&str], &[&str]),
 ) -> crate::process::Program {
-    cargo(&["test", "--package", "outlast", "--test", "it"])
+    cargo(super::sections::TEST)
+        .args(&["--test", "it"])
         .args(cargos)
         .args(&["--"])
         .args(tests)

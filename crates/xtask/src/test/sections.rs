@@ -49,8 +49,11 @@ const CLUSTER_SEEDS: &str = "300";
 const MUTANT_SEEDS: &str = "2000";
 /// A section that hangs is ended after this, far over what it needs on two busy cores.
 const LIMIT: Duration = Duration::from_secs(30 * 60);
-/// Built together, so that both use the same dependencies.
-const RELEASE: &[&str] = &["build", "--release", "--package", "outlast", "--package", "sim"];
+/// Always these packages, and always with an example: for other features cargo builds all dependencies again.
+const RELEASE: &[&str] =
+    &["build", "--release", "--package", "outlast", "--package", "sim", "--package", "outlast-sdk"];
+/// The same for tests.
+pub(super) const TEST: &[&str] = &["test", "--workspace", "--features", "sim/mutants"];
 
 fn tidy_rules(tally: &mut Tally) -> Result<()> {
     let (held, broken) = tidy::check()?;
@@ -66,7 +69,7 @@ fn format(tally: &mut Tally) -> Result<()> {
 
 fn clippy(tally: &mut Tally) -> Result<()> {
     // The black-box tests are not among all targets, since `cargo test` leaves them out.
-    for targets in [&["--workspace", "--all-targets"][..], &["--package", "outlast", "--test", "it"]] {
+    for targets in [&["--workspace", "--all-targets"][..], &["--workspace", "--test", "it"]] {
         let run = cargo(&["clippy"]).args(targets).args(&["--", "-D", "warnings"]);
         tally.check(&format!("clippy {}", targets.join(" ")), run.succeed());
     }
@@ -74,16 +77,21 @@ fn clippy(tally: &mut Tally) -> Result<()> {
 }
 
 fn unit(tally: &mut Tally) -> Result<()> {
-    tally.harness(cargo(&["test", "--workspace", "--features", "sim/mutants", "--no-fail-fast"]), LIMIT)
+    tally.harness(cargo(TEST).args(&["--no-fail-fast"]), LIMIT)
 }
 
 fn build(tally: &mut Tally) -> Result<()> {
-    tally.check("build", cargo(RELEASE).succeed());
+    tally.check("build", build_release());
     Ok(())
 }
 
+/// The server, the simulation and the samples.
+fn build_release() -> Result<()> {
+    cargo(RELEASE).args(&["--bins", "--examples"]).succeed().context("build for release")
+}
+
 fn simulation(tally: &mut Tally) -> Result<()> {
-    cargo(RELEASE).succeed().context("build for release")?;
+    build_release()?;
     let run = program(release("sim")).args(&["--seeds", SEEDS]);
     tally.check("simulation", finished(run));
     let run = program(release("sim")).args(&["--clusters", "--seeds", CLUSTER_SEEDS]);
@@ -92,7 +100,7 @@ fn simulation(tally: &mut Tally) -> Result<()> {
 }
 
 fn demo(tally: &mut Tally) -> Result<()> {
-    cargo(RELEASE).succeed().context("build for release")?;
+    build_release()?;
     for nodes in ["9", "1"] {
         let run = program(release("outlast")).args(&["demo", "--once", "--nodes", nodes]);
         tally.check(&format!("demo --once --nodes {nodes}"), finished(run));
@@ -101,8 +109,7 @@ fn demo(tally: &mut Tally) -> Result<()> {
 }
 
 fn black_box(tally: &mut Tally) -> Result<()> {
-    let with_samples = ["--package", "outlast-sdk", "--bins", "--examples"];
-    cargo(RELEASE).args(&with_samples).succeed().context("build for release")?;
+    build_release()?;
     let sdks = sdks::install()?;
     let tests = ["--test-threads", "4", "--skip", "namespaces::"];
     let run = sdks::black_box(&sdks, &release("outlast"), (&[], &tests));
@@ -110,13 +117,13 @@ fn black_box(tally: &mut Tally) -> Result<()> {
 }
 
 fn namespaces(tally: &mut Tally) -> Result<()> {
-    cargo(RELEASE).succeed().context("build for release")?;
+    build_release()?;
     namespaces::run(tally, &release("outlast"))
 }
 
 /// Shows how long task hubs stand still when they change their site.
 pub(crate) fn measure_sites() -> Result<()> {
-    cargo(RELEASE).succeed().context("build for release")?;
+    build_release()?;
     let sdks = sdks::install()?;
     let tests = ["--nocapture", "how_long_work_stands_still"];
     sdks::black_box(&sdks, &release("outlast"), (&[], &tests)).succeed()
@@ -125,7 +132,7 @@ pub(crate) fn measure_sites() -> Result<()> {
 /// Each mutant is one check.
 fn mutants(tally: &mut Tally) -> Result<()> {
     cargo(RELEASE)
-        .args(&["--bin", "sim", "--features", "sim/mutants"])
+        .args(&["--bin", "sim", "--example", "greet", "--features", "sim/mutants"])
         .succeed()
         .context("build the mutants")?;
     let before = tally.failed();
@@ -144,7 +151,7 @@ fn mutants(tally: &mut Tally) -> Result<()> {
         tally.fail(format!("mutants ended with {status}"));
     }
     // Puts the binaries without mutants back into their place; nothing is compiled for it.
-    cargo(RELEASE).succeed().context("build for release")
+    build_release()
 }
 
 /// Runs a program with its output shown, under the common limit.
