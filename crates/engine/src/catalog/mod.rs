@@ -11,6 +11,7 @@ mod command;
 mod credentials;
 mod deeds;
 mod effect;
+mod hubs;
 pub mod invariants;
 mod lease;
 mod nodes;
@@ -20,7 +21,7 @@ mod replicas;
 pub(crate) mod rows;
 
 use crate::catalog::rows::{CatalogRow, HubRow, hub_key, meta_key};
-use crate::id::{HubId, LogId};
+use crate::id::LogId;
 use crate::rows::{Changes, KeyBuilder, Loaded, Needs, Range, Transaction, Value, WorkingSet, decode};
 use crate::time::Timestamp;
 
@@ -175,90 +176,6 @@ impl State<'_> {
             // Nobody approves without a name.
             Command::Approve(_) => Ok(Reply::Refused(Refusal::Invalid)),
         }
-    }
-
-    fn create(&mut self, command: &CreateHub) -> Loaded<Reply> {
-        let allowed = is_hub_name(&command.name)
-            && (1..=PARTITIONS_MAX).contains(&command.partitions)
-            && command.key.len() == HUB_KEY_BYTES
-            && Mode::try_from(command.mode).is_ok()
-            && command.owner.as_deref().is_none_or(nodes::is_site)
-            && replicas::is_wish(command);
-        if !allowed {
-            return Ok(Reply::Refused(Refusal::Invalid));
-        }
-        if let Some(policy) = &command.policy
-            && let Some(refusal) = self.complaint_about(policy)?
-        {
-            return Ok(Reply::Refused(refusal));
-        }
-        if let Some(row) = self.row(&command.name)? {
-            let refusal = if row.deleted.is_some() { Refusal::Deleted } else { Refusal::Exists };
-            return Ok(Reply::Refused(refusal));
-        }
-        if let Some(refusal) = self.cannot_place(command)? {
-            return Ok(Reply::Refused(refusal));
-        }
-        self.meta.hubs += 1;
-        let hub = HubId(self.meta.hubs);
-        let row = HubRow {
-            number: hub.0,
-            name: command.name.clone(),
-            partitions: command.partitions,
-            key: command.key.clone(),
-            created: self.at.into(),
-            deleted: None,
-            mode: command.mode,
-            survive: command.survive,
-            replicas_target: command.replicas_target,
-            replicas_min: command.replicas_min,
-            placed: self.place_first(hub, &command.placements)?,
-        };
-        self.store(&row)?;
-        self.first_lease(hub, command)?;
-        self.effects.push(Effect::Open(row.view()));
-        Ok(Reply::Done(row.view()))
-    }
-
-    fn delete(&mut self, name: &str) -> Loaded<Reply> {
-        let Some(mut row) = self.row(name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
-        if row.deleted.is_some() {
-            return Ok(Reply::Unchanged(row.view()));
-        }
-        row.deleted = Some(self.at.into());
-        self.store(&row)?;
-        self.effects.push(Effect::Close(HubId(row.number)));
-        Ok(Reply::Done(row.view()))
-    }
-
-    fn undelete(&mut self, name: &str) -> Loaded<Reply> {
-        let Some(mut row) = self.row(name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
-        if row.deleted.take().is_none() {
-            return Ok(Reply::Unchanged(row.view()));
-        }
-        self.store(&row)?;
-        self.effects.push(Effect::Open(row.view()));
-        Ok(Reply::Done(row.view()))
-    }
-
-    fn remove(&mut self, name: &str) -> Loaded<Reply> {
-        let Some(row) = self.row(name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
-        if row.deleted.is_none() {
-            return Ok(Reply::Refused(Refusal::NotDeleted));
-        }
-        self.tx.remove(hub_key(name))?;
-        self.forget_placements(HubId(row.number))?;
-        self.forget_lease(HubId(row.number))?;
-        self.effects.push(Effect::Remove(HubId(row.number)));
-        Ok(Reply::Removed(HubId(row.number)))
-    }
-
-    fn row(&self, name: &str) -> Loaded<Option<HubRow>> {
-        self.tx.get(&hub_key(name))
-    }
-
-    fn store(&mut self, row: &HubRow) -> Loaded<()> {
-        self.tx.put(hub_key(&row.name), row)
     }
 }
 

@@ -5,6 +5,7 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::id::HubId;
 
 struct Machine {
     rows: WorkingSet,
