@@ -18,6 +18,6 @@ pub(crate) fn run(crates: &[String]) -> Result<()> {
     if chosen.is_empty() {
         chosen.push("--workspace");
     }
-    cargo(&["test", "--quiet"]).args(&chosen).env("UPDATE", "1").succeed()?;
+    cargo(&["test", "--quiet"]).args(&chosen).env("UPDATE", "1").env("UPDATE_DOCS", "1").succeed()?;
     tidy::lower_ratchet()
 }
