@@ -83,6 +83,7 @@ impl Membership {
             fault_domain: config.location.fault_domain.clone(),
             upgrade_domain: config.location.upgrade_domain.clone(),
             site: config.location.site.clone(),
+            labels: config.location.labels.clone(),
             join: join.into(),
             ..RegisterNode::default()
         };

@@ -42,7 +42,7 @@ pub use lease::{
     OtherApps, Ownership, Party, PlaceRule, ReturnFacts, SetLeasePolicy, UNSETTLED_MAX, UnsettledWrite,
     Window, WorkerGrant, changes_of_lease, lease, leases, may_return, news_of_lease, returns_of_lease,
 };
-pub use nodes::{is_address, is_domain_path, is_node_name, node, nodes};
+pub use nodes::{are_labels, is_address, is_domain_path, is_node_name, node, nodes};
 pub use plan::ApplyPlan;
 pub use replicas::{placement, placements};
 

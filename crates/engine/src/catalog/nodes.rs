@@ -3,6 +3,8 @@
 //! Not here: what is placed on them (`replicas`), sessions and certificates (`server::peers`). A node's
 //! number is never given twice: one that was given and has no row any more was removed.
 
+use std::collections::BTreeMap;
+
 use crate::catalog::rows::{self, NodeRow, NumberRow, node_join_key, node_key, node_name_key, placed};
 use crate::catalog::{NODES_MAX, NodeState, NodeView, Refusal, RegisterNode, Reply, SetNodeState, State};
 use crate::id::NodeId;
@@ -47,11 +49,16 @@ pub fn is_address(address: &str) -> bool {
         && port.parse().is_ok_and(|port: u16| port > 0)
 }
 
-/// Why a node may not say this of itself, if it may not.
-fn complaint(command: &RegisterNode) -> Option<Refusal> {
+/// At most 64 names, each with a text of at most 256 bytes and no control character.
+pub fn are_labels(labels: &BTreeMap<String, String>) -> bool {
     let is_label = |(key, value): (&String, &String)| {
         is_node_name(key) && value.len() <= LABEL_BYTES_MAX && !value.chars().any(char::is_control)
     };
+    labels.len() <= LABELS_MAX && labels.iter().all(is_label)
+}
+
+/// Why a node may not say this of itself, if it may not.
+fn complaint(command: &RegisterNode) -> Option<Refusal> {
     if !is_domain_path(&command.fault_domain) {
         return Some(Refusal::DomainInvalid);
     }
@@ -59,8 +66,7 @@ fn complaint(command: &RegisterNode) -> Option<Refusal> {
         && is_address(&command.address)
         && (command.upgrade_domain.is_empty() || is_node_name(&command.upgrade_domain))
         && is_site(&command.site)
-        && command.labels.len() <= LABELS_MAX
-        && command.labels.iter().all(is_label)
+        && are_labels(&command.labels)
         && JOIN_BYTES.contains(&command.join.len());
     (!allowed).then_some(Refusal::NodeInvalid)
 }

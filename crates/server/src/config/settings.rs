@@ -179,6 +179,12 @@ pub const SETTINGS: &[Setting] = &[
         "The place this node is in. No site gets a majority of a partition's replicas where the nodes allow it. `none`: it does not count for any.",
     ),
     setting(
+        "location.labels",
+        Kind::Texts,
+        "",
+        "What else you want to know of this node, each as `NAME=TEXT`, such as `disk=nvme`. `outlast node list -o wide` shows them; nothing is decided by them.",
+    ),
+    setting(
         "peers.listen",
         Kind::Addresses,
         "",

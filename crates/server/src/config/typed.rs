@@ -106,6 +106,8 @@ pub struct Location {
     pub upgrade_domain: String,
     /// `location.site`
     pub site: String,
+    /// `location.labels`
+    pub labels: BTreeMap<String, String>,
 }
 
 impl Location {
@@ -116,6 +118,13 @@ impl Location {
         if !catalog::is_domain_path(&self.fault_domain) {
             let text = &self.fault_domain;
             return Some(("location.fault_domain", format!("{text:?} is no path like /region/zone/rack")));
+        }
+        if !catalog::are_labels(&self.labels) {
+            let labels: Vec<_> = self.labels.iter().map(|(name, text)| format!("{name}={text}")).collect();
+            let told = format!(
+                "{labels:?} are not up to 64 of NAME=TEXT, with names of {name} and texts of 256 bytes"
+            );
+            return Some(("location.labels", told));
         }
         let flat = [("location.upgrade_domain", &self.upgrade_domain), ("location.site", &self.site)];
         let (key, text) = flat.into_iter().find(|(_, text)| !is_name(text))?;
@@ -338,6 +347,7 @@ impl Config {
                 fault_domain: read.place("location.fault_domain"),
                 upgrade_domain: read.place("location.upgrade_domain"),
                 site: read.place("location.site"),
+                labels: read.labels("location.labels"),
             },
             grpc: Grpc {
                 listen: read.addresses("grpc.listen"),
@@ -526,6 +536,12 @@ impl Read<'_> {
         Some(self.text(key)).filter(|text| text != "none").unwrap_or_default()
     }
 
+    fn labels(&self, key: &'static str) -> BTreeMap<String, String> {
+        let texts = self.texts(key);
+        let labels = texts.iter().map(|label| label.split_once('=').unwrap_or((label, "")));
+        labels.map(|(name, text)| (name.to_owned(), text.to_owned())).collect()
+    }
+
     fn file(&self, key: &'static str) -> Option<PathBuf> {
         Some(self.text(key)).filter(|text| text != "none").map(PathBuf::from)
     }
@@ -623,6 +639,7 @@ mod tests {
             ("location.fault_domain", "eu/1"),
             ("location.fault_domain", "/a/b/c/d/e/f/g/h/i"),
             ("location.upgrade_domain", "a b"),
+            ("location.labels", "a b=c"),
             ("location.site", "/west"),
         ] {
             let told = load(key, value).expect_err("not allowed").to_string();
