@@ -1,0 +1,240 @@
+//! What the node of these tests answers.
+//!
+//! Not here: what it holds, and the tests (`tests`).
+
+use super::*;
+
+impl Backend for Fake {
+    fn is_ready(&self) -> bool {
+        self.lacks != "data"
+    }
+
+    fn serves(&self) -> bool {
+        self.lacks != "seeds"
+    }
+
+    fn clock(&self) -> Arc<dyn platform::Clock> {
+        Arc::new(platform::fault::SimClock::new(Duration::ZERO))
+    }
+
+    fn fresh_id(&self) -> String {
+        "0123456789abcdef0123456789abcdef".to_owned()
+    }
+
+    fn queued(&self) -> Result<&Arc<Queued>, Problem> {
+        Ok(&self.queued)
+    }
+
+    fn status(&self) -> Answer<'_, NodeStatus> {
+        answer(NodeStatus {
+            schema: SCHEMA,
+            node: "1".to_owned(),
+            version: "0.1.0".to_owned(),
+            started_at: String::new(),
+            as_of: String::new(),
+            ready: self.is_ready() && self.serves(),
+            data_dir: String::new(),
+            grpc: Vec::new(),
+            http: Vec::new(),
+            warnings: Vec::new(),
+            degraded: Vec::new(),
+            hubs: vec![hub("orders", HubState::Active)],
+        })
+    }
+
+    fn hubs(&self) -> Answer<'_, Vec<Hub>> {
+        answer(vec![hub("orders", HubState::Active)])
+    }
+
+    fn create_hub(&self, new: NewHub, _by: String) -> Answer<'_, Hub> {
+        answer(Hub { mode: new.mode.unwrap_or(HubMode::Conservative), ..hub(&new.name, HubState::Active) })
+    }
+
+    fn new_hub(&self, new: NewHub) -> Answer<'_, catalog::CreateHub> {
+        answer(catalog::CreateHub { name: new.name, partitions: 8, ..catalog::CreateHub::default() })
+    }
+
+    fn apply_plan(&self, _plan: catalog::ApplyPlan) -> Answer<'_, catalog::Reply> {
+        answer(catalog::Reply::Noted)
+    }
+
+    fn delete_hub(&self, name: String, _by: String) -> Answer<'_, Hub> {
+        answer(hub(&name, HubState::Deleted))
+    }
+
+    fn undelete_hub(&self, name: String, _by: String) -> Answer<'_, Hub> {
+        answer(hub(&name, HubState::Active))
+    }
+
+    fn remove_hub(&self, _name: String, _by: String) -> Answer<'_, ()> {
+        answer(())
+    }
+
+    fn credentials(&self) -> Answer<'_, Vec<CredentialView>> {
+        answer(Vec::new())
+    }
+
+    fn change_access(&self, _command: catalog::Command) -> Answer<'_, catalog::Reply> {
+        answer(catalog::Reply::Noted)
+    }
+
+    fn approvals(&self) -> Answer<'_, Vec<catalog::Approval>> {
+        answer(Vec::new())
+    }
+
+    fn deeds(&self, _after: u64, _limit: usize) -> Answer<'_, DeedsPage> {
+        answer(DeedsPage { deeds: Vec::new(), last: catalog::Link::default() })
+    }
+
+    fn layout(&self) -> Answer<'_, Layout> {
+        answer(self.layout.clone())
+    }
+
+    fn layout_with(&self, _voters: VotersOf) -> Answer<'_, Layout> {
+        answer(self.layout.clone())
+    }
+
+    fn layout_as_heard(&self, _voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)> {
+        answer((self.layout.clone(), (self.lacks == "seeds").then_some(Duration::from_secs(1))))
+    }
+
+    fn move_leader(&self, group: (HubId, PartitionId), _: NodeId) -> Answer<'_, bool> {
+        answer(group.1 == PartitionId(0))
+    }
+
+    fn change_node(&self, command: catalog::Command) -> Answer<'_, NodeView> {
+        let changed = cluster::tests::changed(&self.layout, &command);
+        Box::pin(async move { cluster::changed(changed) })
+    }
+
+    fn sight_of_lease(&self, hub: String) -> Answer<'_, Sight> {
+        let sight = self.leased.sight(&hub);
+        let unknown = || Problem::new(&codes::HUB_NOT_FOUND, format!("there is no task hub {hub:?}"));
+        Box::pin(std::future::ready(sight.ok_or_else(unknown)))
+    }
+
+    fn prospect(&self, _hub: String, _to: (String, String)) -> Answer<'_, Prospect> {
+        answer(self.leased.prospect.clone())
+    }
+
+    fn lease_and_changes(&self, _hub: HubId) -> Answer<'_, (Lease, Vec<LeaseChange>)> {
+        answer(self.leased.now())
+    }
+
+    fn change_lease(&self, command: catalog::Command) -> Answer<'_, Lease> {
+        Box::pin(std::future::ready(leases::changed(self.leased.change(&command))))
+    }
+
+    fn ask(&self, _hub: String, id: InstanceId, command: Command) -> Answer<'_, Reply> {
+        let known = self.instances.get(id.as_str());
+        let reply = self.reply.clone().unwrap_or_else(|| natural_reply(known, id, &command));
+        self.asked.lock().expect("no test panics with the lock").push(command);
+        answer(reply)
+    }
+
+    fn instance(&self, _hub: String, id: InstanceId) -> Answer<'_, Option<Instance>> {
+        answer(self.instances.get(id.as_str()).cloned())
+    }
+
+    fn wait(&self, _hub: String, id: InstanceId, _timeout: Duration) -> Answer<'_, Option<Instance>> {
+        answer(self.instances.get(id.as_str()).cloned())
+    }
+
+    fn instances(
+        &self,
+        _hub: String,
+        filter: Filter,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, Page> {
+        let after = after.unwrap_or_default();
+        let matching =
+            self.instances.values().filter(|found| found.id > after && found.id.starts_with(&filter.prefix));
+        let matching = matching.filter(|found| filter.includes(found.status, found.id.starts_with("stuck")));
+        let mut instances: Vec<Instance> = matching.take(limit + 1).cloned().collect();
+        let next = (instances.len() > limit).then(|| instances[limit - 1].id.clone());
+        instances.truncate(limit);
+        answer(Page { instances, next })
+    }
+
+    fn schedules(
+        &self,
+        _hub: String,
+        _after: Option<String>,
+        _limit: usize,
+    ) -> Answer<'_, (Vec<Schedule>, Option<String>)> {
+        answer((Vec::new(), None))
+    }
+
+    fn singleton(&self, _hub: String, id: InstanceId) -> Answer<'_, Option<Singleton>> {
+        let held = || Singleton { holder: "a".to_owned(), number: 3, ..Singleton::default() };
+        answer((id.as_str() != "free").then(held))
+    }
+
+    fn schedule(&self, _hub: String, _name: String) -> Answer<'_, Option<Schedule>> {
+        answer(None)
+    }
+
+    fn put_schedule(&self, _hub: String, _command: PutSchedule) -> Answer<'_, ()> {
+        answer(())
+    }
+
+    fn change_schedule(&self, _hub: String, _command: ChangeSchedule) -> Answer<'_, ()> {
+        answer(())
+    }
+
+    fn entity(&self, _hub: String, id: EntityId) -> Answer<'_, Option<Entity>> {
+        answer(self.entities.iter().find(|found| found.id == id.as_str()).cloned())
+    }
+
+    fn entities(
+        &self,
+        _hub: String,
+        filter: EntityFilter,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, EntityPage> {
+        answer(entities::tests::page(&self.entities, &filter, after, limit))
+    }
+
+    fn events(&self, _hub: String, after: Option<String>, _limit: usize) -> Answer<'_, (Vec<Value>, String)> {
+        answer((Vec::new(), after.unwrap_or_default()))
+    }
+
+    fn subscriptions(&self, _hub: String) -> Answer<'_, Vec<SubscriptionStatus>> {
+        answer(Vec::new())
+    }
+
+    fn letters(
+        &self,
+        _hub: String,
+        _subscription: String,
+        _after: Option<String>,
+        _limit: usize,
+    ) -> Answer<'_, (Vec<Letter>, Option<String>)> {
+        answer((Vec::new(), None))
+    }
+
+    fn resend(&self, _hub: String, _resend: Resend) -> Answer<'_, bool> {
+        answer(true)
+    }
+
+    fn history(
+        &self,
+        _hub: String,
+        id: InstanceId,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, Option<History>> {
+        let after: usize = after.and_then(|after| after.parse().ok()).unwrap_or(0);
+        let last = self.history.len().min(after + limit);
+        let page = self.instances.contains_key(id.as_str()).then(|| History {
+            schema: SCHEMA,
+            execution: "e1".to_owned(),
+            events: self.history[after..last].to_vec(),
+            as_of: None,
+            next: (last < self.history.len()).then(|| last.to_string()),
+        });
+        answer(page)
+    }
+}
