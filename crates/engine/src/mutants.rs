@@ -63,6 +63,8 @@ pub const PAYLOAD_NAMED_BEFORE_ITS_PARTS: &str = "payload-named-before-its-parts
 pub const REPLICA_NUMBER_GIVEN_AGAIN: &str = "replica-number-given-again";
 /// Replicas are placed as if all nodes were in one fault domain.
 pub const DOMAINS_IGNORED: &str = "domains-ignored";
+/// A move that was decided before a hub's policy changed brings a replica where none may be.
+pub const PLACED_WHERE_IT_IS_BARRED: &str = "placed-where-it-is-barred";
 /// A replica is taken from a drained node without another in its place.
 pub const DRAINED_WITHOUT_ANOTHER: &str = "drained-without-another";
 /// Nodes are replaced although half of them are silent.
@@ -124,6 +126,7 @@ pub const ALL: &[&str] = &[
     PAYLOAD_NAMED_BEFORE_ITS_PARTS,
     REPLICA_NUMBER_GIVEN_AGAIN,
     DOMAINS_IGNORED,
+    PLACED_WHERE_IT_IS_BARRED,
     DRAINED_WITHOUT_ANOTHER,
     HALF_REPLACED,
     SILENT_CHOSEN,

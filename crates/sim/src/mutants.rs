@@ -63,6 +63,7 @@ const ELSEWHERE: &[&str] = &[
     "dozes-before-the-others",
     "copy-left-at-start",
     "domains-ignored",
+    "placed-where-it-is-barred",
     "drained-without-another",
     "half-replaced",
     "silent-chosen",

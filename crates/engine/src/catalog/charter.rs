@@ -19,9 +19,10 @@ use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
 use crate::catalog::{Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, State};
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
-/// What this program knows. 2: outcomes of activities that share an entry, and all that [`since`] names.
-pub const EDITION: u32 = 2;
-/// The oldest edition of a node that it works with: that of the release before.
+/// What this program knows: all that [`since`] names, and from 2 on outcomes of activities that share an entry.
+pub const EDITION: u32 = 3;
+/// The oldest edition of a node that it works with, in a cluster that has not agreed on a later one. Nodes of
+/// edition 2 name this one when they ask to join.
 pub const EDITION_OLDEST: u32 = 1;
 
 /// See the file's header.
@@ -93,8 +94,12 @@ pub struct BreakLock {
 /// The edition from which on a command may be used.
 pub(super) fn since(command: &Command) -> u32 {
     match command {
+        Command::CreateHub(CreateHub { placement: Some(_), .. })
+        | Command::SetPlacementPolicy(_)
+        | Command::SetNodeCapacity(_) => 3,
+        // An older node would carry out the steps that it knows.
+        Command::ApplyPlan(plan) => plan.steps.iter().flat_map(|step| &step.command).map(since).fold(2, u32::max),
         Command::CreateHub(CreateHub { policy: Some(_), .. })
-        | Command::ApplyPlan(_)
         | Command::SetCharter(_)
         | Command::BreakLock(_)
         | Command::Approve(_)
@@ -131,6 +136,8 @@ pub(super) fn is_planned(command: &Command) -> bool {
             | Command::UndeleteHub(_)
             | Command::SetNodeState(_)
             | Command::SetLeasePolicy(_)
+            | Command::SetPlacementPolicy(_)
+            | Command::SetNodeCapacity(_)
             | Command::SetCharter(_)
     )
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::approvals::Approve;
 use super::charter::{BreakLock, RaiseEdition, SetCharter};
+use super::constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy};
 use super::credentials::{CreateCredential, RemoveCredential};
 use super::deeds::{Audited, NoteDeed};
 use super::plan::ApplyPlan;
@@ -26,7 +27,7 @@ pub struct Entry {
     /// What is asked.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51"
     )]
     pub command: Option<Command>,
 }
@@ -103,6 +104,12 @@ pub enum Command {
     /// Approve what another wants to do; only with a name.
     #[prost(message, tag = "44")]
     Approve(Approve),
+    /// Say where a hub's replicas may be.
+    #[prost(message, tag = "50")]
+    SetPlacementPolicy(SetPlacementPolicy),
+    /// Say how many replicas a node may hold.
+    #[prost(message, tag = "51")]
+    SetNodeCapacity(SetNodeCapacity),
 }
 
 /// Creates a hub.
@@ -138,6 +145,9 @@ pub struct CreateHub {
     /// What its operators want of its lease; with an owner. From edition 2 on.
     #[prost(message, optional, tag = "10")]
     pub policy: Option<LeasePolicy>,
+    /// Where its replicas may be. From edition 3 on.
+    #[prost(message, optional, tag = "11")]
+    pub placement: Option<PlacementPolicy>,
 }
 
 /// The nodes that hold a partition's replicas from the start.

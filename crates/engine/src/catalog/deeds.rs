@@ -29,7 +29,7 @@ pub struct Audited {
     /// What; none that has a name already.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51"
     )]
     pub command: Option<Command>,
 }
@@ -202,6 +202,12 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         Command::PlaceReplicas(command) => {
             let on = format!("{}/{}", command.hub, command.partition);
             Some(("place-replicas".to_owned(), on, listed(&command.nodes)))
+        }
+        Command::SetPlacementPolicy(command) => {
+            Some(("set-placement".to_owned(), command.name.clone(), command.policy.to_string()))
+        }
+        Command::SetNodeCapacity(command) => {
+            Some(("set-capacity".to_owned(), command.node.to_string(), listed(command.capacity.as_slice())))
         }
         Command::MoveLease(command) => {
             let app = command.app.as_ref().map_or_else(String::new, |app| format!("/{app}"));

@@ -7,7 +7,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::catalog::{Lease, Mode, NodeState, Survive, TOMBSTONE_SECONDS, WITNESSES_FROM};
+use crate::catalog::{Lease, Mode, NodeState, PlacementPolicy, Survive, TOMBSTONE_SECONDS, WITNESSES_FROM};
 use crate::id::{HubId, NodeId, PartitionId};
 use crate::time::Timestamp;
 
@@ -81,7 +81,7 @@ pub enum Refusal {
     DomainInvalid,
     /// The placement is of another version by now.
     PlacementMoved,
-    /// No node, one node twice, too many nodes or witnesses, or not one placement for each partition.
+    /// No node, one twice or where the hub may not be, too many nodes or witnesses, or not one placement for each partition.
     PlacementInvalid,
     /// The lease is of another version by now, or another move is under way than was meant.
     LeaseChanged,
@@ -129,7 +129,7 @@ impl fmt::Display for Refusal {
             Self::DomainInvalid => "a fault domain is a path like /region/zone/rack",
             Self::PlacementMoved => "the placement was changed since it was looked at",
             Self::PlacementInvalid => {
-                "a partition has one to nine replicas, each on a node of its own, and at most one is a witness"
+                "a partition has one to nine replicas, each on a node of its own where its task hub may be, and at most one is a witness"
             }
             Self::LeaseChanged => "the lease was changed since it was looked at",
             Self::LeaseMoving => "the lease is on its way to a site",
@@ -170,6 +170,8 @@ pub struct HubView {
     pub replicas_target: u32,
     /// How many it must have to be created.
     pub replicas_min: u32,
+    /// Where they may be.
+    pub placement: PlacementPolicy,
 }
 
 impl HubView {
@@ -204,6 +206,20 @@ pub struct NodeView {
     pub joined: Timestamp,
     /// Of hubs' partitions it keeps the log alone.
     pub witness: bool,
+    /// How many replicas it may hold; `None`: any number.
+    pub capacity: Option<u32>,
+}
+
+impl NodeView {
+    /// How many more replicas it may get while it holds so many.
+    pub fn room(&self, held: u32) -> u32 {
+        self.capacity.unwrap_or(u32::MAX).saturating_sub(held)
+    }
+
+    /// Whether so many replicas are more than it may hold.
+    pub fn is_over_capacity(&self, held: u32) -> bool {
+        self.capacity.is_some_and(|capacity| held > capacity)
+    }
 }
 
 /// Where the replicas of one partition are to be.

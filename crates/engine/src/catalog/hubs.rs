@@ -46,6 +46,7 @@ impl State<'_> {
             survive: command.survive,
             replicas_target: command.replicas_target,
             replicas_min: command.replicas_min,
+            placement: command.placement.clone(),
             placed: self.place_first(hub, &command.placements)?,
         };
         self.store(&row)?;
@@ -87,11 +88,11 @@ impl State<'_> {
         Ok(Reply::Removed(HubId(row.number)))
     }
 
-    fn row(&self, name: &str) -> Loaded<Option<HubRow>> {
+    pub(super) fn row(&self, name: &str) -> Loaded<Option<HubRow>> {
         self.tx.get(&hub_key(name))
     }
 
-    fn store(&mut self, row: &HubRow) -> Loaded<()> {
+    pub(super) fn store(&mut self, row: &HubRow) -> Loaded<()> {
         self.tx.put(hub_key(&row.name), row)
     }
 }

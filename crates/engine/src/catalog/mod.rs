@@ -8,6 +8,7 @@
 mod approvals;
 mod charter;
 mod command;
+mod constraints;
 mod credentials;
 mod deeds;
 mod effect;
@@ -31,6 +32,7 @@ pub use command::{
     Command, CreateHub, DeleteHub, Entry, Mode, NodeState, PlaceReplicas, Placed, RegisterNode, RemoveHub,
     RemoveNode, SetNodeState, Survive, UndeleteHub,
 };
+pub use constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy};
 pub use credentials::{
     CREDENTIALS_MAX, CreateCredential, CredentialView, RemoveCredential, Role, SECRET_HASH_BYTES, credentials,
 };
@@ -158,6 +160,8 @@ impl State<'_> {
             Command::SetNodeState(command) => self.set_node_state(command),
             Command::RemoveNode(command) => self.remove_node(command.node),
             Command::PlaceReplicas(command) => self.place(command),
+            Command::SetPlacementPolicy(command) => self.set_placement_policy(command),
+            Command::SetNodeCapacity(command) => self.set_node_capacity(*command),
             Command::MoveLease(command) => self.move_lease(command),
             Command::GrantLease(command) => self.grant_lease(command),
             Command::SetLeasePolicy(command) => self.set_lease_policy(command),

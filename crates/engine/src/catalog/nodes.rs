@@ -131,6 +131,7 @@ impl State<'_> {
             id: before.id,
             incarnation: before.incarnation + 1,
             state: before.state,
+            capacity: before.capacity,
             joined: before.joined,
             ..said(command)
         };

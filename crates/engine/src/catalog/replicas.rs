@@ -11,8 +11,8 @@ use crate::catalog::rows::{
     self, HubRow, PlacedRow, PlacementRow, ReplicaPart, hub_key, placed_key, placement_key,
 };
 use crate::catalog::{
-    CreateHub, PlaceReplicas, Placed, PlacementView, REPLICAS_MAX, REPLICAS_MIN, REPLICAS_TARGET, Refusal,
-    Reply, State, Survive, WITNESSES_FROM,
+    CreateHub, PlaceReplicas, Placed, PlacementPolicy, PlacementView, REPLICAS_MAX, REPLICAS_MIN,
+    REPLICAS_TARGET, Refusal, Reply, State, Survive, WITNESSES_FROM,
 };
 use crate::id::{HubId, PartitionId};
 use crate::mutants;
@@ -36,7 +36,14 @@ pub(super) fn is_wish(command: &CreateHub) -> bool {
 impl State<'_> {
     /// Why a hub may not be created with these placements, if it may not.
     pub(super) fn cannot_place(&self, command: &CreateHub) -> Loaded<Option<Refusal>> {
+        let policy = command.placement.as_ref();
+        if policy.is_some_and(|policy| policy.complaint().is_some()) {
+            return Ok(Some(Refusal::DomainInvalid));
+        }
         if command.placements.is_empty() {
+            if self.is_barred(policy, 1)? {
+                return Ok(Some(Refusal::PlacementInvalid));
+            }
             // All its partitions would be on node 1: not where there is none any more.
             return Ok(if self.meta.nodes > 0 { self.known(1)?.err() } else { None });
         }
@@ -45,7 +52,7 @@ impl State<'_> {
             return Ok(Some(Refusal::PlacementInvalid));
         }
         for placed in &command.placements {
-            if let Some(refusal) = self.cannot_hold(&placed.nodes, &[])? {
+            if let Some(refusal) = self.cannot_hold(&placed.nodes, &[], policy)? {
                 return Ok(Some(refusal));
             }
             if self.has_too_many_witnesses(&placed.nodes)? {
@@ -80,17 +87,15 @@ impl State<'_> {
         let row: Option<PlacementRow> = self.tx.get(&placement_key(hub, partition))?;
         let is_implied = row.is_none();
         let mut row = row.unwrap_or_else(PlacementRow::implied);
-        let mut owner = None;
-        if is_implied && hub != CATALOG {
-            owner = self.hub_of(hub)?.filter(|owner| command.partition < owner.partitions);
-        }
+        let owner = find_hub(&self.tx, hub)?.filter(|owner| command.partition < owner.partitions);
         if is_implied && owner.is_none() && (hub, partition) != (CATALOG, PartitionId(0)) {
             return Ok(Reply::Refused(Refusal::NotFound));
         }
         if command.version != row.version {
             return Ok(Reply::Refused(Refusal::PlacementMoved));
         }
-        if let Some(refusal) = self.cannot_hold(&command.nodes, &row.replicas)? {
+        let policy = owner.as_ref().and_then(|owner| owner.placement.as_ref());
+        if let Some(refusal) = self.cannot_hold(&command.nodes, &row.replicas, policy)? {
             return Ok(Reply::Refused(refusal));
         }
         if hub != CATALOG && self.has_too_many_witnesses(&command.nodes)? {
@@ -104,7 +109,7 @@ impl State<'_> {
             row.left = gone.filter(|node| !command.nodes.contains(node)).take(LEFT_MAX).collect();
         }
         self.store_placement(hub, partition, if is_implied { &[] } else { &before }, &row)?;
-        if let Some(mut owner) = owner {
+        if let Some(mut owner) = owner.filter(|_| is_implied) {
             owner.placed += 1;
             self.tx.put(hub_key(&owner.name), &owner)?;
         }
@@ -132,7 +137,12 @@ impl State<'_> {
     }
 
     /// Why these nodes may not hold a partition that has these replicas now, if they may not.
-    fn cannot_hold(&self, nodes: &[u64], now: &[ReplicaPart]) -> Loaded<Option<Refusal>> {
+    fn cannot_hold(
+        &self,
+        nodes: &[u64],
+        now: &[ReplicaPart],
+        policy: Option<&PlacementPolicy>,
+    ) -> Loaded<Option<Refusal>> {
         let different: BTreeSet<u64> = nodes.iter().copied().collect();
         if nodes.is_empty() || nodes.len() > REPLICAS_MAX || different.len() < nodes.len() {
             return Ok(Some(Refusal::PlacementInvalid));
@@ -140,6 +150,9 @@ impl State<'_> {
         for node in nodes.iter().filter(|node| now.iter().all(|part| part.node != **node)) {
             if let Err(refusal) = self.known(*node)? {
                 return Ok(Some(refusal));
+            }
+            if self.is_barred(policy, *node)? {
+                return Ok(Some(Refusal::PlacementInvalid));
             }
         }
         Ok(None)
@@ -195,11 +208,6 @@ impl State<'_> {
             self.tx.put(on(part), &PlacedRow { replica: part.replica })?;
         }
         self.tx.put(placement_key(hub, partition), row)
-    }
-
-    /// The hub of this number: hubs are few and this is asked when a partition is first placed.
-    fn hub_of(&self, hub: HubId) -> Loaded<Option<HubRow>> {
-        find_hub(&self.tx, hub)
     }
 }
 

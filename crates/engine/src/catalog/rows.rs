@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::catalog::{
-    Charter, CredentialView, DeedView, HubView, Mode, NodeState, NodeView, Outcome, PlacementView,
-    REPLICAS_MIN, REPLICAS_TARGET, ReplicaView, Role, Survive, WITNESSES_FROM,
+    Charter, CredentialView, DeedView, HubView, Mode, NodeState, NodeView, Outcome, PlacementPolicy,
+    PlacementView, REPLICAS_MIN, REPLICAS_TARGET, ReplicaView, Role, Survive, WITNESSES_FROM,
 };
 use crate::id::{HubId, NodeId, PartitionId};
 use crate::partition::command::Moment;
@@ -101,6 +101,8 @@ pub(crate) struct HubRow {
     /// How many of its partitions have a placement row; the others have replica 1 on node 1.
     #[prost(uint32, tag = "11")]
     pub(crate) placed: u32,
+    #[prost(message, optional, tag = "12")]
+    pub(crate) placement: Option<PlacementPolicy>,
 }
 
 impl Row for HubRow {}
@@ -116,6 +118,7 @@ impl HubRow {
             deleted: self.deleted.map(Into::into),
             mode: self.mode(),
             survive: self.survive(),
+            placement: self.placement.clone().unwrap_or_default(),
             replicas_target: self.target(),
             replicas_min: if self.replicas_min == 0 {
                 REPLICAS_MIN.min(self.target())
@@ -158,6 +161,8 @@ pub(crate) struct NodeRow {
     pub(crate) join: Bytes,
     #[prost(bool, tag = "12")]
     pub(crate) witness: bool,
+    #[prost(uint32, optional, tag = "13")]
+    pub(crate) capacity: Option<u32>,
 }
 
 impl Row for NodeRow {}
@@ -176,6 +181,7 @@ impl NodeRow {
             state: self.state(),
             joined: self.joined.into(),
             witness: self.witness,
+            capacity: self.capacity,
         }
     }
 }

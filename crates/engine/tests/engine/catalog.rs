@@ -173,11 +173,10 @@ impl<'a> Line<'a> {
                 by: name,
                 command: Some(Line(self.0.get(2..).unwrap_or_default().to_vec()).command()),
             })),
-            "plan" | "charter" | "break-lock" | "approve" | "raise-edition" => self.of_charter(),
             "delete-hub" => Command::DeleteHub(DeleteHub { name }),
             "undelete-hub" => Command::UndeleteHub(UndeleteHub { name }),
             "remove-hub" => Command::RemoveHub(RemoveHub { name }),
-            other => panic!("no verb {other:?}"),
+            _ => self.of_charter(),
         }
     }
 
@@ -201,6 +200,13 @@ impl<'a> Line<'a> {
             }),
             "break-lock" => Command::BreakLock(BreakLock { reason: name }),
             "approve" => Command::Approve(Approve { number: name.parse().unwrap() }),
+            "placement-policy" => {
+                Command::SetPlacementPolicy(SetPlacementPolicy { name, policy: placement::policy(self) })
+            }
+            "capacity" => Command::SetNodeCapacity(SetNodeCapacity {
+                node: name.parse().unwrap(),
+                capacity: self.word(2).parse().ok(),
+            }),
             "raise-edition" => Command::RaiseEdition(RaiseEdition {
                 to: name.parse().unwrap(),
                 nodes: numbers(&self.value("nodes")),
@@ -304,6 +310,8 @@ pub(crate) fn proposed(name: &str) -> Vec<Command> {
             "deeds",
             "edition",
             "charters",
+            "choose",
+            "settle",
             "approvals",
         ]
         .iter()
@@ -326,7 +334,7 @@ pub(crate) fn tell(text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 15] = [
+pub(crate) const TRANSCRIPTS: [&str; 16] = [
     "nodes.txt",
     "placement.txt",
     "lost-on-the-way.txt",
@@ -342,6 +350,7 @@ pub(crate) const TRANSCRIPTS: [&str; 15] = [
     "plans.txt",
     "approvals.txt",
     "witness.txt",
+    "constraints.txt",
 ];
 
 fn path_of(transcript: &str) -> PathBuf {

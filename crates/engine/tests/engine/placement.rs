@@ -86,10 +86,17 @@ pub(crate) fn run(machine: &mut Machine, words: &Line<'_>) -> String {
         "listen" => listen(&nodes, words),
         "outlook" => {
             let down = ids(&words.value("down")).into_iter().collect();
-            seen(&outlook(&nodes, &placements, &down))
+            seen(&outlook(&nodes, &hubs, &placements, &down))
         }
         other => panic!("no verb {other:?}"),
     }
+}
+
+/// `required=/eu,/us invalid=/eu/b leader=/eu/a`
+pub(crate) fn policy(words: &Line<'_>) -> catalog::PlacementPolicy {
+    let domains = |key| words.value(key).split_terminator(',').map(str::to_owned).collect::<Vec<String>>();
+    let (required, invalid) = (domains("required"), domains("invalid"));
+    catalog::PlacementPolicy { required, invalid, preferred_leader: domains("leader").pop() }
 }
 
 fn choose(nodes: &[NodeView], words: &Line<'_>) -> String {
@@ -99,6 +106,7 @@ fn choose(nodes: &[NodeView], words: &Line<'_>) -> String {
         target: count("target"),
         min: count("min"),
         one_domain_is_fine: words.number("fine") == 1,
+        policy: &policy(words),
     };
     match place(nodes, &Loads::new(), wish, &ids(&words.value("now"))) {
         Err(why) => format!("not placed: {why}\n"),

@@ -34,6 +34,11 @@ pub(crate) fn query(parameters: &[(&str, Option<String>)]) -> String {
     if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) }
 }
 
+/// A query that says `true` of those that are.
+pub(crate) fn flags(flags: &[(&str, bool)]) -> String {
+    query(&flags.iter().map(|(name, is)| (*name, is.then(|| "true".to_owned()))).collect::<Vec<_>>())
+}
+
 /// Percent-encodes all but the letters that never need it.
 pub(crate) fn encoded(text: &str) -> String {
     let mut encoded = String::with_capacity(text.len());

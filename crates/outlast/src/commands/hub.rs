@@ -3,8 +3,9 @@
 //! Deleting keeps everything for a while and can be undone; removing is for good and wants the name
 //! twice.
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use server::ingress::http::HubPlacement;
 use server::observe::codes;
 
 use crate::api::{Api, note, path};
@@ -46,6 +47,24 @@ pub(crate) enum Hub {
         /// Create it although all nodes are in one domain of the level to survive
         #[arg(long)]
         accept_one_domain: bool,
+        #[command(flatten)]
+        domains: Domains,
+    },
+    /// Say in which fault domains a task hub may be, in place of all that was said before; replicas move by themselves
+    Place {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        domains: Domains,
+        /// It may be anywhere again
+        #[arg(long, conflicts_with = "Domains", required_unless_present = "Domains")]
+        anywhere: bool,
+        /// Also where a domain has no node, it survives less, or a replica has nowhere to go and stays
+        #[arg(long)]
+        force: bool,
+        /// Change nothing, only say whether something speaks against it
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Delete a task hub; until it is removed it can be brought back
     Delete {
@@ -69,6 +88,30 @@ pub(crate) enum Hub {
     },
 }
 
+/// Where a task hub may be.
+#[derive(Debug, Default, PartialEq, Eq, Args)]
+pub(crate) struct Domains {
+    /// Keep its replicas within this fault domain, such as /eu; given several times: within any of them
+    #[arg(long, value_name = "PATH")]
+    required_domain: Vec<String>,
+    /// Keep its replicas out of this fault domain; may be given several times
+    #[arg(long, value_name = "PATH")]
+    invalid_domain: Vec<String>,
+    /// Have its partitions led in this fault domain while they can be
+    #[arg(long, value_name = "PATH")]
+    preferred_leader_domain: Option<String>,
+}
+
+impl Domains {
+    fn body(&self) -> Value {
+        json!({
+            "required_domains": self.required_domain,
+            "invalid_domains": self.invalid_domain,
+            "preferred_leader_domain": self.preferred_leader_domain,
+        })
+    }
+}
+
 /// What tables of hubs show.
 pub(crate) const COLUMNS: &[Column] = &[
     column("HUB", |hub, _| cell::plain(&hub["name"])),
@@ -82,6 +125,7 @@ pub(crate) const COLUMNS: &[Column] = &[
     wide("OWNED SINCE", |hub, look| cell::time(&hub["owner"]["since"], look)),
     wide("SURVIVE", |hub, _| cell::plain(&hub["survive"])),
     wide("REPLICAS", |hub, _| cell::plain(&hub["replicas"])),
+    wide("PLACEMENT", |hub, _| placement(&hub["placement"])),
     column("PENDING", |hub, _| cell::plain(&hub["instances"]["pending"])),
     column("RUNNING", |hub, _| cell::plain(&hub["instances"]["running"])),
     column("SUSPENDED", |hub, _| cell::plain(&hub["instances"]["suspended"])),
@@ -92,6 +136,12 @@ pub(crate) const COLUMNS: &[Column] = &[
     wide("DELETED", |hub, look| cell::time(&hub["deleted_at"], look)),
     wide("KEPT UNTIL", |hub, look| cell::time(&hub["kept_until"], look)),
 ];
+
+/// `only in /eu, never in /eu/b, led in /eu/a`.
+fn placement(shape: &Value) -> String {
+    let shape: HubPlacement = serde_json::from_value(shape.clone()).unwrap_or_default();
+    cell::plain(&shape.to_string().into())
+}
 
 /// Who works on a hub, who stands by and who was refused: `west/shop: 4, east/laptop: refused`.
 fn workers(parties: &Value) -> String {
@@ -127,7 +177,7 @@ impl Hub {
                 tell_age(&hub["as_of"], (&look, global.quiet));
                 show(&hub, &look)?;
             }
-            Self::Create { name, partitions, mode, survive, replicas, accept_one_domain } => {
+            Self::Create { name, partitions, mode, survive, replicas, accept_one_domain, domains } => {
                 let mut body = json!({ "name": name });
                 let numbers = [("partitions", partitions), ("replicas", replicas)];
                 numbers.into_iter().for_each(|(field, number)| set(&mut body, field, number));
@@ -136,7 +186,17 @@ impl Hub {
                 if accept_one_domain {
                     body["one_domain_is_fine"] = true.into();
                 }
+                set(&mut body, "placement", (domains != Domains::default()).then(|| domains.body()));
                 show(&api.post("/api/v1/hubs", Some(&body)).await?, &look)?;
+            }
+            Self::Place { name, domains, anywhere: _, force, dry_run } => {
+                let query = path::flags(&[("force", force), ("dry_run", dry_run)]);
+                show(&api.put(&(path::hub(&name) + "/placement" + &query), &domains.body()).await?, &look)?;
+                if !global.quiet {
+                    let moves =
+                        "replicas that are elsewhere move now: `outlast cluster plan` shows what is left";
+                    note(if dry_run { "it could be so; nothing was changed" } else { moves });
+                }
             }
             Self::Delete { name, consent } => {
                 consent.check(&format!("delete task hub {name:?}, whose work stops"))?;

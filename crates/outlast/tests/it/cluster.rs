@@ -135,6 +135,17 @@ impl Cluster {
         Self::start_at(nodes, ([None, None, None], settings), |_, _| {})
     }
 
+    /// A node for each of these settings, and no task hub but the one that the first has had.
+    pub(crate) fn of_each(settings: &[Settings]) -> Self {
+        let mut cluster = Self { scratch: Scratch::new(), nodes: Vec::new(), settings: &[] };
+        for settings in settings {
+            cluster.settings = settings;
+            cluster.add(straight(), None);
+        }
+        cluster.can_lose_one();
+        cluster
+    }
+
     /// The same, each at a site of its own, which is gone after so much silence; events of `default` are told to a
     /// receiver.
     pub(crate) fn of_three_sites(events: &str, silence_max: &'static str) -> Self {

@@ -13,6 +13,7 @@
 mod api;
 mod broken_disk;
 mod cluster;
+mod control;
 mod crash;
 mod entities;
 mod javascript;

@@ -162,7 +162,7 @@ impl Node {
         }
         let mut key = [0; 32];
         self.platform.entropy.fill(&mut key);
-        let placements = self.first_placements(name, partitions, wanted).await?;
+        let placements = self.first_placements(name, partitions, &wanted).await?;
         // A deleted hub heard nothing of it.
         let mut leases = self.leases().await?;
         let hubs = self.hubs().await?;
@@ -176,6 +176,7 @@ impl Node {
             survive: wanted.survive.into(),
             replicas_target: wanted.target.unwrap_or(0),
             replicas_min: 0,
+            placement: wanted.policy,
             owner: Some(self.first_owner(&placements, &drained).await?),
             placements,
             policy: (!drained.is_empty()).then(|| LeasePolicy { drained, ..LeasePolicy::default() }),

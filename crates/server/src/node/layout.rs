@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::catalog::placement::{self, Absent, Cluster, Level, NotPlaced, Wish};
-use engine::catalog::{self, Charter, HubView, NodeView, Placed, PlacementView, Survive};
+use engine::catalog::{self, Charter, HubView, NodeView, Placed, PlacementPolicy, PlacementView, Survive};
 use engine::id::{HubId, NodeId, PartitionId};
 
 use super::Node;
@@ -17,7 +17,7 @@ use super::opening::CATALOG;
 use crate::partition::messages::{Answer, Outcome, Question, Request, Unavailable};
 
 /// What somebody wants of a new hub's replicas.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicasWanted {
     /// Which loss it is to survive.
     pub survive: Survive,
@@ -25,20 +25,23 @@ pub struct ReplicasWanted {
     pub target: Option<u32>,
     /// One domain of the level to survive is enough.
     pub one_domain_is_fine: bool,
+    /// Where they may be; `None`: anywhere.
+    pub policy: Option<PlacementPolicy>,
 }
 
 impl Default for ReplicasWanted {
     fn default() -> Self {
-        Self { survive: Survive::Host, target: None, one_domain_is_fine: false }
+        Self { survive: Survive::Host, target: None, one_domain_is_fine: false, policy: None }
     }
 }
 
 impl ReplicasWanted {
-    fn wish(self) -> Wish {
+    fn wish(&self) -> Wish<'_> {
+        let policy = self.policy.as_ref().unwrap_or(PlacementPolicy::ANYWHERE);
         let count = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         let target = count(self.target.unwrap_or(catalog::REPLICAS_TARGET));
         let min = count(catalog::REPLICAS_MIN).min(target);
-        Wish { survive: self.survive, target, min, one_domain_is_fine: self.one_domain_is_fine }
+        Wish { survive: self.survive, target, min, one_domain_is_fine: self.one_domain_is_fine, policy }
     }
 }
 
@@ -199,7 +202,7 @@ impl Node {
         &self,
         name: &str,
         partitions: u32,
-        wanted: ReplicasWanted,
+        wanted: &ReplicasWanted,
     ) -> Result<Vec<Placed>, HubError> {
         let nodes = self.cluster_nodes().await?;
         if nodes.len() <= 1 && (wanted.survive == Survive::Host || wanted.one_domain_is_fine) {
@@ -253,6 +256,7 @@ mod tests {
             state: NodeState::Active,
             joined: Timestamp::ZERO,
             witness: false,
+            capacity: None,
         }
     }
 
@@ -282,8 +286,8 @@ mod tests {
             left: Vec::new(),
         };
         let placed = |nodes: &[NodeView]| {
-            let wish = ReplicasWanted::default().wish();
-            let placed = place_all(nodes, std::slice::from_ref(&catalog), 2, wish).unwrap();
+            let wanted = ReplicasWanted::default();
+            let placed = place_all(nodes, std::slice::from_ref(&catalog), 2, wanted.wish()).unwrap();
             placed.into_iter().map(|partition| partition.nodes).collect::<Vec<_>>()
         };
         assert_eq!(placed(&nodes[..2]), [[1], [1]]);

@@ -75,6 +75,10 @@ impl World {
                 self.kill(node, Restart::ProcessKilled);
                 None
             }
+            Fault::Bar { node, ms } => {
+                self.bar(Some(node));
+                Some(ms * MS)
+            }
             Fault::Drain { node, ms } => {
                 self.marks.reach("node drained");
                 self.drain(node, NodeState::Draining);
@@ -95,6 +99,7 @@ impl World {
     pub(crate) fn mend_whole(&mut self, fault: &Fault) {
         match *fault {
             Fault::CutSite { .. } | Fault::CutLinks { .. } => self.network.mend(),
+            Fault::Bar { .. } => self.bar(None),
             Fault::Drain { node, .. } => self.drain(node, NodeState::Active),
             Fault::StopLeader { .. }
             | Fault::HandOver { .. }

@@ -5,8 +5,8 @@
 use bytes::Bytes;
 use engine::catalog::placement::{self, Loads, Wish};
 use engine::catalog::{
-    self, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, MoveLease, NodeState, NodeView, Placed, RaiseEdition,
-    RegisterNode, RemoveNode, SetNodeState, Survive,
+    self, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, MoveLease, NodeState, NodeView, Placed,
+    PlacementPolicy, RaiseEdition, RegisterNode, RemoveNode, SetNodeState, SetPlacementPolicy, Survive,
 };
 use engine::id::{NodeId, PartitionId};
 use engine::rows::WorkingSet;
@@ -21,8 +21,15 @@ use crate::violation::{Violation, require};
 
 /// How long a cluster may take to come up.
 const PATIENCE: u64 = 20_000 * MS;
+const HUB_NAME: &str = "orders";
 /// What a partition is to have.
-const WISH: Wish = Wish { survive: Survive::Host, target: 3, min: 3, one_domain_is_fine: true };
+const WISH: Wish = Wish {
+    survive: Survive::Host,
+    target: 3,
+    min: 3,
+    one_domain_is_fine: true,
+    policy: PlacementPolicy::ANYWHERE,
+};
 
 impl World {
     /// Brings the cluster up: nothing goes wrong yet.
@@ -31,7 +38,7 @@ impl World {
         for node in 0..self.nodes.len() {
             let (name, site) = (format!("n{}", node + 1), site(node, sites));
             let join = Bytes::from(format!("{name} joins a cluster"));
-            let (address, fault_domain) = (format!("{name}:4003"), format!("/{site}/{name}"));
+            let (address, fault_domain) = (format!("{name}:4003"), fault_domain(node, sites));
             let witness = self.setup.witness && node as u64 % sites == sites - 1;
             let register =
                 RegisterNode { name, address, fault_domain, site, join, witness, ..RegisterNode::default() };
@@ -105,6 +112,16 @@ impl World {
         self.tell_catalog(catalog::Command::MoveLease(command), Asker::Peer);
     }
 
+    /// The hub is to be kept off a node, and led at the next one; `None`: it may be anywhere again.
+    pub(super) fn bar(&mut self, node: Option<usize>) {
+        let domain = |node: usize| fault_domain(node % self.nodes.len(), self.setup.sites);
+        let (invalid, preferred_leader) =
+            (node.map(domain).into_iter().collect(), node.map(|node| domain(node + 1)));
+        let policy = PlacementPolicy { required: Vec::new(), invalid, preferred_leader };
+        let command = SetPlacementPolicy { name: HUB_NAME.to_owned(), policy };
+        self.tell_catalog(catalog::Command::SetPlacementPolicy(command), Asker::Peer);
+    }
+
     /// A node is to hold nothing any more, or may again.
     pub(super) fn drain(&mut self, node: usize, state: NodeState) {
         self.tell_catalog(set_state(node_id(node), state), Asker::Peer);
@@ -116,8 +133,13 @@ impl World {
     /// over, also where nobody heard that; `Some`: something is left to do.
     pub(super) fn tidy_up(&mut self) -> Option<String> {
         let lost = self.lost.map(node_id);
-        let nodes = catalog::nodes(&self.catalog_rows()?, None, usize::MAX).ok()?;
+        let rows = self.catalog_rows()?;
+        let nodes = catalog::nodes(&rows, None, usize::MAX).ok()?;
         let mut left = None;
+        if catalog::hub(&rows, HUB_NAME).ok()??.placement != PlacementPolicy::default() {
+            left = Some("the hub is kept off a node".to_owned());
+            self.bar(None);
+        }
         for NodeView { id, state, .. } in nodes {
             let command = match (Some(id) == lost, state) {
                 (true, NodeState::Draining) => catalog::Command::RemoveNode(RemoveNode { node: id.0 }),
@@ -132,6 +154,10 @@ impl World {
     }
 }
 
+fn fault_domain(node: usize, sites: u64) -> String {
+    format!("/{}/n{}", site(node, sites), node + 1)
+}
+
 fn set_state(NodeId(node): NodeId, state: NodeState) -> catalog::Command {
     catalog::Command::SetNodeState(SetNodeState { node, state: state.into() })
 }
@@ -144,7 +170,7 @@ fn create(nodes: &[NodeView], partitions: u32) -> CreateHub {
         Placed { nodes: nodes.into_iter().map(|node| node.0).collect() }
     };
     CreateHub {
-        name: "orders".to_owned(),
+        name: HUB_NAME.to_owned(),
         partitions,
         key: Bytes::from_static(&[7; HUB_KEY_BYTES]),
         replicas_target: u32::try_from(WISH.target).unwrap_or(0),

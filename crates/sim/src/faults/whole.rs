@@ -64,6 +64,13 @@ pub enum Fault {
         /// In the future.
         ahead: bool,
     },
+    /// Whoever runs the cluster makes a node's fault domain an invalid one for a while.
+    Bar {
+        /// This one.
+        node: usize,
+        /// For so long.
+        ms: u64,
+    },
     /// Whoever runs the cluster drains a node for a while.
     Drain {
         /// This one.
@@ -166,7 +173,8 @@ fn fault(random: &SimEntropy, of: Of) -> Any {
         6 => Any::Isolate { node, ms },
         7 => Any::PowerCut,
         8 => Any::ClockJump { node, forward: random.chance(500), ms: ms * 20 },
-        9..12 => Any::Whole(Fault::Drain { node, ms: ms * 2 }),
+        9..11 => Any::Whole(Fault::Drain { node, ms: ms * 2 }),
+        11 => Any::Whole(Fault::Bar { node, ms: ms * 2 }),
         _ => Any::Whole(Fault::CutSite { site: random.below(of.sites), ms }),
     }
 }

@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::catalog::placement::domains::{self, LEVELS_MAX, Level, prefix};
+use crate::catalog::placement::refused::{Passed, barred};
 use crate::catalog::placement::{Absent, Loads, Wish};
-use crate::catalog::{NodeState, NodeView, Survive};
+use crate::catalog::{NodeState, NodeView, PlacementPolicy, Survive};
 use crate::id::NodeId;
 use crate::mutants;
 
@@ -23,17 +24,25 @@ pub(super) enum Order {
 
 /// What is looked for.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Sought {
+pub(super) struct Sought<'a> {
     pub(super) survive: Survive,
     pub(super) target: usize,
     /// With fewer nodes than this nothing is moved.
     pub(super) min: usize,
     pub(super) order: Order,
+    /// `None`: it is the catalog, which is small and goes where it is needed, room or not.
+    pub(super) policy: Option<&'a PlacementPolicy>,
 }
 
-impl Sought {
-    pub(super) fn of(wish: Wish) -> Self {
-        Self { survive: wish.survive, target: wish.target, min: wish.min, order: Order::KeepFirst }
+impl<'a> Sought<'a> {
+    pub(super) fn of(wish: Wish<'a>) -> Self {
+        Self {
+            survive: wish.survive,
+            target: wish.target,
+            min: wish.min,
+            order: Order::KeepFirst,
+            policy: Some(wish.policy),
+        }
     }
 }
 
@@ -59,6 +68,8 @@ pub(super) struct Hard {
     witnesses: usize,
     /// Pairs of replicas in one domain, for each level from the outside in: least where the spread is even.
     spread: [usize; LEVELS_MAX],
+    /// No replica is where leaders are preferred. It is worth a move, and gives way to all above.
+    lacks_preferred: bool,
 }
 
 #[derive(Debug)]
@@ -96,15 +107,27 @@ pub(super) struct Field<'a> {
     kept: usize,
     order: Order,
     silent: BTreeSet<NodeId>,
+    /// Active nodes that are no candidates, and why.
+    barred: BTreeMap<NodeId, &'static str>,
+    /// Where leaders are preferred.
+    preferred: BTreeSet<NodeId>,
 }
 
 impl<'a> Field<'a> {
     pub(super) fn new(nodes: &'a [NodeView], loads: &Loads, sought: Sought, now: &[NodeId]) -> Self {
-        let Sought { survive, target, min, order } = sought;
+        let Sought { survive, target, min, order, policy } = sought;
+        let (mut others, mut preferred) = (BTreeMap::new(), BTreeSet::new());
         let mut names: BTreeMap<(usize, &str), usize> = BTreeMap::new();
         let level = Level::of(survive);
         let mut candidates: Vec<Candidate<'a>> = Vec::new();
         for node in nodes.iter().filter(|node| node.state == NodeState::Active) {
+            let load = loads.get(&node.id).copied().unwrap_or(0);
+            let is_kept = now.contains(&node.id);
+            if let Some(why) = policy.and_then(|policy| barred(node, policy, loads, now)) {
+                others.insert(node.id, why);
+                continue;
+            }
+            preferred.extend(policy.filter(|policy| policy.prefers(node)).map(|_| node.id));
             // Kinds of names are numbered so that none is taken for another's.
             let mut number = |kind: usize, name: &'a str| {
                 let next = names.len();
@@ -119,15 +142,25 @@ impl<'a> Field<'a> {
                 levels: std::array::from_fn(|depth| number(depth, prefix(path, depth + 1))),
                 is_witness: node.witness && order == Order::KeepFirst,
             };
-            let load = loads.get(&node.id).copied().unwrap_or(0);
-            let is_kept = now.contains(&node.id);
             candidates.push(Candidate { node, place, is_kept, load });
         }
         candidates.sort_by_key(|it| (it.place, !it.is_kept, it.load, it.node.id));
         let kept = candidates.iter().filter(|candidate| candidate.is_kept).count();
         let count = target.min(usable(&candidates));
         let depth = domains::depth(nodes);
-        Self { candidates, level, depth, target, count, min, kept, order, silent: BTreeSet::new() }
+        Self {
+            candidates,
+            level,
+            depth,
+            target,
+            count,
+            min,
+            kept,
+            order,
+            silent: BTreeSet::new(),
+            barred: others,
+            preferred,
+        }
     }
 
     /// Without nodes that nobody hears, as far as that matters already.
@@ -143,6 +176,20 @@ impl<'a> Field<'a> {
     pub(super) fn without(mut self, nodes: &[NodeId]) -> Self {
         self.candidates.retain(|it| it.is_kept || !nodes.contains(&it.node.id));
         self
+    }
+
+    /// The nodes that may not be chosen.
+    pub(super) fn passed(&self, nodes: &[NodeView], absent: &Absent) -> Vec<Passed> {
+        let others = nodes.iter().filter_map(|node| {
+            let is = match node.state {
+                NodeState::Active if absent.is_silent(node.id) => "silent",
+                NodeState::Active => self.barred.get(&node.id)?,
+                NodeState::Draining => "draining",
+                NodeState::Removed => "removed",
+            };
+            Some(Passed { node: node.name.clone(), is })
+        });
+        others.collect()
     }
 
     /// How many nodes there are to choose from.
@@ -264,6 +311,7 @@ impl<'a> Field<'a> {
                 site,
                 witnesses,
                 spread: std::array::from_fn(spread),
+                lacks_preferred: !self.of(chosen).any(|it| self.preferred.contains(&it.node.id)),
             },
             soft: match self.order {
                 Order::KeepFirst => [moves, upgrades],
@@ -305,10 +353,13 @@ impl<'a> Field<'a> {
         chosen.iter().filter_map(|at| self.candidates.get(*at))
     }
 
-    /// How much less a node holds than another, as far as one replica may be moved for it.
+    /// How much less a node holds than another, as far as one replica may be moved for it. From one that
+    /// is over its capacity any move is a relief.
     pub(super) fn relief(&self, out: usize, into: usize) -> u32 {
         let load = |at: usize| self.candidates.get(at).map_or(0, |candidate| candidate.load);
-        load(out).saturating_sub(load(into) + 1)
+        let is_over = self.candidates.get(out).is_some_and(|it| it.node.is_over_capacity(it.load));
+        let from = if is_over { u32::MAX } else { load(out) };
+        from.saturating_sub(load(into) + 1)
     }
 }
 

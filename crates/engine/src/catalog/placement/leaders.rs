@@ -1,8 +1,8 @@
 //! Who should lead each partition: one answer to all who want something of leaders.
 //!
-//! First where a person has put it, then at the site that owns the hub, then on the node that leads least.
-//! The first two are done at once, the last one partition of a hub at a time. Each step makes the leaders
-//! more even, so they come to an end. Arithmetic, as everything here; whoever leads a partition that should
+//! First where a person has put it, then at the site that owns the hub, then in the domain that it prefers, then on
+//! the node that leads least. The first three are done at once, the last one partition of a hub at a time. Each step
+//! makes the leaders more even, so they come to an end. Whoever leads a partition that should
 //! be led elsewhere hands it over (`server`). Not here: the catalog's own leader, which is as good anywhere.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +23,8 @@ pub struct Leadership {
     pub fit: BTreeSet<NodeId>,
     /// The nodes at the site that owns a hub, where that matters.
     pub at_owner: BTreeMap<HubId, BTreeSet<NodeId>>,
+    /// The nodes in the domain where a hub prefers its leaders.
+    pub preferred: BTreeMap<HubId, BTreeSet<NodeId>>,
     /// Where a person wants a partition to be led.
     pub held: BTreeMap<Group, NodeId>,
     /// Leaders may be evened out: none has moved for a while.
@@ -116,9 +118,9 @@ impl Leadership {
         if let Some(held) = held.filter(|held| fit.contains(held)) {
             return [*held].into();
         }
-        let at_owner = self.at_owner.get(&placement.hub);
-        let first: BTreeSet<NodeId> = at_owner.map(|nodes| &fit & nodes).unwrap_or_default();
-        if first.is_empty() { fit } else { first }
+        let wishes =
+            [&self.at_owner, &self.preferred].into_iter().filter_map(|wish| wish.get(&placement.hub));
+        wishes.fold(fit, |fit, wanted| if fit.is_disjoint(wanted) { fit } else { &fit & wanted })
     }
 
     /// To whom a partition could be handed over.

@@ -4,10 +4,11 @@
 //! [`next_moves`] what to change when nodes come and go, and [`outlook`] which failures the layout
 //! survives. Not here: doing it (`PlaceReplicas`, and the leader of each group).
 //!
+//! Only nodes with room, where the hub's policy lets it be, are chosen from.
 //! The rules, in order: the loss of one domain of the level that the hub wants to survive leaves a
 //! majority; no site has a majority; replicas are spread evenly at each level, from the outside in. The
 //! first two hold where the layout allows it, and for them alone one replica may be a witness, which keeps the
-//! log and no rows. Then: few moves, other upgrade domains, nodes with little.
+//! log and no rows. Then: a replica where leaders are preferred, few moves, other upgrade domains, nodes with little.
 
 mod choose;
 mod domains;
@@ -19,15 +20,15 @@ mod silence;
 
 use std::collections::BTreeMap;
 
-use crate::catalog::{HubView, NodeState, NodeView, PlacementView, Survive};
+use crate::catalog::{HubView, NodeState, NodeView, PlacementPolicy, PlacementView, Survive};
 use crate::id::{HubId, NodeId, PartitionId};
 
 use choose::{Field, Order, Sought};
 pub use domains::Level;
 pub use leaders::{HandOver, Leadership};
-pub use moves::{Blocked, Cluster, Move, Plan, Why, blocked_by, next_moves, weakened_by};
+pub use moves::{Blocked, Cluster, Move, Plan, Why, blocked_by, next_moves, obstacle_to, weakened_by};
 pub use outlook::{DomainLoss, GroupOutlook, LevelOutlook, Outlook, outlook};
-pub use refused::{NotPlaced, Passed, Warning, warnings};
+pub use refused::{NotPlaced, Passed, Warning, barred, warnings};
 pub use silence::{Absence, Absent, Silence};
 
 /// Voters of the catalog at most: more make its commits slower and its majority no safer.
@@ -43,7 +44,7 @@ const CATALOG: HubId = HubId(0);
 
 /// What a partition should have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Wish {
+pub struct Wish<'a> {
     /// Which loss it is to survive.
     pub survive: Survive,
     /// So many replicas, if there are as many nodes.
@@ -52,17 +53,20 @@ pub struct Wish {
     pub min: usize,
     /// Somebody has said that one domain of the level to survive is enough.
     pub one_domain_is_fine: bool,
+    /// Where it may be.
+    pub policy: &'a PlacementPolicy,
 }
 
-impl Wish {
+impl<'a> Wish<'a> {
     /// What a hub wants for its partitions.
-    pub fn of(hub: &HubView) -> Self {
+    pub fn of(hub: &'a HubView) -> Self {
         let count = |number| usize::try_from(number).unwrap_or(usize::MAX);
         Self {
             survive: hub.survive,
             target: count(hub.replicas_target),
             min: count(hub.replicas_min),
             one_domain_is_fine: false,
+            policy: &hub.placement,
         }
     }
 }
@@ -92,7 +96,7 @@ pub struct Placed {
 /// `loads` are those without this partition.
 pub fn place(nodes: &[NodeView], loads: &Loads, wish: Wish, now: &[NodeId]) -> Result<Placed, NotPlaced> {
     let field = Field::new(nodes, loads, Sought::of(wish), now);
-    let passed = refused::passed(nodes, &Absent::default());
+    let passed = field.passed(nodes, &Absent::default());
     if !field.is_enough() {
         return Err(NotPlaced::TooFew { needed: wish.min, of: nodes.len(), left: field.usable(), passed });
     }
@@ -148,7 +152,8 @@ fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent:
         few if few < SEEDS_MIN && now.len() >= SEEDS_MIN => now.len(),
         count => count,
     };
-    let sought = Sought { survive: seeds_survive(nodes), target, min: 0, order: Order::UpgradesFirst };
+    let sought =
+        Sought { survive: seeds_survive(nodes), target, min: 0, order: Order::UpgradesFirst, policy: None };
     Field::new(nodes, loads, sought, now).without_silent(absent)
 }
 

@@ -8,11 +8,11 @@
 use std::collections::BTreeSet;
 
 use crate::catalog::placement::choose::{Field, Sought, without};
-use crate::catalog::placement::refused::{NotPlaced, Warning, passed, warnings};
+use crate::catalog::placement::refused::{NotPlaced, Warning, barred, warnings};
 use crate::catalog::placement::{
     Absent, CATALOG, Group, Loads, THIRD, Wish, home, loads, place, seeds_field,
 };
-use crate::catalog::{HubView, NodeState, NodeView, PlacementView};
+use crate::catalog::{HubView, NodeState, NodeView, PlacementPolicy, PlacementView};
 use crate::id::{HubId, NodeId, PartitionId};
 use crate::mutants;
 
@@ -49,7 +49,7 @@ pub struct Move {
 /// What a move is good for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Why {
-    /// A node is drained, or silent for too long.
+    /// A node is drained, silent for too long, or where the hub may not be.
     Leaves,
     /// There are too few replicas.
     Missing,
@@ -127,18 +127,25 @@ pub fn next_moves(cluster: Cluster<'_>, limit: usize) -> Plan {
 pub fn blocked_by(cluster: Cluster<'_>, node: NodeId) -> Vec<Blocked> {
     let mut nodes = cluster.nodes.to_vec();
     nodes.iter_mut().filter(|other| other.id == node).for_each(|other| other.state = NodeState::Draining);
-    let (cluster, loads) = (Cluster { nodes: &nodes, ..cluster }, loads(cluster.placements));
+    let (cluster, mut loads) = (Cluster { nodes: &nodes, ..cluster }, loads(cluster.placements));
     let holds = |placement: &&PlacementView| placement.replicas.iter().any(|replica| replica.node == node);
     let on_it = cluster.placements.iter().filter(holds);
-    on_it.filter_map(|placement| urgency(cluster, &loads, placement).err()).collect()
+    let blocked = on_it.filter_map(|placement| {
+        let blocked = urgency(cluster, &loads, placement).err();
+        // The room that one takes is not there for the next.
+        if let Some((_, nodes)) = step(cluster, &loads, placement) {
+            note(&mut loads, placement, &nodes);
+        }
+        blocked
+    });
+    blocked.collect()
 }
 
 /// What would no longer survive what it is to, if this node were drained.
 pub fn weakened_by(cluster: Cluster<'_>, node: NodeId) -> Vec<(HubId, PartitionId, Warning)> {
     let mut others = cluster.nodes.to_vec();
     others.iter_mut().filter(|other| other.id == node).for_each(|other| other.state = NodeState::Draining);
-    let loads = loads(cluster.placements);
-    let is_fatal = |warning: &Warning| matches!(warning, Warning::DomainIsFatal { .. });
+    let mut loads = loads(cluster.placements);
     let weakened = |placement: &PlacementView| {
         let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;
         let (wish, now) = (Wish { one_domain_is_fine: true, ..Wish::of(hub) }, nodes_of(placement));
@@ -146,10 +153,36 @@ pub fn weakened_by(cluster: Cluster<'_>, node: NodeId) -> Vec<(HubId, PartitionI
             return None;
         }
         let after = place(&others, &loads, wish, &now).ok()?;
+        note(&mut loads, placement, &after.nodes);
         let warning = after.warnings.into_iter().find(is_fatal)?;
         Some((placement.hub, placement.partition, warning))
     };
     cluster.placements.iter().filter_map(weakened).collect()
+}
+
+/// What speaks against another policy for a hub, for people: a partition would not find the nodes that it needs, or
+/// no longer survive what it does.
+pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, policy: &PlacementPolicy) -> Option<String> {
+    let mut loads = loads(cluster.placements);
+    for placement in cluster.placements.iter().filter(|placement| placement.hub == hub.id) {
+        let (partition, now) = (placement.partition, nodes_of(placement));
+        let wish = Wish { policy, min: now.len(), one_domain_is_fine: true, ..Wish::of(hub) };
+        let after = match place(cluster.nodes, &loads, wish, &now) {
+            Ok(after) => after,
+            Err(why) => return Some(format!("partition {partition}: {why}")),
+        };
+        if !warnings(cluster.nodes, &now, wish).iter().any(is_fatal)
+            && let Some(warning) = after.warnings.into_iter().find(is_fatal)
+        {
+            return Some(format!("partition {partition} would survive less: {warning}"));
+        }
+        note(&mut loads, placement, &after.nodes);
+    }
+    None
+}
+
+fn is_fatal(warning: &Warning) -> bool {
+    matches!(warning, Warning::DomainIsFatal { .. })
 }
 
 fn settled(cluster: Cluster<'_>) -> impl Iterator<Item = &PlacementView> {
@@ -181,16 +214,19 @@ fn field<'a>(cluster: Cluster<'a>, loads: &Loads, placement: &PlacementView) -> 
         return Some(seeds_field(cluster.nodes, loads, &now, cluster.absent));
     }
     let wish = Wish::of(cluster.hubs.iter().find(|hub| hub.id == placement.hub)?);
-    let wish = if lacks_third(cluster, wish, &now) { Wish { target: 1, min: 1, ..wish } } else { wish };
+    let wish =
+        if lacks_third(cluster, loads, wish, &now) { Wish { target: 1, min: 1, ..wish } } else { wish };
     Some(Field::new(cluster.nodes, loads, Sought::of(wish), &now).without_silent(cluster.absent))
 }
 
 /// Whether a group that is to have three replicas or more waits for a third node with one. Of two, neither may be
 /// lost: one becomes three at once, and two become one again where there are only two nodes. Where a third is
 /// silent or draining, two stay as they are.
-fn lacks_third(cluster: Cluster<'_>, wish: Wish, now: &[NodeId]) -> bool {
+fn lacks_third(cluster: Cluster<'_>, loads: &Loads, wish: Wish, now: &[NodeId]) -> bool {
     let may_hold = |node: &&NodeView| {
-        node.state == NodeState::Active && cluster.absent.lets_hold(node.id, now.contains(&node.id))
+        node.state == NodeState::Active
+            && cluster.absent.lets_hold(node.id, now.contains(&node.id))
+            && barred(node, wish.policy, loads, now).is_none()
     };
     let nodes = match now.len() {
         0 | 1 => cluster.nodes.iter().filter(may_hold).count(),
@@ -211,7 +247,7 @@ fn urgency(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Re
             return Ok(Some(Why::Leaves));
         }
         let (needed, of, left) = (now.len(), cluster.nodes.len(), field.usable());
-        let why = NotPlaced::TooFew { needed, of, left, passed: passed(cluster.nodes, cluster.absent) };
+        let why = NotPlaced::TooFew { needed, of, left, passed: field.passed(cluster.nodes, cluster.absent) };
         let PlacementView { hub, partition, .. } = *placement;
         return Err(Blocked { hub, partition, node: *node, why });
     }
@@ -239,7 +275,9 @@ fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Optio
     let kept = field.nodes(&stays);
     match why {
         Why::Leaves => {
-            let leaves = *now.iter().find(|node| !kept.contains(node))?;
+            // One that is lost first: there may be no node for a second.
+            let leave = now.iter().copied().filter(|node| !kept.contains(node));
+            let leaves = leave.min_by_key(|node| !cluster.absent.is_replaced(*node))?;
             let others = now.iter().copied().filter(|node| *node != leaves);
             if may_shrink(&field, now.len()) || mutants::active(mutants::DRAINED_WITHOUT_ANOTHER) {
                 return Some((why, others.collect()));
@@ -285,7 +323,9 @@ fn balance(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Op
     let now = field.places(&nodes_of(placement));
     let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;
     // One that waits for a third node stays where it is: the loss of any other does it no harm.
-    if now.len() < placement.replicas.len() || lacks_third(cluster, Wish::of(hub), &nodes_of(placement)) {
+    if now.len() < placement.replicas.len()
+        || lacks_third(cluster, loads, Wish::of(hub), &nodes_of(placement))
+    {
         return None;
     }
     let (hard, upgrades) = (field.cost(&now).hard, field.upgrades(&now));

@@ -4,12 +4,13 @@
 //! are of one level. The one thing to know: a group has at most nine replicas, so only its own domains need
 //! looking at, however many there are.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::catalog::placement::Group;
 use crate::catalog::placement::domains::Level;
 use crate::catalog::placement::refused::{is_fatal, levels};
-use crate::catalog::{NodeState, NodeView, PlacementView};
+use crate::catalog::placement::{Group, Loads, barred, loads};
+use crate::catalog::{HubView, NodeState, NodeView, PlacementView};
 use crate::id::{HubId, NodeId, PartitionId};
 
 /// Pairs of domains that are named; all are counted.
@@ -63,12 +64,17 @@ pub struct DomainLoss {
     pub replicas: usize,
     /// These groups have no majority then.
     pub stops: Vec<(HubId, PartitionId)>,
-    /// There are other nodes for all replicas that go.
+    /// For all replicas that go there are other nodes with room, where their hubs may be.
     pub fits_elsewhere: bool,
 }
 
 /// What the layout survives while these nodes are down.
-pub fn outlook(nodes: &[NodeView], placements: &[PlacementView], down: &BTreeSet<NodeId>) -> Outlook {
+pub fn outlook(
+    nodes: &[NodeView],
+    hubs: &[HubView],
+    placements: &[PlacementView],
+    down: &BTreeSet<NodeId>,
+) -> Outlook {
     let lost = |placement: &PlacementView| {
         placement.replicas.iter().filter(|replica| down.contains(&replica.node)).count()
     };
@@ -84,8 +90,40 @@ pub fn outlook(nodes: &[NodeView], placements: &[PlacementView], down: &BTreeSet
     let going = |placement: &&PlacementView| !is_fatal(lost(placement), placement.replicas.len());
     let living: Vec<(&PlacementView, usize)> =
         placements.iter().filter(going).map(|placement| (placement, lost(placement))).collect();
-    let levels = levels(nodes).into_iter().map(|level| of_level(level, nodes, &living, down)).collect();
+    let is_free = |node: &&NodeView| node.state == NodeState::Active && !down.contains(&node.id);
+    let spare = Spare { nodes: nodes.iter().filter(is_free).collect(), hubs, loads: loads(placements) };
+    let levels =
+        levels(nodes).into_iter().map(|level| of_level(level, nodes, &living, down, &spare)).collect();
     Outlook { groups, levels }
+}
+
+/// Where lost replicas could go.
+struct Spare<'a> {
+    nodes: Vec<&'a NodeView>,
+    hubs: &'a [HubView],
+    loads: Loads,
+}
+
+impl Spare<'_> {
+    /// Whether these groups find all their nodes outside a domain, each taking those with most room.
+    fn suffices(&self, groups: &[&PlacementView], level: Level, lost: &str) -> bool {
+        let mut loads = self.loads.clone();
+        let left: Vec<&NodeView> =
+            self.nodes.iter().copied().filter(|node| level.domain(node) != lost).collect();
+        groups.iter().all(|placement| {
+            let now: Vec<NodeId> = placement.replicas.iter().map(|replica| replica.node).collect();
+            let hub = self.hubs.iter().find(|hub| hub.id == placement.hub);
+            let may_hold =
+                |node: &&NodeView| hub.is_none_or(|hub| barred(node, &hub.placement, &loads, &now).is_none());
+            let (stay, mut others): (Vec<&NodeView>, Vec<&NodeView>) =
+                left.iter().copied().filter(may_hold).partition(|node| now.contains(&node.id));
+            let room = |node: &NodeView| node.room(loads.get(&node.id).copied().unwrap_or(0));
+            others.sort_by_cached_key(|node| Reverse(room(node)));
+            let come = others.get(..now.len() - stay.len());
+            come.into_iter().flatten().for_each(|node| *loads.entry(node.id).or_default() += 1);
+            come.is_some()
+        })
+    }
 }
 
 fn of_level(
@@ -93,6 +131,7 @@ fn of_level(
     nodes: &[NodeView],
     living: &[(&PlacementView, usize)],
     down: &BTreeSet<NodeId>,
+    spare: &Spare<'_>,
 ) -> LevelOutlook {
     let is_named = |node: &&NodeView| level != Level::Site || !node.site.is_empty();
     let domains: BTreeMap<NodeId, &str> =
@@ -108,12 +147,7 @@ fn of_level(
         });
         loss.nodes += 1;
     }
-    let is_free = |node: &&NodeView| node.state == NodeState::Active && !down.contains(&node.id);
-    let elsewhere = |domain: &str| {
-        let others = nodes.iter().filter(is_free).filter(|node| domains.get(&node.id) != Some(&domain));
-        others.count()
-    };
-    let free: BTreeMap<&str, usize> = losses.keys().map(|domain| (*domain, elsewhere(domain))).collect();
+    let mut hit: BTreeMap<&str, Vec<&PlacementView>> = BTreeMap::new();
     let mut pairs: BTreeMap<(&str, &str), BTreeSet<Group>> = BTreeMap::new();
     for (placement, lost) in living {
         let of = placement.replicas.len();
@@ -122,7 +156,7 @@ fn of_level(
         for (at, (domain, count)) in counts.iter().enumerate() {
             if let Some(loss) = losses.get_mut(domain) {
                 loss.replicas += count;
-                loss.fits_elsewhere &= free.get(domain).is_some_and(|free| *free >= of);
+                hit.entry(domain).or_default().push(placement);
                 if is_fatal(lost + count, of) {
                     loss.stops.push(group);
                 }
@@ -133,6 +167,9 @@ fn of_level(
                 }
             }
         }
+    }
+    for (domain, loss) in &mut losses {
+        loss.fits_elsewhere = hit.get(domain).is_none_or(|groups| spare.suffices(groups, level, domain));
     }
     summed(level, losses, &pairs)
 }

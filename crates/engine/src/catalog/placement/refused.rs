@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::catalog::placement::domains::{self, Level};
-use crate::catalog::placement::{Absent, Wish};
-use crate::catalog::{NodeState, NodeView};
+use crate::catalog::placement::{Loads, Wish};
+use crate::catalog::{NodeView, PlacementPolicy};
 use crate::id::NodeId;
 
 /// A node that cannot be chosen, and why.
@@ -15,7 +15,7 @@ use crate::id::NodeId;
 pub struct Passed {
     /// Its name.
     pub node: String,
-    /// What it is: draining, removed, or silent.
+    /// What it is: draining, removed, silent, full, or where the hub may not be.
     pub is: &'static str,
 }
 
@@ -75,18 +75,16 @@ fn write_passed(f: &mut fmt::Formatter<'_>, passed: &[Passed]) -> fmt::Result {
     Ok(())
 }
 
-/// The nodes that may not be chosen.
-pub(super) fn passed(nodes: &[NodeView], absent: &Absent) -> Vec<Passed> {
-    let others = nodes.iter().filter_map(|node| {
-        let is = match node.state {
-            NodeState::Active if absent.is_silent(node.id) => "silent",
-            NodeState::Active => return None,
-            NodeState::Draining => "draining",
-            NodeState::Removed => "removed",
-        };
-        Some(Passed { node: node.name.clone(), is })
-    });
-    others.collect()
+/// Why a node may hold no replica of a hub's partition that is on `now`, as what it is. One that is full keeps what
+/// it has: that goes only where nothing gets worse by it.
+pub fn barred(
+    node: &NodeView,
+    policy: &PlacementPolicy,
+    loads: &Loads,
+    now: &[NodeId],
+) -> Option<&'static str> {
+    let is_full = !now.contains(&node.id) && node.room(loads.get(&node.id).copied().unwrap_or(0)) == 0;
+    policy.bars(&node.fault_domain).or(is_full.then_some("full"))
 }
 
 /// What a layout does not give, although somebody wants it.
@@ -99,6 +97,8 @@ pub enum Warning {
         /// So many there should be.
         target: usize,
     },
+    /// A replica is where its hub may not be.
+    Misplaced(Passed),
     /// The loss of one domain stops the partition.
     DomainIsFatal {
         /// What may be lost.
@@ -118,6 +118,7 @@ impl fmt::Display for Warning {
             Self::FewReplicas { placed, target } => {
                 write!(f, "{placed} replicas where there should be {target}")
             }
+            Self::Misplaced(Passed { node, is }) => write!(f, "a replica is on {node:?}, which is {is}"),
             Self::DomainIsFatal { level, domain, replicas, of } => {
                 let domain = if domain.is_empty() { "without a name" } else { domain.as_str() };
                 write!(f, "the loss of the {level} {domain} takes {replicas} of {of} replicas: no majority")
@@ -132,6 +133,10 @@ pub fn warnings(nodes: &[NodeView], chosen: &[NodeId], wish: Wish) -> Vec<Warnin
     let (placed, target) = (chosen.len(), wish.target);
     if placed < target {
         warnings.push(Warning::FewReplicas { placed, target });
+    }
+    for node in nodes.iter().filter(|node| chosen.contains(&node.id)) {
+        let why = wish.policy.bars(&node.fault_domain);
+        warnings.extend(why.map(|is| Warning::Misplaced(Passed { node: node.name.clone(), is })));
     }
     let level = Level::of(wish.survive);
     for (domain, replicas) in counts(nodes, chosen, level) {

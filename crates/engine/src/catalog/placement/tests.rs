@@ -35,11 +35,12 @@ pub(super) fn node(id: u64, domain: &str, upgrade: &str, site: &str) -> NodeView
         state: NodeState::Active,
         joined: Timestamp::ZERO,
         witness: false,
+        capacity: None,
     }
 }
 
-fn wish(survive: Survive, target: usize) -> Wish {
-    Wish { survive, target, min: 1, one_domain_is_fine: true }
+fn wish(survive: Survive, target: usize) -> Wish<'static> {
+    Wish { survive, target, min: 1, one_domain_is_fine: true, policy: PlacementPolicy::ANYWHERE }
 }
 
 pub(super) fn ids(numbers: &[u64]) -> Vec<NodeId> {
@@ -251,6 +252,7 @@ pub(super) fn hub(id: u32, survive: Survive, target: u32) -> HubView {
         survive,
         replicas_target: target,
         replicas_min: 1,
+        placement: Default::default(),
     }
 }
 
@@ -336,6 +338,37 @@ fn moves_come_to_an_end_and_a_drained_node_holds_nothing_or_says_why() {
         assert_eq!(usize::try_from(held).unwrap(), plan.blocked.len(), "seed {seed}: {:?}", plan.blocked);
         assert_eq!(foreseen.is_empty(), plan.blocked.is_empty(), "seed {seed}");
     }
+}
+
+#[test]
+fn no_move_goes_where_a_hub_may_not_be_or_to_a_full_node_and_moves_come_to_an_end() {
+    let mut moved = 0;
+    for seed in 0..300 {
+        let mut dice = Dice(seed);
+        let mut nodes = topology(&mut dice, 9, seed % 2 == 0);
+        let mut hubs = [hub(1, survive(&mut dice), 3)];
+        let mut placements: Vec<_> = (0..6).map(|partition| placement(1, partition, &ids(&[1]))).collect();
+        settle(seed, &nodes, &hubs, &mut placements);
+        let before = loads(&placements);
+        for node in &mut nodes {
+            node.capacity = u32::try_from(dice.below(12)).ok().filter(|capacity| *capacity < 6);
+        }
+        let mut zone = || format!("/r{}/z{}", dice.below(3), dice.below(3));
+        let required = if seed % 3 == 0 { vec!["/r0".to_owned(), zone()] } else { Vec::new() };
+        hubs[0].placement =
+            PlacementPolicy { required, invalid: vec![zone()], preferred_leader: Some(zone()) };
+        let plan = settle(seed, &nodes, &hubs, &mut placements);
+        let after = loads(&placements);
+        moved += usize::from(before != after);
+        for node in &nodes {
+            let [had, has] = [&before, &after].map(|loads| loads.get(&node.id).copied().unwrap_or(0));
+            let is_barred = hubs[0].placement.bars(&node.fault_domain).is_some();
+            assert!(has <= had || !(is_barred || node.is_over_capacity(has)), "seed {seed}: {node:?}");
+            let told = u32::try_from(plan.blocked.len()).unwrap();
+            assert!(!is_barred || has <= told, "seed {seed}: {node:?} keeps replicas without a word");
+        }
+    }
+    assert!(moved > 100, "{moved} layouts changed");
 }
 
 #[test]
@@ -434,7 +467,7 @@ fn the_outlook_is_what_losing_each_domain_and_each_two_shows() {
         };
         let placements: Vec<PlacementView> = (0..3).map(|at| placement(1, at, &random(&mut dice))).collect();
         let down: BTreeSet<NodeId> = random(&mut dice).into_iter().take(dice.below(2)).collect();
-        let found = outlook(&nodes, &placements, &down);
+        let found = outlook(&nodes, &[], &placements, &down);
         let stopped = |lost: &dyn Fn(NodeId) -> bool| -> BTreeSet<u32> {
             let ends = |placement: &&PlacementView| {
                 let living = placement.replicas.iter().filter(|replica| !lost(replica.node)).count();
@@ -465,5 +498,20 @@ fn the_outlook_is_what_losing_each_domain_and_each_two_shows() {
             let living = living.filter(|replica| !down.contains(&replica.node)).count();
             assert_eq!(group.losses, (living + 1).saturating_sub(group.replicas / 2 + 1), "seed {seed}");
         }
+    }
+}
+
+#[test]
+fn what_leaves_a_node_fits_elsewhere_only_with_room_for_all_of_it_where_its_hub_may_be() {
+    let placements = [0, 1].map(|partition| placement(1, partition, &ids(&[1, 2, 3])));
+    for (capacity, invalid, stay) in [(2, "/none", 0), (1, "/none", 1), (2, "/z4", 2)] {
+        let mut nodes: Vec<NodeView> = (1..=4).map(|id| node(id, &format!("/z{id}"), "", "")).collect();
+        let mut hubs = [hub(1, Survive::Host, 3)];
+        (nodes[3].capacity, hubs[0].placement.invalid) = (Some(capacity), vec![invalid.to_owned()]);
+        let found = outlook(&nodes, &hubs, &placements, &BTreeSet::new());
+        assert_eq!(found.levels[0].domains[0].fits_elsewhere, stay == 0);
+        let (changing, absent) = (&BTreeSet::new(), &Absent::default());
+        let cluster = Cluster { nodes: &nodes, hubs: &hubs, placements: &placements, changing, absent };
+        assert_eq!(blocked_by(cluster, NodeId(1)).len(), stay);
     }
 }

@@ -10,7 +10,13 @@ use super::tests::{Dice, hub, ids, node, placement};
 use super::*;
 use crate::catalog::WITNESSES_FROM;
 
-const WISH: Wish = Wish { survive: Survive::Host, target: 3, min: 2, one_domain_is_fine: false };
+const WISH: Wish = Wish {
+    survive: Survive::Host,
+    target: 3,
+    min: 2,
+    one_domain_is_fine: false,
+    policy: PlacementPolicy::ANYWHERE,
+};
 
 /// Nodes at these sites, numbered from 1; `*`: a witness.
 fn nodes(sites: &str) -> Vec<NodeView> {

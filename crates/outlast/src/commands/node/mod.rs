@@ -8,7 +8,7 @@ mod queued;
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
-use serde_json::Value;
+use serde_json::{Value, json};
 use server::observe::codes;
 
 use crate::api::{Api, note, path};
@@ -37,6 +37,17 @@ pub(crate) enum Node {
         /// Change nothing, only say whether something speaks against it
         #[arg(long)]
         dry_run: bool,
+    },
+    /// Say how many replicas a node may hold
+    Capacity {
+        /// Its number or name
+        node: String,
+        /// So many, the catalog's included
+        #[arg(long, value_name = "COUNT", required_unless_present = "unlimited")]
+        replicas: Option<u32>,
+        /// Any number again
+        #[arg(long, conflicts_with = "replicas")]
+        unlimited: bool,
     },
     /// Let replicas be put on a node again
     Resume {
@@ -75,7 +86,7 @@ const COLUMNS: &[Column] = &[
     column("SILENT", |node, look| cell::time(&node["silent_since"], look)),
     column("REPLACED", |node, look| cell::time(&node["replaced_at"], look)),
     column("FAULT DOMAIN", |node, _| cell::plain(&node["fault_domain"])),
-    column("REPLICAS", |node, _| cell::plain(&node["replicas"])),
+    column("REPLICAS", |node, _| held(node)),
     column("QUEUED", |node, _| cell::plain(&node["queued"])),
     column("ADDRESS", |node, _| cell::plain(&node["address"])),
     wide("UPGRADE DOMAIN", |node, _| cell::plain(&node["upgrade_domain"])),
@@ -94,6 +105,12 @@ fn state(node: &Value) -> String {
     if is_witness { "witness".to_owned() } else { cell::plain(&node["state"]) }
 }
 
+/// How many replicas it holds, and of how many that it may.
+fn held(node: &Value) -> String {
+    let of = node["capacity"].as_u64().map(|capacity| format!(" of {capacity}"));
+    cell::plain(&node["replicas"]) + &of.unwrap_or_default()
+}
+
 impl Node {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let api = Api::of(global);
@@ -110,8 +127,7 @@ impl Node {
             Self::Queued(queued) => return queued.run(global).await,
             Self::Show { node } => api.get(&at(&node)).await?,
             Self::Drain { node, force, dry_run } => {
-                let yes = |is: bool| is.then(|| "true".to_owned());
-                let query = path::query(&[("force", yes(force)), ("dry_run", yes(dry_run))]);
+                let query = path::flags(&[("force", force), ("dry_run", dry_run)]);
                 let drained = api.post(&(at(&node) + "/drain" + &query), None).await?;
                 let what = if dry_run {
                     "could be drained"
@@ -128,10 +144,13 @@ impl Node {
                 tell(global, &removed, "is removed for good: its process can be stopped");
                 removed
             }
+            Self::Capacity { node, replicas, unlimited: _ } => {
+                api.put(&(at(&node) + "/capacity"), &json!({ "replicas": replicas })).await?
+            }
             Self::Resume { node } => api.post(&(at(&node) + "/resume"), None).await?,
             Self::Remove { node, force, consent } => {
                 consent.check(&format!("remove node {node:?} from the cluster for good"))?;
-                let query = path::query(&[("force", force.then(|| "true".to_owned()))]);
+                let query = path::flags(&[("force", force)]);
                 let removed = api.delete(&(at(&node) + &query)).await?;
                 tell(global, &removed, "is removed for good");
                 removed

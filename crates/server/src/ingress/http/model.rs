@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use super::cluster::constraints::HubPlacement;
 use super::leases::HubOwnership;
 use super::looks::AsOf;
 
@@ -143,6 +144,9 @@ pub struct Hub {
     pub survive: HubSurvive,
     /// How many replicas each partition should have.
     pub replicas: u32,
+    /// Where they may be; anywhere where absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub placement: Option<HubPlacement>,
     /// When it was created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created_at: Option<String>,
@@ -272,6 +276,8 @@ pub struct NewHub {
     /// Create it although all nodes are in one domain of the level to survive.
     #[serde(default)]
     pub one_domain_is_fine: bool,
+    /// Where its replicas may be; anywhere where absent.
+    pub placement: Option<HubPlacement>,
 }
 
 /// The greatest loss that a hub's partitions are to survive, where the cluster has enough nodes.
@@ -287,7 +293,7 @@ pub enum HubSurvive {
 }
 
 /// JSON does not tell 8 from 8.0.
-fn whole_number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {
+pub(super) fn whole_number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {
     let Some(number) = Option::<serde_json::Number>::deserialize(from)? else { return Ok(None) };
     let text = number.to_string();
     let whole = text.strip_suffix(".0").unwrap_or(&text).parse();

@@ -146,6 +146,7 @@ impl NodeApi {
             survive: new.survive.map_or(Survive::Host, shapes::survive_of),
             target: new.replicas,
             one_domain_is_fine: new.one_domain_is_fine,
+            policy: new.placement.clone().map(Into::into),
         };
         ((partitions, mode), wanted)
     }

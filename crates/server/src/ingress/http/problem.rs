@@ -129,6 +129,7 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::SPECIFICATION_CONTRADICTED, StatusCode::CONFLICT),
     (&codes::APPROVAL_MISSING, StatusCode::CONFLICT),
     (&codes::APPROVAL_IMPOSSIBLE, StatusCode::CONFLICT),
+    (&codes::PLACEMENT_POLICY_REFUSED, StatusCode::CONFLICT),
     (&codes::REPLICAS_STAY, StatusCode::CONFLICT),
     (&codes::NODES_OLDER, StatusCode::CONFLICT),
     (&codes::INBOX_FULL, StatusCode::TOO_MANY_REQUESTS),

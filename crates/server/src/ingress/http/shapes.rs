@@ -15,6 +15,7 @@ use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
 use serde_json::value::RawValue;
 
+use super::cluster::constraints::HubPlacement;
 use super::leases::ownership;
 use super::model::{
     Failure, HistoryEvent, Hub, HubMode, HubOwner, HubState, HubSurvive, HubWorkers, Instance, Status,
@@ -93,6 +94,7 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
         },
         survive: survive(view.survive),
         replicas: view.replicas_target,
+        placement: HubPlacement::of(&view.placement),
         created_at: Some(time(view.created)),
         deleted_at: view.deleted.map(time),
         kept_until: view.kept_until().map(time),

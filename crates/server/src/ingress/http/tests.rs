@@ -114,6 +114,7 @@ fn natural_reply(instance: Option<&Instance>, id: InstanceId, command: &Command)
 fn hub(name: &str, state: HubState) -> Hub {
     let instances = (state == HubState::Active).then(|| BTreeMap::from([(Status::Running, 3)]));
     Hub {
+        placement: None,
         owner: None,
         workers: Vec::new(),
         name: name.to_owned(),

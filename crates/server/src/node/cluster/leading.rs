@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::catalog::placement::{Absent, HandOver, Leadership};
-use engine::catalog::{Lease, Ownership};
+use engine::catalog::{HubView, Lease, Ownership};
 use engine::id::{HubId, NodeId, PartitionId};
 
 use super::leases::sites::Seen;
@@ -68,12 +68,17 @@ impl Leaders {
             self.known.clone_from(&leaders);
         }
         let one_site = leases.iter().filter(|lease| lease.policy.ownership() == Ownership::OneSite);
+        let preferred = |hub: &HubView| {
+            let nodes = layout.nodes.iter().filter(|node| hub.placement.prefers(node));
+            (hub.id, nodes.map(|node| node.id).collect())
+        };
         let leadership = Leadership {
             leaders,
             fit: seen.sites().flat_map(|site| seen.at(site)).collect(),
             at_owner: one_site
                 .map(|lease| (HubId(lease.hub), seen.at(lease.given().1.site).collect()))
                 .collect(),
+            preferred: layout.hubs.iter().map(preferred).collect(),
             held,
             is_calm: self.since + CALM <= now,
         };

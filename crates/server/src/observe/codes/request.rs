@@ -313,6 +313,11 @@ super::codes! { REQUEST_CODES
         "Nothing was changed. Everything else goes on: versions next to each other work together."
         "Bring all nodes to the same version and wait until `outlast node list` shows none as silent."
     }
+    Error PLACEMENT_POLICY_REFUSED "OL-2088" "the task hub cannot be kept to these domains" {
+        "A task hub was to be only in some fault domains, never in some, or led in one. One of them is no path or has no node, too few nodes would be left, or a partition would survive less. The message says which."
+        "Nothing was changed."
+        "`outlast node list` shows the domains. Correct the name or add nodes. `outlast hub place` takes `--force`: then what has nowhere to go stays until there is a node for it."
+    }
     Error REPLICAS_STAY "OL-2086" "the partition's replicas stay where they are" {
         "A partition was to get a replica on a node, or a new one in the place of one, and something speaks against it: the message says what."
         "Nothing was changed."

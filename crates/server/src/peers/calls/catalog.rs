@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use engine::catalog::{
-    HubView, Lease, Mode, NodeState, NodeView, PlacementView, Refusal, ReplicaView, Reply, Survive,
+    HubView, Lease, Mode, NodeState, NodeView, PlacementPolicy, PlacementView, Refusal, ReplicaView, Reply,
+    Survive,
 };
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::partition::command::Moment;
@@ -92,6 +93,8 @@ pub(super) struct WireHub {
     replicas_target: u32,
     #[prost(uint32, tag = "10")]
     replicas_min: u32,
+    #[prost(message, required, tag = "11")]
+    placement: PlacementPolicy,
 }
 
 /// A node as it stands.
@@ -119,6 +122,8 @@ pub(super) struct WireNode {
     joined: Moment,
     #[prost(bool, tag = "11")]
     witness: bool,
+    #[prost(uint32, optional, tag = "12")]
+    capacity: Option<u32>,
 }
 
 /// Where the replicas of one partition are to be.
@@ -190,6 +195,7 @@ impl From<&HubView> for WireHub {
             survive: hub.survive.into(),
             replicas_target: hub.replicas_target,
             replicas_min: hub.replicas_min,
+            placement: hub.placement.clone(),
         }
     }
 }
@@ -211,6 +217,7 @@ impl WireHub {
                 .map_err(|_| Malformed("a hub that is to survive something unknown"))?,
             replicas_target: self.replicas_target,
             replicas_min: self.replicas_min,
+            placement: self.placement,
         })
     }
 }
@@ -229,6 +236,7 @@ impl From<&NodeView> for WireNode {
             state: node.state.into(),
             joined: node.joined.into(),
             witness: node.witness,
+            capacity: node.capacity,
         }
     }
 }
@@ -247,6 +255,7 @@ impl WireNode {
             state: NodeState::try_from(self.state).map_err(|_| Malformed("a node in an unknown state"))?,
             joined: self.joined.into(),
             witness: self.witness,
+            capacity: self.capacity,
         })
     }
 }

@@ -90,6 +90,10 @@ fn hub() -> HubView {
         survive: Survive::try_from(1).expect("the second"),
         replicas_target: 3,
         replicas_min: 2,
+        placement: engine::catalog::PlacementPolicy {
+            required: vec!["/eu".to_owned()],
+            ..Default::default()
+        },
     }
 }
 
@@ -106,6 +110,7 @@ fn node() -> NodeView {
         state: NodeState::try_from(1).expect("the second"),
         joined: at(1),
         witness: true,
+        capacity: Some(40),
     }
 }
 

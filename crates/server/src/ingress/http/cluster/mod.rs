@@ -3,6 +3,7 @@
 //! `routes` and `replicas` are the handlers, `shaped` makes shapes of the catalog's views. Not here: choosing nodes
 //! (`engine::catalog::placement`), and the members that a group has by now: what is shown is what is wanted.
 
+pub(super) mod constraints;
 pub(super) mod replicas;
 pub(super) mod routes;
 mod shaped;
@@ -44,6 +45,9 @@ pub struct ClusterNode {
     pub labels: BTreeMap<String, String>,
     /// How many replicas are placed on it.
     pub replicas: u32,
+    /// How many it may hold; any number where absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<u32>,
     /// How many writes it has queued until their partitions have a leader, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queued: Option<u32>,
@@ -179,7 +183,7 @@ pub struct DomainPlan {
     pub replicas: usize,
     /// So many partitions have no majority then; the catalog counts as one.
     pub stops: usize,
-    /// Whether there are other nodes for all replicas that go.
+    /// Whether all replicas that go find other nodes with room, where their task hubs may be.
     pub fits_elsewhere: bool,
 }
 

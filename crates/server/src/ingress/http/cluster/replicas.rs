@@ -5,7 +5,7 @@
 
 use axum::Json as JsonBody;
 use axum::extract::State;
-use engine::catalog::placement::{Wish, warnings};
+use engine::catalog::placement::{Wish, barred, loads, warnings};
 use engine::catalog::{Command, HubView, NodeState, NodeView, PlaceReplicas, PlacementView, Reply};
 use engine::id::{NodeId, PartitionId};
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use super::super::App;
 use super::super::extract::Params;
 use super::super::problem::Problem;
 use super::Partition;
-use super::routes::{PartitionPath, find, partition};
+use super::routes::{PartitionPath, find, find_hub, partition};
 use crate::ingress::auth::{Action, Resource};
 use crate::node::access::audited;
 use crate::node::cluster::mending::without;
@@ -110,9 +110,7 @@ fn settled<'a>(
     name: &str,
     number: u32,
 ) -> Result<(&'a HubView, &'a PlacementView), Problem> {
-    let hub = layout.hubs.iter().find(|hub| hub.name == name);
-    let hub =
-        hub.ok_or_else(|| Problem::new(&codes::HUB_NOT_FOUND, format!("there is no task hub {name:?}")))?;
+    let hub = find_hub(layout, name)?;
     let none = || Problem::new(&codes::PARTITION_NOT_FOUND, format!("{name:?} has no partition {number}"));
     let placement = layout.placement(hub.id, PartitionId(number)).ok_or_else(none)?;
     let placed: Vec<u64> = placement.replicas.iter().map(|replica| replica.replica).collect();
@@ -142,6 +140,9 @@ fn with(
     }
     if layout.absent.nodes.contains_key(&node.id) {
         return Err(format!("no node hears {name}"));
+    }
+    if let Some(why) = barred(node, &hub.placement, &loads(&layout.placements), &[]) {
+        return Err(format!("{name} is {why}"));
     }
     match gone {
         Some(gone) if !has(gone) => return Err(format!("{} has no replica of it", gone.name)),

@@ -8,7 +8,7 @@ use axum::Json as JsonBody;
 use axum::extract::{FromRequestParts, State};
 use engine::catalog::placement::{Cluster, blocked_by, loads, weakened_by};
 use engine::catalog::{
-    Command, Lease, NodeState, NodeView, Ownership, PlacementView, RemoveNode, SetNodeState,
+    Command, HubView, Lease, NodeState, NodeView, Ownership, PlacementView, RemoveNode, SetNodeState,
 };
 use engine::id::{HubId, NodeId, PartitionId};
 use http::request::Parts;
@@ -31,7 +31,7 @@ const REASONS_MAX: usize = 3;
 
 /// `{node}` of a path: a number or a name.
 #[derive(Debug)]
-pub(in super::super) struct NodePath(String);
+pub(in super::super) struct NodePath(pub(super) String);
 
 impl<S: Send + Sync> FromRequestParts<S> for NodePath {
     type Rejection = Problem;
@@ -62,6 +62,11 @@ pub(in super::super) fn find<'a>(layout: &'a Layout, text: &str) -> Result<&'a N
     let by_number = layout.nodes.iter().find(|node| Some(node.id) == number);
     let found = by_number.or_else(|| layout.nodes.iter().find(|node| node.name == text));
     found.ok_or_else(|| Problem::new(&codes::NODE_NOT_FOUND, format!("there is no node {text:?}")))
+}
+
+pub(in super::super) fn find_hub<'a>(layout: &'a Layout, name: &str) -> Result<&'a HubView, Problem> {
+    let found = layout.hubs.iter().find(|hub| hub.name == name);
+    found.ok_or_else(|| Problem::new(&codes::HUB_NOT_FOUND, format!("there is no task hub {name:?}")))
 }
 
 /// All nodes of the cluster.
@@ -322,11 +327,7 @@ fn cannot_lead(layout: &Layout, placement: &PlacementView, node: &NodeView, leas
 }
 
 fn of_hub(layout: &Layout, name: &str) -> Result<Vec<Partition>, Problem> {
-    let hub = layout
-        .hubs
-        .iter()
-        .find(|hub| hub.name == name)
-        .ok_or_else(|| Problem::new(&codes::HUB_NOT_FOUND, format!("there is no task hub {name:?}")))?;
+    let hub = find_hub(layout, name)?;
     let placements = layout.placements.iter().filter(|placement| placement.hub == hub.id);
     Ok(placements.map(|placement| shaped::partition(placement, layout)).collect())
 }

@@ -45,6 +45,7 @@ pub(super) fn node(view: &NodeView, layout: &Layout, loads: &Loads) -> ClusterNo
         site: said(&view.site),
         labels: view.labels.clone(),
         replicas: loads.get(&view.id).copied().unwrap_or(0),
+        capacity: view.capacity,
         queued: layout.queued.get(&view.id).copied().filter(|queued| *queued > 0),
         incarnation: view.incarnation,
         joined_at: time(view.joined),
@@ -123,7 +124,7 @@ pub(super) fn hub_name(layout: &Layout, id: HubId) -> Option<String> {
 
 pub(super) fn plan(layout: &Layout) -> ClusterPlan {
     let down = layout.absent.nodes.keys().copied().collect();
-    let seen = outlook(&layout.nodes, &voting(layout), &down);
+    let seen = outlook(&layout.nodes, &layout.hubs, &voting(layout), &down);
     let next = next_moves(layout.cluster(&BTreeSet::new()), NAMED_MAX);
     ClusterPlan {
         schema: SCHEMA,

@@ -33,6 +33,7 @@ pub(in super::super) fn layout() -> Layout {
         state: NodeState::Active,
         joined: Timestamp::ZERO,
         witness: false,
+        capacity: None,
     };
     let placement = |hub, partition, nodes: &[u64]| PlacementView {
         hub: HubId(hub),
@@ -53,6 +54,7 @@ pub(in super::super) fn layout() -> Layout {
         survive: Survive::Zone,
         replicas_target: 3,
         replicas_min: 2,
+        placement: Default::default(),
     };
     Layout {
         charter: Charter::default(),

@@ -38,6 +38,9 @@ pub(in super::super) async fn create(
     if new.replicas.is_some_and(|replicas| !(1..=9).contains(&replicas)) {
         return Err(Problem::new(&codes::BODY_INVALID, "replicas is not 1 to 9"));
     }
+    if let Some(placement) = &new.placement {
+        placement.validate(&app.backend.layout().await?)?;
+    }
     let hub = app.backend.create_hub(new, app.caller()?.name().to_owned()).await?;
     // A hub's name has only letters that need no encoding.
     let place = format!("/api/v1/hubs/{}", hub.name);

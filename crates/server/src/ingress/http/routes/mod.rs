@@ -10,11 +10,11 @@ pub(super) mod node;
 #[cfg(test)]
 mod tests;
 
-use axum::routing::{MethodRouter, delete, get, post};
+use axum::routing::{MethodRouter, delete, get, post, put};
 
 use super::App;
 use super::access::routes as access;
-use super::cluster::{replicas, routes as cluster};
+use super::cluster::{constraints, replicas, routes as cluster};
 use super::entities::routes as entities;
 use super::feed::routes as feed;
 use super::leases::routes as leases;
@@ -43,6 +43,7 @@ pub(super) fn table() -> Vec<(&'static str, MethodRouter<App>)> {
         ("/api/v1/hubs", get(hubs::list).post(hubs::create)),
         ("/api/v1/hubs/{hub}", get(hubs::show).delete(hubs::delete)),
         ("/api/v1/hubs/{hub}/undelete", post(hubs::undelete)),
+        ("/api/v1/hubs/{hub}/placement", put(constraints::place)),
         ("/api/v1/hubs/{hub}/partitions", get(cluster::partitions)),
         ("/api/v1/hubs/{hub}/partitions/{partition}", get(cluster::partition)),
         ("/api/v1/hubs/{hub}/partitions/{partition}/move-leader", post(cluster::move_leader)),
@@ -58,6 +59,7 @@ pub(super) fn table() -> Vec<(&'static str, MethodRouter<App>)> {
         ("/api/v1/cluster/break-lock", post(specification::break_lock)),
         ("/api/v1/nodes", get(cluster::list)),
         ("/api/v1/nodes/{node}", get(cluster::show).delete(cluster::remove)),
+        ("/api/v1/nodes/{node}/capacity", put(constraints::limit)),
         ("/api/v1/nodes/{node}/drain", post(cluster::drain)),
         ("/api/v1/nodes/{node}/resume", post(cluster::resume)),
         (

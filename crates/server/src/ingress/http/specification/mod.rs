@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::cluster::constraints::{HubPlacement, NodeCapacity};
 use super::leases::{HubFailBack, HubOtherApps, HubOwnership, HubWorkerGrant};
 use super::model::{HubMode, HubSurvive};
 
@@ -47,6 +48,8 @@ pub struct WantedHub {
     pub replicas: Option<u32>,
     /// Create it although all nodes are in one domain of the level to survive.
     pub one_domain_is_fine: bool,
+    /// Where its replicas may be, as a whole.
+    pub placement: Option<HubPlacement>,
     /// What is wanted of its lease.
     pub lease: Option<WantedLease>,
 }
@@ -82,7 +85,9 @@ pub struct WantedLease {
 #[serde(deny_unknown_fields)]
 pub struct WantedNode {
     /// Whether it is to hold replicas.
-    pub state: WantedNodeState,
+    pub state: Option<WantedNodeState>,
+    /// How much it may hold.
+    pub capacity: Option<NodeCapacity>,
 }
 
 /// Whether a node is to hold replicas.
@@ -125,7 +130,8 @@ pub struct Planned {
 /// One change.
 #[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct PlannedChange {
-    /// `create-hub`, `delete-hub`, `undelete-hub`, `set-lease-policy`, `drain-node`, `resume-node` or `set-charter`.
+    /// `create-hub`, `delete-hub`, `undelete-hub`, `set-lease-policy`, `set-placement`, `drain-node`, `resume-node`,
+    /// `set-capacity` or `set-charter`.
     pub verb: &'static str,
     /// The task hub or the node, or `cluster`.
     pub on: String,

@@ -5,19 +5,20 @@
 use std::collections::BTreeSet;
 
 use engine::catalog::{
-    Charter, Command, DeleteHub, HubView, LeasePolicy, Lock, NodeState, Ownership, SetCharter,
-    SetLeasePolicy, SetNodeState, UndeleteHub, WorkerGrant,
+    Charter, Command, DeleteHub, HubView, LeasePolicy, Lock, NodeState, NodeView, Ownership, PlacementPolicy,
+    SetCharter, SetLeasePolicy, SetNodeCapacity, SetNodeState, SetPlacementPolicy, UndeleteHub, WorkerGrant,
 };
 use engine::time::Timestamp;
 
 use super::super::App;
+use super::super::cluster::constraints::objection;
 use super::super::cluster::routes::{find, has_room};
 use super::super::extract::parse_time;
 use super::super::leases::{NewLeasePolicy, PAUSE_MAX, check_site, merged};
 use super::super::model::NewHub;
 use super::super::problem::Problem;
 use super::super::shapes;
-use super::{PlannedChange, Specification, WantedHub, WantedLease, WantedNode, WantedNodeState};
+use super::{PlannedChange, Specification, WantedHub, WantedLease, WantedNodeState};
 use crate::node::access::deed;
 use crate::node::layout::Layout;
 use crate::observe::codes;
@@ -32,7 +33,9 @@ pub(super) async fn plan(app: &App, layout: &Layout, wanted: &Specification) -> 
         steps.extend(plan_hub(app, layout, (name, hub)).await?);
     }
     for (name, node) in &wanted.nodes {
-        steps.extend(plan_node(layout, (name, node))?);
+        let known = find(layout, name)?;
+        steps.extend(node.state.and_then(|state| plan_state(layout, known, state)));
+        steps.extend(node.capacity.and_then(|capacity| plan_capacity(known, capacity.replicas)));
     }
     steps.extend(plan_charter(&layout.charter, wanted));
     Ok(steps)
@@ -66,13 +69,26 @@ async fn plan_hub(
     } else if let Some(lease) = &wanted.lease {
         steps.extend(plan_lease(app, layout, (name, lease)).await?);
     }
+    if let Some(placement) = &wanted.placement {
+        steps.extend(plan_placement(layout, known, placement.parse()?));
+    }
     Ok(steps)
+}
+
+fn plan_placement(layout: &Layout, hub: &HubView, policy: PlacementPolicy) -> Option<Step> {
+    if policy == hub.placement {
+        return None;
+    }
+    let (detail, danger) = (policy.to_string(), objection(layout, hub, &policy));
+    let set = Command::SetPlacementPolicy(SetPlacementPolicy { name: hub.name.clone(), policy });
+    Some(step(("set-placement", &hub.name), detail, danger, set))
 }
 
 async fn create(app: &App, layout: &Layout, (name, wanted): (&String, &WantedHub)) -> Result<Step, Problem> {
     if wanted.replicas.is_some_and(|replicas| !(1..=9).contains(&replicas)) {
         return Err(Problem::new(&codes::BODY_INVALID, format!("replicas of {name} is not 1 to 9")));
     }
+    wanted.placement.iter().try_for_each(|placement| placement.validate(layout))?;
     let new = NewHub {
         name: name.to_owned(),
         partitions: wanted.partitions,
@@ -80,9 +96,11 @@ async fn create(app: &App, layout: &Layout, (name, wanted): (&String, &WantedHub
         survive: wanted.survive,
         replicas: wanted.replicas,
         one_domain_is_fine: wanted.one_domain_is_fine,
+        placement: wanted.placement.clone(),
     };
     let mut hub = app.backend.new_hub(new).await?;
     let mut detail = format!("{} partitions", hub.partitions);
+    detail.extend(hub.placement.iter().map(|policy| format!(", {policy}")));
     if let Some(lease) = &wanted.lease {
         let before = hub.policy.take().unwrap_or_default();
         hub.policy = Some(policy(layout, before, lease, app.backend.wall())?);
@@ -177,21 +195,27 @@ fn told(wanted: &WantedLease) -> String {
     said.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
 }
 
-fn plan_node(layout: &Layout, (name, wanted): (&String, &WantedNode)) -> Result<Option<Step>, Problem> {
-    let node = find(layout, name)?;
-    let (state, verb) = match wanted.state {
+fn plan_capacity(node: &NodeView, capacity: Option<u32>) -> Option<Step> {
+    let detail =
+        capacity.map_or_else(|| "any number of replicas".to_owned(), |count| format!("{count} replicas"));
+    let set = Command::SetNodeCapacity(SetNodeCapacity { node: node.id.0, capacity });
+    (node.capacity != capacity).then(|| step(("set-capacity", &node.name), detail, None, set))
+}
+
+fn plan_state(layout: &Layout, node: &NodeView, wanted: WantedNodeState) -> Option<Step> {
+    let (state, verb) = match wanted {
         WantedNodeState::Active => (NodeState::Active, "resume-node"),
         WantedNodeState::Draining => (NodeState::Draining, "drain-node"),
     };
     if node.state == state {
-        return Ok(None);
+        return None;
     }
-    let danger = match wanted.state {
+    let danger = match wanted {
         WantedNodeState::Active => None,
         WantedNodeState::Draining => has_room(layout, node).err().map(|problem| problem.detail().to_owned()),
     };
     let set = Command::SetNodeState(SetNodeState { node: node.id.0, state: state.into() });
-    Ok(Some(step((verb, name), String::new(), danger, set)))
+    Some(step((verb, &node.name), String::new(), danger, set))
 }
 
 fn plan_charter(charter: &Charter, wanted: &Specification) -> Option<Step> {

@@ -80,6 +80,7 @@ fn alone(id: NodeId, site: &str) -> NodeView {
         state: NodeState::Active,
         joined: Timestamp::ZERO,
         witness: false,
+        capacity: None,
     }
 }
 

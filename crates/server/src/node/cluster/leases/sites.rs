@@ -99,6 +99,7 @@ pub(in super::super) mod tests {
             state: NodeState::Active,
             joined: Timestamp::ZERO,
             witness: false,
+            capacity: None,
         }
     }
 

@@ -1,0 +1,140 @@
+//! What operators want of placement: in which fault domains a hub may be, and how much a node may hold.
+//!
+//! Not here: choosing nodes by it (`placement`). The one thing to know: `apply` itself refuses a new replica where its
+//! hub may not be, so a move that was decided before the policy changed brings no data there.
+
+use std::fmt;
+
+use crate::catalog::rows::node_key;
+use crate::catalog::{NodeView, Refusal, Reply, State, is_domain_path};
+use crate::mutants;
+use crate::rows::Loaded;
+
+/// Domains that a policy names in all.
+const DOMAINS_MAX: usize = 64;
+
+/// Where a hub's replicas may be, witnesses included. A domain is a path like `/region/zone` and holds all below it.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct PlacementPolicy {
+    /// Only in these; none: anywhere.
+    #[prost(string, repeated, tag = "1")]
+    pub required: Vec<String>,
+    /// Never in these, also where they are within a required one.
+    #[prost(string, repeated, tag = "2")]
+    pub invalid: Vec<String>,
+    /// Where its partitions are led while nothing else speaks against it.
+    #[prost(string, optional, tag = "3")]
+    pub preferred_leader: Option<String>,
+}
+
+impl PlacementPolicy {
+    /// Nothing is wanted.
+    pub const ANYWHERE: &Self = &Self { required: Vec::new(), invalid: Vec::new(), preferred_leader: None };
+
+    /// Why no replica may be in this fault domain, as what a node there is; `None`: one may.
+    pub fn bars(&self, fault_domain: &str) -> Option<&'static str> {
+        let is_in = |domains: &[String]| domains.iter().any(|domain| is_within(fault_domain, domain));
+        if is_in(&self.invalid) {
+            return Some("in an invalid domain");
+        }
+        (!self.required.is_empty() && !is_in(&self.required)).then_some("outside the required domains")
+    }
+
+    /// Whether leaders are wanted on this node.
+    pub fn prefers(&self, node: &NodeView) -> bool {
+        !node.witness
+            && self.preferred_leader.as_ref().is_some_and(|domain| is_within(&node.fault_domain, domain))
+    }
+
+    /// What is wrong with it, for people.
+    pub fn complaint(&self) -> Option<String> {
+        if self.domains().count() > DOMAINS_MAX {
+            return Some(format!("it names more than {DOMAINS_MAX} domains"));
+        }
+        if let Some(domain) = self.domains().find(|domain| domain.is_empty() || !is_domain_path(domain)) {
+            return Some(format!("{domain:?} is no path like /region/zone/rack"));
+        }
+        let is_invalid = |wanted: &&String| self.invalid.iter().any(|domain| is_within(wanted, domain));
+        let wanted = self.required.iter().chain(&self.preferred_leader).find(is_invalid)?;
+        Some(format!("{wanted} is wanted, and within an invalid domain"))
+    }
+
+    /// A domain that it names and in which none of these nodes is: it may be mistyped.
+    pub fn empty_domain(&self, nodes: &[NodeView]) -> Option<&String> {
+        self.domains().find(|domain| !nodes.iter().any(|node| is_within(&node.fault_domain, domain)))
+    }
+
+    fn domains(&self) -> impl Iterator<Item = &String> {
+        self.required.iter().chain(&self.invalid).chain(&self.preferred_leader)
+    }
+}
+
+/// These words are part of the audit log's hashes and never change.
+impl fmt::Display for PlacementPolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.required.as_slice() {
+            [] => f.write_str("anywhere")?,
+            required => write!(f, "only in {}", required.join(" "))?,
+        }
+        if !self.invalid.is_empty() {
+            write!(f, ", never in {}", self.invalid.join(" "))?;
+        }
+        self.preferred_leader.iter().try_for_each(|domain| write!(f, ", led in {domain}"))
+    }
+}
+
+/// By whole names: `/eu-2` is not within `/eu`.
+fn is_within(path: &str, domain: &str) -> bool {
+    path.strip_prefix(domain).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Says where a hub's replicas may be from now on.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SetPlacementPolicy {
+    /// The hub's name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// All of it.
+    #[prost(message, required, tag = "2")]
+    pub policy: PlacementPolicy,
+}
+
+/// Says how many replicas a node may hold.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct SetNodeCapacity {
+    /// Which node.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// Replicas, the catalog's included; absent: any number.
+    #[prost(uint32, optional, tag = "2")]
+    pub capacity: Option<u32>,
+}
+
+impl State<'_> {
+    pub(super) fn set_placement_policy(&mut self, command: &SetPlacementPolicy) -> Loaded<Reply> {
+        if command.policy.complaint().is_some() {
+            return Ok(Reply::Refused(Refusal::DomainInvalid));
+        }
+        let Some(mut row) = self.row(&command.name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
+        row.placement = Some(command.policy.clone());
+        self.store(&row)?;
+        Ok(Reply::Noted)
+    }
+
+    pub(super) fn set_node_capacity(&mut self, command: SetNodeCapacity) -> Loaded<Reply> {
+        let mut row = match self.known(command.node)? {
+            Ok(row) => row,
+            Err(refusal) => return Ok(Reply::Refused(refusal)),
+        };
+        row.capacity = command.capacity;
+        self.tx.put(node_key(row.id), &row)?;
+        Ok(Reply::Node(row.view()))
+    }
+
+    /// Whether a policy keeps replicas off this node. One that has not said who it is, is in no domain.
+    pub(super) fn is_barred(&self, policy: Option<&PlacementPolicy>, node: u64) -> Loaded<bool> {
+        let Some(policy) = policy else { return Ok(false) };
+        let domain = self.known(node)?.map(|row| row.fault_domain).unwrap_or_default();
+        Ok(policy.bars(&domain).is_some() && !mutants::active(mutants::PLACED_WHERE_IT_IS_BARRED))
+    }
+}

@@ -1,0 +1,5 @@
+//! What an operator asks of the control plane of real nodes.
+//!
+//! Not here: nodes that are lost under load (`cluster`).
+
+mod placement;

@@ -1,0 +1,57 @@
+//! A task hub is kept to fault domains, and nodes to what they may hold.
+//!
+//! Not here: the arithmetic on many layouts (`engine`).
+
+use serde_json::Value;
+
+use crate::cluster::{Cluster, ORDERS, Shop};
+
+const DOMAIN: &str = "OUTLAST_LOCATION__FAULT_DOMAIN";
+
+/// Waits until each partition has its voters on these nodes alone, and is led by one.
+fn is_on(cluster: &Cluster, nodes: [u64; 3], leader: u64) {
+    let is_there = |partition: &Value| {
+        let (Some(replicas), Some(voters)) =
+            (partition["replicas"].as_array(), partition["voters"].as_array())
+        else {
+            return false;
+        };
+        let votes_on =
+            |node: &u64| replicas.iter().any(|it| it["node"] == *node && voters.contains(&it["replica"]));
+        voters.len() == nodes.len() && nodes.iter().all(votes_on) && partition["leader"] == leader
+    };
+    cluster.ask_until(0, &["partition", "list", "default"], |listed| {
+        listed["partitions"].as_array().is_some_and(|all| all.iter().all(is_there))
+    });
+}
+
+#[test]
+fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
+    let cluster = Cluster::of_each(&[
+        &[(DOMAIN, "/eu/a"), ("OUTLAST_LOCATION__LABELS", "disk=nvme")],
+        &[(DOMAIN, "/eu/b")],
+        &[(DOMAIN, "/eu/c")],
+        &[(DOMAIN, "/us/a")],
+    ]);
+    let ask = |line: &str| cluster.ask(0, &line.split(' ').collect::<Vec<_>>());
+    let is_refused = |line: &str, why: &str| {
+        let said = cluster.ask_in_vain(0, &line.split(' ').collect::<Vec<_>>(), 1);
+        assert!(said.contains(why), "{said}");
+    };
+    assert_eq!(ask("node show n1")["labels"]["disk"], "nvme");
+    is_refused("hub create default --invalid-domain /usa", "no node is in /usa");
+    is_refused("hub create default --required-domain /us", r#""n1" is outside the required domains"#);
+    ask("hub create default --partitions 2 --required-domain /eu --preferred-leader-domain /eu/b");
+    is_on(&cluster, [1, 2, 3], 2);
+    is_refused("partition add-replica default 0 --on n4 --instead-of n3", "n4 is outside the required");
+
+    let mut shop = Shop::open(&cluster, (0, 0));
+    shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
+    let elsewhere = "hub place default --invalid-domain /eu/b --preferred-leader-domain /us";
+    ask("node capacity n4 --replicas 0");
+    is_refused(elsewhere, r#""n2" is in an invalid domain, "n4" is full"#);
+    ask("node capacity n4 --unlimited");
+    ask(elsewhere);
+    is_on(&cluster, [1, 3, 4], 4);
+    shop.close();
+}
