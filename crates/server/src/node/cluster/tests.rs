@@ -1,17 +1,17 @@
 //! Several nodes in one process, over lines that can be cut: a cluster grows from one node, and goes on
 //! when a node is gone.
 
-#[path = "leading_tests.rs"]
+#[path = "suites/leading_tests.rs"]
 mod leading;
-#[path = "lease_tests.rs"]
+#[path = "suites/lease_tests.rs"]
 mod lease;
-#[path = "mending_tests.rs"]
+#[path = "suites/mending_tests.rs"]
 mod mending;
-#[path = "serving_tests.rs"]
+#[path = "suites/serving_tests.rs"]
 mod serving;
-#[path = "silence_tests.rs"]
+#[path = "suites/silence_tests.rs"]
 mod silence;
-#[path = "work_tests.rs"]
+#[path = "suites/work_tests.rs"]
 mod work;
 
 use std::collections::BTreeSet;
