@@ -83,6 +83,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::LEASE_CHANGE => is::<LeaseChange>(value),
         catalog::CREDENTIAL => is::<catalog::CredentialRow>(value),
         catalog::DEED => is::<catalog::DeedRow>(value),
+        catalog::REPORT => is::<crate::catalog::health::Report>(value),
         catalog::APPROVAL => is::<crate::catalog::Approval>(value),
         tag => Err(format!("no room has the tag {tag:#04x}")),
     }

@@ -65,6 +65,8 @@ pub const REPLICA_NUMBER_GIVEN_AGAIN: &str = "replica-number-given-again";
 pub const DOMAINS_IGNORED: &str = "domains-ignored";
 /// A move that was decided before a hub's policy changed brings a replica where none may be.
 pub const PLACED_WHERE_IT_IS_BARRED: &str = "placed-where-it-is-barred";
+/// A report of health that was overtaken on its way replaces the newer one.
+pub const OVERTAKEN_REPORT_COUNTS: &str = "overtaken-report-counts";
 /// A replica is taken from a drained node without another in its place.
 pub const DRAINED_WITHOUT_ANOTHER: &str = "drained-without-another";
 /// Nodes are replaced although half of them are silent.
@@ -126,6 +128,7 @@ pub const ALL: &[&str] = &[
     PAYLOAD_NAMED_BEFORE_ITS_PARTS,
     REPLICA_NUMBER_GIVEN_AGAIN,
     DOMAINS_IGNORED,
+    OVERTAKEN_REPORT_COUNTS,
     PLACED_WHERE_IT_IS_BARRED,
     DRAINED_WITHOUT_ANOTHER,
     HALF_REPLACED,

@@ -9,8 +9,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::{
-    cluster, completions, config, demo, dev, doctor, entity, events, explain, hub, instance, lease, node,
-    partition, schedule, serve, status,
+    cluster, completions, config, demo, dev, doctor, entity, events, explain, health, hub, instance, lease,
+    node, partition, schedule, serve, status,
 };
 
 /// Durable orchestrations that outlast machines, racks and regions.
@@ -80,6 +80,9 @@ pub(crate) enum Command {
     Demo(demo::Demo),
     /// Say how the server is
     Status(status::Status),
+    /// Health: how the cluster and its parts are, and what watchdogs say of them
+    #[command(subcommand)]
+    Health(health::Health),
     /// Task hubs: list, create, delete, bring back, remove
     #[command(subcommand)]
     Hub(hub::Hub),

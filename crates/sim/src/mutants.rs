@@ -74,6 +74,7 @@ const ELSEWHERE: &[&str] = &[
     "lease-told-again",
     "singleton-taken-early",
     "deed-without-the-one-before",
+    "overtaken-report-counts",
     "decided-before-it-stood-still",
     "node-lease-by-the-wall-clock",
     "node-lease-without-margin",

@@ -96,7 +96,7 @@ pub(super) fn since(command: &Command) -> u32 {
     match command {
         Command::CreateHub(CreateHub { placement: Some(_), .. })
         | Command::SetPlacementPolicy(_)
-        | Command::SetNodeCapacity(_) => 3,
+        | Command::ReportHealth(_) | Command::WithdrawReport(_) | Command::SetNodeCapacity(_) => 3,
         // An older node would carry out the steps that it knows.
         Command::ApplyPlan(plan) => plan.steps.iter().flat_map(|step| &step.command).map(since).fold(2, u32::max),
         Command::CreateHub(CreateHub { policy: Some(_), .. })

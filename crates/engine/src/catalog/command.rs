@@ -12,6 +12,7 @@ use super::charter::{BreakLock, RaiseEdition, SetCharter};
 use super::constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy};
 use super::credentials::{CreateCredential, RemoveCredential};
 use super::deeds::{Audited, NoteDeed};
+use super::health::{About, Report};
 use super::plan::ApplyPlan;
 use crate::catalog::{
     GrantLease, LeasePolicy, MoveLease, NoteOwner, NoteReturn, NoteUnsettled, SetLeasePolicy,
@@ -27,7 +28,7 @@ pub struct Entry {
     /// What is asked.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53"
     )]
     pub command: Option<Command>,
 }
@@ -110,6 +111,12 @@ pub enum Command {
     /// Say how many replicas a node may hold.
     #[prost(message, tag = "51")]
     SetNodeCapacity(SetNodeCapacity),
+    /// Say how something is.
+    #[prost(message, tag = "52")]
+    ReportHealth(Report),
+    /// Take that back.
+    #[prost(message, tag = "53")]
+    WithdrawReport(About),
 }
 
 /// Creates a hub.

@@ -244,7 +244,10 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         }
         Command::Approve(approve) => plain("approve", &approve.number.to_string()),
         // Nodes add to a receipt, an edition follows from what they say, and a plan's steps are written down one by one.
+        // Reports come every few seconds, and change nothing but verdicts.
         Command::Audited(_)
+        | Command::ReportHealth(_)
+        | Command::WithdrawReport(_)
         | Command::RaiseEdition(_)
         | Command::ApplyPlan(_)
         | Command::NoteUnsettled(_) => None,

@@ -107,6 +107,12 @@ pub enum Refusal {
     NeedsApproval,
     /// Who wants to do something cannot approve it.
     ApprovedBySelf,
+    /// A name, the description or the time to live of a report is not allowed.
+    ReportInvalid,
+    /// A report with a higher number has come before.
+    ReportOutdated,
+    /// There are as many reports as there may be.
+    ReportsFull,
 }
 
 impl fmt::Display for Refusal {
@@ -142,6 +148,12 @@ impl fmt::Display for Refusal {
             Self::PlanOutdated => "something has changed since the plan was made",
             Self::NeedsApproval => "a second person has to approve this, and is asked now",
             Self::ApprovedBySelf => "who wants to do something cannot approve it: another has to",
+            Self::ReportInvalid => {
+                "source and property are 1 to 64 letters, digits, '-', '_' or '.', a description is one line of at \
+                 most 1,024 bytes, and a report holds for 1 second to 30 days"
+            }
+            Self::ReportOutdated => "a report with a higher sequence number has come before",
+            Self::ReportsFull => "the cluster keeps 1,000 reports, and has so many",
             Self::NodesOlder => "some nodes run a version that does not know this yet",
         })
     }

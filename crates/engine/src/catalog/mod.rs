@@ -12,6 +12,7 @@ mod constraints;
 mod credentials;
 mod deeds;
 mod effect;
+pub mod health;
 mod hubs;
 pub mod invariants;
 mod lease;
@@ -162,6 +163,8 @@ impl State<'_> {
             Command::PlaceReplicas(command) => self.place(command),
             Command::SetPlacementPolicy(command) => self.set_placement_policy(command),
             Command::SetNodeCapacity(command) => self.set_node_capacity(*command),
+            Command::ReportHealth(report) => self.report(report),
+            Command::WithdrawReport(about) => self.withdraw_report(about),
             Command::MoveLease(command) => self.move_lease(command),
             Command::GrantLease(command) => self.grant_lease(command),
             Command::SetLeasePolicy(command) => self.set_lease_policy(command),

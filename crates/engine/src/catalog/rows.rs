@@ -26,6 +26,7 @@ pub(crate) const LEASE_CHANGE: u8 = 0xc9;
 pub(crate) const CREDENTIAL: u8 = 0xd0;
 pub(crate) const DEED: u8 = 0xd1;
 pub(crate) const APPROVAL: u8 = 0xd2;
+pub(crate) const REPORT: u8 = 0xd3;
 
 /// The catalog's own row.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

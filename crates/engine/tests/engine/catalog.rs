@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use engine::catalog::{placement as catalog_placement, *};
-use engine::id::{HubId, LogId};
+use engine::id::{HubId, LogId, NodeId};
 use engine::rows::{Key, Needs, WorkingSet};
 use engine::time::Timestamp;
 
@@ -180,6 +180,13 @@ impl<'a> Line<'a> {
         }
     }
 
+    /// `report SOURCE PROPERTY`, of the cluster or of `node=`.
+    fn about(&self) -> health::About {
+        let kind =
+            self.value("node").parse().map_or(health::Kind::Cluster, |node| health::Kind::Node(NodeId(node)));
+        health::About { subject: kind.into(), source: self.word(1), property: self.word(2) }
+    }
+
     /// What is about the whole cluster.
     fn of_charter(&self) -> Command {
         let (verb, name) = (self.word(0), self.word(1));
@@ -207,6 +214,15 @@ impl<'a> Line<'a> {
                 node: name.parse().unwrap(),
                 capacity: self.word(2).parse().ok(),
             }),
+            "report" => Command::ReportHealth(health::Report {
+                about: self.about(),
+                health: self.small("health").cast_signed(),
+                ttl_seconds: self.number("ttl"),
+                remove_when_expired: self.value("passes") == "yes",
+                sequence: self.number("sequence"),
+                ..health::Report::default()
+            }),
+            "withdraw" => Command::WithdrawReport(self.about()),
             "raise-edition" => Command::RaiseEdition(RaiseEdition {
                 to: name.parse().unwrap(),
                 nodes: numbers(&self.value("nodes")),
@@ -261,6 +277,13 @@ fn run(machine: &mut Machine, line: &str) -> String {
             };
             machine.see(credentials).into_iter().map(told).collect()
         }
+        "reports" => {
+            let told = |it: health::Report| {
+                let (of, until) = (it.about.subject.kind(), it.expires().seconds());
+                format!("{of:?} {}/{}: {:?} until {until}\n", it.about.source, it.about.property, it.health())
+            };
+            machine.see(health::reports).into_iter().map(told).collect()
+        }
         "edition" => format!("{}\n", machine.see(charter).edition()),
         "charters" => format!("{:?}\n", machine.see(charter)),
         "approvals" => {
@@ -310,6 +333,7 @@ pub(crate) fn proposed(name: &str) -> Vec<Command> {
             "deeds",
             "edition",
             "charters",
+            "reports",
             "choose",
             "settle",
             "approvals",
@@ -334,7 +358,7 @@ pub(crate) fn tell(text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 16] = [
+pub(crate) const TRANSCRIPTS: [&str; 17] = [
     "nodes.txt",
     "placement.txt",
     "lost-on-the-way.txt",
@@ -350,6 +374,7 @@ pub(crate) const TRANSCRIPTS: [&str; 16] = [
     "plans.txt",
     "approvals.txt",
     "witness.txt",
+    "health.txt",
     "constraints.txt",
 ];
 

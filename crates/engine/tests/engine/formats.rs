@@ -239,6 +239,7 @@ fn the_catalogs_rows_of_version_1_are_read_as_they_were_written() {
         ("catalog-lease-policy.txt", "lease-policy.txt"),
         ("catalog-editions.txt", "editions.txt"),
         ("catalog-constraints.txt", "constraints.txt"),
+        ("catalog-health.txt", "health.txt"),
         ("catalog-plans.txt", "plans.txt"),
         ("catalog-approvals.txt", "approvals.txt"),
     ];

@@ -14,6 +14,7 @@ pub(crate) mod doctor;
 pub(crate) mod entity;
 pub(crate) mod events;
 pub(crate) mod explain;
+pub(crate) mod health;
 pub(crate) mod hub;
 pub(crate) mod instance;
 pub(crate) mod lease;
@@ -38,6 +39,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
         Command::Serve(serve) => serve.run(global),
         Command::Demo(demo) => demo.run(global),
         Command::Status(status) => ask(status.run(global)),
+        Command::Health(health) => ask(health.run(global)),
         Command::Hub(hub) => ask(hub.run(global)),
         Command::Instance(instance) => ask(instance.run(global)),
         Command::Entity(entity) => ask(entity.run(global)),

@@ -25,7 +25,7 @@ use crate::dispatch::{self, Dispatch, Strangers, TokenKey};
 use crate::partition::core::Halt;
 use crate::partition::machine::Machine;
 use crate::partition::mailbox::Admission;
-use crate::partition::messages::{Answer, Outcome, Question, Request, Unavailable};
+use crate::partition::messages::{Answer, Question, Unavailable};
 use crate::partition::outside::{Claimed, HubLinks};
 use crate::partition::watch::Watchers;
 use crate::peers::frame::{CatalogMoved, Kind};
@@ -323,10 +323,9 @@ impl Node {
     }
 
     async fn change_catalog(&self, name: &str, command: catalog::Command) -> Result<(), HubError> {
-        let request = Request::Catalog(command);
         let name = name.to_owned();
-        match self.catalog.route.ask(&self.catalog_admission, request, None).await? {
-            Outcome::Catalog(catalog::Reply::Refused(refusal)) => Err(match refusal {
+        match self.change_layout(command).await? {
+            catalog::Reply::Refused(refusal) => Err(match refusal {
                 catalog::Refusal::NotFound => HubError::NotFound(name),
                 catalog::Refusal::Exists => HubError::Exists(name),
                 catalog::Refusal::Deleted => HubError::Deleted(name),
@@ -336,6 +335,9 @@ impl Node {
                 | catalog::Refusal::NodeRemoved
                 | catalog::Refusal::NodeExists
                 | catalog::Refusal::NodesFull
+                | catalog::Refusal::ReportInvalid
+                | catalog::Refusal::ReportOutdated
+                | catalog::Refusal::ReportsFull
                 | catalog::Refusal::NodeInUse
                 | catalog::Refusal::NodeInvalid
                 | catalog::Refusal::WitnessInvalid
@@ -355,16 +357,13 @@ impl Node {
                 | catalog::Refusal::NeedsApproval
                 | catalog::Refusal::ApprovedBySelf => HubError::Barred(refusal),
             }),
-            Outcome::Catalog(
-                catalog::Reply::Done(_)
-                | catalog::Reply::Unchanged(_)
-                | catalog::Reply::Removed(_)
-                | catalog::Reply::Node(_)
-                | catalog::Reply::Placement(_)
-                | catalog::Reply::Lease(_)
-                | catalog::Reply::Noted,
-            )
-            | Outcome::Partition(_) => {
+            catalog::Reply::Done(_)
+            | catalog::Reply::Unchanged(_)
+            | catalog::Reply::Removed(_)
+            | catalog::Reply::Node(_)
+            | catalog::Reply::Placement(_)
+            | catalog::Reply::Lease(_)
+            | catalog::Reply::Noted => {
                 self.catalog_moved();
                 Ok(())
             }

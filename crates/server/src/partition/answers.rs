@@ -112,6 +112,7 @@ impl Partition {
                 let nodes = self.see(|rows| catalog::nodes(rows, None, NODES_MAX))?;
                 Answer::Nodes(self.see(catalog::charter)?, nodes)
             }
+            Question::Reports => Answer::Reports(self.see(catalog::health::reports)?),
             Question::Approvals => Answer::Approvals(self.see(catalog::approvals)?),
             Question::Credentials => Answer::Credentials(self.see(catalog::credentials)?),
             Question::Deeds { after, limit } => {

@@ -234,6 +234,8 @@ pub enum Question {
     },
     /// Deeds that wait for a second person. From edition 2 on.
     Approvals,
+    /// The catalog: what is reported of health.
+    Reports,
     /// Who may come in, of the catalog.
     Credentials,
     /// A page of the audit log, of the catalog.
@@ -293,6 +295,8 @@ pub enum Answer {
     Credentials(Vec<catalog::CredentialView>),
     /// To [`Question::Approvals`], in order of their numbers.
     Approvals(Vec<catalog::Approval>),
+    /// To [`Question::Reports`].
+    Reports(Vec<catalog::health::Report>),
     /// To [`Question::Deeds`].
     Deeds(catalog::DeedsPage),
     /// To [`Question::Placements`], one for each partition in order; none where there is no such hub.

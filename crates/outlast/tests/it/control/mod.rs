@@ -2,4 +2,5 @@
 //!
 //! Not here: nodes that are lost under load (`cluster`).
 
+mod health;
 mod placement;

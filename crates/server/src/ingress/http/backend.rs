@@ -9,7 +9,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::{self, CredentialView, DeedsPage, Lease, LeaseChange, NodeView};
+use engine::catalog::health::{Finding, Report};
+use engine::catalog::{self, CredentialView, DeedsPage, Lease, LeaseChange};
 use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
@@ -159,10 +160,14 @@ pub trait Backend: Send + Sync + 'static {
     fn layout_with(&self, voters: VotersOf) -> Answer<'_, Layout>;
     /// The same, or what was heard last where the catalog does not answer soon; then also when that was.
     fn layout_as_heard(&self, voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)>;
+    /// What is reported of health, if the catalog says so soon.
+    fn reports(&self) -> Answer<'_, Vec<Report>>;
+    /// Which node this is, and what is wrong with it.
+    fn findings(&self) -> Result<(NodeId, Vec<Finding>), Problem>;
     /// Has a node lead a partition for a while; `false`: it does not come to that soon.
     fn move_leader(&self, group: (HubId, PartitionId), to: NodeId) -> Answer<'_, bool>;
-    /// Changes what the catalog says of a node.
-    fn change_node(&self, command: catalog::Command) -> Answer<'_, NodeView>;
+    /// Changes what the catalog says of a node, or of health; no other node has to hear of it at once.
+    fn change_layout(&self, command: catalog::Command) -> Answer<'_, catalog::Reply>;
     /// Which site owns a hub, and what there is to know before it moves.
     fn sight_of_lease(&self, hub: String) -> Answer<'_, Sight>;
     /// What a hub would find at another site.

@@ -8,9 +8,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use engine::catalog::{
-    self, CredentialView, DeedsPage, HubView, Lease, LeaseChange, Mode, NodeView, Party, Survive,
-};
+use engine::catalog::health::{Finding, Report};
+use engine::catalog::{self, CredentialView, DeedsPage, HubView, Lease, LeaseChange, Mode, Party, Survive};
 use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
@@ -22,6 +21,7 @@ use prost::Message as _;
 use tokio::sync::watch;
 
 use super::backend::{Answer, Backend, Filter, Page};
+use super::cursor;
 use super::entities::{self, Entity, EntityFilter, EntityPage};
 use super::feed::{self, Letter, Resend, SubscriptionStatus};
 use super::leases;
@@ -30,8 +30,7 @@ use super::problem::Problem;
 use super::refused::{from_hub, unavailable};
 use super::schedules::{self, Schedule};
 use super::shapes;
-use super::status::SOON;
-use super::{cluster, cursor};
+use super::status::{SOON, soon};
 use crate::config::Config;
 use crate::ingress::auth::access::Access;
 use crate::node::cluster::leases::prospect::Prospect;
@@ -412,11 +411,18 @@ impl Backend for NodeApi {
         Box::pin(async move { Ok(self.node()?.move_leader(group, to).await) })
     }
 
-    fn change_node(&self, command: catalog::Command) -> Answer<'_, NodeView> {
-        Box::pin(async move {
-            let reply = self.node()?.change_layout(command).await.map_err(unavailable)?;
-            cluster::changed(reply)
+    fn change_layout(&self, command: catalog::Command) -> Answer<'_, catalog::Reply> {
+        Box::pin(async move { self.node()?.change_layout(command).await.map_err(unavailable) })
+    }
+
+    fn reports(&self) -> Answer<'_, Vec<Report>> {
+        Box::pin(async {
+            soon(self.node()?.reports()).await.ok_or_else(|| unavailable(Unavailable::NotLeading))
         })
+    }
+
+    fn findings(&self) -> Result<(NodeId, Vec<Finding>), Problem> {
+        self.node().map(|node| (node.gateway().me(), node.findings()))
     }
 
     fn sight_of_lease(&self, hub: String) -> Answer<'_, Sight> {

@@ -130,6 +130,8 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::APPROVAL_MISSING, StatusCode::CONFLICT),
     (&codes::APPROVAL_IMPOSSIBLE, StatusCode::CONFLICT),
     (&codes::PLACEMENT_POLICY_REFUSED, StatusCode::CONFLICT),
+    (&codes::REPORT_REFUSED, StatusCode::CONFLICT),
+    (&codes::REPORT_NOT_FOUND, StatusCode::NOT_FOUND),
     (&codes::REPLICAS_STAY, StatusCode::CONFLICT),
     (&codes::NODES_OLDER, StatusCode::CONFLICT),
     (&codes::INBOX_FULL, StatusCode::TOO_MANY_REQUESTS),

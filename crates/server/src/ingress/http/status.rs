@@ -127,6 +127,6 @@ impl NodeApi {
 }
 
 /// What comes in time.
-async fn soon<T>(answer: impl Future<Output = Result<T, Unavailable>>) -> Option<T> {
+pub(super) async fn soon<T>(answer: impl Future<Output = Result<T, Unavailable>>) -> Option<T> {
     tokio::time::timeout(SOON, answer).await.ok()?.ok()
 }

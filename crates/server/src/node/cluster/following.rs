@@ -61,6 +61,7 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
         () = following => {}
         () = node.keep_lease() => {}
         () = node.keep_listening() => {}
+        () = node.keep_reporting() => {}
         () = leases::run(Arc::clone(&node)) => {}
         () = leases::returning::run(Arc::clone(&node)) => {}
         () = unheard => {}

@@ -4,7 +4,7 @@
 //! - `seats`: the replicas of this node; [`copies`]: rows carried between replicas; `hearing`: what
 //!   others say to them
 //! - [`following`]: this node becomes what the catalog says; [`placing`]: where replicas should be;
-//!   `remembering`: what it said last; `editions`: what all nodes know
+//!   `remembering`: what it said last; `editions`: what all nodes know; `reporting`: what is wrong here
 //! - `mending`: a damaged replica is replaced; [`leading`]: who should lead
 //! - [`serving`]: whether this node may act for its partitions at all; `histories`: and by which history
 //! - `leases`: which site owns a hub, and what follows from it; `leaving`: an orderly end
@@ -22,6 +22,7 @@ mod leaving;
 pub(crate) mod mending;
 pub mod placing;
 mod remembering;
+mod reporting;
 mod seats;
 pub mod serving;
 #[cfg(test)]

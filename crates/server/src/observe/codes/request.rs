@@ -318,6 +318,16 @@ super::codes! { REQUEST_CODES
         "Nothing was changed."
         "`outlast node list` shows the domains. Correct the name or add nodes. `outlast hub place` takes `--force`: then what has nowhere to go stays until there is a node for it."
     }
+    Error REPORT_REFUSED "OL-2089" "the report of health was not taken" {
+        "A name, the description or the time of a report is not allowed, a later report has come before it, or the cluster keeps as many as it may. The message says which."
+        "What was reported before still holds."
+        "Correct it and report again. `outlast health withdraw` makes room, and lets a source count from the start."
+    }
+    Error REPORT_NOT_FOUND "OL-2090" "there is no such subject or report" {
+        "A report of health names something that the cluster does not have, or one was to be withdrawn that is not there."
+        "Nothing was changed."
+        "`outlast health show -o wide` lists every subject, with source and property of each report."
+    }
     Error REPLICAS_STAY "OL-2086" "the partition's replicas stay where they are" {
         "A partition was to get a replica on a node, or a new one in the place of one, and something speaks against it: the message says what."
         "Nothing was changed."

@@ -3,6 +3,7 @@
 //! Not here: the parts they are made of (`instances`, `entities`, `feeds`, `catalog`).
 
 use bytes::Bytes;
+use engine::catalog::health::Report;
 use engine::catalog::{Approval, Charter, Lease, LeaseChange, PlacementView};
 use engine::partition::feed::Standing;
 use engine::partition::schedules::ScheduleView;
@@ -24,7 +25,7 @@ use crate::partition::messages::{Answer, Unavailable};
 struct WireAnswer {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 40"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 40, 50"
     )]
     kind: Option<Kind>,
 }
@@ -84,6 +85,8 @@ enum Kind {
     Deeds(WireDeeds),
     #[prost(message, tag = "40")]
     Approvals(List<Approval>),
+    #[prost(message, tag = "50")]
+    Reports(List<Report>),
 }
 
 /// A message that others are made of.
@@ -152,6 +155,7 @@ pub fn answer(answer: &Result<Answer, Unavailable>) -> Bytes {
         Ok(Answer::Singleton(held)) => Kind::Singleton(Found { found: held.clone() }),
         Ok(Answer::Members(members)) => Kind::Members(members.encode()),
         Ok(Answer::Credentials(credentials)) => Kind::Credentials(list(credentials)),
+        Ok(Answer::Reports(reports)) => Kind::Reports(List { items: reports.clone() }),
         Ok(Answer::Approvals(approvals)) => Kind::Approvals(List { items: approvals.clone() }),
         Ok(Answer::Deeds(page)) => Kind::Deeds(page.into()),
     };
@@ -185,6 +189,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<Answer, Unavailable>> {
         Kind::Fitness(fitness) => Answer::Fitness(fitness),
         Kind::Singleton(held) => Answer::Singleton(held.found),
         Kind::Credentials(of) => Answer::Credentials(all(of.items, WireCredential::read)?),
+        Kind::Reports(reports) => Answer::Reports(reports.items),
         Kind::Approvals(approvals) => Answer::Approvals(approvals.items),
         Kind::Deeds(page) => Answer::Deeds(page.read()?),
         Kind::Members(members) => {

@@ -42,6 +42,9 @@ numbered!(Refusal:
     PlanOutdated = 25,
     NeedsApproval = 26,
     ApprovedBySelf = 27,
+    ReportInvalid = 28,
+    ReportOutdated = 29,
+    ReportsFull = 30,
 );
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -22,7 +22,7 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuestion {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 40"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 40, 50"
     )]
     kind: Option<Kind>,
 }
@@ -81,6 +81,8 @@ enum Kind {
     Credentials(()),
     #[prost(message, tag = "40")]
     Approvals(()),
+    #[prost(message, tag = "50")]
+    Reports(()),
     #[prost(message, tag = "31")]
     Deeds(Page),
 }
@@ -212,6 +214,7 @@ fn wire(question: &Question) -> Kind {
         Question::Fitness(asked) => Kind::Fitness(asked.clone()),
         Question::Singleton { name } => Kind::Singleton(one(name, false)),
         Question::Credentials => Kind::Credentials(()),
+        Question::Reports => Kind::Reports(()),
         Question::Approvals => Kind::Approvals(()),
         Question::Deeds { after, limit } => Kind::Deeds(Page { beyond: *after, ..page(None, *limit) }),
     }
@@ -255,6 +258,7 @@ pub fn read_question(bytes: Bytes) -> Read<Question> {
         Kind::Fitness(asked) => Question::Fitness(asked),
         Kind::Singleton(One { name, .. }) => Question::Singleton { name },
         Kind::Credentials(()) => Question::Credentials,
+        Kind::Reports(()) => Question::Reports,
         Kind::Approvals(()) => Question::Approvals,
         Kind::Deeds(page) => Question::Deeds { after: page.beyond, limit: page.limit()? },
     })

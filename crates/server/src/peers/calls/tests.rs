@@ -203,6 +203,7 @@ fn questions() -> Vec<Question> {
         Question::Singleton { name: "cron".to_owned() },
         Question::Credentials,
         Question::Approvals,
+        Question::Reports,
         Question::Deeds { after: 7, limit: 100 },
     ]
 }
@@ -321,6 +322,7 @@ fn answers() -> Vec<Answer> {
         Answer::Members(replication::Membership::of_voters([replication::ReplicaId(3)])),
         Answer::Credentials(vec![credential()]),
         Answer::Approvals(vec![Approval { number: 7, by: "ann".to_owned(), ..Approval::default() }]),
+        Answer::Reports(vec![engine::catalog::health::Report { sequence: 7, ..Default::default() }]),
         Answer::Deeds(deeds()),
     ]
 }
@@ -383,6 +385,7 @@ fn variant_of_question(question: &Question) -> usize {
         Question::Fitness(_) => 23,
         Question::Singleton { .. } => 24,
         Question::Approvals => 25,
+        Question::Reports => 26,
     }
 }
 
@@ -415,6 +418,7 @@ fn variant_of_answer(answer: &Answer) -> usize {
         Answer::Fitness(_) => 22,
         Answer::Singleton(_) => 23,
         Answer::Approvals(_) => 24,
+        Answer::Reports(_) => 25,
     }
 }
 
@@ -426,7 +430,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 26);
+    assert_no_gap(questions().iter().map(variant_of_question), 27);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }
@@ -434,7 +438,7 @@ fn every_question_is_read_as_it_was_asked() {
 
 #[test]
 fn every_answer_is_read_as_it_was_given() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 25);
+    assert_no_gap(answers().iter().map(variant_of_answer), 26);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));
@@ -446,7 +450,7 @@ fn every_answer_is_read_as_it_was_given() {
 #[test]
 fn every_outcome_is_read_as_it_was_given() {
     assert_eq!(Refusal::of(12), Some(Refusal::PayloadMissing));
-    assert_eq!(outcomes().len(), 17 + 12 + 27, "each reason and each refusal once");
+    assert_eq!(outcomes().len(), 17 + 12 + 30, "each reason and each refusal once");
     for given in outcomes() {
         assert_eq!(read_outcome(outcome(&given)), Ok(given));
     }

@@ -162,6 +162,6 @@ pub(in super::super) async fn limit(
     let layout = app.backend.layout().await?;
     let command =
         Command::SetNodeCapacity(SetNodeCapacity { node: find(&layout, &node)?.id.0, capacity: replicas });
-    let changed = app.backend.change_node(audited(app.caller()?.name(), command)).await?;
+    let changed = shaped::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
     Ok(JsonBody(shaped::node(&changed, &layout, &loads(&layout.placements))))
 }

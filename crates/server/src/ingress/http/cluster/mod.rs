@@ -4,6 +4,7 @@
 //! (`engine::catalog::placement`), and the members that a group has by now: what is shown is what is wanted.
 
 pub(super) mod constraints;
+pub(super) mod health;
 pub(super) mod replicas;
 pub(super) mod routes;
 mod shaped;
@@ -16,7 +17,6 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::model::HubSurvive;
-pub(super) use shaped::changed;
 
 /// A node of the cluster.
 #[derive(Debug, Clone, Serialize, ToSchema)]

@@ -172,7 +172,7 @@ async fn set(
     state: NodeState,
 ) -> Result<JsonBody<ClusterNode>, Problem> {
     let command = Command::SetNodeState(SetNodeState { node: node.0, state: state.into() });
-    let changed = app.backend.change_node(audited(app.caller()?.name(), command)).await?;
+    let changed = shaped::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
     Ok(JsonBody(shaped::node(&changed, layout, &loads(&layout.placements))))
 }
 
@@ -201,7 +201,7 @@ pub(in super::super) async fn remove(
         return Err(Problem::new(&codes::NODE_IN_USE, why));
     }
     let command = Command::RemoveNode(RemoveNode { node: found.id.0 });
-    let removed = app.backend.change_node(audited(app.caller()?.name(), command)).await?;
+    let removed = shaped::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
     Ok(JsonBody(shaped::node(&removed, &layout, &loads(&layout.placements))))
 }
 

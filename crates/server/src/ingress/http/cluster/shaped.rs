@@ -73,7 +73,7 @@ pub(super) fn partition(view: &PlacementView, layout: &Layout) -> Partition {
 }
 
 /// What came of a change of a node.
-pub(in super::super) fn changed(reply: Reply) -> Result<NodeView, Problem> {
+pub(super) fn changed(reply: Reply) -> Result<NodeView, Problem> {
     let refusal = match reply {
         Reply::Node(node) => return Ok(node),
         Reply::Refused(refusal) => refusal,
@@ -96,6 +96,9 @@ pub(in super::super) fn changed(reply: Reply) -> Result<NodeView, Problem> {
         | Refusal::Invalid
         | Refusal::NodeExists
         | Refusal::NodesFull
+        | Refusal::ReportInvalid
+        | Refusal::ReportOutdated
+        | Refusal::ReportsFull
         | Refusal::NodeInvalid
         | Refusal::WitnessInvalid
         | Refusal::DomainInvalid
@@ -138,7 +141,7 @@ pub(super) fn plan(layout: &Layout) -> ClusterPlan {
 }
 
 /// Placements without the replicas that do not vote yet, as far as that is known: they save nothing.
-fn voting(layout: &Layout) -> Vec<PlacementView> {
+pub(super) fn voting(layout: &Layout) -> Vec<PlacementView> {
     let mut placements = layout.placements.clone();
     for placement in &mut placements {
         if let Some(voters) = layout.voters.get(&(placement.hub, placement.partition)) {

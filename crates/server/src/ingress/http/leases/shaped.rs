@@ -164,6 +164,9 @@ pub(in super::super) fn changed(reply: Reply) -> Result<Lease, Problem> {
         | Refusal::NodeRemoved
         | Refusal::NodeExists
         | Refusal::NodesFull
+        | Refusal::ReportInvalid
+        | Refusal::ReportOutdated
+        | Refusal::ReportsFull
         | Refusal::NodeInUse
         | Refusal::NodeInvalid
         | Refusal::WitnessInvalid

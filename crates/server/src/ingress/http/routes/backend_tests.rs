@@ -78,6 +78,14 @@ impl Backend for Fake {
         answer(catalog::Reply::Noted)
     }
 
+    fn reports(&self) -> Answer<'_, Vec<catalog::health::Report>> {
+        answer(Vec::new())
+    }
+
+    fn findings(&self) -> Result<(NodeId, Vec<catalog::health::Finding>), Problem> {
+        Ok((NodeId(1), Vec::new()))
+    }
+
     fn approvals(&self) -> Answer<'_, Vec<catalog::Approval>> {
         answer(Vec::new())
     }
@@ -102,9 +110,8 @@ impl Backend for Fake {
         answer(group.1 == PartitionId(0))
     }
 
-    fn change_node(&self, command: catalog::Command) -> Answer<'_, NodeView> {
-        let changed = cluster::tests::changed(&self.layout, &command);
-        Box::pin(async move { cluster::changed(changed) })
+    fn change_layout(&self, command: catalog::Command) -> Answer<'_, catalog::Reply> {
+        answer(cluster::tests::changed(&self.layout, &command))
     }
 
     fn sight_of_lease(&self, hub: String) -> Answer<'_, Sight> {

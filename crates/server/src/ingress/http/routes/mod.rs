@@ -14,7 +14,7 @@ use axum::routing::{MethodRouter, delete, get, post, put};
 
 use super::App;
 use super::access::routes as access;
-use super::cluster::{constraints, replicas, routes as cluster};
+use super::cluster::{constraints, health, replicas, routes as cluster};
 use super::entities::routes as entities;
 use super::feed::routes as feed;
 use super::leases::routes as leases;
@@ -23,7 +23,13 @@ use super::specification::routes as specification;
 use super::{queued, singletons};
 
 /// Every path with its methods.
-pub(super) fn table() -> Vec<(&'static str, MethodRouter<App>)> {
+pub(super) fn table() -> Vec<Route> {
+    of_the_cluster().into_iter().chain(within_a_hub()).collect()
+}
+
+type Route = (&'static str, MethodRouter<App>);
+
+fn of_the_cluster() -> Vec<Route> {
     vec![
         ("/healthz", get(node::healthz)),
         ("/readyz", get(node::readyz)),
@@ -32,6 +38,8 @@ pub(super) fn table() -> Vec<(&'static str, MethodRouter<App>)> {
         ("/api/v1/docs", get(node::docs)),
         ("/api/v1/errors/{code}", get(node::explain)),
         ("/api/v1/status", get(node::status)),
+        ("/api/v1/health", get(health::show)),
+        ("/api/v1/health/report", put(health::report).delete(health::withdraw)),
         ("/api/v1/queued", get(queued::list)),
         ("/api/v1/queued/{number}", delete(queued::drop_write)),
         ("/api/v1/queued/{number}/send", post(queued::send)),
@@ -62,6 +70,11 @@ pub(super) fn table() -> Vec<(&'static str, MethodRouter<App>)> {
         ("/api/v1/nodes/{node}/capacity", put(constraints::limit)),
         ("/api/v1/nodes/{node}/drain", post(cluster::drain)),
         ("/api/v1/nodes/{node}/resume", post(cluster::resume)),
+    ]
+}
+
+fn within_a_hub() -> Vec<Route> {
+    vec![
         (
             "/api/v1/hubs/{hub}/singletons/{id}",
             get(singletons::show).post(singletons::hold).delete(singletons::release),

@@ -116,3 +116,26 @@ async fn silence_begins_when_a_node_is_lost_also_without_a_catalog() {
     first.end(&net).await;
     net.cable.unplug();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_is_wrong_with_one_node_is_known_to_another() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let second = first.with_another(&net, 2).await;
+    second.node.metrics().partitions.halted.inc();
+    let reported = async {
+        let mut known = first.node.known();
+        loop {
+            if let Some(report) = first.node.reports().await.unwrap_or_default().pop() {
+                return report;
+            }
+            known.changed().await.expect("the node is there");
+        }
+    };
+    let report = tokio::time::timeout(PATIENCE, reported).await.expect("it is reported");
+    assert_eq!(report.about.subject.kind(), catalog::health::Kind::Node(second.id));
+    assert_eq!(report.about.property, crate::observe::codes::PARTITION_HALTED.id);
+    assert!(report.remove_when_expired, "it passes when the node says so no more");
+    second.end(&net).await;
+    first.end(&net).await;
+}

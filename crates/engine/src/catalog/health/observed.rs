@@ -1,0 +1,74 @@
+//! Every subject there is, with what the layout shows against it: derived when somebody asks, kept nowhere.
+//!
+//! Not here: what only a node knows of itself, such as a full disk; it reports that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Finding, Health, Kind, Subject};
+use crate::catalog::placement::{Cluster, Wish, loads, warnings};
+use crate::catalog::{HubView, NodeView, PlacementView};
+use crate::id::{HubId, NodeId, PartitionId};
+
+/// What is found of each subject. The placements of `cluster` are of replicas that vote; `led`: these have a leader.
+pub fn observed(
+    cluster: Cluster<'_>,
+    led: &BTreeSet<(HubId, PartitionId)>,
+) -> BTreeMap<Subject, Vec<Finding>> {
+    let is_alone = cluster.nodes.len() <= 1;
+    let alone =
+        || Finding::own("nodes", Health::Warning, "one node: while it is down, nothing goes on".to_owned());
+    let mut found = BTreeMap::from([(Kind::Cluster.into(), Vec::from_iter(is_alone.then(alone)))]);
+    let loads = loads(cluster.placements);
+    for node in cluster.nodes {
+        found.insert(
+            Kind::Node(node.id).into(),
+            of_node(cluster, node, loads.get(&node.id).copied().unwrap_or(0)),
+        );
+    }
+    for placement in cluster.placements {
+        let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub);
+        if hub.is_some_and(|hub| hub.deleted.is_some()) {
+            continue;
+        }
+        found.extend(hub.map(|hub| (Kind::Hub(hub.id).into(), Vec::new())));
+        let mut findings = if is_alone { Vec::new() } else { of_replicas(cluster, hub, placement) };
+        if !led.contains(&(placement.hub, placement.partition)) {
+            findings.push(Finding::own("leader", Health::Error, "nobody leads it".to_owned()));
+        }
+        found.insert(Kind::Partition(placement.hub, placement.partition).into(), findings);
+    }
+    found
+}
+
+fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if cluster.absent.is_silent(node.id) {
+        findings.push(Finding::own("silence", Health::Error, "no node hears it".to_owned()));
+    }
+    if node.is_over_capacity(held) {
+        let told = format!("it holds {held} replicas, more than it may");
+        findings.push(Finding::own("capacity", Health::Warning, told));
+    }
+    findings
+}
+
+/// `hub`: none for the catalog.
+fn of_replicas(cluster: Cluster<'_>, hub: Option<&HubView>, placement: &PlacementView) -> Vec<Finding> {
+    let on: Vec<NodeId> = placement.replicas.iter().map(|replica| replica.node).collect();
+    let (heard, all) = (on.iter().filter(|node| !cluster.absent.is_silent(**node)).count(), on.len());
+    let wish = hub.map(Wish::of);
+    let lacks = wish.into_iter().flat_map(|wish| warnings(cluster.nodes, &on, wish));
+    let mut findings: Vec<_> =
+        lacks.map(|it| Finding::own("placement", Health::Warning, it.to_string())).collect();
+    if heard < all {
+        let (health, means) = if heard <= all / 2 {
+            (Health::Error, ": no majority")
+        } else if wish.is_some_and(|wish| heard < wish.min) {
+            (Health::Error, ": fewer than its minimum")
+        } else {
+            (Health::Warning, "")
+        };
+        findings.push(Finding::own("replicas", health, format!("{heard} of {all} are heard{means}")));
+    }
+    findings
+}

@@ -1,0 +1,164 @@
+//! What is reported: one row for each subject, source and property, which the next report replaces.
+//!
+//! Not here: what a report means once its time is over (`verdict`). Nothing runs by a clock: rows that count no more
+//! go when a new one comes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{Health, Kind, Subject};
+use crate::catalog::replicas::find_hub;
+use crate::catalog::{Refusal, Reply, State, is_node_name, rows};
+use crate::mutants;
+use crate::partition::command::Moment;
+use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
+use crate::time::Timestamp;
+
+/// The source of what the cluster says of itself. The API lets nobody else use it.
+pub const SOURCE_OWN: &str = "outlast";
+/// How long a report may hold.
+pub const TTL_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
+/// Reports from which on no more are taken from outside: all of them travel in one answer.
+const REPORTS_MAX: usize = 1_000;
+/// Bytes of a description.
+const DESCRIPTION_BYTES_MAX: usize = 1_024;
+
+/// What names a report.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct About {
+    /// Of what.
+    #[prost(message, required, tag = "1")]
+    pub subject: Subject,
+    /// Who says so, see [`is_node_name`].
+    #[prost(string, tag = "2")]
+    pub source: String,
+    /// Which side of the subject is meant, such as `disk`; see [`is_node_name`].
+    #[prost(string, tag = "3")]
+    pub property: String,
+}
+
+/// What somebody says of a subject: a command, and the row that it becomes.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Report {
+    /// Which report.
+    #[prost(message, required, tag = "1")]
+    pub about: About,
+    /// How it is.
+    #[prost(enumeration = "Health", tag = "2")]
+    pub health: i32,
+    /// For people; one line.
+    #[prost(string, tag = "3")]
+    pub description: String,
+    /// For how long it holds, 1 to [`TTL_MAX`].
+    #[prost(uint64, tag = "4")]
+    pub ttl_seconds: u64,
+    /// After that it is forgotten. Otherwise it becomes an error: its source should have spoken again.
+    #[prost(bool, tag = "5")]
+    pub remove_when_expired: bool,
+    /// Where its source counts: one with a lower number than the last has been overtaken on its way.
+    #[prost(uint64, tag = "6")]
+    pub sequence: u64,
+    /// When the catalog took it; a command's is not looked at.
+    #[prost(message, required, tag = "7")]
+    pub at: Moment,
+}
+
+impl Row for Report {}
+
+impl Report {
+    /// Until when it holds.
+    pub fn expires(&self) -> Timestamp {
+        Timestamp::from(self.at).plus(Duration::from_secs(self.ttl_seconds))
+    }
+
+    pub(super) fn is_forgotten(&self, now: Timestamp) -> bool {
+        self.remove_when_expired && self.expires() <= now
+    }
+
+    fn is_allowed(&self) -> bool {
+        is_node_name(&self.about.source)
+            && is_node_name(&self.about.property)
+            && Health::try_from(self.health).is_ok()
+            && (1..=TTL_MAX.as_secs()).contains(&self.ttl_seconds)
+            && self.description.len() <= DESCRIPTION_BYTES_MAX
+            && !self.description.chars().any(char::is_control)
+    }
+}
+
+impl About {
+    fn key(&self) -> Key {
+        let Subject { hub, partition, node } = self.subject;
+        let subject =
+            KeyBuilder::room(rows::REPORT).small(hub).small(partition.unwrap_or(u32::MAX)).number(node);
+        subject.bounded_text(&self.source).text(&self.property).key()
+    }
+}
+
+impl State<'_> {
+    pub(in crate::catalog) fn report(&mut self, report: &Report) -> Loaded<Reply> {
+        if !report.is_allowed() {
+            return Ok(Reply::Refused(Refusal::ReportInvalid));
+        }
+        if !self.has(report.about.subject)? {
+            return Ok(Reply::Refused(Refusal::NotFound));
+        }
+        let key = report.about.key();
+        let refusal = match self.tx.get::<Report>(&key)?.filter(|last| !last.is_forgotten(self.at)) {
+            Some(_) if mutants::active(mutants::OVERTAKEN_REPORT_COUNTS) => None,
+            Some(last) => (report.sequence < last.sequence).then_some(Refusal::ReportOutdated),
+            None => {
+                let is_full = self.clear_reports()? >= REPORTS_MAX && report.about.source != SOURCE_OWN;
+                is_full.then_some(Refusal::ReportsFull)
+            }
+        };
+        if let Some(refusal) = refusal {
+            return Ok(Reply::Refused(refusal));
+        }
+        self.tx.put(key, &Report { at: self.at.into(), ..report.clone() })?;
+        Ok(Reply::Noted)
+    }
+
+    pub(in crate::catalog) fn withdraw_report(&mut self, about: &About) -> Loaded<Reply> {
+        if self.tx.bytes(&about.key())?.is_none() {
+            return Ok(Reply::Refused(Refusal::NotFound));
+        }
+        self.tx.remove(about.key())?;
+        Ok(Reply::Noted)
+    }
+
+    /// Removes reports that are forgotten, or of what is gone for good; how many are left.
+    fn clear_reports(&mut self) -> Loaded<usize> {
+        let (mut left, mut there) = (0, BTreeSet::new());
+        for report in all(&self.tx)? {
+            let subject = report.about.subject;
+            if !report.is_forgotten(self.at) && (there.contains(&subject) || self.has(subject)?) {
+                there.insert(subject);
+                left += 1;
+            } else {
+                self.tx.remove(report.about.key())?;
+            }
+        }
+        Ok(left)
+    }
+
+    fn has(&self, subject: Subject) -> Loaded<bool> {
+        Ok(match subject.kind() {
+            Kind::Cluster | Kind::Catalog => true,
+            Kind::Node(node) => self.known(node.0)?.is_ok(),
+            Kind::Hub(hub) => find_hub(&self.tx, hub)?.is_some(),
+            Kind::Partition(hub, partition) => {
+                find_hub(&self.tx, hub)?.is_some_and(|hub| partition.0 < hub.partitions)
+            }
+        })
+    }
+}
+
+fn all(tx: &Transaction) -> Loaded<Vec<Report>> {
+    let page = tx.range(&Range::all(KeyBuilder::room(rows::REPORT), usize::MAX))?;
+    Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
+}
+
+/// All reports, also those that count no more and are not cleared away yet.
+pub fn reports(rows: &WorkingSet) -> Result<Vec<Report>, Needs> {
+    all(&Transaction::new(rows))
+}

@@ -1,0 +1,136 @@
+//! From what is found of each subject to how it is: as the worst of its own findings, and of its parts by a policy.
+//!
+//! Not here: which subjects there are (`observed`).
+
+use std::collections::BTreeMap;
+
+use super::{Health, Kind, Report, SOURCE_OWN, Subject};
+use crate::time::Timestamp;
+
+/// How much is put up with. Each share is a percentage of the parts, rounded up, that may be in error while the whole
+/// has a warning only. The catalog never may.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Policy {
+    /// A finding that warns counts as an error.
+    pub warning_is_error: bool,
+    /// Of the cluster's nodes.
+    pub nodes_percent: u8,
+    /// Of its hubs.
+    pub hubs_percent: u8,
+    /// Of each hub's partitions.
+    pub partitions_percent: u8,
+}
+
+/// One thing that is known of a subject now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// Who says so.
+    pub source: String,
+    /// Which side of the subject is meant.
+    pub property: String,
+    /// What it counts as.
+    pub health: Health,
+    /// For people.
+    pub description: String,
+    /// Until when its report holds, or held; `None`: it is observed at this moment.
+    pub expires: Option<Timestamp>,
+}
+
+impl Finding {
+    /// What the cluster sees by itself.
+    pub fn own(property: &str, health: Health, description: String) -> Self {
+        Self {
+            source: SOURCE_OWN.to_owned(),
+            property: property.to_owned(),
+            health,
+            description,
+            expires: None,
+        }
+    }
+
+    fn of(report: Report, now: Timestamp) -> Self {
+        let expires = report.expires();
+        let (health, description) = match expires <= now {
+            true => (Health::Error, format!("not reported again within {} s", report.ttl_seconds)),
+            false => (report.health(), report.description),
+        };
+        let (source, property) = (report.about.source, report.about.property);
+        Self { source, property, health, description, expires: Some(expires) }
+    }
+}
+
+/// How a subject is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Verdict {
+    /// With its parts.
+    pub health: Health,
+    /// Of itself.
+    pub findings: Vec<Finding>,
+}
+
+/// Judges the subjects of `found` by what is found and what is reported of them. Where both are about the same, what
+/// is found is newer.
+pub fn judge(
+    mut found: BTreeMap<Subject, Vec<Finding>>,
+    reports: Vec<Report>,
+    policy: Policy,
+    now: Timestamp,
+) -> BTreeMap<Subject, Verdict> {
+    for report in reports.into_iter().filter(|report| !report.is_forgotten(now)) {
+        let Some(findings) = found.get_mut(&report.about.subject) else { continue };
+        if !findings.iter().any(|it| it.source == report.about.source && it.property == report.about.property)
+        {
+            findings.push(Finding::of(report, now));
+        }
+    }
+    let (mut verdicts, mut parts) = (BTreeMap::new(), BTreeMap::<Subject, Parts>::new());
+    // Backwards, so that parts come before their whole.
+    for (subject, findings) in found.into_iter().rev() {
+        let own = findings.iter().map(|finding| finding.health).max().unwrap_or_default();
+        let own = if policy.warning_is_error && own == Health::Warning { Health::Error } else { own };
+        let health = own.max(parts.remove(&subject).unwrap_or_default().health(policy));
+        if let Some(parent) = subject.parent() {
+            parts.entry(parent).or_default().add(subject, health);
+        }
+        verdicts.insert(subject, Verdict { health, findings });
+    }
+    verdicts
+}
+
+/// How the parts of one subject are, by their kind.
+#[derive(Debug, Default)]
+struct Parts {
+    nodes: Vec<Health>,
+    hubs: Vec<Health>,
+    partitions: Vec<Health>,
+    catalog: Health,
+}
+
+impl Parts {
+    fn add(&mut self, part: Subject, health: Health) {
+        match part.kind() {
+            Kind::Node(_) => self.nodes.push(health),
+            Kind::Hub(_) => self.hubs.push(health),
+            Kind::Partition(..) => self.partitions.push(health),
+            Kind::Catalog => self.catalog = health,
+            Kind::Cluster => {}
+        }
+    }
+
+    fn health(&self, policy: Policy) -> Health {
+        together(&self.nodes, policy.nodes_percent)
+            .max(together(&self.hubs, policy.hubs_percent))
+            .max(together(&self.partitions, policy.partitions_percent))
+            .max(self.catalog)
+    }
+}
+
+fn together(parts: &[Health], percent: u8) -> Health {
+    let errors = parts.iter().filter(|health| **health == Health::Error).count();
+    let worst = parts.iter().copied().max().unwrap_or_default();
+    if errors > (parts.len() * usize::from(percent)).div_ceil(100) {
+        worst
+    } else {
+        worst.min(Health::Warning)
+    }
+}

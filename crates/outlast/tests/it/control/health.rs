@@ -1,0 +1,53 @@
+//! Health of three nodes, as one after the other is lost.
+//!
+//! Not here: policies in all their cases (`engine`).
+
+use std::time::Instant;
+
+use serde_json::Value;
+
+use crate::cluster::Cluster;
+use crate::program::DEADLINE;
+
+/// The exit code where the cluster is in error.
+const NOT_PASSED: i32 = 8;
+
+/// Waits until the first node says so of a subject, with these words among its findings.
+fn becomes(cluster: &Cluster, subject: &str, health: &str, words: &str) {
+    let began = Instant::now();
+    loop {
+        let asked = cluster.nodes[0].server().outlast(&["--quiet", "-o", "jsonl", "health", "show"]);
+        let said = asked.succeeded_or(NOT_PASSED);
+        let mut all =
+            said.lines().filter(|line| line.contains(words)).flat_map(serde_json::from_str::<Value>);
+        if all.any(|it| it["subject"] == subject && it["health"] == health) {
+            return;
+        }
+        assert!(began.elapsed() < DEADLINE, "{subject} is not {health} with {words:?}: {said}");
+    }
+}
+
+#[test]
+fn any_node_tells_of_watchdogs_lost_nodes_and_a_lost_majority() {
+    let mut cluster = Cluster::of_three_with(&[]);
+    let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
+    let tell = |line| cluster.nodes[1].server().outlast(&words(line)).succeeded();
+    becomes(&cluster, "cluster", "ok", "");
+    tell("health report node/n3 warning worn --source smart --property disk");
+    becomes(&cluster, "node/n3", "warning", "worn");
+    cluster.ask_in_vain(0, &words("health show --warning-is-error"), NOT_PASSED);
+    tell("health report node/n3 ok --source smart --property disk --ttl 1s");
+    becomes(&cluster, "node/n3", "error", "not reported again");
+    tell("health withdraw node/n3 --source smart --property disk");
+    becomes(&cluster, "cluster", "ok", "");
+    let forged = cluster.ask_in_vain(0, &words("health report cluster ok --source outlast --property x"), 1);
+    assert!(forged.contains("OL-2089"), "{forged}");
+
+    cluster.kill(2);
+    becomes(&cluster, "node/n3", "error", "no node hears it");
+    becomes(&cluster, "hub/default/0", "warning", "2 of 3 are heard");
+    cluster.kill(1);
+    becomes(&cluster, "hub/default/0", "error", "no majority");
+    becomes(&cluster, "catalog", "error", "what is reported is not known");
+    cluster.ask_in_vain(0, &words("health show --unhealthy-nodes 100 --unhealthy-hubs 100"), NOT_PASSED);
+}

@@ -1,0 +1,78 @@
+//! A node reports to the catalog what is wrong with it, so that any other can tell.
+//!
+//! One with which nothing is wrong says nothing. What it says passes by itself, so nothing has to be remembered over a
+//! restart. Not here: what can be wrong (`observe::health`), and verdicts (`engine::catalog::health`).
+
+use std::time::Duration;
+
+use engine::catalog::Command;
+use engine::catalog::health::{About, Finding, Health, Kind, Report};
+
+use crate::node::Node;
+use crate::node::hub::mismatch;
+use crate::observe::codes::Weight;
+use crate::observe::health::{self, Standing};
+use crate::partition::messages::{Answer, Question, Unavailable};
+
+/// The edition from which on the catalog keeps reports.
+const REPORTS_SINCE: u32 = 3;
+/// How often a node looks at itself.
+const REPORT_EVERY: Duration = Duration::from_secs(10);
+/// How long what it says holds: one report may be lost.
+const TTL: Duration = Duration::from_secs(25);
+
+impl Node {
+    /// What nodes and watchdogs have reported.
+    pub async fn reports(&self) -> Result<Vec<Report>, Unavailable> {
+        if !self.keeps_reports() {
+            return Ok(Vec::new());
+        }
+        match self.ask_catalog(Question::Reports).await? {
+            Answer::Reports(reports) => Ok(reports),
+            _ => Err(mismatch()),
+        }
+    }
+
+    fn keeps_reports(&self) -> bool {
+        self.gateway().agreed().edition() >= REPORTS_SINCE
+    }
+
+    /// What is wrong with this node now, each under its code.
+    pub fn findings(&self) -> Vec<Finding> {
+        let ending = health::ending(&self.metrics, self.platform.clock.wall());
+        let finding = |Standing { code, detail }| {
+            let health = if code.weight == Weight::Error { Health::Error } else { Health::Warning };
+            Finding::own(code.id, health, detail)
+        };
+        health::standing(&self.config, &self.metrics).into_iter().chain(ending).map(finding).collect()
+    }
+
+    /// Reports that, for as long as the node runs.
+    pub(super) async fn keep_reporting(&self) {
+        let mut looks = tokio::time::interval(REPORT_EVERY);
+        looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            looks.tick().await;
+            if self.keeps_reports()
+                && let Err(why) = self.report().await
+            {
+                tracing::debug!(%why, "the catalog was not told what is wrong with this node");
+            }
+        }
+    }
+
+    async fn report(&self) -> Result<(), Unavailable> {
+        for Finding { source, property, health, description, expires: _ } in self.findings() {
+            let report = Report {
+                about: About { subject: Kind::Node(self.gateway().me()).into(), source, property },
+                health: health.into(),
+                description,
+                ttl_seconds: TTL.as_secs(),
+                remove_when_expired: true,
+                ..Report::default()
+            };
+            self.change_layout(Command::ReportHealth(report)).await?;
+        }
+        Ok(())
+    }
+}
