@@ -2,10 +2,10 @@
 //!
 //! Not here: what is in them (`instance`, `entity`), and where they would go next (`cluster plan`).
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use serde_json::Value;
 
-use crate::api::{Api, path};
+use crate::api::{Api, note, path};
 use crate::cli::Global;
 use crate::commands::node::tell_heard;
 use crate::failed::{Exit, Failed};
@@ -26,6 +26,8 @@ pub(crate) enum Partition {
         /// The partition's number, from 0
         partition: Option<u32>,
     },
+    /// Where an instance, an entity, a schedule or a singleton is, also while the catalog does not answer
+    Resolve(Resolve),
     /// Have another replica lead a partition, and keep it there for ten minutes
     MoveLeader {
         /// The hub
@@ -67,6 +69,39 @@ pub(crate) enum Partition {
     },
 }
 
+/// What is looked for.
+#[derive(Debug, Args)]
+pub(crate) struct Resolve {
+    /// The hub
+    name: String,
+    /// The id or name; it need not exist [default: all partitions]
+    id: Option<String>,
+    /// A partition's number in place of it
+    #[arg(long, value_name = "NUMBER", conflicts_with = "id")]
+    partition: Option<u32>,
+    /// This node was given as the leader and does not lead: wait a moment for another
+    #[arg(long, value_name = "NODE")]
+    not_at: Option<String>,
+}
+
+impl Resolve {
+    async fn run(self, api: &Api, global: &Global) -> Result<Exit, Failed> {
+        let partition = self.partition.map(|number| number.to_string());
+        let query = path::query(&[("name", self.id), ("partition", partition), ("not_at", self.not_at)]);
+        let (document, look) =
+            (api.get(&(path::hub(&self.name) + "/resolve" + &query)).await?, Look::of(global));
+        let items = document["partitions"].as_array().map_or(&[][..], Vec::as_slice);
+        let columns = &COLUMNS[..COLUMNS_OF_PLACE];
+        output::print(&List { document: &document, items, columns, id: "partition" }.text(&look))?;
+        if !global.quiet {
+            note(&format!("the catalog was heard: {}", cell::time(&document["as_of"], &look)));
+        }
+        Ok(Exit::Done)
+    }
+}
+
+/// So many of the columns say where a partition is.
+const COLUMNS_OF_PLACE: usize = 3;
 /// Numbers of replicas from here on are those of witnesses.
 const WITNESSES_FROM: u64 = 1_000_000_000_000;
 
@@ -145,6 +180,7 @@ impl Partition {
                 return show(&api.post(&path, None).await?, &look);
             }
             Self::Show { name, partition: None } => name,
+            Self::Resolve(resolve) => return resolve.run(&api, global).await,
             Self::List { name } => name.unwrap_or_else(|| global.hub.clone()),
         };
         let document = api.get(&at(&hub)).await?;

@@ -24,6 +24,8 @@ use crate::partition::address::{Address, Waiting};
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Answer, Event, Outcome, Question, Request, Unavailable};
 
+/// A lost leader is missed after two seconds at most, and then another is elected.
+const ELECTION_MAX: Duration = Duration::from_secs(3);
 /// Before somebody is asked again who said that he does not lead.
 const AGAIN: Duration = Duration::from_millis(50);
 
@@ -157,10 +159,20 @@ impl Route {
 
     /// Waits until a node leads.
     pub(crate) async fn until_at(&self, node: NodeId) {
+        self.until_led_by(|leader| leader == node).await;
+    }
+
+    /// Waits until another node than this one leads, for as long as an election may take.
+    pub(crate) async fn await_other_than(&self, node: NodeId) {
+        // Whoever waited looks who leads, either way.
+        let _late = tokio::time::timeout(ELECTION_MAX, self.until_led_by(|leader| leader != node)).await;
+    }
+
+    async fn until_led_by(&self, is_meant: impl Fn(NodeId) -> bool) {
         let (mut leading, me) = (self.leading.clone(), self.gateway.me());
         let is = |leading: &Leading| match leading {
-            Leading::Here { .. } => node == me,
-            Leading::At { node: other, .. } => node == *other,
+            Leading::Here { .. } => is_meant(me),
+            Leading::At { node, .. } => is_meant(*node),
             Leading::Nobody => false,
         };
         if leading.wait_for(is).await.is_err() {

@@ -3,4 +3,5 @@
 //! Not here: nodes that are lost under load (`cluster`).
 
 mod health;
+mod naming;
 mod placement;

@@ -164,6 +164,14 @@ pub trait Backend: Send + Sync + 'static {
     fn reports(&self) -> Answer<'_, Vec<Report>>;
     /// Which node this is, and what is wrong with it.
     fn findings(&self) -> Result<(NodeId, Vec<Finding>), Problem>;
+    /// What the catalog said last, where the node keeps that: one that is alone has no need to.
+    fn layout_heard_last(&self) -> Option<Layout> {
+        None
+    }
+    /// Waits a few seconds at most until another node than this one leads a partition.
+    fn await_other_leader(&self, _group: (HubId, PartitionId), _than: NodeId) -> Answer<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
     /// Has a node lead a partition for a while; `false`: it does not come to that soon.
     fn move_leader(&self, group: (HubId, PartitionId), to: NodeId) -> Answer<'_, bool>;
     /// Changes what the catalog says of a node, or of health; no other node has to hear of it at once.

@@ -407,6 +407,17 @@ impl Backend for NodeApi {
         })
     }
 
+    fn layout_heard_last(&self) -> Option<Layout> {
+        Some(self.node.get()?.layout_heard_last()).filter(|layout| layout.nodes.len() > 1)
+    }
+
+    fn await_other_leader(&self, group: (HubId, PartitionId), than: NodeId) -> Answer<'_, ()> {
+        Box::pin(async move {
+            self.node()?.gateway().route(group).await_other_than(than).await;
+            Ok(())
+        })
+    }
+
     fn move_leader(&self, group: (HubId, PartitionId), to: NodeId) -> Answer<'_, bool> {
         Box::pin(async move { Ok(self.node()?.move_leader(group, to).await) })
     }

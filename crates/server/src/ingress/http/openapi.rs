@@ -11,7 +11,7 @@ use utoipa::openapi::{ContentBuilder, Object, Ref, RefOr, ResponseBuilder, Schem
 use utoipa::{Modify, OpenApi};
 
 use super::access::routes as access;
-use super::cluster::{constraints, health, replicas, routes as cluster};
+use super::cluster::{constraints, health, naming, replicas, routes as cluster};
 use super::entities::routes as entities;
 use super::feed::routes as feed;
 use super::leases::routes as leases;
@@ -38,7 +38,7 @@ use super::{queued, singletons};
         cluster::partitions, cluster::partition, cluster::move_leader, cluster::plan,
         leases::show, leases::changes, leases::start, leases::give_up, leases::policy, leases::approve,
         replicas::add, replicas::rebuild, constraints::place, constraints::limit,
-        health::show, health::report, health::withdraw,
+        health::show, health::report, health::withdraw, naming::resolve,
         specification::apply, specification::break_lock,
         queued::list, queued::send, queued::drop_write,
         instances::list, instances::start, instances::show, instances::history, instances::wait,

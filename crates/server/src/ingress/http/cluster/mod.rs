@@ -1,10 +1,11 @@
 //! The cluster in the API: its nodes, where the replicas of partitions are, and what the layout survives.
 //!
-//! `routes` and `replicas` are the handlers, `shaped` makes shapes of the catalog's views. Not here: choosing nodes
+//! `shaped` makes shapes of the catalog's views; the others are handlers. Not here: choosing nodes
 //! (`engine::catalog::placement`), and the members that a group has by now: what is shown is what is wanted.
 
 pub(super) mod constraints;
 pub(super) mod health;
+pub(super) mod naming;
 pub(super) mod replicas;
 pub(super) mod routes;
 mod shaped;

@@ -14,7 +14,7 @@ use axum::routing::{MethodRouter, delete, get, post, put};
 
 use super::App;
 use super::access::routes as access;
-use super::cluster::{constraints, health, replicas, routes as cluster};
+use super::cluster::{constraints, health, naming, replicas, routes as cluster};
 use super::entities::routes as entities;
 use super::feed::routes as feed;
 use super::leases::routes as leases;
@@ -52,6 +52,7 @@ fn of_the_cluster() -> Vec<Route> {
         ("/api/v1/hubs/{hub}", get(hubs::show).delete(hubs::delete)),
         ("/api/v1/hubs/{hub}/undelete", post(hubs::undelete)),
         ("/api/v1/hubs/{hub}/placement", put(constraints::place)),
+        ("/api/v1/hubs/{hub}/resolve", get(naming::resolve)),
         ("/api/v1/hubs/{hub}/partitions", get(cluster::partitions)),
         ("/api/v1/hubs/{hub}/partitions/{partition}", get(cluster::partition)),
         ("/api/v1/hubs/{hub}/partitions/{partition}/move-leader", post(cluster::move_leader)),

@@ -1,0 +1,30 @@
+//! Where a name is, while its leader dies and then the catalog's majority.
+//!
+//! Not here: calls that find their way without anybody asking (`cluster`).
+
+use crate::cluster::Cluster;
+
+#[test]
+fn a_name_is_resolved_after_its_leader_died_and_without_the_catalog() {
+    let mut cluster = Cluster::of_three_with(&[]);
+    let resolve = ["partition", "resolve", "default", "order-7"];
+    cluster.ask(0, &["instance", "start", "order", "--id", "order-7"]);
+    let partition = cluster.ask(0, &["instance", "show", "order-7"])["partition"].clone();
+    cluster.ask(0, &["partition", "move-leader", "default", &partition.to_string(), "--to", "n3"]);
+    let found = cluster.ask_until(0, &resolve, |found| found["partitions"][0]["leader"] == 3);
+    assert_eq!(found["partitions"][0]["partition"], partition);
+
+    cluster.kill(2);
+    let complaint = [&resolve[..], &["--not-at", "n3"]].concat();
+    cluster
+        .ask_until(0, &complaint, |found| matches!(found["partitions"][0]["leader"].as_u64(), Some(1 | 2)));
+
+    cluster.kill(1);
+    let last = cluster.ask_until(0, &complaint, |found| found["partitions"][0]["leader"].is_null());
+    assert_eq!(last["partitions"][0]["replicas"], found["partitions"][0]["replicas"]);
+    assert_eq!(
+        cluster.ask(0, &resolve)["as_of"],
+        last["as_of"],
+        "it is no younger than the catalog's last word"
+    );
+}
