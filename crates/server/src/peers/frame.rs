@@ -309,6 +309,10 @@ pub struct Rows {
     /// In the last part: what all parts come to.
     #[prost(message, optional, tag = "9")]
     pub end: Option<CopyEnd>,
+    /// It is no part but a question: so many were sent before it; which are there? Its own number is one that no
+    /// part has, so older nodes pass over it.
+    #[prost(uint32, optional, tag = "10")]
+    pub asks_after: Option<u32>,
 }
 
 /// One row.
@@ -362,6 +366,9 @@ pub struct RowsTaken {
     /// The copy is of no use to the receiver: stop sending.
     #[prost(bool, tag = "3")]
     pub refused: bool,
+    /// Answers [`Rows::asks_after`]: parts after `part` and below this one were lost.
+    #[prost(uint32, tag = "4")]
+    pub lost_below: u32,
 }
 
 /// Said by the node that leads the catalog.

@@ -32,6 +32,10 @@ struct Inside {
     sessions: u64,
     /// What comes of calls gets lost.
     swallows_outcomes: bool,
+    /// The part of this number gets lost, once in each copy of rows.
+    loses_part: Option<u32>,
+    /// The copies that have lost it, by their senders.
+    torn: BTreeSet<(NodeId, u64)>,
 }
 
 #[derive(Debug)]
@@ -117,6 +121,16 @@ impl Cable {
         self.lock().swallows_outcomes = swallows;
     }
 
+    /// From now on each copy of rows loses this part once.
+    pub(crate) fn lose_part(&self, part: u32) {
+        self.lock().loses_part = Some(part);
+    }
+
+    /// How many copies have lost it.
+    pub(crate) fn copies_torn(&self) -> usize {
+        self.lock().torn.len()
+    }
+
     /// Waits until so many outcomes got lost.
     pub(crate) async fn swallowed(&self, count: usize) {
         let mut swallowed = self.0.swallowed.subscribe();
@@ -151,7 +165,13 @@ struct Plug {
 
 impl Carrier for Plug {
     fn send(&self, to: NodeId, _lane: Lane, frame: Frame) -> bool {
-        let inside = self.cable.lock();
+        let mut inside = self.cable.lock();
+        if let Some(Kind::Rows(rows)) = &frame.kind
+            && inside.loses_part == Some(rows.part)
+            && inside.torn.insert((self.node, rows.copy))
+        {
+            return true;
+        }
         let Some(session) = inside.up.get(&pair(self.node, to)).copied() else { return false };
         inside.say(to, Said::Frame { from: self.node, session, frame })
     }

@@ -1,11 +1,11 @@
 //! The thread that carries rows between replicas: reads this node's for others, writes theirs.
 //!
 //! A copy goes in parts, of which only a few are on their way at once, so that a slow receiver costs
-//! no memory. A copy that is lost on its way is begun again by the leader, which says with every tick
-//! who needs one. Not here: who needs rows and when they count (`partition`), the files
-//! (`storage::tables::copy`).
+//! no memory. A sender that hears nothing asks, behind all that it has sent, and sends again what was lost: a copy
+//! outlives a broken session. One whose sender or receiver is gone is begun again by the leader, which says with every
+//! tick who needs one. Not here: who needs rows and when they count (`partition`), the files (`storage::tables::copy`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,10 +27,10 @@ use crate::peers::links::Lane;
 /// Bytes of rows in one part, about; one row may be larger.
 const PART_BYTES: usize = 256 << 10;
 /// Parts on their way to one receiver.
-const PARTS_AHEAD: u32 = 8;
+const PARTS_AHEAD: usize = 8;
 /// A copy of which nothing is heard for so long is given up.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// How often that is looked at, while there are copies.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How often that is looked at, while there are copies; and a silent receiver asked.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A replica is sent no other copy for so long after one: it may not be able to take any yet.
 const REST: Duration = Duration::from_secs(1);
@@ -75,11 +75,13 @@ pub struct Send {
 struct Sending {
     node: NodeId,
     send: Send,
-    /// The next part, and the first that was not taken yet.
+    /// The next part.
     next: u32,
-    taken: u32,
+    /// Those before it that were not taken yet, in order.
+    ahead: VecDeque<frame::Rows>,
     ended: bool,
     heard: Duration,
+    asked: Duration,
 }
 
 #[derive(Debug)]
@@ -129,6 +131,7 @@ impl Copies {
                 }
             }
             self.give_up();
+            self.ask_the_silent();
         }
     }
 
@@ -144,7 +147,8 @@ impl Copies {
             rows = send.rows.totals().rows,
             "a replica is brought up to date with a copy of all rows"
         );
-        let sending = Sending { node, send, next: 0, taken: 0, ended: false, heard };
+        let sending =
+            Sending { node, send, next: 0, ahead: VecDeque::new(), ended: false, heard, asked: heard };
         self.sending.insert(copy, sending);
         self.send_on(copy);
     }
@@ -152,12 +156,14 @@ impl Copies {
     /// Sends what may be on its way.
     fn send_on(&mut self, copy: u64) {
         let Some(sending) = self.sending.get_mut(&copy) else { return };
-        while !sending.ended && sending.next < sending.taken + PARTS_AHEAD {
+        while !sending.ended && sending.ahead.len() < PARTS_AHEAD {
             match sending.part(copy) {
                 Ok(part) => {
-                    if !sending.send.seat.links.send(sending.node, Lane::Bulk, Kind::Rows(part)) {
+                    // Rows are not held for a node that is not there to begin with.
+                    if !sending.post(part.clone()) && part.begin.is_some() {
                         return self.end(copy);
                     }
+                    sending.ahead.push_back(part);
                 }
                 Err(error) => {
                     // The partition meets the damage when it reads the row itself, and halts.
@@ -174,9 +180,12 @@ impl Copies {
             return;
         };
         sending.heard = heard;
-        sending.taken = sending.taken.max(taken.part.saturating_add(1)).min(sending.next);
-        if taken.refused || (sending.ended && sending.taken == sending.next) {
+        sending.ahead.retain(|part| part.part > taken.part);
+        if taken.refused || (sending.ended && sending.ahead.is_empty()) {
             return self.end(taken.copy);
+        }
+        for lost in sending.ahead.iter().filter(|part| part.part < taken.lost_below) {
+            sending.post(lost.clone());
         }
         self.send_on(taken.copy);
     }
@@ -190,9 +199,16 @@ impl Copies {
     fn part(&mut self, from: NodeId, part: frame::Rows) {
         let place = (HubId(part.hub), PartitionId(part.partition));
         let (copy, number) = (part.copy, part.part);
-        let answer = |refused| Kind::RowsTaken(RowsTaken { copy, part: number, refused });
+        let answer = |refused| Kind::RowsTaken(RowsTaken { copy, part: number, refused, lost_below: 0 });
         let Some((seat, address)) = self.seats.get(place.0, place.1) else { return };
         if seat.key.lineage != part.lineage || seat.key.replica != part.to {
+            return;
+        }
+        if let Some(lost_below) = part.asks_after {
+            let known = self.receiving.get(&place).filter(|it| it.from == from && it.copy == copy);
+            let last = known.and_then(|receiving| receiving.next.checked_sub(1));
+            let taken = RowsTaken { copy, part: last.unwrap_or(0), refused: last.is_none(), lost_below };
+            let _lost = seat.links.send(from, Lane::Urgent, Kind::RowsTaken(taken));
             return;
         }
         if let Some(begin) = &part.begin {
@@ -255,6 +271,17 @@ impl Copies {
         }
     }
 
+    fn ask_the_silent(&mut self) {
+        let now = self.clock.monotonic();
+        for (copy, sending) in &mut self.sending {
+            if sending.heard.max(sending.asked) + LOOK_EVERY <= now {
+                sending.asked = now;
+                sending
+                    .post(frame::Rows { asks_after: Some(sending.next), ..sending.empty(*copy, u32::MAX) });
+            }
+        }
+    }
+
     fn give_up(&mut self) {
         let now = self.clock.monotonic();
         self.resting.retain(|(until, seat, to)| {
@@ -287,8 +314,19 @@ impl Copies {
 }
 
 impl Sending {
+    /// `false`: there is no session, or no room in it. That shows when the receiver is asked.
+    fn post(&self, part: frame::Rows) -> bool {
+        self.send.seat.links.send(self.node, Lane::Bulk, Kind::Rows(part))
+    }
+
+    fn empty(&self, copy: u64, part: u32) -> frame::Rows {
+        let Send { seat, to, .. } = &self.send;
+        let (hub, partition, lineage) = (seat.hub.0, seat.partition.0, seat.key.lineage);
+        frame::Rows { copy, hub, partition, lineage, to: *to, part, ..frame::Rows::default() }
+    }
+
     fn part(&mut self, copy: u64) -> Result<frame::Rows, storage::Error> {
-        let Send { seat, to, rows, members } = &mut self.send;
+        let Send { rows, members, .. } = &mut self.send;
         let begin = (self.next == 0).then(|| {
             let Applied { index, term, meta } = rows.applied();
             CopyBegin { index, term, meta, members: members.encode() }
@@ -299,17 +337,8 @@ impl Sending {
         let end = self.ended.then_some(CopyEnd { rows: totals.rows, digest: totals.digest });
         let part = self.next;
         self.next += 1;
-        Ok(frame::Rows {
-            copy,
-            hub: seat.hub.0,
-            partition: seat.partition.0,
-            lineage: seat.key.lineage,
-            to: *to,
-            part,
-            rows: page.into_iter().map(|(key, value)| Row { key, value }).collect(),
-            begin,
-            end,
-        })
+        let rows = page.into_iter().map(|(key, value)| Row { key, value }).collect();
+        Ok(frame::Rows { rows, begin, end, ..self.empty(copy, part) })
     }
 }
 

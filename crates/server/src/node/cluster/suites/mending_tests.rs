@@ -92,3 +92,25 @@ async fn replicas_whose_log_has_rotted_are_replaced_by_the_others() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_of_rows_goes_on_where_a_part_was_lost() {
+    let net = Net::new();
+    // A copy that was begun anew would lose it again, and none would ever be whole.
+    net.cable.lose_part(1);
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let hub = first.hub().await;
+    for id in (0..8).map(|number| format!("order-{number}")) {
+        let input = Some(id.repeat(50_000));
+        let start = StartOrchestration { instance: id.clone(), input, ..StartOrchestration::default() };
+        hub.ask(&instance(&id), Command::StartOrchestration(start)).await.expect("a leader takes it");
+    }
+    let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
+    first.has_voters(3).await;
+    assert!(net.cable.copies_torn() >= 4, "two partitions went to two nodes");
+    first.end(&net).await;
+    let found = second.hub().await.instance(&instance("order-7"), true).await.expect("another leads");
+    assert_eq!(found.and_then(|order| order.input), Some("order-7".repeat(50_000)));
+    second.end(&net).await;
+    third.end(&net).await;
+}
