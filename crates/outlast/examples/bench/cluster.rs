@@ -37,7 +37,8 @@ pub(crate) fn start(partitions: usize) -> anyhow::Result<Vec<Server>> {
 
 /// The hub's partitions, as a node knows them.
 pub(crate) fn listed(node: &Server) -> anyhow::Result<Vec<Value>> {
-    let told = node.ask(&["partition", "list", "default"])?;
+    let answer = node.get("/api/v1/hubs/default/partitions")?;
+    let told: Value = serde_json::from_str(answer.split_once("\r\n\r\n").context("a body")?.1)?;
     told["partitions"].as_array().cloned().context("a list of partitions")
 }
 

@@ -1,21 +1,23 @@
 //! A replica is made anew from the others: how fast its bytes arrive, and what callers notice meanwhile.
 //!
-//! Done with little and with much, since some of the time is for finding places and for votes: what more bytes take
-//! is the rate. Bytes are known, times are reported. Not here: replicas that only lack the end of the log.
+//! The rate is from when the new replica has its place until it votes. Bytes are known, times are reported. Not here:
+//! replicas that only lack the end of the log.
 
 use std::time::{Duration, Instant};
 
 use outlast_sdk::{Client, Context, Failure, orchestration};
-use serde_json::Value;
+use tokio::sync::oneshot;
 
-use super::{Protocol, hello_sequence, many, one, worker};
-use crate::cluster::{listed, start, until};
+use super::{Protocol, WAIT, hello_sequence, many, one, worker};
+use crate::cluster::{listed, start};
 use crate::process::Server;
 
 const VALUE_BYTES: usize = 1_000_000;
-const LITTLE: usize = 50;
-const MUCH: usize = 450;
-const CALLS: usize = 400;
+const VALUES: usize = 450;
+/// For how long calls are timed while nothing else goes on.
+const CALM: Duration = Duration::from_secs(5);
+/// Who asks without a pause takes a core from what is measured.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Nobody runs it: its inputs stay in the rows.
 #[orchestration]
@@ -23,11 +25,10 @@ async fn stored(_: Context, _text: String) -> Result<u32, Failure> {
     Ok(0)
 }
 
-async fn fill(client: &Client, values: std::ops::Range<usize>) -> anyhow::Result<()> {
-    let first = values.start;
-    many(values.len(), 4, |number| {
+async fn fill(client: &Client) -> anyhow::Result<()> {
+    many(VALUES, 4, |number| {
         let client = client.clone();
-        let word = format!("value {:04} ", first + number);
+        let word = format!("value {number:04} ");
         async move {
             client.start(stored, word.repeat(VALUE_BYTES / word.len())).await?;
             Ok(())
@@ -36,49 +37,57 @@ async fn fill(client: &Client, values: std::ops::Range<usize>) -> anyhow::Result
     .await
 }
 
-/// Makes the replica of a node that does not lead anew; how long until it votes.
-fn replace(nodes: &[Server]) -> anyhow::Result<Duration> {
-    let partition = listed(&nodes[0])?.remove(0);
-    let follower = if partition["leader"] == 3 { "n2" } else { "n3" };
+/// Makes the replica of a node that does not lead anew; how long from when it is placed until it votes.
+async fn replace(node: &Server) -> anyhow::Result<Duration> {
+    let follower = if listed(node)?.remove(0)["leader"] == 3 { "n2" } else { "n3" };
+    node.ask(&["partition", "rebuild", "default", "0", "--on", follower])?;
+    until_three(node, "replicas").await?;
     let began = Instant::now();
-    nodes[0].ask(&["partition", "rebuild", "default", "0", "--on", follower])?;
-    let voters = |partition: &Value| partition["voters"].as_array().map_or(0, Vec::len);
-    let mut is_less = false;
-    until(|| {
-        let count = listed(&nodes[0])?.first().map_or(0, voters);
-        is_less |= count < 3;
-        Ok((is_less && count == 3).then_some(()))
-    })?;
+    until_three(node, "voters").await?;
     Ok(began.elapsed())
 }
 
-/// The slowest of a hundred, of sequences one after the other.
-async fn slowest(client: Client) -> anyhow::Result<Duration> {
-    let mut took = Vec::new();
-    for _ in 0..CALLS {
-        let began = Instant::now();
-        one(&client, hello_sequence, "a").await?;
-        took.push(began.elapsed());
+async fn until_three(node: &Server, of: &str) -> anyhow::Result<()> {
+    let (began, mut looks) = (Instant::now(), tokio::time::interval(LOOK_EVERY));
+    while listed(node)?.remove(0)[of].as_array().map(Vec::len) != Some(3) {
+        anyhow::ensure!(began.elapsed() < WAIT, "no three {of} within {WAIT:?}");
+        looks.tick().await;
     }
-    took.sort_unstable();
-    Ok(took[CALLS * 99 / 100])
+    Ok(())
+}
+
+/// The slowest of a hundred, of sequences one after the other for as long as something else goes on.
+async fn slowest_during<T>(client: &Client, other: impl Future<Output = T>) -> anyhow::Result<(Duration, T)> {
+    let (client, (over, mut is_over)) = (client.clone(), oneshot::channel());
+    let calls = tokio::spawn(async move {
+        let mut took = Vec::new();
+        while took.is_empty() || is_over.try_recv().is_err() {
+            let began = Instant::now();
+            one(&client, hello_sequence, "a").await?;
+            took.push(began.elapsed());
+        }
+        took.sort_unstable();
+        anyhow::Ok(took[took.len() * 99 / 100])
+    });
+    let outcome = other.await;
+    // Calls that have failed say why.
+    let _failed = over.send(());
+    Ok((calls.await??, outcome))
 }
 
 pub(crate) async fn run() -> anyhow::Result<String> {
     let nodes = start(1)?;
     let client = Client::new(&nodes[0].grpc)?;
     let worker = worker(&nodes[0], Protocol::Published).start()?;
-    fill(&client, 0..LITTLE).await?;
-    let little = tokio::task::block_in_place(|| replace(&nodes))?;
-    fill(&client, LITTLE..MUCH).await?;
-    let calm = slowest(client.clone()).await?;
-    let calls = tokio::spawn(slowest(client));
-    let much = tokio::task::block_in_place(|| replace(&nodes))?;
-    let busy = calls.await??;
+    fill(&client).await?;
+    let (calm, ()) = slowest_during(&client, tokio::time::sleep(CALM)).await?;
+    let (busy, beside_calls) = slowest_during(&client, replace(&nodes[0])).await?;
+    let (beside_calls, alone) = (beside_calls?, replace(&nodes[0]).await?);
     worker.stop().await;
-    let megabytes = (MUCH - LITTLE) as f64 * VALUE_BYTES as f64 / 1e6;
+    let rate = |took: Duration| (VALUES * VALUE_BYTES) as f64 / 1e6 / took.as_secs_f64();
     Ok(format!(
-        "{:.0} MB/s ({LITTLE} MB within {little:.1?}, {MUCH} within {much:.1?}) · slowest of a hundred sequences {calm:.1?}, and {busy:.1?} meanwhile",
-        megabytes / much.saturating_sub(little).as_secs_f64()
+        "{:.0} MB/s, and {:.0} beside calls · slowest of a hundred sequences {calm:.1?}, and {busy:.1?} meanwhile",
+        rate(alone),
+        rate(beside_calls)
     ))
 }
