@@ -22,6 +22,20 @@ use crate::types::{EntryKind, Event, LogId, Output, ReplicaId, Role};
 const CATCH_UP_ENTRIES: u64 = 1024;
 
 impl Driver {
+    pub(crate) fn members(&self) -> &Membership {
+        self.node.store().members()
+    }
+
+    pub(crate) fn members_at(&self, index: u64) -> Option<&Membership> {
+        self.node.store().members_at(index)
+    }
+
+    /// Whether nobody else gets the log.
+    pub(crate) fn is_lone_voter(&self) -> bool {
+        let members = self.members();
+        members.is_only_voter(self.replica()) && members.learners.is_empty()
+    }
+
     pub(super) fn change_members(&mut self, changes: Vec<MemberChange>) -> Result<(), Refusal> {
         if self.role() != Role::Established || self.node.raft.lead_transferee.is_some() {
             return Err(Refusal::NotEstablished);

@@ -278,20 +278,6 @@ impl Driver {
         self.node.store().held()
     }
 
-    pub(crate) fn members(&self) -> &Membership {
-        self.node.store().members()
-    }
-
-    pub(crate) fn members_at(&self, index: u64) -> Option<&Membership> {
-        self.node.store().members_at(index)
-    }
-
-    /// Whether nobody else gets the log.
-    pub(crate) fn is_lone_voter(&self) -> bool {
-        let members = self.members();
-        members.is_only_voter(self.replica()) && members.learners.is_empty()
-    }
-
     pub(crate) fn durable_output(&self) -> u64 {
         self.durable
     }

@@ -10,6 +10,7 @@
 mod file;
 mod hubs;
 mod load;
+mod location;
 mod problem;
 mod reference;
 mod settings;
@@ -19,14 +20,15 @@ mod value;
 
 pub use hubs::{Hubs, IdReusePolicy};
 pub use load::{Loaded, Loader, Origin, Shown};
+pub use location::Location;
 pub use problem::{Problem, Problems};
 pub use reference::reference_page;
 pub use settings::{Profile, SETTINGS, Setting};
 pub use subscriptions::Subscription;
 pub(crate) use subscriptions::parse_url as parse_receiver;
 pub use typed::{
-    Color, Config, Events, Format, Grpc, Http, Lease, Location, Log, Loopback, Node, Peers, Placement,
-    Runner, Serving, Storage, Tls, Work,
+    Color, Config, Events, Format, Grpc, Http, Lease, Log, Loopback, Node, Peers, Placement, Runner, Serving,
+    Storage, Tls, Work,
 };
 pub use value::{Kind, Value};
 
