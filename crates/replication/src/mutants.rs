@@ -21,6 +21,7 @@ pub const ALL: &[&str] = &[
     "installed-before-durable",
     "members-of-snapshot-forgotten",
     "left-before-the-change-is-kept",
+    "log-let-go-while-a-state-is-carried",
     "witness-lets-go-as-others-do",
     "witness-takes-more-than-it-may",
     "witness-keeps-its-office",

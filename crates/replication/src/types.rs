@@ -96,6 +96,8 @@ pub struct Limits {
     /// Bytes of entries that are held for members which are behind. Beyond it they are let go, and
     /// such a member needs a snapshot. A witness never lets them go: it takes no more.
     pub behind_bytes_max: u64,
+    /// The same while a state is on its way to a member, and until that has caught up: see [`Input::Carrying`].
+    pub catch_up_bytes_max: u64,
 }
 
 impl Default for Limits {
@@ -107,6 +109,7 @@ impl Default for Limits {
             uncommitted_bytes_max: 64 << 20,
             committed_bytes_max: 8 << 20,
             behind_bytes_max: u64::MAX,
+            catch_up_bytes_max: u64::MAX,
         }
     }
 }
@@ -136,6 +139,14 @@ pub enum Input {
     /// member has them durably, or when too many are held, so it may have to be said again later.
     Compact {
         /// The last index that may go.
+        upto: u64,
+    },
+    /// A state leaves for a member. The leader keeps the entries after it until that has them: however long the way
+    /// takes, the state is not too old when it arrives.
+    Carrying {
+        /// The member.
+        to: ReplicaId,
+        /// The last index in the state.
         upto: u64,
     },
     /// Ask for a position up to which a linearizable read must see the log. A follower asks its leader.
@@ -179,7 +190,7 @@ impl Input {
         match self {
             Self::Campaign | Self::TransferTo { .. } | Self::ChangeMembers(_) | Self::Install { .. } => true,
             Self::Tick | Self::Stir | Self::Message { .. } | Self::Persisted { .. } => false,
-            Self::Compact { .. } | Self::Applied(_) => false,
+            Self::Compact { .. } | Self::Carrying { .. } | Self::Applied(_) => false,
             // Answered without any tick, as long as no message is lost.
             Self::ReadIndex { .. } | Self::AskHowFar { .. } => false,
         }

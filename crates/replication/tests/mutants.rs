@@ -102,6 +102,36 @@ fn awake_alone() -> Result<(), Violation> {
     if dozes { Err(Violation { invariant: "LeaderDozesLast", detail }) } else { Ok(()) }
 }
 
+/// A member needs the state of a group that never rests, and that takes so many ticks: longer than from one
+/// checkpoint to the next. How many entries the leader has held at most.
+fn slow_state(ticks: usize) -> Result<(usize, Result<(), Violation>), Violation> {
+    let mut cluster = Cluster::new(1, 3, Faults { members: 1, ..Faults::NONE })?;
+    cluster.converge()?;
+    let leader = cluster.leader().unwrap_or_default();
+    let (slow, mut held) = (leader % 3 + 1, 0);
+    cluster.carry_slowly(ticks);
+    cluster.isolate(slow);
+    for tick in 0..400 {
+        if tick == 40 {
+            cluster.mend();
+        }
+        cluster.propose_at(leader, "something to replicate")?;
+        cluster.rest(1)?;
+        cluster.checkpoint(leader)?;
+        held = held.max(cluster.group(leader).map_or(0, |group| group.held()));
+    }
+    let lags = cluster.group(leader).is_none_or(|group| !group.wants_snapshot().is_empty());
+    let detail = format!("{slow} still needs a state after {} of them", cluster.installed());
+    Ok((held, if lags { Err(Violation { invariant: "BusyGroupIsCaughtUpWith", detail }) } else { Ok(()) }))
+}
+
+#[test]
+fn a_leader_keeps_the_log_for_a_state_on_its_way_and_no_more_than_it_may() {
+    assert_eq!(slow_state(50).expect("no violation").1, Ok(()));
+    let (held, _) = slow_state(usize::MAX).expect("no violation");
+    assert!((100..150).contains(&held), "{held} entries of 46 bytes, where 6,000 bytes may be held");
+}
+
 #[test]
 fn every_seeded_bug_is_found() {
     let mut missed = Vec::new();
@@ -112,6 +142,7 @@ fn every_seeded_bug_is_found() {
         } else {
             asked_twice().is_err()
                 || awake_alone().is_err()
+                || slow_state(50).and_then(|(_, caught_up)| caught_up).is_err()
                 || (0..8).any(|seed| unused(seed).is_err())
                 || (0..400).chain(RARE).any(|seed| run(seed).is_err())
         };

@@ -57,6 +57,7 @@ const ELSEWHERE: &[&str] = &[
     "change-written-before-the-commit-of-the-last",
     "installed-before-durable",
     "members-of-snapshot-forgotten",
+    "log-let-go-while-a-state-is-carried",
     "witness-lets-go-as-others-do",
     "witness-takes-more-than-it-may",
     "witness-keeps-its-office",

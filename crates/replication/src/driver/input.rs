@@ -181,6 +181,7 @@ impl Driver {
             true => u64::MAX,
             false => self.all_matched_now(),
         };
+        let reach = reach.min(self.needed_after_states());
         let upto = self.compact_wanted.min(reach).min(self.node.raft.raft_log.applied);
         if upto <= self.node.store().compacted().index {
             return;
@@ -189,6 +190,20 @@ impl Driver {
         let group = self.config.group;
         self.records.push(self.state_record());
         self.records.push(Record::Compacted { group, upto });
+    }
+
+    /// After which index members need entries that were sent a state; forgets those that have caught up or left.
+    fn needed_after_states(&mut self) -> u64 {
+        let is_too_much = self.node.store().bytes() > self.config.limits.catch_up_bytes_max;
+        if !self.is_leader() || is_too_much || mutants::active("log-let-go-while-a-state-is-carried") {
+            self.carried.clear();
+        }
+        self.carried.retain(|member, upto| {
+            let Some(progress) = self.node.raft.prs().get(member.0) else { return false };
+            *upto = progress.matched.max(*upto);
+            progress.matched < self.compact_wanted
+        });
+        self.carried.values().copied().min().unwrap_or(u64::MAX)
     }
 
     pub(super) fn all_matched_now(&self) -> u64 {

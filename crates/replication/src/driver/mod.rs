@@ -85,6 +85,8 @@ pub(crate) struct Driver {
     campaign_due: bool,
     /// Every voter has the log up to here, vouched for, as a leader said.
     all_matched: u64,
+    /// Members that were sent a state and have not caught up, each with the last index in that state.
+    carried: BTreeMap<ReplicaId, u64>,
     full: Full,
     /// The node log vouches for this replica's log up to here.
     vouched: u64,
@@ -130,6 +132,10 @@ impl Driver {
             Input::Persisted { number } => self.persisted(number),
             Input::Campaign => {
                 self.campaign();
+                Ok(())
+            }
+            Input::Carrying { to, upto } => {
+                self.carried.insert(to, upto);
                 Ok(())
             }
             Input::Compact { upto } => {

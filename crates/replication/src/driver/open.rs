@@ -82,6 +82,7 @@ impl Driver {
             established: None,
             campaign_due: lone,
             all_matched: 0,
+            carried: BTreeMap::new(),
             full: Full::default(),
             vouched: 0,
             agreement: Agreement::default(),

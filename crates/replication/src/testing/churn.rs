@@ -74,6 +74,7 @@ impl Cluster {
             let membership = group.and_then(|group| group.members_at(state.index)).cloned();
             if let Some(membership) = membership.filter(|_| state.index >= at_least) {
                 self.carried.push(Carried { to: to.0, id: state, membership });
+                self.input(id, Input::Carrying { to, upto: state.index })?;
             }
         }
         Ok(())

@@ -84,6 +84,8 @@ pub struct Cluster {
     pub(super) replicas: BTreeMap<u64, Replica>,
     pub(super) network: Vec<(u64, Outgoing)>,
     pub(super) carried: Vec<Carried>,
+    /// So many ticks a state takes on its way, and how many of them are over.
+    pub(super) carrying_ticks: (usize, usize),
     installed: usize,
     /// Answers to reads: the replica, its number for the read, and how far it must see.
     reads: Vec<(u64, u64, u64)>,
@@ -129,6 +131,7 @@ impl Cluster {
             replicas: BTreeMap::new(),
             network: Vec::new(),
             carried: Vec::new(),
+            carrying_ticks: (0, 0),
             installed: 0,
             reads: Vec::new(),
             cut: Vec::new(),
@@ -270,6 +273,7 @@ impl Cluster {
         config.limits.committed_bytes_max = 200;
         if self.faults.members > 0 {
             config.limits.behind_bytes_max = 600;
+            config.limits.catch_up_bytes_max = 6_000;
         }
         let Some(replica) = self.replicas.get_mut(&id).filter(|replica| replica.group.is_none()) else {
             return Ok(());

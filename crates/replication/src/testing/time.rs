@@ -51,11 +51,9 @@ impl Cluster {
         &mut self,
         mut happens: impl FnMut(&mut Self, u64) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
+        self.carrying_ticks.1 += 1;
         for id in self.all.clone() {
-            self.carry(id.0)?;
-            for carried in std::mem::take(&mut self.carried) {
-                self.bring(carried)?;
-            }
+            self.carry_on(id.0)?;
             self.tick(id.0)?;
             happens(self, id.0)?;
             self.sync(id.0)?;
@@ -70,6 +68,21 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// From now on a state takes so many ticks on its way, and no other leaves meanwhile.
+    pub fn carry_slowly(&mut self, ticks: usize) {
+        self.carrying_ticks.0 = ticks;
+    }
+
+    fn carry_on(&mut self, id: u64) -> Result<(), Violation> {
+        if self.carried.is_empty() {
+            self.carrying_ticks.1 = 0;
+            self.carry(id)?;
+        }
+        let (takes, over) = self.carrying_ticks;
+        let arrived = if over < takes { Vec::new() } else { std::mem::take(&mut self.carried) };
+        arrived.into_iter().try_for_each(|carried| self.bring(carried))
     }
 
     fn converged(&mut self) -> bool {

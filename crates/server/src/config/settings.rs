@@ -95,6 +95,12 @@ pub const SETTINGS: &[Setting] = &[
         "Whether this node is a witness: it votes on what task hubs do and keeps their log, but no state, and runs nothing. With two sites that have everything and a witness at a third place, either site may be lost. It counts when the node joins, and for good.",
     ),
     setting(
+        "node.catch_up_bytes_max",
+        Kind::Bytes { min: MIB, max: 64 * GIB },
+        "256MiB",
+        "How much of a partition's log its leader holds in memory while another replica is sent a copy of its rows. Where more is written in that time, the copy is too old when it arrives and is sent again: raise this if the log tells of one copy after another for the same replica.",
+    ),
+    setting(
         "node.witness_bytes_max",
         Kind::Bytes { min: MIB, max: 64 * GIB },
         "256MiB",

@@ -94,6 +94,8 @@ pub struct Node {
     pub drain_timeout: Duration,
     /// `node.witness`
     pub witness: bool,
+    /// `node.catch_up_bytes_max`
+    pub catch_up_bytes_max: u64,
     /// `node.witness_bytes_max`
     pub witness_bytes_max: u64,
 }
@@ -307,6 +309,7 @@ impl Config {
                 data_dir: read.text("node.data_dir").into(),
                 drain_timeout: read.time("node.drain_timeout"),
                 witness: read.flag("node.witness"),
+                catch_up_bytes_max: read.bytes("node.catch_up_bytes_max"),
                 witness_bytes_max: read.bytes("node.witness_bytes_max"),
             },
             location: Location {

@@ -191,6 +191,7 @@ impl Node {
     fn group_config(&self, key: GroupKey, voters: Vec<ReplicaId>) -> replication::Config {
         let mut config = replication::Config::new(key, voters);
         config.seed = key.partition;
+        config.limits.catch_up_bytes_max = self.config.node.catch_up_bytes_max;
         config.limits.behind_bytes_max = match ReplicaId(key.replica).is_witness() {
             true => self.config.node.witness_bytes_max,
             false => BEHIND_BYTES_MAX,

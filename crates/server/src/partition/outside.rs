@@ -171,7 +171,7 @@ impl Outside {
     }
 
     /// Gives the rows to replicas that entries cannot bring up to date.
-    pub(super) fn carry(&self, partition: &Partition, behind: impl Iterator<Item = u64>) {
+    pub(super) fn carry(&self, partition: &mut Partition, behind: impl Iterator<Item = u64>) {
         for to in behind {
             if !self.seat.begin_carrying(to) {
                 continue;

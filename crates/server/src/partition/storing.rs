@@ -94,9 +94,10 @@ impl Partition {
         !self.group.replica().is_witness()
     }
 
-    /// What another replica needs of the rows, as they are in the tables now.
-    pub fn rows_for(&self, replica: u64) -> Result<Rows, storage::Error> {
+    /// What another replica needs of the rows, as they are in the tables now. The log after them is kept for it.
+    pub fn rows_for(&mut self, replica: u64) -> Result<Rows, Halt> {
         let rows = Rows::of(&self.tables)?;
+        self.feed(Input::Carrying { to: ReplicaId(replica), upto: rows.applied().index })?;
         Ok(if ReplicaId(replica).is_witness() { rows.left_out() } else { rows })
     }
 

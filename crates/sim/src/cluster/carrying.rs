@@ -94,7 +94,7 @@ impl World {
     }
 }
 
-fn taken(resident: &super::process::Resident, replica: u64) -> Option<Carried> {
+fn taken(resident: &mut super::process::Resident, replica: u64) -> Option<Carried> {
     let mut rows = resident.core.rows_for(replica).ok()?;
     let (applied, totals) = (rows.applied(), rows.totals());
     let members = resident.core.group().members_at(applied.index)?.clone();

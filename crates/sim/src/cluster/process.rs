@@ -446,6 +446,7 @@ fn group_config(setup: &Setup, key: GroupKey, voters: Vec<ReplicaId>) -> Config 
     // On some seeds hardly anything is kept for a replica that is behind.
     if setup.seed % 3 == 1 {
         config.limits.behind_bytes_max = 3 << 10;
+        config.limits.catch_up_bytes_max = 12 << 10;
     }
     config
 }
