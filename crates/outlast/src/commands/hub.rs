@@ -3,7 +3,7 @@
 //! Deleting keeps everything for a while and can be undone; removing is for good and wants the name
 //! twice.
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 use server::ingress::http::HubPlacement;
 use server::observe::codes;
@@ -51,13 +51,14 @@ pub(crate) enum Hub {
         domains: Domains,
     },
     /// Say in which fault domains a task hub may be, in place of all that was said before; replicas move by themselves
+    #[command(group = ArgGroup::new("where").required(true).multiple(true).args(PLACES))]
     Place {
         /// Its name
         name: String,
         #[command(flatten)]
         domains: Domains,
         /// It may be anywhere again
-        #[arg(long, conflicts_with = "Domains", required_unless_present = "Domains")]
+        #[arg(long, conflicts_with = "Domains")]
         anywhere: bool,
         /// Also where a domain has no node, it survives less, or a replica has nowhere to go and stays
         #[arg(long)]
@@ -87,6 +88,9 @@ pub(crate) enum Hub {
         confirm: Option<String>,
     },
 }
+
+/// Who places a task hub says one of these at least.
+const PLACES: [&str; 4] = ["required_domain", "invalid_domain", "preferred_leader_domain", "anywhere"];
 
 /// Where a task hub may be.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
