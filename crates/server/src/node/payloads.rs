@@ -22,11 +22,15 @@ pub struct Apart {
     pub keep: Duration,
 }
 
+/// What a part leaves free for its key and checksum. Pages of the tables are as large as a power of two, so with one
+/// byte too many it would take twice its size on disk.
+const PAGE_HEAD_BYTES: usize = 1 << 10;
+
 impl Default for Apart {
     fn default() -> Self {
         Self {
             above_bytes: PAYLOAD_BYTES_MIN,
-            part_bytes: PAYLOAD_PART_BYTES_MAX,
+            part_bytes: PAYLOAD_PART_BYTES_MAX - PAGE_HEAD_BYTES,
             keep: Duration::from_secs(30),
         }
     }
