@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platform::Disk;
-use redb::{Database, ReadTransaction, ReadableDatabase as _};
+use redb::{Database, OwnedRange, ReadableDatabase as _};
 
 use super::file::{FACTS, ROWS, Tables, facts_of, in_order, verified};
 use super::row::Facts;
@@ -31,12 +31,11 @@ pub struct Totals {
 /// The rows of a table file as they were at one moment.
 pub struct Rows {
     tables: Arc<Tables>,
-    /// `None`: their position counts, and none of them.
-    transaction: Option<ReadTransaction>,
-    /// After the transaction, so that the file does not rest before that has ended.
+    /// Those that were not read yet; `None`: their position counts, and none of them.
+    rest: Option<OwnedRange<&'static [u8], &'static [u8]>>,
+    /// After them, so that the file does not rest before their transaction has ended.
     _open: Arc<Database>,
     facts: Facts,
-    last: Option<Bytes>,
 }
 
 impl fmt::Debug for Rows {
@@ -48,25 +47,19 @@ impl fmt::Debug for Rows {
 impl Rows {
     /// All that `tables` holds now; later stores do not change it.
     pub fn of(tables: &Arc<Tables>) -> Result<Self, Error> {
-        let (open, transaction, facts) = tables.guarded(|| {
+        let (open, rest, facts) = tables.guarded(|| {
             let open = tables.database()?;
             let transaction = open.begin_read()?;
             let facts = facts_of(&transaction.open_table(FACTS)?)?;
-            Ok((open, transaction, facts))
+            Ok((open, transaction.open_table(ROWS)?.range_owned::<&[u8]>(..)?, facts))
         })?;
-        Ok(Self {
-            tables: Arc::clone(tables),
-            transaction: Some(transaction),
-            _open: open,
-            facts,
-            last: None,
-        })
+        Ok(Self { tables: Arc::clone(tables), rest: Some(rest), _open: open, facts })
     }
 
     /// The position of these rows without the rows: for whoever keeps the log alone.
     #[must_use]
     pub fn left_out(self) -> Self {
-        Self { transaction: None, facts: Facts { rows: 0, digest: 0, bytes: Some(0), ..self.facts }, ..self }
+        Self { rest: None, facts: Facts { rows: 0, digest: 0, bytes: Some(0), ..self.facts }, ..self }
     }
 
     /// The log position of these rows.
@@ -81,17 +74,12 @@ impl Rows {
 
     /// The next rows in key order, of about this many bytes and at least one; none at the end.
     pub fn page(&mut self, bytes_max: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        let Some(transaction) = &self.transaction else { return Ok(Vec::new()) };
-        let from = self.last.clone().unwrap_or_default();
-        let page = self.tables.guarded(|| {
-            let rows = transaction.open_table(ROWS)?;
+        let Some(rest) = &mut self.rest else { return Ok(Vec::new()) };
+        self.tables.guarded(|| {
             let (mut page, mut bytes) = (Vec::new(), 0);
-            for row in rows.range::<&[u8]>(&from[..]..)? {
+            for row in rest {
                 let (key, stored) = row?;
                 let key = Bytes::copy_from_slice(key.value());
-                if self.last.as_ref() == Some(&key) {
-                    continue;
-                }
                 in_order(page.last().map(|(last, _): &(Bytes, Bytes)| &last[..]), &key)?;
                 let (_, value) = verified(&key, stored.value())?;
                 bytes += key.len() + value.len();
@@ -101,11 +89,7 @@ impl Rows {
                 }
             }
             Ok(page)
-        })?;
-        if let Some((key, _)) = page.last() {
-            self.last = Some(key.clone());
-        }
-        Ok(page)
+        })
     }
 }
 
@@ -113,13 +97,19 @@ impl Rows {
 #[derive(Debug)]
 pub struct Copy {
     tables: Tables,
-    /// Bytes of rows that were not made durable yet.
-    unsynced: usize,
+    /// What the tables are opened with once they are whole.
+    options: Options,
+    /// Rows that are not written yet, and their bytes.
+    gathered: Batch,
+    gathered_bytes: usize,
 }
 
 /// So many bytes of a copy are made durable together. All at once would keep the disk from everybody else for as long
 /// as it takes.
-const SYNC_BYTES: usize = 4 << 20;
+const SYNC_BYTES: usize = 2 << 20;
+/// Memory for pages while a copy is made. Those of one transaction that find no room are written, read again for
+/// their checksums, and written again.
+const CACHE_BYTES: usize = 8 * SYNC_BYTES;
 
 impl Copy {
     /// Begins a copy for the place of `path`; an earlier one is thrown away.
@@ -128,24 +118,25 @@ impl Copy {
         if disk.exists(&beside).map_err(Error::io("look for", &beside))? {
             disk.remove(&beside).map_err(Error::io("remove", &beside))?;
         }
-        Ok(Self { tables: Tables::open(disk, &beside, options)?, unsynced: 0 })
+        let tables = Tables::open(disk, &beside, Options { cache_bytes: CACHE_BYTES, ..options.clone() })?;
+        Ok(Self { tables, options, gathered: Batch::default(), gathered_bytes: 0 })
     }
 
     /// Adds rows.
     pub fn put(&mut self, rows: Vec<(Bytes, Bytes)>) -> Result<(), Error> {
-        self.unsynced += rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
-        let writes = rows.into_iter().map(|(key, value)| (key, Some(value))).collect();
-        let durability = if self.unsynced < SYNC_BYTES {
-            Durability::Buffered
-        } else {
-            self.unsynced = 0;
-            Durability::Checkpoint
-        };
-        self.tables.store(Batch { writes, applied: Applied::default() }, durability)
+        self.gathered_bytes += rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
+        self.gathered.writes.extend(rows.into_iter().map(|(key, value)| (key, Some(value))));
+        if self.gathered_bytes < SYNC_BYTES { Ok(()) } else { self.write() }
+    }
+
+    fn write(&mut self) -> Result<(), Error> {
+        self.gathered_bytes = 0;
+        self.tables.store(std::mem::take(&mut self.gathered), Durability::Checkpoint)
     }
 
     /// All of it is there: checks that, and makes it durable with its position.
-    pub fn finish(self, applied: Applied, totals: Totals) -> Result<Tables, Error> {
+    pub fn finish(mut self, applied: Applied, totals: Totals) -> Result<Tables, Error> {
+        self.write()?;
         let facts = self.tables.facts()?;
         let found = Totals { rows: facts.rows, digest: facts.digest };
         if found != totals {
@@ -153,6 +144,10 @@ impl Copy {
             return Err(Error::CorruptTable { file: self.tables.path.clone(), key: None, why });
         }
         self.tables.store(Batch { writes: Vec::new(), applied }, Durability::Checkpoint)?;
+        self.tables.options = self.options;
+        // Closed and opened, it has no more memory than any other.
+        self.tables.give_up();
+        self.tables.facts()?;
         Ok(self.tables)
     }
 }

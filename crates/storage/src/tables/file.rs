@@ -168,7 +168,7 @@ impl Tables {
 
     /// redb takes nothing more after an I/O error: the file has to be opened again. Whoever still reads it as it was
     /// is told that it cannot, and reads it anew.
-    fn give_up(&self) {
+    pub(super) fn give_up(&self) {
         let mut open = self.database.lock().unwrap_or_else(PoisonError::into_inner);
         self.backend.give_up();
         *open = None;
