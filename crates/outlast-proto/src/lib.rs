@@ -7,8 +7,10 @@
 
 pub mod codec;
 mod keep;
+mod rounds;
 
 pub use keep::Keep;
+pub use rounds::in_rounds;
 
 /// The version of this release; the crates that are published share it, and so does what a server says.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -4,7 +4,7 @@
 //! calls as small as these cost more than the call. Not here: what is called, and trying again.
 
 use std::fmt;
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
@@ -185,7 +185,7 @@ async fn speak(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> 
         let mut connection = pin!(connection);
         let mut tasks = FuturesUnordered::new();
         let mut ended = false;
-        poll_fn(|context| {
+        outlast_proto::in_rounds(|context| {
             loop {
                 // An error is told to each call by itself.
                 ended = ended || connection.as_mut().poll(context).is_ready();

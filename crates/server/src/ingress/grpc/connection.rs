@@ -4,7 +4,7 @@
 //! answers a hundred calls, the connection is woken once and writes once. Not here: what a call does
 //! (`service`).
 
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
@@ -112,7 +112,7 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
     // Dropped with the connection: nobody is left to hear of what they would answer.
     let mut calls = FuturesUnordered::new();
     let mut silence = Some(Box::pin(tokio::time::sleep(FIRST_CALL_WAIT)));
-    poll_fn(|context| {
+    outlast_proto::in_rounds(|context| {
         // Partitions hear together what all of these calls have to say.
         let mut gathering = Gathering::begin();
         if !stopping && stop.as_mut().poll(context).is_ready() {
