@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
 use engine::catalog::Mode;
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
@@ -31,6 +32,9 @@ pub(super) const PAGES_PART: usize = 4;
 const PAGES_MIN: usize = 128 << 10;
 /// The catalog's own hub.
 pub(in crate::node) const CATALOG: HubId = HubId(0);
+/// Where steps do not wait for the log, their records wait so long for the last one: a short orchestration ends within
+/// it. Elsewhere it is less, since a worker that does one thing at a time waits that long for each result to be taken.
+const RIDE_ALONG_SPECULATIVE: Duration = Duration::from_millis(5);
 /// Bytes of entries that are held in memory for replicas that are behind, for each group.
 const BEHIND_BYTES_MAX: u64 = 16 << 20;
 // The catalog gives the numbers, and the group has to know a witness by it.
@@ -215,6 +219,10 @@ impl Node {
             activities: match mode {
                 Mode::Conservative => Durability::Committed,
                 Mode::Speculative => Durability::Proposed,
+            },
+            ride_along: match mode {
+                Mode::Conservative => Tuning::default().ride_along,
+                Mode::Speculative => RIDE_ALONG_SPECULATIVE,
             },
             work_item_bytes: self.config.work.item_bytes_max,
             ..Tuning::default()
