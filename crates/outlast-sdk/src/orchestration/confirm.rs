@@ -30,6 +30,10 @@ pub(super) fn confirm(turn: &mut Turn, id: i32, event: &Event) -> Result<(), Fai
     {
         turn.without_begun.insert(id);
     }
+    if action.as_ref().map(step_of_action) == step_of_event(event) {
+        // As with each step of each replay: nobody is told where it is in the code.
+        return Ok(());
+    }
     let place = match &action {
         Some(_) => turn.place(id).map(|place| format!(" at {place}")),
         None => turn.last_place().map(|place| format!(", its last one is at {place}")),
