@@ -9,7 +9,8 @@
 //! ```
 //!
 //! A command of a later edition is refused by whoever knows it, and passed over by an older node that does not:
-//! either way the rows stay the same, so replicas of two versions agree. How to add one: give it [`EDITION`] in
+//! either way the rows stay the same, so replicas of two versions agree. Not so a new *field*, without which an older node
+//! carries the command out: so whoever proposes asks [`since`] first. How to add one: give it [`EDITION`] in
 //! [`since`], after raising that once for each release. Not here: what nodes have said (`server`), plans (`plan`) and
 //! the second person (`approvals`).
 
@@ -92,7 +93,7 @@ pub struct BreakLock {
 }
 
 /// The edition from which on a command may be used.
-pub(super) fn since(command: &Command) -> u32 {
+pub fn since(command: &Command) -> u32 {
     match command {
         Command::CreateHub(CreateHub { placement: Some(_), .. })
         | Command::SetPlacementPolicy(_)

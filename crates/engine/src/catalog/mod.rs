@@ -28,7 +28,9 @@ use crate::rows::{Changes, KeyBuilder, Loaded, Needs, Range, Transaction, Value,
 use crate::time::Timestamp;
 
 pub use approvals::{APPROVAL_SECONDS, Approval, Approve, approvals};
-pub use charter::{BreakLock, Charter, EDITION, EDITION_OLDEST, Lock, RaiseEdition, SetCharter, charter};
+pub use charter::{
+    BreakLock, Charter, EDITION, EDITION_OLDEST, Lock, RaiseEdition, SetCharter, charter, since,
+};
 pub use command::{
     Command, CreateHub, DeleteHub, Entry, Mode, NodeState, PlaceReplicas, Placed, RegisterNode, RemoveHub,
     RemoveNode, SetNodeState, Survive, UndeleteHub,
@@ -131,7 +133,7 @@ fn run(
 
 impl State<'_> {
     fn ask(&mut self, command: &Command) -> Loaded<Reply> {
-        if charter::since(command) > self.charter().edition() {
+        if since(command) > self.charter().edition() {
             return Ok(Reply::Refused(Refusal::NodesOlder));
         }
         self.carry_out(command)

@@ -188,8 +188,13 @@ impl Node {
         Ok(placements)
     }
 
-    /// Changes what the catalog says of a node or a placement.
+    /// Changes what the catalog says: all of its commands pass here.
     pub async fn change_layout(&self, command: catalog::Command) -> Result<catalog::Reply, Unavailable> {
+        // Not into the log: an older node would pass over a field that it does not know, and do the rest.
+        let since = catalog::since(&command);
+        if since > self.gateway().agreed().edition() && since > self.charter().await?.edition() {
+            return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
+        }
         let request = Request::Catalog(command);
         match self.catalog.route.ask(&self.catalog_admission, request, None).await? {
             Outcome::Catalog(reply) => Ok(reply),

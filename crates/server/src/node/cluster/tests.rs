@@ -81,7 +81,8 @@ async fn start(net: &Net, id: u64, disk: platform::fault::SimDisk) -> Member {
     start_at(net, (id, "none"), disk).await
 }
 
-async fn start_at(net: &Net, (id, site): (u64, &str), disk: platform::fault::SimDisk) -> Member {
+/// A node that does not follow the catalog yet.
+async fn open(net: &Net, (id, site): (u64, &str), disk: &platform::fault::SimDisk) -> Arc<Node> {
     let config = Loader::new(Profile::Dev)
         .flag("--site", "location.site", site)
         .flag("--silence", "lease.silence_max", "1s")
@@ -105,8 +106,12 @@ async fn start_at(net: &Net, (id, site): (u64, &str), disk: platform::fault::Sim
     let (id, site) = (NodeId(id), config.location.site.clone());
     let gateway = Gateway::new(id, &site, net.cable.links(id), &platform::real::RealEntropy);
     let metrics = Arc::new(Metrics::new("test", Duration::ZERO));
-    let place = Place::of(Arc::clone(&gateway));
-    let node = Node::start(config, platform, metrics, place).await.expect("the node starts");
+    Node::start(config, platform, metrics, Place::of(gateway)).await.expect("the node starts")
+}
+
+async fn start_at(net: &Net, (id, site): (u64, &str), disk: platform::fault::SimDisk) -> Member {
+    let node = open(net, (id, site), &disk).await;
+    let (id, site, gateway) = (NodeId(id), node.config.location.site.clone(), Arc::clone(node.gateway()));
     let (stop, stopped) = oneshot::channel();
     let following =
         tokio::spawn(following::run(Arc::clone(&node), Some(RegisterNode { site, ..about(id) }), async {
@@ -464,4 +469,16 @@ async fn all_nodes_hear_of_an_edition_when_the_last_of_them_is_there() {
         member.end(&net).await;
     }
     net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_an_older_node_would_take_for_something_else_does_not_reach_the_log() {
+    let node = open(&Net::new(), (1, "none"), &platform::fault::SimDisk::new(1)).await;
+    node.register(about(NodeId(1))).await.expect("the catalog answers").expect("it may join");
+    let entries = node.metrics().log.commits.get();
+    let create = catalog::CreateHub { placement: Some(Default::default()), ..Default::default() };
+    let told = node.change_layout(catalog::Command::CreateHub(create)).await;
+    assert_eq!(told, Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder)));
+    assert_eq!(node.metrics().log.commits.get(), entries);
+    node.stop().await.expect("an orderly stop");
 }
