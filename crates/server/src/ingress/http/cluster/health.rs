@@ -11,7 +11,7 @@ use engine::catalog::health::{
     self, About, Finding, Health, Kind, Policy, Report, SOURCE_OWN, Subject, Verdict,
 };
 use engine::catalog::placement::Cluster;
-use engine::catalog::{Command, Refusal, Reply};
+use engine::catalog::{Command, EDITION, Refusal, Reply};
 use engine::id::PartitionId;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -145,6 +145,14 @@ pub(in super::super) async fn show(
             codes::CATALOG_SILENT.id,
             Health::Error,
             told,
+        ));
+    }
+    if layout.charter.edition() < EDITION {
+        let told = "some nodes are of an older version: what only a node knows of itself may not be reported";
+        found.entry(Kind::Cluster.into()).or_default().push(Finding::own(
+            "versions",
+            Health::Warning,
+            told.to_owned(),
         ));
     }
     let verdicts = health::judge(found, reports.unwrap_or_default(), policy, app.backend.wall());
