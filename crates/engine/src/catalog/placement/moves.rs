@@ -5,6 +5,7 @@
 //! a leaving node's replica away, or evens out what nodes hold without making the layout worse, so steps come to an
 //! end. Not here: making it so. Whoever asks again before a group has become what it is to be leaves that group out.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use crate::catalog::placement::choose::{Field, Sought, without};
@@ -149,12 +150,12 @@ pub fn weakened_by(cluster: Cluster<'_>, node: NodeId) -> Vec<(HubId, PartitionI
     let weakened = |placement: &PlacementView| {
         let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;
         let (wish, now) = (Wish { one_domain_is_fine: true, ..Wish::of(hub) }, nodes_of(placement));
-        if !now.contains(&node) || warnings(cluster.nodes, &now, wish).iter().any(is_fatal) {
+        if !now.contains(&node) {
             return None;
         }
         let after = place(&others, &loads, wish, &now).ok()?;
         note(&mut loads, placement, &after.nodes);
-        let warning = after.warnings.into_iter().find(is_fatal)?;
+        let warning = newly_fatal(&warnings(cluster.nodes, &now, wish), after.warnings)?;
         Some((placement.hub, placement.partition, warning))
     };
     cluster.placements.iter().filter_map(weakened).collect()
@@ -167,13 +168,13 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, policy: &PlacementPolicy
     for placement in cluster.placements.iter().filter(|placement| placement.hub == hub.id) {
         let (partition, now) = (placement.partition, nodes_of(placement));
         let wish = Wish { policy, min: now.len(), one_domain_is_fine: true, ..Wish::of(hub) };
-        let after = match place(cluster.nodes, &loads, wish, &now) {
+        let mut heard = cluster.nodes.to_vec();
+        heard.retain(|node| now.contains(&node.id) || !cluster.absent.is_silent(node.id));
+        let after = match place(&heard, &loads, wish, &now) {
             Ok(after) => after,
             Err(why) => return Some(format!("partition {partition}: {why}")),
         };
-        if !warnings(cluster.nodes, &now, wish).iter().any(is_fatal)
-            && let Some(warning) = after.warnings.into_iter().find(is_fatal)
-        {
+        if let Some(warning) = newly_fatal(&warnings(cluster.nodes, &now, wish), after.warnings) {
             return Some(format!("partition {partition} would survive less: {warning}"));
         }
         note(&mut loads, placement, &after.nodes);
@@ -181,8 +182,11 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, policy: &PlacementPolicy
     None
 }
 
-fn is_fatal(warning: &Warning) -> bool {
-    matches!(warning, Warning::DomainIsFatal { .. })
+/// A loss that stops a partition, of a level at which none did before.
+fn newly_fatal(before: &[Warning], after: Vec<Warning>) -> Option<Warning> {
+    let level =
+        |it: &Warning| if let Warning::DomainIsFatal { level, .. } = it { Some(*level) } else { None };
+    after.into_iter().find(|new| level(new).is_some() && before.iter().all(|old| level(old) != level(new)))
 }
 
 fn settled(cluster: Cluster<'_>) -> impl Iterator<Item = &PlacementView> {
@@ -216,7 +220,14 @@ fn field<'a>(cluster: Cluster<'a>, loads: &Loads, placement: &PlacementView) -> 
     let wish = Wish::of(cluster.hubs.iter().find(|hub| hub.id == placement.hub)?);
     let wish =
         if lacks_third(cluster, loads, wish, &now) { Wish { target: 1, min: 1, ..wish } } else { wish };
-    Some(Field::new(cluster.nodes, loads, Sought::of(wish), &now).without_silent(cluster.absent))
+    let mut loads = Cow::Borrowed(loads);
+    // A replica that was given up to be made anew has left its room free, however full its node is.
+    let left =
+        cluster.nodes.iter().find(|node| now.len() < wish.target && placement.left.first() == Some(&node.id));
+    if let Some(NodeView { id, capacity: Some(capacity), .. }) = left {
+        loads.to_mut().entry(*id).and_modify(|load| *load = capacity.saturating_sub(1).min(*load));
+    }
+    Some(Field::new(cluster.nodes, &loads, Sought::of(wish), &now).without_silent(cluster.absent))
 }
 
 /// Whether a group that is to have three replicas or more waits for a third node with one. Of two, neither may be
@@ -285,10 +296,15 @@ fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Optio
             // Where a replica was lost on its way here, the node that it was to leave has one yet, and no room for
             // another of the same partition.
             let left = if cluster.absent.is_replaced(leaves) { &placement.left[..] } else { &[] };
-            let other = self::field(cluster, loads, placement)?.without(left);
+            // A witness that is to leave later is one still, and a hub's partition has no two.
+            let witnessed = placement.replicas.iter().any(|it| it.is_witness() && it.node != leaves);
+            let second: Vec<NodeId> =
+                cluster.nodes.iter().filter(|it| witnessed && it.witness).map(|it| it.id).collect();
+            let field = field.without(&second);
+            let other = self::field(cluster, loads, placement)?.without(&second).without(left);
             let next = match other.added(&other.places(&now)) {
                 Some(next) => other.nodes(&next),
-                None => field.nodes(&field.added(&stays)?),
+                None => field.nodes(&field.added(&field.places(&now))?),
             };
             let comes = next.into_iter().find(|node| !kept.contains(node))?;
             Some((why, others.chain([comes]).collect()))

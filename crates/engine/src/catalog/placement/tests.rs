@@ -515,3 +515,43 @@ fn what_leaves_a_node_fits_elsewhere_only_with_room_for_all_of_it_where_its_hub_
         assert_eq!(blocked_by(cluster, NodeId(1)).len(), stay);
     }
 }
+
+#[test]
+fn a_policy_is_objected_to_that_packs_one_zone_or_counts_on_a_silent_node() {
+    let zones = ["/eu/a", "/eu/b", "/eu/c", "/eu/a", "/eu/a"];
+    // The loss of their one site is fatal before and after.
+    let nodes: Vec<NodeView> = (1..).zip(zones).map(|(id, zone)| node(id, zone, "", "west")).collect();
+    let (hubs, placements) = (&[hub(1, Survive::Zone, 3)], &[placement(1, 0, &ids(&[1, 2, 3]))]);
+    let policy = PlacementPolicy { required: vec!["/eu/a".to_owned()], ..PlacementPolicy::default() };
+    let told = |absent: &Absent| {
+        let cluster = Cluster { nodes: &nodes, hubs, placements, changing: &BTreeSet::new(), absent };
+        obstacle_to(cluster, &hubs[0], &policy).unwrap_or_default()
+    };
+    let mut absent = Absent::default();
+    assert!(told(&absent).contains("the loss of the zone /eu/a takes 3 of 3"));
+    absent.nodes.insert(NodeId(5), Absence { since: absent.at, replaced_at: None });
+    assert!(told(&absent).contains("3 replicas need as many nodes"));
+}
+
+#[test]
+fn a_replica_that_was_given_up_comes_back_to_its_node_although_that_is_full() {
+    let nodes: Vec<NodeView> =
+        (1..=3).map(|id| NodeView { capacity: Some(1), ..node(id, "", "", "") }).collect();
+    let given_up = PlacementView { left: ids(&[3]), ..placement(1, 0, &ids(&[1, 2])) };
+    let mut placements = [given_up, placement(1, 1, &ids(&[1, 2, 3]))];
+    settle(0, &nodes, &[hub(1, Survive::Host, 3)], &mut placements);
+    assert_eq!(placements[0].replicas.len(), 3);
+}
+
+#[test]
+fn no_second_witness_comes_while_the_first_has_yet_to_leave() {
+    let at =
+        |(id, site): (u64, &str)| NodeView { witness: id > 3, ..node(id, &format!("/{site}"), "", site) };
+    let nodes: &Vec<NodeView> = &(1..).zip(["a", "b", "b", "v", "w"]).map(at).collect();
+    let (mut hubs, mut placements) = ([hub(1, Survive::Host, 3)], [placement(1, 0, &ids(&[1, 2, 4]))]);
+    hubs[0].placement.invalid = vec!["/a".to_owned(), "/v".to_owned()];
+    placements[0].replicas[2].replica += crate::catalog::WITNESSES_FROM;
+    let (changing, absent) = (&BTreeSet::new(), &Absent::default());
+    let plan = next_moves(Cluster { nodes, hubs: &hubs, placements: &placements, changing, absent }, 1);
+    assert_eq!(plan.moves[0].nodes, ids(&[2, 4, 3]));
+}

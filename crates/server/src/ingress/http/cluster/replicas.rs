@@ -76,10 +76,16 @@ pub(in super::super) async fn rebuild(
 ) -> Result<JsonBody<Partition>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let layout = app.backend.layout_with(VotersOf::Hub(hub.clone())).await?;
-    let (_, placement) = settled(&layout, &hub, number)?;
+    let (view, placement) = settled(&layout, &hub, number)?;
     let node = find(&layout, &on)?;
     let replica = placement.replicas.iter().find(|replica| replica.node == node.id);
     let replica = replica.ok_or_else(|| stays(format!("{} has no replica of it", node.name)))?;
+    if view.placement.bars(&node.fault_domain).is_some() || node.capacity == Some(0) {
+        return Err(stays(format!(
+            "{} may get no new one; this one leaves when another node can take it",
+            node.name
+        )));
+    }
     let few = || stays("fewer than two other replicas would be left to make it from".to_owned());
     let command = without(placement, replica.replica).ok_or_else(few)?;
     place(app, (hub, number), command, dry_run).await

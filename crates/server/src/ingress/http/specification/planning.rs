@@ -28,15 +28,22 @@ pub(super) type Step = (PlannedChange, Vec<Command>);
 
 /// What has to change so that everything is as it is wanted.
 pub(super) async fn plan(app: &App, layout: &Layout, wanted: &Specification) -> Result<Vec<Step>, Problem> {
-    let mut steps = Vec::new();
-    for (name, hub) in &wanted.hubs {
-        steps.extend(plan_hub(app, layout, (name, hub)).await?);
+    // What is dangerous about a step is judged with the room and the nodes that the others leave.
+    let (mut after, mut of_nodes, mut steps) = (layout.clone(), Vec::new(), Vec::new());
+    for (name, node) in &wanted.nodes {
+        let (known, Some(capacity)) = (find(layout, name)?, node.capacity) else { continue };
+        of_nodes.extend(plan_capacity(known, capacity.replicas));
+        after.nodes.iter_mut().filter(|it| it.id == known.id).for_each(|it| it.capacity = capacity.replicas);
     }
     for (name, node) in &wanted.nodes {
-        let known = find(layout, name)?;
-        steps.extend(node.state.and_then(|state| plan_state(layout, known, state)));
-        steps.extend(node.capacity.and_then(|capacity| plan_capacity(known, capacity.replicas)));
+        let (known, Some(state)) = (find(layout, name)?, node.state) else { continue };
+        of_nodes.extend(plan_state(&after, known, state));
+        after.nodes.iter_mut().filter(|it| it.id == known.id).for_each(|it| it.state = state_of(state).0);
     }
+    for (name, hub) in &wanted.hubs {
+        steps.extend(plan_hub(app, &after, (name, hub)).await?);
+    }
+    steps.extend(of_nodes);
     steps.extend(plan_charter(&layout.charter, wanted));
     Ok(steps)
 }
@@ -202,11 +209,16 @@ fn plan_capacity(node: &NodeView, capacity: Option<u32>) -> Option<Step> {
     (node.capacity != capacity).then(|| step(("set-capacity", &node.name), detail, None, set))
 }
 
-fn plan_state(layout: &Layout, node: &NodeView, wanted: WantedNodeState) -> Option<Step> {
-    let (state, verb) = match wanted {
+/// With the verb that leads to it.
+fn state_of(wanted: WantedNodeState) -> (NodeState, &'static str) {
+    match wanted {
         WantedNodeState::Active => (NodeState::Active, "resume-node"),
         WantedNodeState::Draining => (NodeState::Draining, "drain-node"),
-    };
+    }
+}
+
+fn plan_state(layout: &Layout, node: &NodeView, wanted: WantedNodeState) -> Option<Step> {
+    let (state, verb) = state_of(wanted);
     if node.state == state {
         return None;
     }
