@@ -104,7 +104,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             entry_bytes_max: 32 << 20,
-            message_bytes_max: 1 << 20,
+            message_bytes_max: 256 << 10,
             messages_in_flight_max: 64,
             uncommitted_bytes_max: 64 << 20,
             committed_bytes_max: 8 << 20,

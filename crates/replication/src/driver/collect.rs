@@ -33,7 +33,7 @@ impl Driver {
         self.collect_records(&mut ready, output, number);
         let reach =
             Extra { all_matched: self.all_matched_now(), in_full: self.say_in_full(), ..Extra::default() };
-        let mut messages = ready.take_messages();
+        let mut messages = divided(ready.take_messages(), self.config.limits.message_bytes_max);
         messages.iter_mut().for_each(|message| self.place_entries(message));
         output.messages.extend(self.outgoing(&messages, reach));
         self.hold_messages(&mut ready, reach);
@@ -189,4 +189,40 @@ fn committed_entry(entry: Entry) -> CommittedEntry {
     let kind = kind_of(&entry);
     let data = if kind == EntryKind::Command { entry.data } else { Bytes::new() };
     CommittedEntry { id, kind, data }
+}
+
+/// The library joins all that it has for a member into one message, whatever its own limit says: for one that catches
+/// up that may be more than a session carries at once. Each of these has one entry, or at most `bytes_max` of data.
+fn divided(messages: Vec<Message>, bytes_max: u64) -> Vec<Message> {
+    let mut parts = Vec::with_capacity(messages.len());
+    for mut message in messages {
+        let mut bytes = 0;
+        for entry in message.take_entries() {
+            let size = entry.data.len() as u64;
+            if bytes > 0 && bytes + size > bytes_max {
+                let entries = message.take_entries();
+                parts.push(Message { entries, ..message.clone() });
+                bytes = 0;
+            }
+            bytes += size;
+            message.entries.push(entry);
+        }
+        parts.push(message);
+    }
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_message_has_more_than_it_may_unless_that_is_one_entry() {
+        let entry = |size: usize| Entry { data: vec![0; size].into(), ..Entry::default() };
+        let long = Message { entries: [4, 6, 1, 30, 2].map(entry).to_vec().into(), ..Message::default() };
+        let sizes = |message: Message| message.entries.iter().map(|entry| entry.data.len()).collect();
+        let parts: Vec<Vec<usize>> =
+            divided(vec![Message::default(), long], 10).into_iter().map(sizes).collect();
+        assert_eq!(parts, [vec![], vec![4, 6], vec![1], vec![30], vec![2]]);
+    }
 }
