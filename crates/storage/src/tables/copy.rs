@@ -67,6 +67,11 @@ impl Rows {
         self.facts.applied()
     }
 
+    /// Bytes of all of them; `None`: their file is of a version that did not count.
+    pub fn bytes(&self) -> Option<u64> {
+        self.facts.bytes
+    }
+
     /// What all of them together are.
     pub fn totals(&self) -> Totals {
         Totals { rows: self.facts.rows, digest: self.facts.digest }

@@ -28,6 +28,8 @@ use crate::peers::links::Lane;
 const PART_BYTES: usize = 256 << 10;
 /// Parts on their way to one receiver.
 const PARTS_AHEAD: usize = 8;
+/// Long copies on their way to one node. More would each take longer, and all of their leaders hold the log meanwhile.
+const LONG_COPIES_MAX: usize = 2;
 /// A copy of which nothing is heard for so long is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// How often that is looked at, while there are copies; and a silent receiver asked.
@@ -137,6 +139,11 @@ impl Copies {
 
     fn begin(&mut self, send: Send) {
         let Some(node) = send.seat.node_of(send.to) else { return send.seat.end_carrying(send.to) };
+        let long = self.sending.values().filter(|other| other.node == node && other.send.is_long());
+        if send.is_long() && long.count() >= LONG_COPIES_MAX {
+            // It is asked for again, with newer rows.
+            return self.rest(send);
+        }
         self.copies += 1;
         let (copy, heard) = (self.copies, self.clock.monotonic());
         tracing::info!(
@@ -192,8 +199,12 @@ impl Copies {
 
     fn end(&mut self, copy: u64) {
         if let Some(Sending { send, .. }) = self.sending.remove(&copy) {
-            self.resting.push((self.clock.monotonic() + REST, send.seat, send.to));
+            self.rest(send);
         }
+    }
+
+    fn rest(&mut self, send: Send) {
+        self.resting.push((self.clock.monotonic() + REST, send.seat, send.to));
     }
 
     fn part(&mut self, from: NodeId, part: frame::Rows) {
@@ -310,6 +321,13 @@ impl Copies {
             );
             self.drop_received(place);
         }
+    }
+}
+
+impl Send {
+    /// Whether it is more than may be on its way at once.
+    fn is_long(&self) -> bool {
+        self.rows.bytes().is_none_or(|bytes| bytes > (PARTS_AHEAD * PART_BYTES) as u64)
     }
 }
 
