@@ -313,6 +313,16 @@ super::codes! { REQUEST_CODES
         "Nothing was changed. Everything else goes on: versions next to each other work together."
         "Bring all nodes to the same version and wait until `outlast node list` shows none as silent."
     }
+    Error REPLICAS_STAY "OL-2086" "the partition's replicas stay where they are" {
+        "A partition was to get a replica on a node, or a new one in the place of one, and something speaks against it: the message says what."
+        "Nothing was changed."
+        "`outlast partition show HUB PARTITION` says where its replicas are and which of them vote, `outlast node list` how the nodes are. While replicas change, wait until those that are to be there vote."
+    }
+    Error QUEUED_NOT_FOUND "OL-2087" "no such write is queued" {
+        "The write was dropped or has ended meanwhile, or another node has queued it: each counts its own."
+        "Nothing was changed."
+        "List what this node has with `outlast node queued list`; name another one with `--server URL`."
+    }
     Error PLACEMENT_POLICY_REFUSED "OL-2088" "the task hub cannot be kept to these domains" {
         "A task hub was to be only in some fault domains, never in some, or led in one. One of them is no path or has no node, too few nodes would be left, or a partition would survive less. The message says which."
         "Nothing was changed."
@@ -327,15 +337,5 @@ super::codes! { REQUEST_CODES
         "A report of health names something that the cluster does not have, or one was to be withdrawn that is not there."
         "Nothing was changed."
         "`outlast health show -o wide` lists every subject, with source and property of each report."
-    }
-    Error REPLICAS_STAY "OL-2086" "the partition's replicas stay where they are" {
-        "A partition was to get a replica on a node, or a new one in the place of one, and something speaks against it: the message says what."
-        "Nothing was changed."
-        "`outlast partition show HUB PARTITION` says where its replicas are and which of them vote, `outlast node list` how the nodes are. While replicas change, wait until those that are to be there vote."
-    }
-    Error QUEUED_NOT_FOUND "OL-2087" "no such write is queued" {
-        "The write was dropped or has ended meanwhile, or another node has queued it: each counts its own."
-        "Nothing was changed."
-        "List what this node has with `outlast node queued list`; name another one with `--server URL`."
     }
 }
