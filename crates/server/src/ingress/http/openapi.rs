@@ -140,6 +140,7 @@ fn bound(path: &str, name: &str, schema: &mut Object) {
         }
         "node" => (1, 64, "^[A-Za-z0-9._-]+$"),
         "id" => (1, 100, PRINTABLE),
+        "name" if path.ends_with("/resolve") => (1, 100, PRINTABLE),
         "name" if path.contains("/schedules/") || path.contains("/credentials/") => {
             (1, 64, "^[A-Za-z0-9._-]+$")
         }
