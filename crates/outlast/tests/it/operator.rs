@@ -51,6 +51,14 @@ fn a_port_that_another_program_has_is_told_too() {
 }
 
 #[test]
+fn a_first_start_does_not_warn_that_others_can_read_the_data() {
+    let scratch = Scratch::new();
+    let mut server = Program::start(&mut dev(&scratch.join("data"), ANY_PORT, ANY_PORT));
+    server.wait_for_lines(1, "outlast ");
+    assert!(!server.transcript().contains("OL-S011"), "{}", server.transcript());
+}
+
+#[test]
 fn a_server_that_was_killed_leaves_no_lock_behind() {
     let scratch = Scratch::new();
     let data = scratch.join("data");

@@ -45,7 +45,10 @@ impl Platform {
 /// others are to find there.
 pub(super) fn close_to_others(disk: &dyn Disk, data_dir: &Path) {
     for dir in ["log", "tables"].map(|own| data_dir.join(own)) {
-        if let Err(error) = disk.close_dir(&dir) {
+        // A new node has no tables yet.
+        if let Err(error) = disk.close_dir(&dir)
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
             let code = codes::DATA_OPEN.id;
             tracing::warn!(code, dir = %dir.display(), %error, "other accounts of this machine can read the data");
         }
