@@ -25,6 +25,10 @@ use crate::wire::{self, Extra};
 
 use prost::Message as _;
 
+/// Messages that wait for the disk. A full one may take days, with an answer to each heartbeat meanwhile; a later
+/// answer says all that an earlier one does, and any message may be lost.
+const HELD_MESSAGES_MAX: usize = 256;
+
 impl Driver {
     /// Takes one `Ready` and returns its number.
     pub(super) fn collect(&mut self, output: &mut Output, number: u64) -> u64 {
@@ -132,6 +136,9 @@ impl Driver {
         let after = if sent_early { 0 } else { self.urgent };
         for message in self.outgoing(&ready.take_persisted_messages(), reach) {
             self.held_messages.hold(after, message);
+        }
+        if after > self.durable {
+            self.held_messages.keep_newest(HELD_MESSAGES_MAX);
         }
     }
 

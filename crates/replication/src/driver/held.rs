@@ -27,6 +27,11 @@ impl<T> Held<T> {
         self.0.pop_front().map(|(_, thing)| thing)
     }
 
+    /// Drops all but so many of what was held last.
+    pub(super) fn keep_newest(&mut self, count: usize) {
+        self.0.drain(..self.0.len().saturating_sub(count));
+    }
+
     /// Drops what is not to leave any more.
     pub(super) fn retain(&mut self, keep: impl Fn(&T) -> bool) {
         self.0.retain(|(_, thing)| keep(thing));
@@ -44,5 +49,13 @@ mod tests {
         held.hold(1, 'b');
         assert_eq!(held.next(1), None);
         assert_eq!((held.next(2), held.next(2), held.next(2)), (Some('a'), Some('b'), None));
+    }
+
+    #[test]
+    fn the_oldest_go_where_there_are_too_many() {
+        let mut held = Held::new();
+        "abc".chars().for_each(|thing| held.hold(1, thing));
+        held.keep_newest(2);
+        assert_eq!((held.next(1), held.next(1), held.next(1)), (Some('b'), Some('c'), None));
     }
 }
