@@ -150,10 +150,15 @@ impl Group {
         self.driver.is_doubtful()
     }
 
-    /// Whether this is a witness that takes no more entries: it holds as many as it may for voters that lack
-    /// them.
+    /// Whether this is a witness that holds as many entries as it may for voters that lack them, but for a reserve.
     pub fn is_full(&self) -> bool {
         self.driver.is_full()
+    }
+
+    /// Whether this leader could commit only with a witness that is full. The caller proposes nothing then that can
+    /// wait: behind a command that the witness has no room for, the voter that is missed could never be replaced.
+    pub fn waits_for_a_voter(&self) -> bool {
+        self.driver.waits_for_a_voter()
     }
 
     /// Whether nobody uses the group, so that a tick now and then is enough: as often as the other replicas get

@@ -24,6 +24,7 @@ pub const ALL: &[&str] = &[
     "log-let-go-while-a-state-is-carried",
     "witness-lets-go-as-others-do",
     "witness-takes-more-than-it-may",
+    "witness-filled-to-the-brim",
     "witness-keeps-its-office",
     "lost-node-wakes-nobody",
     "dozes-before-the-others",

@@ -89,6 +89,9 @@ pub(crate) struct Envelope {
     /// Of a read: a later heartbeat is soon enough.
     #[prost(bool, tag = "23")]
     pub(crate) later: bool,
+    /// From a witness: it is full, but for its reserve.
+    #[prost(bool, tag = "24")]
+    pub(crate) full: bool,
 }
 
 /// The kinds of messages that replicas exchange. Snapshots and forwarded proposals are not among them, and
@@ -160,6 +163,8 @@ pub(crate) struct Extra {
     pub(crate) in_full: u64,
     /// See [`Envelope::dozes`].
     pub(crate) dozes: bool,
+    /// See [`Envelope::full`].
+    pub(crate) full: bool,
 }
 
 /// The bytes of a message of `group`, or `None` for a kind that is not sent between replicas.
@@ -186,6 +191,7 @@ pub(crate) fn encode(group: GroupKey, message: &Message, extra: Extra) -> Option
         vouched: extra.vouched,
         in_full: extra.in_full,
         dozes: extra.dozes,
+        full: extra.full,
         ..Envelope::default()
     };
     Some(Bytes::from(envelope.encode_to_vec()))
@@ -260,8 +266,8 @@ pub(crate) fn decode(group: GroupKey, from: ReplicaId, bytes: Bytes) -> Result<H
         Kind::ReadReady => return Ok(Heard::ReadReady { read: envelope.read, index: envelope.index }),
         kind => kind.message_type().ok_or(Refusal::Kind(envelope.kind))?,
     };
-    let Envelope { all_matched, doubtful, vouched, in_full, dozes, .. } = envelope;
-    let extra = Extra { all_matched, doubtful, vouched, in_full, dozes };
+    let Envelope { all_matched, doubtful, vouched, in_full, dozes, full, .. } = envelope;
+    let extra = Extra { all_matched, doubtful, vouched, in_full, dozes, full };
     Ok(Heard::Consensus(Incoming { kind, message: message(envelope, message_type)?, extra }))
 }
 
@@ -327,7 +333,7 @@ mod tests {
 
     #[test]
     fn message_arrives_as_it_was_sent() {
-        let extra = Extra { all_matched: 3, doubtful: true, vouched: 2, in_full: 1, dozes: true };
+        let extra = Extra { all_matched: 3, doubtful: true, vouched: 2, in_full: 1, dozes: true, full: true };
         let bytes = encode(group(2), &append(), extra).unwrap();
         let Heard::Consensus(incoming) = decode(group(1), ReplicaId(2), bytes).unwrap() else {
             panic!("it is an append");

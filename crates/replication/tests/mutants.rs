@@ -4,7 +4,7 @@
 //! thread, so other tests do not notice.
 
 use replication::testing::{Cluster, Faults, Violation, WITNESS};
-use replication::{Input, Role, mutants};
+use replication::{Input, MemberChange, ReplicaId, Role, mutants};
 
 /// `sim` finds these: one takes a catalog that forgets a replica, the other a leader that lets entries wait for
 /// company.
@@ -44,6 +44,34 @@ fn full_witness() -> Result<(), Violation> {
     let held = cluster.group(WITNESS.0).map_or(0, |group| group.held());
     let detail = format!("it holds {held} entries");
     if held < 50 { Ok(()) } else { Err(Violation { invariant: "WitnessKeepsItsLimit", detail }) }
+}
+
+/// A voter is lost, its witness gets full, and another takes its place while there is ever more to propose.
+fn replaced_beside_a_full_witness() -> Result<(), Violation> {
+    use MemberChange::{Learner, Remove, Voter};
+    let mut cluster = Cluster::with_witness(1, Faults { members: 1, ..Faults::NONE })?;
+    cluster.converge()?;
+    let leader = cluster.leader().unwrap_or_default();
+    let (lost, spare) = (ReplicaId(3 - leader), ReplicaId(3));
+    let waits = |cluster: &mut Cluster| cluster.group(leader).is_none_or(|group| group.waits_for_a_voter());
+    cluster.crash(lost.0)?;
+    for change in [Learner(spare), Voter(spare), Remove(lost)] {
+        for _ in 0..40 {
+            if !waits(&mut cluster) {
+                cluster.propose_at(leader, "something to keep")?;
+            }
+            cluster.rest(3)?;
+        }
+        // A leader forgets now and then whom it has heard, and refuses changes until it hears them again.
+        for _ in 0..4 {
+            cluster.input(leader, Input::ChangeMembers(vec![change]))?;
+            cluster.rest(1)?;
+        }
+    }
+    cluster.rest(20)?;
+    let members = cluster.group(leader).map(|group| group.members().members());
+    let goes_on = members == Some([ReplicaId(leader), spare, WITNESS].into()) && !waits(&mut cluster);
+    goes_on.then_some(()).ok_or(Violation { invariant: "Converges", detail: format!("{members:?}") })
 }
 
 /// A replica votes, what it wrote last rots, and it is asked for its vote by another: too rare for
@@ -138,7 +166,9 @@ fn every_seeded_bug_is_found() {
     for name in mutants::ALL.iter().filter(|name| !FOUND_ELSEWHERE.contains(name)) {
         mutants::set(Some(name));
         let is_found = if name.starts_with("witness") {
-            full_witness().is_err() || (0..400).any(|seed| run_with_witness(seed).is_err())
+            full_witness().is_err()
+                || replaced_beside_a_full_witness().is_err()
+                || (0..400).any(|seed| run_with_witness(seed).is_err())
         } else {
             asked_twice().is_err()
                 || awake_alone().is_err()
@@ -156,4 +186,5 @@ fn every_seeded_bug_is_found() {
     assert_eq!(run(0), Ok(()));
     assert!((0..8).all(|seed| unused(seed) == Ok(())));
     assert_eq!(full_witness(), Ok(()));
+    assert_eq!(replaced_beside_a_full_witness(), Ok(()));
 }

@@ -87,9 +87,10 @@ fn a_voter_lost_while_the_other_lags_all_that_the_witness_holds_costs_nothing_ac
     cluster.crash(lost).expect("no violation");
     cluster.mend();
     cluster.rest(200).expect("no violation");
-    // It has everything from the witness, which has no room for more: the group waits.
+    // It has everything from the witness, which has no room for commands: it leads, and waits.
     assert!(cluster.group(lags).is_some_and(|group| group.last().index >= all));
-    assert_eq!(cluster.leader(), None);
+    assert_eq!(cluster.leader(), Some(lags));
+    assert!(cluster.group(lags).is_some_and(|group| group.waits_for_a_voter()));
     cluster.converge().expect("the lost one is back");
     assert!(acknowledged(&cluster) >= all);
 }

@@ -60,6 +60,7 @@ const ELSEWHERE: &[&str] = &[
     "log-let-go-while-a-state-is-carried",
     "witness-lets-go-as-others-do",
     "witness-takes-more-than-it-may",
+    "witness-filled-to-the-brim",
     "witness-keeps-its-office",
     "dozes-before-the-others",
     "copy-left-at-start",

@@ -138,12 +138,15 @@ impl Cluster {
     /// A node for each of these settings, and no task hub but the one that the first has had.
     pub(crate) fn of_each(settings: &[Settings]) -> Self {
         let mut cluster = Self { scratch: Scratch::new(), nodes: Vec::new(), settings: &[] };
-        for settings in settings {
-            cluster.settings = settings;
-            cluster.add(straight(), None);
-        }
+        settings.iter().for_each(|settings| cluster.add_with(settings));
         cluster.can_lose_one();
         cluster
+    }
+
+    /// One more node, with these settings.
+    pub(crate) fn add_with(&mut self, settings: Settings) {
+        self.settings = settings;
+        self.add(straight(), None);
     }
 
     /// The same, each at a site of its own, which is gone after so much silence; events of `default` are told to a
@@ -285,7 +288,7 @@ impl Cluster {
     }
 
     /// Waits until others vote in the place of a node that is lost, as `node` sees it.
-    fn has_replaced(&self, lost: &str, node: usize) {
+    pub(crate) fn has_replaced(&self, lost: &str, node: usize) {
         let is_whole = |partition: &Value| {
             let replicas = partition["replicas"].as_array().cloned().unwrap_or_default();
             let numbers: Vec<&Value> = replicas.iter().map(|replica| &replica["replica"]).collect();

@@ -120,9 +120,12 @@ impl Driver {
                 MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse => {
                     Extra { doubtful, ..Extra::default() }
                 }
-                MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse => {
-                    Extra { vouched: self.vouched, dozes: self.dozes(), ..Extra::default() }
-                }
+                MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse => Extra {
+                    vouched: self.vouched,
+                    dozes: self.dozes(),
+                    full: self.is_full(),
+                    ..Extra::default()
+                },
                 _ => Extra::default(),
             };
             let bytes = wire::encode(group, message, extra)?;

@@ -14,11 +14,6 @@ use crate::types::{LogId, ReplicaId, Role};
 use crate::validate::{self, Verdict};
 use crate::wire::{self, Extra, Heard, Incoming, Kind};
 
-fn without_entries(mut message: Message) -> Message {
-    message.entries.clear();
-    message
-}
-
 impl Driver {
     pub(crate) fn propose(&mut self, data: Bytes) -> Result<LogId, ProposeError> {
         if self.role() != Role::Established || self.node.raft.lead_transferee.is_some() {
@@ -62,14 +57,12 @@ impl Driver {
         let is_vote = matches!(kind, Kind::VoteResponse | Kind::PreVoteResponse) && !message.reject;
         let counts = match is_vote {
             true => self.ballot(message, extra.doubtful),
-            // The entries come again. Without them it still tells the leader how far this log is, and this
-            // replica what is committed of that, or it would never be able to let go of it.
-            false if self.has_no_room_for(&message) => vec![without_entries(message)],
-            false => vec![message],
+            false => vec![self.as_much_as_fits(message)],
         };
         let says_vouched = matches!(kind, Kind::AppendResponse | Kind::HeartbeatResponse);
         if says_vouched && self.is_leader() && term == self.node.raft.term {
             self.told_vouched.insert(peer, extra.vouched);
+            self.full.heard_of_room(from, extra);
         }
         for message in counts {
             self.node.step(message).map_err(|_| Refusal::Field("kind"))?;

@@ -7,15 +7,21 @@
 //! - it lets go only of entries that every voter with a state has, vouched for, as the leader says (`in_full`);
 //! - it begins without the log before a position only where all of them have that;
 //! - nobody becomes a voter who lacks what a witness may have let go by then;
-//! - when it holds as much as it may, it takes no more, and does not acknowledge.
+//! - when it holds as much as it may, it takes no more commands; its leader is told before, and waits.
 //!
 //! Not here: who is one (the replica's number says it), and how many there are (the caller's placement: one).
 
-use raft::eraftpb::Message;
+use raft::eraftpb::{Entry, Message};
 
 use super::Driver;
+use crate::format::kind_of;
 use crate::mutants;
-use crate::types::ReplicaId;
+use crate::types::{EntryKind, ReplicaId};
+use crate::wire::Extra;
+
+/// One part in so many of a witness' room is for commands that were proposed before its leader heard that it is full.
+/// A change of members that replaces a lost voter needs its voice, and cannot overtake commands.
+const RESERVE_PARTS: u64 = 4;
 
 /// How far every voter with a state has the log, vouched for.
 #[derive(Debug, Default)]
@@ -24,12 +30,21 @@ pub(super) struct Full {
     heard: u64,
     /// What a witness has heard at most, from this leader or one before it.
     told: u64,
+    /// The witness that told this leader last that it is full.
+    witness: Option<ReplicaId>,
 }
 
 impl Full {
     /// Leaders before this one have told no more than what this replica has itself.
     pub(super) fn begin_term(&mut self, last: u64) {
         self.told = last;
+        self.witness = None;
+    }
+
+    /// A member has answered this leader.
+    pub(super) fn heard_of_room(&mut self, from: ReplicaId, said: Extra) {
+        let other = self.witness.filter(|witness| *witness != from);
+        self.witness = if said.full && from.is_witness() { Some(from) } else { other };
     }
 }
 
@@ -90,11 +105,32 @@ impl Driver {
 
     /// See [`crate::Group::is_full`].
     pub(crate) fn is_full(&self) -> bool {
-        self.is_witness() && self.node.store().bytes() >= self.config.limits.behind_bytes_max
+        let bytes_max = self.config.limits.behind_bytes_max;
+        self.is_witness() && self.node.store().bytes() >= bytes_max - bytes_max / RESERVE_PARTS
     }
 
-    pub(super) fn has_no_room_for(&self, message: &Message) -> bool {
-        !message.entries.is_empty() && self.is_full() && !mutants::active("witness-takes-more-than-it-may")
+    /// See [`crate::Group::waits_for_a_voter`].
+    pub(crate) fn waits_for_a_voter(&self) -> bool {
+        let Some(witness) = self.full.witness else { return false };
+        let keeps_up = |voter: &&ReplicaId| {
+            let progress = self.node.raft.prs().get(voter.0);
+            !voter.is_witness() && progress.is_some_and(|progress| progress.matched >= self.commit())
+        };
+        let mut halves = self.members().halves().filter(|half| half.contains(&witness));
+        halves.any(|half| half.iter().filter(keeps_up).count() * 2 <= half.len())
+            && !mutants::active("witness-filled-to-the-brim")
+    }
+
+    /// What is left out comes again. Without entries a message still tells the leader how far this log is, and this
+    /// replica what is committed of that, or it would never be able to let go of it.
+    pub(super) fn as_much_as_fits(&self, mut message: Message) -> Message {
+        let has_room = !self.is_witness() || self.node.store().bytes() < self.config.limits.behind_bytes_max;
+        if !has_room && !mutants::active("witness-takes-more-than-it-may") {
+            let is_small = |entry: &&Entry| kind_of(entry) != EntryKind::Command;
+            let taken = message.entries.iter().take_while(is_small).count();
+            message.entries.truncate(taken);
+        }
+        message
     }
 
     /// A witness that leads brings another voter up to date, which leads from then on.

@@ -104,7 +104,7 @@ pub const SETTINGS: &[Setting] = &[
         "node.witness_bytes_max",
         Kind::Bytes { min: MIB, max: 64 * GIB },
         "256MiB",
-        "How much of a partition's log a witness holds in memory for a site that lags or is down. Beyond it the witness acknowledges nothing more of that partition until the site is back, and says so (OL-4011).",
+        "How much of a partition's log a witness holds in memory for a site that lags or is down. At three quarters of it the witness says so (OL-4011), and the partition takes no new work until the site is back or replaced. At all of it the witness acknowledges no more commands.",
     ),
     setting(
         "grpc.listen",

@@ -39,6 +39,10 @@ impl Partition {
         if !leader.looks_again(now) {
             return Ok(());
         }
+        if self.group.waits_for_a_voter() {
+            leader.refused_until(now.plus(self.tuning.resend_after));
+            return Ok(());
+        }
         leader.outstanding = Some(Cursor::default());
         let own = Owner::from(&self.load_meta()?);
         self.raise_first(own, now, outputs)

@@ -124,6 +124,12 @@ impl Partition {
     ) -> Result<(), Halt> {
         let answers = request.answers();
         let (acknowledged, raised) = (request.acknowledges(), request.raises());
+        // An activity whose outcome is refused runs again, and without turns there are no new ones.
+        let can_wait = raised.is_none() && !matches!(answers.first(), Some(Work::Activity { .. }));
+        if can_wait && self.group.waits_for_a_voter() {
+            self.put_off(tickets, &Unavailable::NotLeading, now, outputs);
+            return Ok(());
+        }
         let at = self.last_at.max(now);
         let entry = self.machine.entry(at, request);
         let data = entry.encode();
@@ -145,10 +151,7 @@ impl Partition {
                 | replication::ProposeError::Empty
                 | replication::ProposeError::Stopped => Unavailable::NotLeading,
             };
-            if let (true, Some(leader)) = (tickets.contains(&None), &mut self.leader) {
-                leader.refused_until(now.plus(self.tuning.resend_after));
-            }
-            refuse(tickets, &why, outputs);
+            self.put_off(tickets, &why, now, outputs);
             return Ok(());
         }
         self.last_at = at;
@@ -176,6 +179,20 @@ impl Partition {
             Some((from, upto)) => self.on_acknowledged(from, upto, outputs),
             None => Ok(()),
         }
+    }
+
+    /// The log takes nothing now. Who waits is told; what nobody waits for is looked for again.
+    fn put_off(
+        &mut self,
+        tickets: &[Option<Ticket>],
+        why: &Unavailable,
+        now: Timestamp,
+        outputs: &mut Outputs,
+    ) {
+        if let (true, Some(leader)) = (tickets.contains(&None), &mut self.leader) {
+            leader.refused_until(now.plus(self.tuning.resend_after));
+        }
+        refuse(tickets, why, outputs);
     }
 
     /// Applies an entry at its place, loading what it touches.

@@ -9,6 +9,7 @@ use super::has_one_owner;
 use super::receiver::Receiver;
 use crate::cluster::{Cluster, ORDERS, Shop, orders};
 use crate::program::Program;
+use crate::server::UNAVAILABLE;
 
 /// Each partition has a witness on the last node, which leads none.
 fn has_witness(cluster: &Cluster) {
@@ -43,4 +44,32 @@ fn orders_end_once_whichever_of_two_sites_is_killed() {
     shop.close();
     has_witness(&cluster);
     drop(standby);
+}
+
+#[test]
+fn a_site_that_is_gone_for_good_is_replaced_although_the_witness_is_full() {
+    const SITE: &str = "OUTLAST_LOCATION__SITE";
+    let third =
+        &[(SITE, "third"), ("OUTLAST_NODE__WITNESS", "true"), ("OUTLAST_NODE__WITNESS_BYTES_MAX", "1MiB")];
+    let mut cluster = Cluster::of_each(&[&[(SITE, "west")], &[(SITE, "east")], third]);
+    cluster.ask(0, &["hub", "create", "default", "--partitions", "1"]);
+    let input = format!("{:?}", "x".repeat(50_000));
+    let starts = |cluster: &Cluster, number: usize| {
+        let start = ["instance", "start", "order", "--id", &number.to_string(), "--input", &input];
+        cluster.nodes[0].server().outlast(&start).succeeded_unless(UNAVAILABLE).is_some()
+    };
+    assert!(starts(&cluster, 0));
+    cluster.kill(1);
+    cluster.ask_until(0, &["partition", "list", "default"], |listed| listed["partitions"][0]["leader"] == 1);
+    let refused = (1..40).find(|number| !starts(&cluster, *number)).expect("a witness has its limit");
+    assert!(refused > 10, "only {refused} were taken");
+    // It can still be read.
+    cluster.ask(0, &["instance", "show", "1"]);
+    cluster.add_with(&[(SITE, "east")]);
+    cluster.has_replaced("n2", 0);
+    // More than the witness could hold if it let go of nothing; and what was refused had not happened.
+    assert!((refused..50).all(|number| starts(&cluster, number)));
+    cluster.kill(0);
+    let has_all = |listed: &Value| listed["instances"].as_array().is_some_and(|all| all.len() == 50);
+    cluster.ask_until(3, &["instance", "list", "--limit", "100"], has_all);
 }

@@ -5,7 +5,7 @@
 
 super::codes! { AVAILABILITY_CODES
     Error UNAVAILABLE "OL-4001" "not available now, nothing happened" {
-        "The partition that the request needs is not ready: it is starting, stopping, or has no leader."
+        "The partition that the request needs is not ready: it is starting, stopping, has no leader, or waits for a replica because its witness is full (OL-4011)."
         "Nothing was changed; the request may be sent again at once."
         "Retry with a growing pause. If it lasts, look at `outlast status`."
     }
@@ -55,9 +55,9 @@ super::codes! { AVAILABILITY_CODES
         "Keep the data directory until it is clear that nothing in it is missed."
     }
     Error WITNESS_FULL "OL-4011" "a witness holds as much of the log as it may" {
-        "A replica that keeps rows lags behind, or its node is down. The witness keeps every entry of the partition's log that it lacks, and has reached `node.witness_bytes_max`. The log line names the partition."
-        "The witness acknowledges nothing more of this partition. The partition goes on where most of its other replicas do without it; else it waits. Nothing acknowledged is lost."
-        "Bring the node back that is down (`outlast node list`). If it is gone for good, let another take its place, or set `node.witness_bytes_max` higher and start the witness again."
+        "A replica that keeps rows lags behind, or its node is down. The witness keeps every entry of the partition's log that it lacks, and has reached three quarters of `node.witness_bytes_max`; the rest is for what is under way. The log line names the partition."
+        "The partition goes on where most of its other replicas do without the witness; else it takes no new work, and can still be read. Nothing acknowledged is lost."
+        "Bring the node back that is down (`outlast node list`). If it is gone for good, let another join at its site, which takes its place. To go on meanwhile, or if the rest has been used up too, set `node.witness_bytes_max` higher and start the witness again."
     }
     Warning LOCK_BROKEN "OL-4020" "the cluster's lock was broken" {
         "The cluster was changed only by plans, until somebody broke the lock in an emergency. Task hubs and nodes may be otherwise than the file says."
