@@ -39,7 +39,10 @@ const UNMOVED: &[(&str, &str)] = &[
     ("outlast_log_poisoned", "a failed sync: `storage/tests/storage/log_fault.rs` and `log_writer`"),
     ("outlast_disk_full", "a full disk: `log_writer`"),
     ("outlast_partitions_halted", "damage: `partition/tests.rs`"),
-    ("outlast_partitions_witness_full", "a node alone is no witness: `replication/tests/witness.rs`"),
+    (
+        "outlast_partitions_witness_full",
+        "a node alone is no witness: `replication/tests/replication/witness.rs`",
+    ),
     ("outlast_writes_queued", "a node alone leads all it has: `it: cluster`"),
     ("outlast_writes_undecided", "as above: `queued/store.rs`"),
     ("outlast_replica_messages_sent_total", "a node alone has nobody to write to: `node/cluster`"),
