@@ -67,8 +67,18 @@ impl Driver {
         self.propose_change(&change, next.is_joint())
     }
 
+    /// A tick has passed.
+    pub(super) fn note_end(&mut self) {
+        if self.ends.len() >= self.config.election_ticks as usize / 2 {
+            self.ends.pop_front();
+        }
+        self.ends.push_back(self.last().index);
+    }
+
+    /// By the log of half an election timeout ago: a member that is far away always lacks what a busy leader writes in
+    /// a round trip, however much that is (Ongaro's dissertation, 4.2.1, also measures in time).
     pub(super) fn has_caught_up(&self, replica: ReplicaId) -> bool {
-        let last = self.node.raft.raft_log.last_index();
+        let last = self.ends.front().copied().unwrap_or(self.last().index);
         let progress = self.node.raft.prs().get(replica.0);
         progress.is_some_and(|progress| {
             progress.state == ProgressState::Replicate && progress.matched + CATCH_UP_ENTRIES >= last

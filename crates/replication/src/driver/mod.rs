@@ -87,6 +87,8 @@ pub(crate) struct Driver {
     all_matched: u64,
     /// Members that were sent a state and have not caught up, each with the last index in that state.
     carried: BTreeMap<ReplicaId, u64>,
+    /// Where the log ended at each of the last ticks, the earliest first.
+    ends: VecDeque<u64>,
     full: Full,
     /// The node log vouches for this replica's log up to here.
     vouched: u64,
@@ -121,6 +123,7 @@ impl Driver {
             Input::Tick if self.installing.is_some() => Ok(()),
             Input::Tick => {
                 self.grow_idle();
+                self.note_end();
                 self.node.tick();
                 Ok(())
             }

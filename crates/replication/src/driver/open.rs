@@ -83,6 +83,7 @@ impl Driver {
             campaign_due: lone,
             all_matched: 0,
             carried: BTreeMap::new(),
+            ends: VecDeque::new(),
             full: Full::default(),
             vouched: 0,
             agreement: Agreement::default(),

@@ -172,3 +172,23 @@ fn a_state_that_says_nothing_new_or_names_others_is_refused() {
     cluster.converge().expect("nothing has changed");
     assert_eq!(cluster.installed(), 0);
 }
+
+#[test]
+fn a_learner_may_lack_much_that_is_new_and_not_much_that_is_old() {
+    for (ticks, may_vote) in [(2, true), (23, false)] {
+        let (mut cluster, leader) = settled(3);
+        changed(&mut cluster, leader, &[MemberChange::Learner(ReplicaId(4))]);
+        cluster.isolate(4);
+        for _ in 0..2_000 {
+            assert!(cluster.propose_at(leader, "on its way").expect("no violation"));
+        }
+        cluster.rest(ticks).expect("no violation");
+        let changed = change(&mut cluster, leader, vec![MemberChange::Voter(ReplicaId(4))]);
+        match changed {
+            Err(Error::Refused(Refusal::Members(why))) => {
+                assert!(!may_vote && why.contains("caught up"), "{why}")
+            }
+            _ => assert!(may_vote && changed.is_ok(), "{changed:?}"),
+        }
+    }
+}
