@@ -80,6 +80,8 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     let client = Client::new(&nodes[0].grpc)?;
     let worker = worker(&nodes[0], Protocol::Published).start()?;
     fill(&client).await?;
+    // The tables are still taking in what was filled in, which would flatter the comparison.
+    slowest_during(&client, tokio::time::sleep(CALM)).await?;
     let (calm, ()) = slowest_during(&client, tokio::time::sleep(CALM)).await?;
     let (busy, beside_calls) = slowest_during(&client, replace(&nodes[0])).await?;
     let (beside_calls, alone) = (beside_calls?, replace(&nodes[0]).await?);
