@@ -19,7 +19,8 @@ pub(crate) async fn while_led_here<T: Future<Output = ()>>(route: Route, mut tas
         tokio::select! {
             biased;
             () = route.until_here(false) => {}
-            () = task() => return,
+            // In a box: it takes no room where others lead.
+            () = Box::pin(task()) => return,
         }
     }
 }

@@ -134,7 +134,9 @@ impl Node {
         let recovered = || self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         let compacted = recovered().get(&key).map_or(0, |log| Group::compacted(log).index);
         let disk = Arc::clone(&self.platform.disk);
-        let tables = Arc::new(storage::tables::copy::open(Arc::clone(&disk), &path, compacted, options)?);
+        // The memory of an open file goes when the file rests; that of its replica stays.
+        let open = || storage::tables::copy::open(Arc::clone(&disk), &path, compacted, options.clone());
+        let tables = Arc::new(super::threads::apart(open)?);
         let config = self.group_config(key, seated.voters.clone());
         self.stores.send(store_writer::Job::Opened(Arc::downgrade(&tables)));
         let applied = tables.applied()?;

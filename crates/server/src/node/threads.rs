@@ -65,6 +65,15 @@ fn begin(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<Jo
     })
 }
 
+/// Does something on a thread that ends with it, or here if none is to be had. The allocator has pages for each thread,
+/// so what this allocates does not lie between what the caller does, and its pages go back whole when it is freed.
+pub(super) fn apart<T: Send>(work: impl Fn() -> T + Sync) -> T {
+    std::thread::scope(|scope| match std::thread::Builder::new().spawn_scoped(scope, &work) {
+        Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+        Err(_) => work(),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::process::ExitStatusExt;

@@ -115,6 +115,10 @@ impl Leader {
     /// Gives back room for effects that are not held any more.
     pub(super) fn shrink(&mut self) {
         self.held.shrink_to_fit();
+        if self.reads.is_empty() {
+            // An emptied map keeps room for eleven answers.
+            self.reads = BTreeMap::new();
+        }
     }
 
     /// Holds something until `index` is committed.
