@@ -155,6 +155,11 @@ impl Group {
         self.driver.is_full()
     }
 
+    /// `false`: this is a witness whose reserve is used up too.
+    pub fn takes_commands(&self) -> bool {
+        self.driver.takes_commands()
+    }
+
     /// Whether this leader could commit only with a witness that is full. The caller proposes nothing then that can
     /// wait: behind a command that the witness has no room for, the voter that is missed could never be replaced.
     pub fn waits_for_a_voter(&self) -> bool {

@@ -89,6 +89,7 @@ pub const ALL: &[&str] = &[
     "majority of the seeds stopped",
     "node serves nobody for want of seeds",
     "work goes on without the catalog",
+    "leader asked while its witness is full",
     "clock an hour off",
     "wrong clock corrected by the seeds'",
 ];
@@ -109,6 +110,7 @@ pub const WHOLE: &[&str] = &[
     "majority of the seeds stopped",
     "node serves nobody for want of seeds",
     "work goes on without the catalog",
+    "leader asked while its witness is full",
     "clock an hour off",
     "wrong clock corrected by the seeds'",
 ];

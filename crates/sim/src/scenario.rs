@@ -334,7 +334,8 @@ fn agreed(world: &World) -> bool {
         let members = Membership::of_voters(wanted.iter().copied().map(ReplicaId));
         let node = |replica: &u64| usize::try_from(*replica % ReplicaId::WITNESSES_FROM).unwrap_or(1) - 1;
         // A witness that is full takes no more until something is written again.
-        let agrees = |core: &Partition| core.committed() == leader.committed() || core.group().is_full();
+        let agrees =
+            |core: &Partition| core.committed() == leader.committed() || !core.group().takes_commands();
         let all_agree = wanted.iter().all(|replica| core(node(replica)).is_some_and(agrees));
         leader.group().members() == &members && all_agree
     })

@@ -109,6 +109,11 @@ impl Driver {
         self.is_witness() && self.node.store().bytes() >= bytes_max - bytes_max / RESERVE_PARTS
     }
 
+    /// See [`crate::Group::takes_commands`].
+    pub(crate) fn takes_commands(&self) -> bool {
+        !self.is_witness() || self.node.store().bytes() < self.config.limits.behind_bytes_max
+    }
+
     /// See [`crate::Group::waits_for_a_voter`].
     pub(crate) fn waits_for_a_voter(&self) -> bool {
         let Some(witness) = self.full.witness else { return false };
@@ -124,8 +129,7 @@ impl Driver {
     /// What is left out comes again. Without entries a message still tells the leader how far this log is, and this
     /// replica what is committed of that, or it would never be able to let go of it.
     pub(super) fn as_much_as_fits(&self, mut message: Message) -> Message {
-        let has_room = !self.is_witness() || self.node.store().bytes() < self.config.limits.behind_bytes_max;
-        if !has_room && !mutants::active("witness-takes-more-than-it-may") {
+        if !self.takes_commands() && !mutants::active("witness-takes-more-than-it-may") {
             let is_small = |entry: &&Entry| kind_of(entry) != EntryKind::Command;
             let taken = message.entries.iter().take_while(is_small).count();
             message.entries.truncate(taken);

@@ -196,6 +196,9 @@ impl World {
         if let Some(clock) = self.wrong_clock.as_mut().filter(|clock| clock.node == life.node) {
             clock.has_stamped |= !can_tell && resident.core.group().role() == Role::Established;
         }
+        if matches!(event, Event::Asked { .. }) && resident.core.group().waits_for_a_voter() {
+            self.marks.reach("leader asked while its witness is full");
+        }
         resident.core.step(event, stamp, &mut resident.outputs);
         let settles = !std::mem::replace(&mut resident.settling, true);
         if settles {

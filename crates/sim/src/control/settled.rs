@@ -68,7 +68,7 @@ impl World {
             .map(|replica| (replica.node.0 - 1, replica.replica, committed))
             .collect();
         // A witness that is full takes no more until something is written again.
-        let is_whole = |resident: &Resident| !resident.core.group().is_full();
+        let is_whole = |resident: &Resident| resident.core.group().takes_commands();
         let at = |resident: &Resident| if is_whole(resident) { resident.core.committed() } else { committed };
         let of = |resident: &Resident| (resident.replica, at(resident));
         let here = self.nodes.iter().enumerate().filter_map(|(node, machine)| {
