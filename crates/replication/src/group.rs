@@ -160,8 +160,8 @@ impl Group {
         self.driver.takes_commands()
     }
 
-    /// Whether this leader could commit only with a witness that is full. The caller proposes nothing then that can
-    /// wait: behind a command that the witness has no room for, the voter that is missed could never be replaced.
+    /// Whether a voter lags, and this leader could commit only with a witness that is full. The caller proposes nothing
+    /// then that can wait: behind a command that the witness has no room for, that voter could never be replaced.
     pub fn waits_for_a_voter(&self) -> bool {
         self.driver.waits_for_a_voter()
     }

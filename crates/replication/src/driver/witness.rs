@@ -11,6 +11,8 @@
 //!
 //! Not here: who is one (the replica's number says it), and how many there are (the caller's placement: one).
 
+use std::collections::BTreeSet;
+
 use raft::eraftpb::{Entry, Message};
 
 use super::Driver;
@@ -117,13 +119,16 @@ impl Driver {
     /// See [`crate::Group::waits_for_a_voter`].
     pub(crate) fn waits_for_a_voter(&self) -> bool {
         let Some(witness) = self.full.witness else { return false };
-        let keeps_up = |voter: &&ReplicaId| {
+        let lags = |voter: &&ReplicaId| {
             let progress = self.node.raft.prs().get(voter.0);
-            !voter.is_witness() && progress.is_some_and(|progress| progress.matched >= self.commit())
+            !voter.is_witness() && progress.is_none_or(|progress| progress.matched < self.commit())
         };
-        let mut halves = self.members().halves().filter(|half| half.contains(&witness));
-        halves.any(|half| half.iter().filter(keeps_up).count() * 2 <= half.len())
-            && !mutants::active("witness-filled-to-the-brim")
+        let needs_it = |half: &BTreeSet<ReplicaId>| {
+            // Where nobody lags, the witness lets go once the log is vouched for, which takes further writes.
+            let lagging = half.iter().filter(lags).count();
+            half.contains(&witness) && lagging > 0 && (lagging + 1) * 2 >= half.len()
+        };
+        self.members().halves().any(needs_it) && !mutants::active("witness-filled-to-the-brim")
     }
 
     /// What is left out comes again. Without entries a message still tells the leader how far this log is, and this

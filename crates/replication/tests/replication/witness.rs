@@ -126,3 +126,21 @@ fn a_witness_that_joins_late_begins_where_all_others_are() {
     cluster.converge().expect("all are back");
     assert!(begins(&mut cluster) > 1);
 }
+
+#[test]
+fn the_only_voter_with_a_state_waits_for_nobody() {
+    let (mut cluster, leader, other) = settled();
+    let leaves = Input::ChangeMembers(vec![MemberChange::Remove(ReplicaId(other))]);
+    cluster.group(leader).expect("it is up").step(leaves).expect("it may leave");
+    cluster.converge().expect("nothing is in the way");
+    let mut was_full = false;
+    for _ in 0..20 {
+        assert!(cluster.propose_at(leader, "something to keep").expect("no violation"));
+    }
+    for _ in 0..20 {
+        cluster.rest(1).expect("no violation");
+        was_full |= cluster.group(WITNESS.0).is_some_and(|group| group.is_full());
+        assert!(cluster.group(leader).is_some_and(|group| !group.waits_for_a_voter()));
+    }
+    assert!(was_full);
+}
