@@ -133,7 +133,7 @@ impl Partition {
         let (Some(first), Some(last)) = (found.first().map(|m| m.0), found.last().map(|m| m.0)) else {
             return Ok(());
         };
-        let again_at = self.last_stamp().plus(self.tuning.resend_after);
+        let again_at = self.time.at(self.node_time).plus(self.tuning.resend_after);
         let Some(leader) = &mut self.leader else { return Ok(()) };
         let sent = leader.sent.entry(to).or_default();
         sent.upto = last;
