@@ -54,6 +54,9 @@ impl World {
                 if let Some(resident) = self.resident(life, partition) {
                     resident.out.clear();
                     resident.courier = None;
+                    // What it has asked is still answered and checked, but not to the courier of the next office.
+                    let its = resident.askers.values_mut().filter(|it| matches!(it.asker, Asker::Courier));
+                    its.for_each(|asked| asked.asker = Asker::Peer);
                     resident.ticker = None;
                 }
                 self.notice(life.node, Some(partition));
