@@ -253,7 +253,7 @@ async fn finish(mut stream: impl AsyncRead + AsyncWrite + Unpin, verdict: &Verdi
         say(&mut stream, verdict).await?;
         stream.shutdown().await?;
         let mut incoming = Incoming::new(GREETING_BYTES_MAX);
-        while incoming.fill(&mut stream).await? {
+        while incoming.fill(&mut stream).await? > 0 {
             while incoming.take()?.is_some() {}
         }
         io::Result::Ok(())

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use prost::Message as _;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
 
 use super::greeting::Greeted;
@@ -27,6 +27,9 @@ const BEATS: u32 = 4;
 const STALLED: u32 = 5;
 /// A buffer that has grown beyond it for a long frame is given back.
 const BUFFER_KEPT_MAX: usize = 1 << 20;
+/// After so many bytes others have their turn. A thread that encrypts does not look at the node's other sockets, and
+/// the runtime would let it go on for megabytes.
+const LONG_BYTES: usize = 32 << 10;
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
@@ -97,15 +100,20 @@ async fn listen<S: AsyncRead>(
     peer: &Peer,
     silence_max: Duration,
 ) -> Why {
+    let mut read = 0;
     loop {
         if let Err(why) = hear_all(&mut incoming, hears, peer) {
             return why;
         }
         match timeout(silence_max, incoming.fill(&mut reading)).await {
-            Ok(Ok(true)) => {}
-            Ok(Ok(false)) => return Why::Ended,
+            Ok(Ok(0)) => return Why::Ended,
+            Ok(Ok(bytes)) => read += bytes,
             Ok(Err(error)) => return Why::Broken(error),
             Err(_) => return Why::Silent(silence_max),
+        }
+        if read >= 2 * LONG_BYTES {
+            read = 0;
+            yield_now().await;
         }
     }
 }
@@ -156,11 +164,15 @@ async fn write<S: AsyncWrite>(
 ) -> Result<(), Why> {
     let stalled = |_| Why::Stalled(stalled_max);
     while !rest.is_empty() {
-        let written = timeout(stalled_max, writing.write(rest)).await.map_err(stalled)??;
+        let piece = rest.get(..2 * LONG_BYTES).unwrap_or(rest);
+        let written = timeout(stalled_max, writing.write(piece)).await.map_err(stalled)??;
         if written == 0 {
             return Err(Why::Ended);
         }
         rest = rest.get(written..).unwrap_or_default();
+        if written >= LONG_BYTES {
+            yield_now().await;
+        }
     }
     Ok(timeout(stalled_max, writing.flush()).await.map_err(stalled)??)
 }

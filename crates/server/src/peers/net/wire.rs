@@ -14,8 +14,8 @@ pub(in crate::peers) const FRAME_BYTES_MAX: usize = 40 << 20;
 pub(in crate::peers) const GREETING_BYTES_MAX: usize = 8 << 10;
 /// What is asked of the stream at once.
 const READ_BYTES: usize = 64 << 10;
-/// A buffer that has grown beyond it for a long frame is given back.
-const BUFFER_KEPT_MAX: usize = 1 << 20;
+/// A length is only a claim: no more memory than this is taken before its bytes come.
+const TRUSTED_BYTES_MAX: usize = 1 << 20;
 const LENGTH_BYTES: usize = 4;
 
 /// The version that this program speaks.
@@ -115,30 +115,42 @@ impl Incoming {
         self.bytes_max = bytes_max;
     }
 
-    /// Takes what the stream has. `false`: it has ended. Nothing is lost if the future is dropped.
-    pub(in crate::peers) async fn fill(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<bool> {
-        // A length is only a claim: memory is taken as bytes come, not before.
+    /// Takes what the stream has; how many bytes, 0 if it has ended. Nothing is lost if the future is dropped.
+    pub(in crate::peers) async fn fill(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
+        let lacking = self.length().filter(|length| *length > READ_BYTES).and_then(|length| {
+            length.saturating_add(LENGTH_BYTES).checked_sub(self.buffer.len()).filter(|bytes| *bytes > 0)
+        });
+        if let Some(lacking) = lacking {
+            // A long message is read to its end and no further, so that it can take the buffer with it.
+            self.buffer.reserve(lacking.min(TRUSTED_BYTES_MAX));
+            return from.read_buf(&mut (&mut self.buffer).limit(lacking)).await;
+        }
         if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 4 {
             self.buffer.reserve(READ_BYTES);
         }
-        Ok(from.read_buf(&mut self.buffer).await? > 0)
+        from.read_buf(&mut self.buffer).await
+    }
+
+    /// Of the next message, as far as that is known.
+    fn length(&self) -> Option<usize> {
+        let head = self.buffer.first_chunk::<LENGTH_BYTES>()?;
+        Some(usize::try_from(u32::from_be_bytes(*head)).unwrap_or(usize::MAX))
     }
 
     /// The next message, if it has come to its end; in memory of its own, so that a short piece of it
     /// that is kept does not keep more. A length beyond the limit is `InvalidData`.
     pub(super) fn take(&mut self) -> io::Result<Option<Bytes>> {
-        let Some(head) = self.buffer.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
-        let length = usize::try_from(u32::from_be_bytes(*head)).unwrap_or(usize::MAX);
+        let Some(length) = self.length() else { return Ok(None) };
         if length > self.bytes_max {
             let text = format!("a message of {length} bytes; {} are allowed", self.bytes_max);
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
+        if length > READ_BYTES && self.buffer.len() == LENGTH_BYTES + length {
+            return Ok(Some(std::mem::take(&mut self.buffer).freeze().slice(LENGTH_BYTES..)));
+        }
         let Some(body) = self.buffer.get(LENGTH_BYTES..LENGTH_BYTES + length) else { return Ok(None) };
         let message = Bytes::copy_from_slice(body);
         self.buffer.advance(LENGTH_BYTES + length);
-        if self.buffer.is_empty() && length > BUFFER_KEPT_MAX {
-            self.buffer = BytesMut::new();
-        }
         Ok(Some(message))
     }
 
@@ -152,7 +164,7 @@ impl Incoming {
                 return M::decode(bytes)
                     .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()));
             }
-            if !self.fill(from).await? {
+            if self.fill(from).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
@@ -178,6 +190,27 @@ mod tests {
         assert_eq!(found[0], Bytes::new());
         assert_eq!(Verdict::decode(found[1].clone()).unwrap(), verdict);
         assert_eq!(found.len(), 2);
+    }
+
+    #[tokio::test]
+    async fn long_messages_between_short_ones_arrive_whole_and_leave_no_buffer_behind() {
+        let lengths = [1, READ_BYTES - 8, READ_BYTES, 3, 300 << 10, 2, 300 << 10, 3 * TRUSTED_BYTES_MAX];
+        let said = lengths.map(|length| Verdict { text: "t".repeat(length), ..Verdict::default() });
+        let mut bytes = BytesMut::new();
+        said.iter().for_each(|verdict| put(verdict, verdict.encoded_len(), &mut bytes));
+        let (mut incoming, mut stream) = (Incoming::new(FRAME_BYTES_MAX), &bytes[..]);
+        for verdict in said {
+            assert!(incoming.hear::<Verdict>(&mut stream).await.unwrap() == verdict);
+        }
+        assert_eq!(incoming.buffer.capacity(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_great_length_alone_takes_little_memory() {
+        let mut incoming = Incoming::new(FRAME_BYTES_MAX);
+        let claim = u32::try_from(FRAME_BYTES_MAX).unwrap().to_be_bytes();
+        assert!(incoming.hear::<Verdict>(&mut &claim[..]).await.is_err());
+        assert!(incoming.buffer.capacity() < 2 * TRUSTED_BYTES_MAX);
     }
 
     #[test]
