@@ -1,7 +1,7 @@
 //! Who should lead each partition: one answer to all who want something of leaders.
 //!
 //! First where a person has put it, then at the site that owns the hub, then in the domain that it prefers, then on
-//! the node that leads least. The first three are done at once, the last one partition of a hub at a time. Each step
+//! the node that leads least. The first three are done at once, the last a few partitions at a time. Each step
 //! makes the leaders more even, so they come to an end. Whoever leads a partition that should
 //! be led elsewhere hands it over (`server`). Not here: the catalog's own leader, which is as good anywhere.
 
@@ -13,6 +13,8 @@ use crate::id::{HubId, NodeId};
 
 /// The hub of the catalog's own group.
 const CATALOG: HubId = HubId(0);
+/// Of so many partitions of a hub, one changes its leader at a time for evenness alone.
+const ONE_IN: usize = 8;
 
 /// What is known of leaders, and of those who could be.
 #[derive(Debug, Clone, Default)]
@@ -98,15 +100,23 @@ impl Leadership {
         }
         let hubs: BTreeSet<HubId> = of_hubs().map(|placement| placement.hub).collect();
         for hub in hubs.difference(&restless).filter(|_| self.is_calm) {
-            let of_hub = of_hubs().filter(|placement| placement.hub == *hub);
-            let ways = of_hub.flat_map(|placement| self.ways(placement));
-            let best = ways.filter_map(|way| Some((led.gain(way)?, way)));
-            if let Some((_, step)) = best.max_by_key(|(gain, _)| *gain) {
-                led.note(step);
-                steps.push(step);
-            }
+            let of_hub: Vec<_> = of_hubs().filter(|placement| placement.hub == *hub).collect();
+            steps.extend(self.even_out(&of_hub, &mut led));
         }
         steps
+    }
+
+    /// The next steps that make the leaders of one hub's partitions more even.
+    fn even_out(&self, placements: &[&PlacementView], led: &mut Led) -> Vec<HandOver> {
+        let mut ways: Vec<HandOver> = placements.iter().flat_map(|placement| self.ways(placement)).collect();
+        let best = || {
+            let gains = ways.iter().filter_map(|way| Some((led.gain(*way)?, *way)));
+            let (_, step) = gains.max_by_key(|(gain, _)| *gain)?;
+            led.note(step);
+            ways.retain(|way| way.group != step.group);
+            Some(step)
+        };
+        std::iter::from_fn(best).take(placements.len().div_ceil(ONE_IN)).collect()
     }
 
     /// The nodes one of which should lead a partition; none where no replica can.
@@ -214,6 +224,20 @@ mod tests {
         let mut counts = [count(1), count(2), count(3)];
         counts.sort_unstable();
         assert_eq!(counts, [2, 3, 3]);
+    }
+
+    #[test]
+    fn a_node_that_comes_back_has_its_share_of_many_leaders_after_three_rounds() {
+        let placements: Vec<PlacementView> = (0..300).map(|at| placement(1, at, &ids(&[1, 2, 3]))).collect();
+        let groups = placements.iter().map(|placement| (placement.hub, placement.partition));
+        let mut leadership = Leadership {
+            leaders: groups.zip(ids(&[1, 2]).into_iter().cycle()).collect(),
+            fit: ids(&[1, 2, 3]).into_iter().collect(),
+            is_calm: true,
+            ..Leadership::default()
+        };
+        assert_eq!(settle(&placements, &mut leadership), 3);
+        assert_eq!(leadership.leaders.values().filter(|leader| **leader == NodeId(3)).count(), 100);
     }
 
     #[test]
