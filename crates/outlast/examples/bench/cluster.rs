@@ -3,6 +3,7 @@
 //! Not here: what is done to them (`workloads::cluster`, `workloads::groups`).
 
 use std::net::TcpListener;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
@@ -15,7 +16,7 @@ const SETTLE_MAX: Duration = Duration::from_secs(120);
 
 /// Starts them, with a hub `default` of so many partitions.
 pub(crate) fn start(partitions: usize) -> anyhow::Result<Vec<Server>> {
-    let dir = fresh_directory();
+    let dir = directory("n1");
     let data = dir.to_str().context("the directory has a plain name")?.to_owned();
     outlast(&["cluster", "init", "--data", &data, "--name", "n1", "--address", &free()?])?;
     let mut nodes = vec![Server::start_at(dir, vec!["serve".to_owned()], &[])?];
@@ -23,7 +24,7 @@ pub(crate) fn start(partitions: usize) -> anyhow::Result<Vec<Server>> {
         let token = outlast(&["cluster", "token", "--data", &data])?;
         let token = token["token"].as_str().context("a token")?;
         let arguments = ["serve", "--join", token, "--name", name, "--address", &free()?];
-        nodes.push(Server::start_at(fresh_directory(), arguments.map(str::to_owned).to_vec(), &[])?);
+        nodes.push(Server::start_at(directory(name), arguments.map(str::to_owned).to_vec(), &[])?);
     }
     nodes[0].ask(&["hub", "create", "default", "--partitions", &partitions.to_string()])?;
     until(|| {
@@ -33,6 +34,15 @@ pub(crate) fn start(partitions: usize) -> anyhow::Result<Vec<Server>> {
             .then_some(()))
     })?;
     Ok(nodes)
+}
+
+/// Where a node keeps its data: `BENCH_DISK_N3=/mnt/other` gives the third a disk of its own.
+fn directory(node: &str) -> PathBuf {
+    let usual = fresh_directory();
+    match (std::env::var_os(format!("BENCH_DISK_{}", node.to_uppercase())), usual.file_name()) {
+        (Some(disk), Some(name)) => PathBuf::from(disk).join(name),
+        _ => usual,
+    }
 }
 
 /// The hub's partitions, as a node knows them.

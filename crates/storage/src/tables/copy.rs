@@ -109,12 +109,13 @@ pub struct Copy {
     gathered_bytes: usize,
 }
 
-/// So many bytes of a copy are made durable together. All at once would keep the disk from everybody else for as long
-/// as it takes.
-const SYNC_BYTES: usize = 2 << 20;
+/// So many bytes of a copy are made durable together. Each commit of the node log waits behind as much.
+const SYNC_BYTES: u64 = 512 << 10;
+/// So many are one transaction, whose end has syncs of its own.
+const STORE_BYTES: usize = 4 << 20;
 /// Memory for pages while a copy is made. Those of one transaction that find no room are written, read again for
 /// their checksums, and written again.
-const CACHE_BYTES: usize = 8 * SYNC_BYTES;
+const CACHE_BYTES: usize = 8 * STORE_BYTES;
 
 impl Copy {
     /// Begins a copy for the place of `path`; an earlier one is thrown away.
@@ -123,7 +124,8 @@ impl Copy {
         if disk.exists(&beside).map_err(Error::io("look for", &beside))? {
             disk.remove(&beside).map_err(Error::io("remove", &beside))?;
         }
-        let tables = Tables::open(disk, &beside, Options { cache_bytes: CACHE_BYTES, ..options.clone() })?;
+        let making = Options { cache_bytes: CACHE_BYTES, unsynced_bytes_max: SYNC_BYTES, ..options.clone() };
+        let tables = Tables::open(disk, &beside, making)?;
         Ok(Self { tables, options, gathered: Batch::default(), gathered_bytes: 0 })
     }
 
@@ -131,7 +133,7 @@ impl Copy {
     pub fn put(&mut self, rows: Vec<(Bytes, Bytes)>) -> Result<(), Error> {
         self.gathered_bytes += rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         self.gathered.writes.extend(rows.into_iter().map(|(key, value)| (key, Some(value))));
-        if self.gathered_bytes < SYNC_BYTES { Ok(()) } else { self.write() }
+        if self.gathered_bytes < STORE_BYTES { Ok(()) } else { self.write() }
     }
 
     fn write(&mut self) -> Result<(), Error> {
@@ -207,4 +209,26 @@ pub fn open(disk: Arc<dyn Disk>, path: &Path, compacted: u64, options: Options) 
 
 fn beside(path: &Path) -> PathBuf {
     path.with_extension("copy")
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::fault::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn a_copy_reaches_the_disk_in_pieces_and_its_later_checkpoints_at_once() {
+        let rows = || (0..32).map(|key| (Bytes::from(vec![key]), Bytes::from(vec![key; 500_000])));
+        let disk = Arc::new(SimDisk::new(1));
+        let mut copy = Copy::begin(disk, Path::new("/data/t.redb"), Options::default()).unwrap();
+        copy.put(rows().collect()).unwrap();
+        let facts = copy.tables.facts().unwrap();
+        let tables = copy.finish(Applied::default(), Totals { rows: 32, digest: facts.digest }).unwrap();
+        let copied = tables.syncs();
+        assert!(copied >= 32, "{copied}");
+        let writes = rows().map(|(key, value)| (key, Some(value))).collect();
+        tables.store(Batch { writes, ..Batch::default() }, Durability::Checkpoint).unwrap();
+        assert!(tables.syncs() - copied < 8, "{}", tables.syncs() - copied);
+    }
 }

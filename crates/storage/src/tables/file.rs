@@ -377,7 +377,12 @@ fn open(disk: Arc<dyn Disk>, path: PathBuf, options: Options, mode: Mode) -> Res
     Ok(Tables { database, used, buffered, storing, backend, disk, path, options, poison })
 }
 
-fn opened(backend: Backend, options: &Options, is_verified: bool) -> Result<Database, redb::DatabaseError> {
+fn opened(
+    mut backend: Backend,
+    options: &Options,
+    is_verified: bool,
+) -> Result<Database, redb::DatabaseError> {
+    backend.unsynced_bytes_max = options.unsynced_bytes_max;
     let mut builder = Database::builder();
     builder.set_cache_size(options.cache_bytes);
     builder.set_check_integrity_on_open(is_verified);

@@ -37,10 +37,9 @@ async fn fill(client: &Client) -> anyhow::Result<()> {
     .await
 }
 
-/// Makes the replica of a node that does not lead anew; how long from when it is placed until it votes.
+/// Makes the third node's replica anew; how long from when it is placed until it votes.
 async fn replace(node: &Server) -> anyhow::Result<Duration> {
-    let follower = if listed(node)?.remove(0)["leader"] == 3 { "n2" } else { "n3" };
-    node.ask(&["partition", "rebuild", "default", "0", "--on", follower])?;
+    node.ask(&["partition", "rebuild", "default", "0", "--on", "n3"])?;
     until_three(node, "replicas").await?;
     let began = Instant::now();
     until_three(node, "voters").await?;
@@ -77,6 +76,8 @@ async fn slowest_during<T>(client: &Client, other: impl Future<Output = T>) -> a
 
 pub(crate) async fn run() -> anyhow::Result<String> {
     let nodes = start(1)?;
+    // The first is called, the second leads, the third is replaced.
+    nodes[0].ask(&["partition", "move-leader", "default", "0", "--to", "n2"])?;
     let client = Client::new(&nodes[0].grpc)?;
     let worker = worker(&nodes[0], Protocol::Published).start()?;
     fill(&client).await?;

@@ -26,8 +26,8 @@ use crate::peers::links::Lane;
 
 /// Bytes of rows in one part, about; one row may be larger.
 const PART_BYTES: usize = 256 << 10;
-/// Parts on their way to one receiver.
-const PARTS_AHEAD: usize = 8;
+/// Parts on their way to one receiver: they come while it writes those before.
+const PARTS_AHEAD: usize = 12;
 /// Long copies on their way to one node. More would each take longer, and all of their leaders hold the log meanwhile.
 const LONG_COPIES_MAX: usize = 2;
 /// A copy of which nothing is heard for so long is given up.
