@@ -10,8 +10,8 @@ use crate::process::Server;
 const GROUPS: usize = 300;
 /// Messages to other replicas: `observe::metrics`.
 const MESSAGES: &str = "outlast_replica_messages_sent_total";
-/// Until their files have given back their memory, and for how long it is looked then.
-const SETTLES: Duration = Duration::from_secs(25);
+/// Until leaders are even and files have given back their memory, and for how long it is looked then.
+const SETTLES: Duration = Duration::from_secs(45);
 const WATCHED: Duration = Duration::from_secs(20);
 /// Of one partition to its other replicas and back, in a second: each is heard every two, and asks every three how far
 /// the log is. Twice that, as leaders move to where they should be.

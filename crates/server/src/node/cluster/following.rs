@@ -210,7 +210,10 @@ impl Node {
             for (replica, node) in others(placement) {
                 seat.learn(replica, node);
             }
-            address.send(Event::Wanted(MembersWanted::of(placement, &seat.heard())));
+            let wanted = MembersWanted::of(placement, &seat.heard());
+            if !seat.knows(&wanted) {
+                address.send(Event::Wanted(wanted));
+            }
         }
     }
 

@@ -107,7 +107,7 @@ impl OnDisk {
         if self.written.as_ref() == Some(&now.hash) {
             return;
         }
-        match replace(disk, path, &now.encode_to_vec()) {
+        match tokio::task::block_in_place(|| replace(disk, path, &now.encode_to_vec())) {
             Ok(()) => *self = Self { written: Some(now.hash), failed: None },
             Err(error) => {
                 if self.failed.as_ref() != Some(&now.hash) {
@@ -127,7 +127,7 @@ impl Node {
     /// Keeps what the catalog says, if it is something else than what is kept.
     pub(super) fn keep(&self, layout: &Layout) {
         let mut on_disk = self.hearing.on_disk.lock().unwrap_or_else(PoisonError::into_inner);
-        tokio::task::block_in_place(|| on_disk.keep(&*self.platform.disk, &self.kept_path(), layout));
+        on_disk.keep(&*self.platform.disk, &self.kept_path(), layout);
     }
 
     fn read_kept(&self) -> std::io::Result<Option<Layout>> {

@@ -13,6 +13,7 @@ use engine::id::{HubId, NodeId, PartitionId};
 use platform::disk::Disk;
 use storage::GroupKey;
 
+use super::MembersWanted;
 use crate::peers::frame::{Kind, Raft};
 use crate::peers::links::{Lane, Links};
 
@@ -39,6 +40,8 @@ pub struct Seat {
     /// Rows that were brought lie beside this replica's, and the log has not decided about them yet.
     brought: AtomicBool,
     damaged: AtomicBool,
+    /// Who should take part, as the replica was told last.
+    wanted: Mutex<MembersWanted>,
 }
 
 impl Seat {
@@ -61,6 +64,7 @@ impl Seat {
             carried: Mutex::default(),
             brought: AtomicBool::new(false),
             damaged: AtomicBool::new(false),
+            wanted: Mutex::default(),
         }
     }
 
@@ -77,6 +81,16 @@ impl Seat {
     /// Where replicas were heard of, also those that are there no more.
     pub fn heard(&self) -> BTreeMap<u64, NodeId> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The replica has heard who should take part. Noted where that arrives: on its way it can be lost.
+    pub(in crate::partition) fn has_heard(&self, wanted: &MembersWanted) {
+        self.wanted.lock().unwrap_or_else(PoisonError::into_inner).clone_from(wanted);
+    }
+
+    /// Whether this is what it has heard last.
+    pub fn knows(&self, wanted: &MembersWanted) -> bool {
+        *self.wanted.lock().unwrap_or_else(PoisonError::into_inner) == *wanted
     }
 
     /// The node of a replica.

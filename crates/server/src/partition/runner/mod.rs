@@ -190,6 +190,8 @@ impl Runner {
                 let resident = self.residents.get_mut(&slot)?;
                 if let Event::Brought { .. } = event {
                     resident.rows = Rows::Brought;
+                } else if let Event::Wanted(wanted) = &event {
+                    resident.outside.seat.has_heard(wanted);
                 }
                 resident.partition.step(event, now, &mut resident.outputs);
                 Some(slot)

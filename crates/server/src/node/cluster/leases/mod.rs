@@ -33,6 +33,7 @@ use crate::node::hub::mismatch;
 use crate::node::layout::Layout;
 use crate::partition::messages::{Answer, Event, Question, Unavailable};
 use crate::partition::owner::Owner;
+use crate::partition::runner::tray::Gathering;
 
 /// Keeps the leases of a node without others until `stop`: nobody can take a hub from it, but one may be
 /// handed over to another app.
@@ -131,6 +132,7 @@ impl Node {
     /// Says to the replicas here who owns them, and to dispatch what others may run.
     fn tell_owners(&self, leases: &[Lease]) {
         let leases: BTreeMap<HubId, &Lease> = leases.iter().map(|lease| (HubId(lease.hub), lease)).collect();
+        let _gathering = Gathering::begin();
         for (seat, address) in self.seats.all() {
             if let Some(lease) = leases.get(&seat.hub) {
                 address.send(Event::OwnedBy(Owner::from(*lease)));
