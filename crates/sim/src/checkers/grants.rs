@@ -3,7 +3,7 @@
 //!
 //! Not here: that an epoch has one owner (`owners`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use engine::id::{LeaseEpoch, PartitionId};
 use replication::Membership;
@@ -17,6 +17,8 @@ const VOTERS_MIN: usize = 3;
 #[derive(Debug, Default)]
 pub struct Grants {
     raised: BTreeMap<PartitionId, LeaseEpoch>,
+    /// Partitions that were placed anew for a silent node while a replica was on its way.
+    turned: BTreeSet<PartitionId>,
 }
 
 impl Grants {
@@ -38,6 +40,11 @@ impl Grants {
         })
     }
 
+    /// A silent node is replaced while a replica is on its way: it counts as lost, though it may come back.
+    pub fn on_turned(&mut self, partition: PartitionId) {
+        self.turned.insert(partition);
+    }
+
     /// Who takes part in a partition of a cluster, as its leader says. Where a node `is_lost`, a replica may have been
     /// on its way there and come back to the one that it was to leave, where another is in its way.
     pub fn on_members(
@@ -46,6 +53,7 @@ impl Grants {
         members: &Membership,
         is_lost: bool,
     ) -> Result<(), Violation> {
+        let is_lost = is_lost || self.turned.contains(&partition);
         require(members.voters.len() >= VOTERS_MIN - usize::from(is_lost), "VotersStay", || {
             format!("{partition:?} has only {members:?}")
         })

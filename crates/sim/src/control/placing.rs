@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use engine::catalog;
 use engine::catalog::placement::Move;
 use engine::id::{HubId, PartitionId};
-use replication::Membership;
+use replication::{Membership, ReplicaId};
 use server::node::cluster::placing::{has_settled, moves, place};
 use server::partition::messages::{Question, Request};
 
@@ -25,6 +25,8 @@ pub(super) struct Placing {
     unsure: BTreeSet<PartitionId>,
     /// Those that have not.
     changing: BTreeSet<(HubId, PartitionId)>,
+    /// Who votes in those that have answered.
+    voters: BTreeSet<ReplicaId>,
     /// One more than when the moves were chosen.
     is_over: bool,
 }
@@ -35,7 +37,7 @@ impl World {
         let Some(control) = self.control(life) else { return };
         let moves = moves(&control.layout, &changing);
         let unsure: BTreeSet<_> = moves.iter().map(|step| partition_of((step.hub, step.partition))).collect();
-        control.placing = Placing { moves, unsure: unsure.clone(), changing, is_over: false };
+        control.placing = Placing { moves, unsure: unsure.clone(), changing, ..Placing::default() };
         for partition in unsure {
             self.ask_group(life, partition, Asked::Question(Question::Members), Call::Settles(partition));
         }
@@ -47,6 +49,7 @@ impl World {
         let Some(control) = self.control(life) else { return };
         let placing = &mut control.placing;
         let settled = members.is_some_and(|members| has_settled(&control.layout, group(partition), members));
+        placing.voters.extend(members.iter().flat_map(|members| &members.voters));
         if !settled {
             placing.changing.insert(group(partition));
             placing.is_over = true;
@@ -54,10 +57,18 @@ impl World {
         if !placing.unsure.remove(&partition) || !placing.unsure.is_empty() {
             return;
         }
-        let Placing { moves, changing, is_over, .. } = std::mem::take(placing);
+        let Placing { moves, changing, is_over, voters, .. } = std::mem::take(placing);
         if is_over {
             return self.place(life, changing);
         }
+        let layout = &control.layout;
+        let has_silent = |group: &(HubId, PartitionId)| {
+            let replicas = || layout.placement(group.0, group.1).into_iter().flat_map(|it| &it.replicas);
+            replicas().any(|it| layout.absent.is_replaced(it.node))
+                && replicas().any(|it| !voters.contains(&ReplicaId(it.replica)))
+        };
+        let turned: Vec<_> = moves.iter().map(|step| (step.hub, step.partition)).filter(has_silent).collect();
+        turned.into_iter().for_each(|group| self.checkers.grants.on_turned(partition_of(group)));
         for step in &moves {
             let command = catalog::Command::PlaceReplicas(place(step));
             self.trace.line(format_args!("{} node {} asks for {step:?}", self.now, life.node));
