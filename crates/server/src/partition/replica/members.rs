@@ -146,8 +146,15 @@ fn next_step(members: &Membership, wanted: &MembersWanted, own: ReplicaId) -> Op
     }
     let hand_over = || Step::HandOver(wanted.iter().map(|heir| heir.0).collect());
     if let Some(first) = all.intersection(in_the_way).next() {
-        let removes = || Step::Change(vec![vec![MemberChange::Remove(*first)]]);
-        return Some(if *first == own { hand_over() } else { removes() });
+        // Where another voter is lost, the group cannot do without it until one more votes.
+        let voters = wanted.intersection(&members.learners).copied().map(MemberChange::Voter);
+        let learners = wanted.difference(&all).copied().map(MemberChange::Learner);
+        let ways = [MemberChange::Remove(*first)].into_iter().chain(voters).chain(learners);
+        return Some(if *first == own {
+            hand_over()
+        } else {
+            Step::Change(ways.map(|way| vec![way]).collect())
+        });
     }
     if let Some(missing) = wanted.difference(&all).next() {
         return Some(Step::Change(vec![vec![MemberChange::Learner(*missing)]]));
@@ -197,6 +204,18 @@ mod tests {
     }
 
     #[test]
+    fn others_become_voters_where_one_that_is_in_the_way_cannot_be_spared() {
+        let wanted = MembersWanted { replicas: set(&[4, 13, 15]), in_the_way: set(&[3]) };
+        let step = next_step(&members(&[2, 3, 4], &[13]), &wanted, ReplicaId(4));
+        let ways = [
+            MemberChange::Remove(ReplicaId(3)),
+            MemberChange::Voter(ReplicaId(13)),
+            MemberChange::Learner(ReplicaId(15)),
+        ];
+        assert_eq!(step, Some(Step::Change(ways.map(|way| vec![way]).into())));
+    }
+
+    #[test]
     fn one_voter_grows_to_three_by_learners_and_one_change() {
         use MemberChange::{Learner, Voter};
         assert_eq!(step(&[1], &[], &[1, 2, 3]), change(&[Learner(ReplicaId(2))]));
@@ -241,7 +260,8 @@ mod tests {
         let wanted = MembersWanted::of(&placement, &heard.into());
         assert_eq!(wanted, MembersWanted { replicas: set(&[2, 3, 5]), in_the_way: set(&[1]) });
         let members = members(&[1, 2, 3], &[4]);
-        assert_eq!(next_step(&members, &wanted, ReplicaId(2)), change(&[MemberChange::Remove(ReplicaId(1))]));
+        let ways = vec![vec![MemberChange::Remove(ReplicaId(1))], vec![MemberChange::Learner(ReplicaId(5))]];
+        assert_eq!(next_step(&members, &wanted, ReplicaId(2)), Some(Step::Change(ways)));
         assert_eq!(next_step(&members, &wanted, ReplicaId(1)), Some(Step::HandOver(vec![2, 3, 5])));
     }
 
