@@ -216,6 +216,12 @@ pub fn hub(rows: &WorkingSet, name: &str) -> Result<Option<HubView>, Needs> {
     Ok(Transaction::new(rows).get::<HubRow>(&hub_key(name))?.map(|row| row.view()))
 }
 
+/// The time of the last applied entry, behind which the catalog's time does not go back.
+pub fn time(rows: &WorkingSet) -> Result<Timestamp, Needs> {
+    let meta: CatalogRow = Transaction::new(rows).get(&meta_key())?.unwrap_or_default();
+    Ok(meta.at.map_or(Timestamp::ZERO, Timestamp::from))
+}
+
 /// The last applied entry and the state digest.
 pub fn applied(rows: &WorkingSet) -> Result<(LogId, u64), Needs> {
     let meta: CatalogRow = Transaction::new(rows).get(&meta_key())?.unwrap_or_default();

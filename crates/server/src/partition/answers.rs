@@ -17,6 +17,7 @@ use storage::tables::Tables;
 
 use super::core::{Halt, Partition};
 use super::loading;
+use super::machine::Machine;
 use super::messages::{Answer, Question};
 use crate::dispatch::{Fitness, Item, Work};
 
@@ -153,7 +154,11 @@ impl Partition {
     }
 
     pub(super) fn load_meta(&mut self) -> Result<view::Meta, Halt> {
-        self.see(view::meta)
+        let meta = self.see(view::meta)?;
+        match self.machine {
+            Machine::Catalog => Ok(view::Meta { at: self.see(catalog::time)?, ..meta }),
+            Machine::Partition { .. } => Ok(meta),
+        }
     }
 
     /// How many rows were looked up in the tables since this was asked last.

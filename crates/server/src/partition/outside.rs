@@ -16,7 +16,7 @@ use super::address::Address;
 use super::core::{Halt, Partition, Room};
 use super::mailbox::Mailbox;
 use super::messages::{Event, LogOutput, Perform, Request, StoreOutput};
-use super::replica::Seat;
+use super::replica::{MembersWanted, Seat};
 use super::watch::Watchers;
 use crate::dispatch::{Claims, Dispatch, Fitness, Grant, Offer, Strangers, Work};
 use crate::node::cluster::copies;
@@ -212,6 +212,8 @@ impl Outside {
         match (perform, self.hub.as_deref()) {
             (Perform::Leading(epoch), hub) => {
                 self.metrics.partitions.leader_changes.inc();
+                // A new leader has forgotten who should take part.
+                self.seat.has_heard(&MembersWanted::default());
                 self.lead.begins(epoch);
                 if let Some(hub) = hub {
                     hub.watchers.changed_all();

@@ -2,6 +2,8 @@
 
 #[path = "replica/edition_tests.rs"]
 mod editions;
+#[path = "replica/office_tests.rs"]
+mod offices;
 #[path = "owner/tests.rs"]
 mod owners;
 #[path = "pages_tests.rs"]
@@ -68,6 +70,10 @@ struct Solo {
 
 impl Solo {
     fn start(disk: &Arc<SimDisk>) -> Self {
+        Self::start_as(disk, Machine::Partition { id: PartitionId(0), of: 1 })
+    }
+
+    fn start_as(disk: &Arc<SimDisk>, machine: Machine) -> Self {
         let disk: Arc<dyn platform::Disk> = Arc::clone(disk) as Arc<dyn platform::Disk>;
         disk.create_dir_all(Path::new("/data")).expect("a directory");
         let (log, mut recovered) =
@@ -86,7 +92,6 @@ impl Solo {
         let applied = tables.applied().expect("a position");
         let applied = replication::LogId { term: applied.term, index: applied.index };
         let group = Group::open(config, recovered.groups.remove(&KEY), applied).expect("a group");
-        let machine = Machine::Partition { id: PartitionId(0), of: 1 };
         let tuning = Tuning {
             working_set: Budget::new(ROWS_MAX),
             changes: Budget::new(CHANGES_MAX),

@@ -84,17 +84,21 @@ impl World {
         let played = self.resident(life, partition).and_then(|resident| resident.courier.as_mut());
         if let Some(played) = played.filter(|played| !played.is_busy) {
             played.is_busy = true;
-            self.queue.push(at, Happening::Courier(life, partition));
+            let since = played.since;
+            self.queue.push(at, Happening::Courier(life, partition, since));
         }
     }
 
     /// The courier does its next thing.
-    pub(super) fn courier(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+    pub(super) fn courier(
+        &mut self,
+        life: Life,
+        partition: PartitionId,
+        since: Micros,
+    ) -> Result<(), Violation> {
         let now = Duration::from_micros(self.now);
-        let Some(played) = self.resident(life, partition).and_then(|resident| resident.courier.as_mut())
-        else {
-            return Ok(());
-        };
+        let played = self.resident(life, partition).and_then(|resident| resident.courier.as_mut());
+        let Some(played) = played.filter(|played| played.since == since) else { return Ok(()) };
         played.is_busy = false;
         let step = played.courier.as_mut().map(|courier| courier.next(now));
         let subscription = SUBSCRIPTION.to_owned();

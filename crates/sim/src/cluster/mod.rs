@@ -199,7 +199,8 @@ impl World {
                 self.question(to, partition, (*question, committed), asker)
             }
             Happening::Ticker(life, partition) => self.ticker(life, partition),
-            Happening::Courier(life, partition) => self.courier(life, partition),
+            Happening::Courier(life, partition, since) => self.courier(life, partition, since),
+            Happening::TellWanted(life, partition) => self.tell_wanted(life, partition),
             Happening::Posted(posted) => {
                 self.posted(posted);
                 Ok(())

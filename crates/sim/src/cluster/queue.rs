@@ -129,8 +129,10 @@ pub enum Happening {
         /// Who asks.
         asker: Asker,
     },
-    /// The courier of a leader does its next thing.
-    Courier(Life, PartitionId),
+    /// The courier of a leader does its next thing, if it is still the one that began then.
+    Courier(Life, PartitionId, Micros),
+    /// A new leader is told who should take part, where no catalog does that.
+    TellWanted(Life, PartitionId),
     /// A courier hears what became of its post.
     Posted(Posted),
     /// The ticker of a leader looks what is due.
@@ -192,7 +194,8 @@ impl Happening {
         match self {
             Self::Tick(life)
             | Self::Settle(life, _)
-            | Self::Courier(life, _)
+            | Self::Courier(life, ..)
+            | Self::TellWanted(life, _)
             | Self::Ticker(life, _)
             | Self::Follow(life)
             | Self::LookAtLeases(life)

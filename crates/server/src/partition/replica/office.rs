@@ -111,6 +111,8 @@ impl Partition {
         self.time.begin(self.last_at, self.node_time);
         let epoch = Epoch { lineage: self.lineage, lease: LeaseEpoch(meta.epoch.lease.0.max(1)), term };
         self.leader = Some(Leader::begin(epoch));
+        // What it heard before may be older than what the last leader has done, and would undo that.
+        self.wanted_members = None;
         outputs.perform.push(Perform::Leading(epoch));
         self.raise_first(Owner { epoch: epoch.lease, ..Owner::from(&meta) }, now, outputs)
     }

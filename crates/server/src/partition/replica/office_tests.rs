@@ -1,0 +1,38 @@
+//! What a replica takes along into a new office, and what it does not.
+
+use engine::catalog::{self, DeleteHub};
+
+use super::*;
+use crate::partition::replica::MembersWanted;
+
+#[test]
+fn a_new_leader_changes_no_members_by_what_it_heard_before() {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    let replicas = [ReplicaId(1), ReplicaId(2)].into();
+    let wanted = MembersWanted { replicas, ..MembersWanted::default() };
+    solo.feed(Event::Wanted(wanted.clone()));
+    // It leaves its office, and takes it again.
+    solo.feed(Event::TimeSet);
+    solo.feed(Event::Ticked(Duration::ZERO));
+    assert!(!solo.partition.group().members().contains(ReplicaId(2)));
+    solo.feed(Event::Wanted(wanted));
+    solo.feed(Event::Ticked(Duration::ZERO));
+    assert!(solo.partition.group().members().contains(ReplicaId(2)));
+}
+
+#[test]
+fn the_catalogs_time_goes_on_under_a_leader_whose_clock_is_an_hour_behind() {
+    let time_of_a_change = |solo: &mut Solo| {
+        let request = Request::Catalog(catalog::Command::DeleteHub(DeleteHub { name: "none".to_owned() }));
+        solo.feed(Event::Asked { request, ticket: Some(Ticket(1)) });
+        catalog::time(&solo.partition.whole().expect("healthy rows")).expect("all rows")
+    };
+    let disk = Arc::new(SimDisk::new(7));
+    let mut first = Solo::start_as(&disk, Machine::Catalog);
+    first.now = first.now.plus(Duration::from_secs(3_600));
+    let before = time_of_a_change(&mut first);
+    drop(first);
+    let mut second = Solo::start_as(&disk, Machine::Catalog);
+    second.now = second.now.plus(Duration::from_secs(10));
+    assert_eq!(time_of_a_change(&mut second).since(before), Duration::from_secs(9));
+}
