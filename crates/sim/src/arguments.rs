@@ -2,6 +2,8 @@
 //!
 //! Not here: doing it. Small enough to be read without a library.
 
+use std::time::Duration;
+
 use sim::mutants::{self, Mutant};
 use sim::{Shape, marks};
 
@@ -13,8 +15,9 @@ const CLUSTERS_FULL: u64 = 200;
 /// Shown when the arguments make no sense.
 pub(crate) const USAGE: &str =
     "usage: cargo sim [--seeds N] [--from S] [--seed S] [--voters 1|3 | --clusters] [--trace]
-                 [--mutant NAME] [--mutants]
+                 [--seconds T] [--mutant NAME] [--mutants]
   --seeds N    how many seeds to run (200)
+  --seconds T  and further ones, until so much time has passed
   --from S     the first of them (0)
   --seed S     this one only
   --voters V   replicas of each partition; both 1 and 3 where it is left out
@@ -28,6 +31,8 @@ pub(crate) const USAGE: &str =
 pub(crate) struct Arguments {
     pub(crate) from: u64,
     pub(crate) seeds: u64,
+    /// Further seeds are begun until so many have passed.
+    pub(crate) seconds: u64,
     /// Empty: what is usual.
     shapes: Vec<Shape>,
     pub(crate) trace: bool,
@@ -53,6 +58,11 @@ impl Arguments {
         if is_full && (of_clusters || self.shapes.is_empty()) { all.collect() } else { Vec::new() }
     }
 
+    /// Whether a seed is to be run, so long after the first.
+    pub(crate) fn wants(&self, seed: u64, after: Duration) -> bool {
+        seed - self.from < self.seeds || after.as_secs() < self.seconds
+    }
+
     /// What is run with each seed; where nothing was said, `usual`.
     pub(crate) fn shapes<'a>(&'a self, usual: &'a [Shape]) -> &'a [Shape] {
         if self.shapes.is_empty() { usual } else { &self.shapes }
@@ -60,11 +70,18 @@ impl Arguments {
 
     /// Reads them, or says what is wrong.
     pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Self, String> {
-        let mut arguments =
-            Self { from: 0, seeds: 200, shapes: Vec::new(), trace: false, mutants: Mutants::None };
+        let mut arguments = Self {
+            from: 0,
+            seeds: 200,
+            seconds: 0,
+            shapes: Vec::new(),
+            trace: false,
+            mutants: Mutants::None,
+        };
         while let Some(word) = words.next() {
             match word.as_str() {
                 "--seeds" => arguments.seeds = number(&word, words.next())?,
+                "--seconds" => arguments.seconds = number(&word, words.next())?,
                 "--from" => arguments.from = number(&word, words.next())?,
                 "--seed" => (arguments.from, arguments.seeds) = (number(&word, words.next())?, 1),
                 "--voters" => match number(&word, words.next())? {
@@ -108,6 +125,14 @@ mod tests {
     fn one_seed_is_one_seed() {
         let arguments = parse("--seed 7 --voters 3").unwrap();
         assert_eq!((arguments.from, arguments.seeds, arguments.shapes), (7, 1, vec![Shape::Voters(3)]));
+    }
+
+    #[test]
+    fn time_adds_seeds_and_takes_none_away() {
+        let wants = |line, seed, second| parse(line).unwrap().wants(seed, Duration::from_secs(second));
+        let timed = "--from 5 --seeds 10 --seconds 60";
+        assert!(wants(timed, 14, 600) && wants(timed, 15, 59));
+        assert!(!wants(timed, 15, 60) && !wants("--seeds 10", 10, 0));
     }
 
     #[test]

@@ -10,18 +10,18 @@ use std::thread::{Builder, available_parallelism};
 /// As much as a program's first thread has: histories are walked deep.
 const STACK_BYTES: usize = 8 << 20;
 
-/// Does `work` for each of the numbers, which gives back why nothing further is worth while. The first number that
+/// Does `work` for each of the rising numbers, which gives back why nothing further is worth while. The first number that
 /// did, and why.
 pub(crate) fn first<T: Send>(
-    numbers: std::ops::Range<u64>,
+    numbers: impl Iterator<Item = u64> + Send,
     work: impl Fn(u64) -> Option<T> + Sync,
 ) -> Option<(u64, T)> {
-    let next = AtomicU64::new(numbers.start);
-    let end = AtomicU64::new(numbers.end);
+    let numbers = Mutex::new(numbers);
+    let end = AtomicU64::new(u64::MAX);
     let found = Mutex::new(None);
     let keep_on = || {
         loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
+            let Some(number) = numbers.lock().unwrap_or_else(PoisonError::into_inner).next() else { return };
             // All that is below the first find is finished, since one of them may come before it.
             if number >= end.load(Ordering::Relaxed) {
                 return;

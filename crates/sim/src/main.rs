@@ -44,7 +44,8 @@ fn seeds(arguments: &Arguments) -> ExitCode {
     let clock = platform::real::RealClock::new();
     let began = clock.monotonic();
     let sum = Mutex::new(Sum::default());
-    let failure = cores::first(arguments.from..arguments.from + arguments.seeds, |seed| {
+    let numbers = (arguments.from..).take_while(|seed| arguments.wants(*seed, clock.monotonic() - began));
+    let failure = cores::first(numbers, |seed| {
         if let Mutants::One(mutant) = arguments.mutants {
             mutants::set(Some(mutant));
         }

@@ -7,7 +7,7 @@
 //! binary that somebody might run.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
@@ -31,7 +31,6 @@ pub(super) const SECTIONS: &[Section] = &[
     Section { name: "unit", about: "unit, integration and documentation tests", run: unit },
     Section { name: "alerts", about: "Prometheus reads the alert rules, and they fire", run: alerts::run },
     Section { name: "build", about: "the release binaries", run: build },
-    Section { name: "simulation", about: "2,000 seeds, and 300 of whole clusters", run: simulation },
     Section { name: "demo", about: "orders through lost nodes and a lost region, a verdict", run: demo },
     Section { name: "blackbox", about: "the published SDKs against the real server", run: black_box },
     Section {
@@ -39,12 +38,18 @@ pub(super) const SECTIONS: &[Section] = &[
         about: "nodes on hosts with networks and clocks of their own",
         run: namespaces,
     },
-    Section { name: "mutants", about: "bugs put in on purpose, each found", run: mutants },
+    Section {
+        name: "simulation",
+        about: "2,000 seeds, each seeded bug, and whole clusters",
+        run: simulation,
+    },
 ];
 
 const SEEDS: &str = "2000";
-/// Whole clusters take longer.
-const CLUSTER_SEEDS: &str = "300";
+/// For all of the simulation: whole clusters have what seeds and seeded bugs leave of it.
+const SIMULATION: Duration = Duration::from_secs(12 * 60);
+/// So many whole clusters run however long that takes: a slower machine or simulator does not check less.
+const CLUSTER_SEEDS: &str = "1000";
 /// Each mutant must be found within these.
 const MUTANT_SEEDS: &str = "2000";
 /// A section that hangs is ended after this, far over what it needs on two busy cores.
@@ -92,9 +97,12 @@ fn build_release() -> Result<()> {
 
 fn simulation(tally: &mut Tally) -> Result<()> {
     build_release()?;
+    let began = Instant::now();
     let run = program(release("sim")).args(&["--seeds", SEEDS]);
     tally.check("simulation", finished(run));
-    let run = program(release("sim")).args(&["--clusters", "--seeds", CLUSTER_SEEDS]);
+    mutants(tally)?;
+    let left = SIMULATION.saturating_sub(began.elapsed()).as_secs().to_string();
+    let run = program(release("sim")).args(&["--clusters", "--seeds", CLUSTER_SEEDS, "--seconds", &left]);
     tally.check("simulation of whole clusters", finished(run));
     Ok(())
 }
