@@ -44,7 +44,6 @@ const CLUSTERS: &[&str] = &[
     "raised-for-every-app",
     "gone-before-others-vote",
     "lease-looked-at-when-asked",
-    "left-before-the-change-is-kept",
     "time-of-one-clock",
 ];
 
@@ -57,6 +56,7 @@ const ELSEWHERE: &[&str] = &[
     "change-written-before-the-commit-of-the-last",
     "installed-before-durable",
     "members-of-snapshot-forgotten",
+    "left-before-the-change-is-kept",
     "log-let-go-while-a-state-is-carried",
     "witness-lets-go-as-others-do",
     "witness-takes-more-than-it-may",

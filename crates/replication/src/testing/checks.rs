@@ -7,10 +7,11 @@
 //! | CommittedImmutable     | an index, once committed anywhere, is committed with the same entry    |
 //! | CommittedOnQuorum      | what is given out as committed is durable on a majority, or was, of    |
 //! |                        | each half of the membership, or of the one before the last change      |
+//! | CommittedIsDurableHere | ... and on the replica that gives it out                               |
 //! | OneChangeAhead         | a restart finds at most one change of members beyond what it calls     |
 //! |                        | committed: its quorums share a half with everybody's                   |
 //! | MembersAsCommitted     | who takes part is what the committed changes say, after restarts too   |
-//! | CommittedIsDurableHere | ... and on the replica that gives it out                               |
+//! | SettledIsKept          | a restart finds the members that a replica calls settled, or newer     |
 //! | LeaderCompleteness     | an established leader has given out all that was committed before      |
 //! | CommittedAfterTerm     | ... which has its term on disk by then                                 |
 //! | TermQuietWhileAlone    | a replica that nobody answers does not raise its term                  |
@@ -84,6 +85,20 @@ impl Checks {
         let known = self.members.range(..=index).next_back().map(|(_, members)| members);
         require(known == Some(members), "MembersAsCommitted", || {
             format!("{replica} has {members:?} as of {index}, committed are {known:?}")
+        })
+    }
+
+    /// A replica would tell others that these take part, and whoever does not may go. Its state on disk is as of
+    /// `checkpoint`.
+    pub fn on_settled(
+        &self,
+        (replica, log): (u64, &MemoryLog),
+        checkpoint: u64,
+        members: &Membership,
+    ) -> Result<(), Violation> {
+        let kept = log.durable().map_or(0, commit).max(checkpoint);
+        require(self.members.range(..=kept).any(|(_, known)| known == members), "SettledIsKept", || {
+            format!("{replica} calls {members:?} settled, and would come back as of {kept}")
         })
     }
 
@@ -257,11 +272,16 @@ impl Checks {
 
 /// Where a log changes members beyond what its state calls committed.
 fn changes_ahead(log: &GroupLog) -> Vec<u64> {
-    let state = log.state.as_ref().and_then(|state| StateBytes::decoded(state).ok());
-    let commit = state.map_or(0, |state| state.commit);
+    let commit = commit(log);
     let is_change = |(index, bytes): &(u64, &Bytes)| {
         let entry = EntryBytes::decode(Bytes::clone(bytes)).ok().and_then(|entry| entry.entry(*index).ok());
         *index > commit && entry.is_some_and(|entry| kind_of(&entry) == EntryKind::Configuration)
     };
     (log.first..).zip(&log.entries).filter(is_change).map(|(index, _)| index).collect()
+}
+
+/// Up to where a restart knows that entries are committed.
+fn commit(log: &GroupLog) -> u64 {
+    let state = log.state.as_ref().and_then(|state| StateBytes::decoded(state).ok());
+    state.map_or(0, |state| state.commit).max(log.compacted)
 }

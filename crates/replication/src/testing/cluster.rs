@@ -415,7 +415,7 @@ impl Cluster {
             }
             self.checks.on_role(id, role, term)?;
             self.check_witnesses()?;
-            let Some(output) = output else { return Ok(()) };
+            let Some(output) = output else { return self.check_settled(id) };
             self.note(id, &output);
             self.perform(id, output)?;
         }
@@ -463,6 +463,13 @@ impl Cluster {
             // Nobody sums here.
             Event::Differs { .. } | Event::Deposed | Event::LeaderIs(_) => Ok(()),
         }
+    }
+
+    fn check_settled(&self, id: u64) -> Result<(), Violation> {
+        let Some(Replica { group: Some(group), log, checkpoint, .. }) = self.replicas.get(&id) else {
+            return Ok(());
+        };
+        self.checks.on_settled((id, log), checkpoint.index, group.settled_members())
     }
 
     fn check_witnesses(&self) -> Result<(), Violation> {

@@ -6,9 +6,8 @@
 use replication::testing::{Cluster, Faults, Violation, WITNESS};
 use replication::{Input, MemberChange, ReplicaId, Role, mutants};
 
-/// `sim` finds these: one takes a catalog that forgets a replica, the other a leader that lets entries wait for
-/// company.
-const FOUND_ELSEWHERE: [&str; 2] = ["left-before-the-change-is-kept", "entries-joined-elsewhere"];
+/// `sim` finds this: it takes a leader that lets entries wait for company.
+const FOUND_ELSEWHERE: [&str; 1] = ["entries-joined-elsewhere"];
 
 /// Seeds that find what is too rare for the first few hundred.
 const RARE: [u64; 1] = [1638];
