@@ -164,9 +164,11 @@ impl World {
         self.checkers.committed.on_shown(partition, committed, entry.index)
     }
 
-    /// Says to a replica who should take part.
+    /// Says to a replica who should take part, where no catalog does.
     pub(super) fn tell_wanted(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
-        let Some(replicas) = self.wanted.get(&partition).cloned() else { return Ok(()) };
+        let Some(replicas) = self.wanted.get(&partition).filter(|_| self.setup.sites == 0).cloned() else {
+            return Ok(());
+        };
         let replicas = replicas.into_iter().map(ReplicaId).collect();
         self.feed(life, partition, Event::Wanted(MembersWanted { replicas, ..MembersWanted::default() }))
     }

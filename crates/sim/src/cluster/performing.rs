@@ -63,9 +63,7 @@ impl World {
             }
             Perform::Leading(_) if partition == CATALOG => {}
             Perform::Leading(_) => {
-                if self.setup.sites == 0 {
-                    self.queue.push(self.now, Happening::TellWanted(life, partition));
-                }
+                self.queue.push(self.now, Happening::TellWanted(life, partition));
                 self.begin_courier(life, partition);
                 self.begin_ticker(life, partition);
             }
