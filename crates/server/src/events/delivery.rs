@@ -224,7 +224,7 @@ impl Run {
         let subscription = &self.subscription;
         let (kind, body) = envelope::body(subscription.format, &origin, events);
         let id = events.first().map(|event| origin.id(event)).unwrap_or_default();
-        let seconds = i64::try_from(self.shared.node.platform().clock.wall().as_secs()).unwrap_or(i64::MAX);
+        let seconds = i64::try_from(self.shared.node.clock().wall().as_secs()).unwrap_or(i64::MAX);
         let mut headers = vec![
             ("content-type", kind.to_owned()),
             ("webhook-signature", subscription.secret.sign(&id, seconds, &body)),

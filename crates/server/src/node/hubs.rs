@@ -515,7 +515,7 @@ impl Node {
             schedules: watched(view.partitions),
             lease: watch::Sender::default(),
             strangers: Strangers::default(),
-            unsettled: Unsettled::new(self.gateway().me(), Arc::clone(&self.platform.clock)),
+            unsettled: Unsettled::new(self.gateway().me(), self.clock()),
         });
         let member = |route: &Route| Member::new(route.clone(), self.uploads.clone());
         let hub = Arc::new(Hub {

@@ -50,6 +50,29 @@ impl AgreedTime {
         let by = wall.abs_diff(agreed);
         (by > AGREES).then_some((by, wall > agreed))
     }
+
+    /// The time of day by a wall clock, unless that is wrong.
+    pub fn wall(&self, clock: &dyn Clock) -> Duration {
+        let wall = clock.wall();
+        self.at(clock.monotonic()).filter(|agreed| wall.abs_diff(*agreed) > AGREES).unwrap_or(wall)
+    }
+}
+
+/// A node's clock, which shows the seeds' time of day where they contradict it.
+#[derive(Debug)]
+pub(crate) struct AgreedClock {
+    pub(crate) own: Arc<dyn Clock>,
+    pub(crate) agreed: AgreedTime,
+}
+
+impl Clock for AgreedClock {
+    fn wall(&self) -> Duration {
+        self.agreed.wall(&*self.own)
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.own.monotonic()
+    }
 }
 
 /// Time that is ahead goes on slower, by one part of so many.

@@ -77,7 +77,7 @@ impl Ticker {
     }
 
     fn now(&self) -> Timestamp {
-        timestamp(self.node.platform().clock.wall())
+        timestamp(self.node.clock().wall())
     }
 
     /// Proposes what is due; how long to sleep then, if anything is to come. Schedules that wait for their last

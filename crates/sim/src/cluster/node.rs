@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::time::Timestamp;
+use platform::Clock as _;
 use platform::fault::{Restart, SimClock, SimDisk};
 
 use super::process::Process;
@@ -38,6 +40,12 @@ pub struct Node {
 }
 
 impl Node {
+    /// By its clock, or by the seeds' where its process has heard them contradict it.
+    pub fn time_of_day(&self) -> Timestamp {
+        let agreed = self.process.as_ref().map(|process| process.agreed.wall(&*self.clock));
+        Timestamp::ZERO.plus(agreed.unwrap_or_else(|| self.clock.wall()))
+    }
+
     /// A machine that was never started.
     pub fn new(seed: u64) -> Self {
         Self {

@@ -9,7 +9,6 @@ use engine::partition::schedules::command::{CatchUp, Overlap, PutSchedule, Spec}
 use engine::partition::schedules::{ScheduleView, schedule};
 use engine::partition::view;
 use engine::time::Timestamp;
-use platform::clock::Clock as _;
 use server::partition::messages::{Answer, Event, Question, Request, Settled};
 use server::schedules::plan::{self, Previous};
 
@@ -138,11 +137,7 @@ impl World {
         let now = self.now;
         let Some(node) = self.nodes.get_mut(life.node) else { return Ok(()) };
         node.catch_up(now);
-        let wall = node.clock.wall();
-        let wall = Timestamp::new(
-            i64::try_from(wall.as_secs()).unwrap_or(0),
-            i32::try_from(wall.subsec_nanos()).unwrap_or(0),
-        );
+        let wall = node.time_of_day();
         let Some(command) = plan::fire(view, Previous::Over, wall) else {
             self.wake_ticker(life, partition, 50 * MS);
             return Ok(());

@@ -123,8 +123,7 @@ impl World {
             .filter_map(leader)
             .filter(|(_, at)| heard.contains(at))
             .collect();
-        let wall = self.nodes.get(life.node).map_or(Duration::ZERO, |machine| machine.clock.wall());
-        let at = Timestamp::ZERO.plus(wall);
+        let at = self.nodes.get(life.node).map_or(Timestamp::ZERO, |machine| machine.time_of_day());
         let Some(control) = self.control(life) else { return Ok(()) };
         let seen = Seen::new(&control.layout.nodes, heard.into_iter(), &BTreeSet::new());
         let known = Known {

@@ -94,6 +94,20 @@ fn a_node_whose_clock_is_an_hour_ahead_leads_by_the_time_of_the_others() {
 }
 
 #[test]
+fn a_node_whose_clock_is_behind_runs_schedules_by_the_time_of_the_others() {
+    let (wires, cluster) = cluster(bad_weather());
+    cluster.has_leaders();
+    wires.set_clock(2, -300);
+    until_warned(&cluster, 2, "OL-1032");
+    let listed = cluster.ask(0, &["partition", "list", "default"]);
+    for partition in 0..listed["partitions"].as_array().expect("a list").len() {
+        cluster.ask(0, &["partition", "move-leader", "default", &partition.to_string(), "--to", "n3"]);
+    }
+    cluster.ask(0, &["schedule", "create", "beat", "--orchestration", "tick", "--every", "1s"]);
+    cluster.ask_until(0, &["instance", "list", "--prefix", "beat:"], |page| page["instances"][0].is_object());
+}
+
+#[test]
 fn orders_go_on_when_the_disk_of_one_node_fails_to_sync() {
     let (_wires, mut cluster) = cluster(bad_weather());
     let mut shop = Shop::open(&cluster, (1, 2));

@@ -5,11 +5,12 @@
 //! that is revoked is worth nothing a moment later. Not here: connections (`door`).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use engine::catalog::{self, CredentialView};
 use engine::time::Timestamp;
+use platform::Clock;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 use tokio::sync::{Mutex, watch};
@@ -52,6 +53,8 @@ pub struct Access {
     known: watch::Sender<Option<Arc<Credentials>>>,
     /// Who asks the catalog: one after the other, so that no older answer comes last.
     asks: Mutex<()>,
+    /// That of the node which told of them: they end by the cluster's time.
+    pub(super) clock: OnceLock<Arc<dyn Clock>>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -82,6 +85,7 @@ impl Access {
 
     /// Asks the catalog.
     pub async fn ask(&self, node: &Node) -> Result<(), Unavailable> {
+        self.clock.get_or_init(|| node.clock());
         self.learn_from(node.credentials()).await
     }
 

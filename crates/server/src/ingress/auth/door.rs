@@ -45,7 +45,7 @@ pub struct Porter {
     pub certificates: Arc<Certificates>,
     /// Who was turned away.
     pub failures: Arc<Failures>,
-    /// When it is.
+    /// When it is, until the node is up.
     pub clock: Arc<dyn Clock>,
     /// How long he waits for somebody to say something: [`HANDSHAKE_MAX`].
     pub patience: Duration,
@@ -72,7 +72,7 @@ impl Porter {
     }
 
     fn now(&self) -> Timestamp {
-        timestamp(self.clock.wall())
+        timestamp(self.access.clock.get().unwrap_or(&self.clock).wall())
     }
 }
 

@@ -292,7 +292,7 @@ impl Backend for NodeApi {
     }
 
     fn clock(&self) -> Arc<dyn Clock> {
-        Arc::clone(&self.platform.clock)
+        self.node.get().map_or_else(|| Arc::clone(&self.platform.clock), |node| node.clock())
     }
 
     fn fresh_id(&self) -> String {

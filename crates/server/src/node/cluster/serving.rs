@@ -24,7 +24,7 @@ use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::CATALOG;
 use crate::observe::codes;
-use crate::partition::clock::AgreedTime;
+use crate::partition::clock::{AgreedClock, AgreedTime};
 use crate::partition::messages::Event;
 use crate::partition::mutants;
 use crate::peers::frame::{AsksLease, Begun, GrantsLease, Kind};
@@ -294,6 +294,13 @@ impl Node {
     /// Whether this node may act for its partitions.
     pub fn serves(&self) -> bool {
         self.hearing.leasing.serving.lasts()
+    }
+
+    /// The clock for whatever is compared with a time in a log, or written there: by the seeds' time of day, where
+    /// this node's is wrong.
+    pub fn clock(&self) -> Arc<dyn Clock> {
+        let (own, agreed) = (Arc::clone(&self.platform.clock), self.hearing.leasing.agreed.clone());
+        Arc::new(AgreedClock { own, agreed })
     }
 
     /// By how much this node's wall clock is wrong, if most of the seeds say so, and whether it is ahead.

@@ -23,7 +23,7 @@ impl Node {
         self.metrics.leases.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));
         let sites = layout.nodes.iter().map(|node| node.site.clone());
         let sites: BTreeSet<String> = sites.chain([self.gateway().site().to_owned()]).collect();
-        let now = timestamp(self.platform.clock.wall());
+        let now = timestamp(self.clock().wall());
         let see = |hub: &Arc<Hub>| {
             let lease = hub.lease().borrow().clone();
             lease.map(|lease| seen(hub, &lease, (&sites, now)))

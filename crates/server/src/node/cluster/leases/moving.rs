@@ -44,7 +44,7 @@ impl Node {
         watch: &mut Watch,
         pauses: &mut Pauses,
     ) {
-        let times = (self.platform.clock.monotonic(), timestamp(self.platform.clock.wall()));
+        let times = (self.platform.clock.monotonic(), timestamp(self.clock().wall()));
         let mut carried = Vec::new();
         for lease in watch.leases().to_vec() {
             let Some(hub) = self.open_hub_of(HubId(lease.hub)) else {

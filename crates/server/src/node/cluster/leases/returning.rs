@@ -82,7 +82,7 @@ impl Node {
         let lease = hub.lease().borrow().clone()?;
         let heard_for = now.saturating_sub(*there.get(lease.policy.preferred.as_ref()?)?);
         let facts = ReturnFacts { heard_for, returns: 0, behind: 0, objection: None };
-        let at = timestamp(self.platform.clock.wall());
+        let at = timestamp(self.clock().wall());
         let is_ready = match may_return(&lease, at, &facts) {
             Ok(_) => true,
             // What has been proposed waits for a person.
@@ -95,7 +95,7 @@ impl Node {
     /// Sends a hub back if every gate is open, or proposes it where only an approval is missing. The first gate
     /// that is closed, if one is.
     async fn send_back(&self, hub: &Arc<Hub>, lease: &Lease, facts: ReturnFacts) -> Option<Gate> {
-        let at = timestamp(self.platform.clock.wall());
+        let at = timestamp(self.clock().wall());
         let (_, changes) = self.lease_and_changes(hub.id()).await.ok()?;
         let mut facts = ReturnFacts { returns: returns_of_lease(&changes, at), ..facts };
         let site = lease.policy.preferred.as_deref()?;
