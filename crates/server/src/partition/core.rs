@@ -365,7 +365,12 @@ impl Partition {
             }
             other => {
                 self.advance_asked(now, outputs)?;
+                let brings_on = self.brings_members_on(&other);
                 self.on_told(other, now, outputs)?;
+                if brings_on {
+                    self.seek_members()?;
+                    self.look_behind(outputs);
+                }
                 self.advance_asked(now, outputs)?;
             }
         }
@@ -383,8 +388,6 @@ impl Partition {
                     self.feed(replication::Input::Tick)?;
                 }
                 self.ask_how_far(at, now)?;
-                self.seek_members()?;
-                self.look_behind(outputs);
             }
             Event::Stirred => self.feed(replication::Input::Stir)?,
             Event::TimeSet => {

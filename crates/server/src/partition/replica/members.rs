@@ -19,6 +19,7 @@ use engine::id::NodeId;
 use replication::{Error, Input, MemberChange, Membership, ReplicaId};
 
 use crate::partition::core::{Halt, Partition};
+use crate::partition::messages::Event;
 use crate::partition::mutants;
 
 /// Who should take part in a group.
@@ -104,6 +105,12 @@ impl Partition {
         if let Some(leader) = &mut self.leader {
             leader.shrink();
         }
+    }
+
+    /// Whether the next step may be possible after this. Ticks alone would do, and each step would wait for one.
+    pub(in crate::partition) fn brings_members_on(&self, event: &Event) -> bool {
+        matches!(event, Event::Ticked(_) | Event::Wanted(_) | Event::Stored { .. })
+            || matches!(event, Event::Received { from, .. } if self.group.members().learners.contains(&ReplicaId(*from)))
     }
 
     /// The next step towards the members that are wanted. What is refused is tried again later.
