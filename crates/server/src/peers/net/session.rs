@@ -30,6 +30,9 @@ const BUFFER_KEPT_MAX: usize = 1 << 20;
 /// After so many bytes others have their turn. A thread that encrypts does not look at the node's other sockets, and
 /// the runtime would let it go on for megabytes.
 const LONG_BYTES: usize = 32 << 10;
+/// What is encrypted at once. No multiple of a page: TLS copies it behind a header of five bytes, and AMD's Zen 3 takes
+/// several times as long for a copy that moves so little within its page.
+const PIECE_BYTES: usize = 2 * LONG_BYTES - 128;
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
@@ -164,7 +167,7 @@ async fn write<S: AsyncWrite>(
 ) -> Result<(), Why> {
     let stalled = |_| Why::Stalled(stalled_max);
     while !rest.is_empty() {
-        let piece = rest.get(..2 * LONG_BYTES).unwrap_or(rest);
+        let piece = rest.get(..PIECE_BYTES).unwrap_or(rest);
         let written = timeout(stalled_max, writing.write(piece)).await.map_err(stalled)??;
         if written == 0 {
             return Err(Why::Ended);
