@@ -8,16 +8,17 @@ use crate::partition::replica::MembersWanted;
 #[test]
 fn a_new_leader_changes_no_members_by_what_it_heard_before() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
-    let replicas = [ReplicaId(1), ReplicaId(2)].into();
-    let wanted = MembersWanted { replicas, ..MembersWanted::default() };
+    let has =
+        |solo: &Solo| [2, 3].map(|replica| solo.partition.group().members().contains(ReplicaId(replica)));
+    let wanted = MembersWanted { replicas: [1, 2, 3].map(ReplicaId).into(), ..MembersWanted::default() };
     solo.feed(Event::Wanted(wanted.clone()));
+    assert_eq!(has(&solo), [true, false], "the second step is for the next tick");
     // It leaves its office, and takes it again.
     solo.feed(Event::TimeSet);
     solo.feed(Event::Ticked(Duration::ZERO));
-    assert!(!solo.partition.group().members().contains(ReplicaId(2)));
+    assert_eq!(has(&solo), [true, false]);
     solo.feed(Event::Wanted(wanted));
-    solo.feed(Event::Ticked(Duration::ZERO));
-    assert!(solo.partition.group().members().contains(ReplicaId(2)));
+    assert_eq!(has(&solo), [true, true]);
 }
 
 #[test]
