@@ -9,8 +9,8 @@
 //!   --> hand over, if the leader itself should go --> remove who should go
 //! ```
 //!
-//! One goes first: a member that is in the way of another, since a node has one replica of a partition. That is so
-//! where a replica was on its way to a node that was lost, and comes back to the node that it was to leave.
+//! A node has one replica of a partition, so a member may be in the way of another: where a replica was on its way to
+//! a node that was lost, and comes back. It goes before that one votes, and after all others do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,17 +27,19 @@ use crate::partition::mutants;
 pub struct MembersWanted {
     /// Voters all of them.
     pub replicas: BTreeSet<ReplicaId>,
-    /// On whose nodes some of those are to be, though they are none of them.
-    pub in_the_way: BTreeSet<ReplicaId>,
+    /// On whose nodes some of those are to be, though they are none of them; with who is to be there.
+    pub in_the_way: BTreeMap<ReplicaId, ReplicaId>,
 }
 
 impl MembersWanted {
     /// What a placement wants, where replicas were heard of on these nodes.
     pub fn of(placement: &PlacementView, heard: &BTreeMap<u64, NodeId>) -> Self {
         let replicas = placement.replicas.iter().map(|replica| ReplicaId(replica.replica)).collect();
-        let is_taken = |node: &NodeId| placement.replicas.iter().any(|replica| replica.node == *node);
-        let there = heard.iter().filter(|(_, node)| is_taken(node)).map(|(replica, _)| ReplicaId(*replica));
-        let in_the_way = there.filter(|replica| !BTreeSet::contains(&replicas, replica)).collect();
+        let there = heard.iter().filter_map(|(replica, node)| {
+            let heir = placement.replicas.iter().find(|heir| heir.node == *node)?;
+            Some((ReplicaId(*replica), ReplicaId(heir.replica)))
+        });
+        let in_the_way = there.filter(|(replica, _)| !BTreeSet::contains(&replicas, replica)).collect();
         Self { replicas, in_the_way }
     }
 }
@@ -152,15 +154,23 @@ fn next_step(members: &Membership, wanted: &MembersWanted, own: ReplicaId) -> Op
         return Some(Step::Change(vec![vec![MemberChange::Remove(*gone)]]));
     }
     let hand_over = || Step::HandOver(wanted.iter().map(|heir| heir.0).collect());
-    if let Some(first) = all.intersection(in_the_way).next() {
-        // Where another voter is lost, the group cannot do without it until one more votes.
-        let voters = wanted.intersection(&members.learners).copied().map(MemberChange::Voter);
-        let learners = wanted.difference(&all).copied().map(MemberChange::Learner);
-        let ways = [MemberChange::Remove(*first)].into_iter().chain(voters).chain(learners);
-        return Some(if *first == own {
+    let in_the_way = || in_the_way.iter().filter(|(member, _)| all.contains(member));
+    if let Some((first, _)) = in_the_way().min_by_key(|(member, _)| members.voters.contains(member)) {
+        let further = |new: &ReplicaId| {
+            vec![if all.contains(new) { MemberChange::Voter(*new) } else { MemberChange::Learner(*new) }]
+        };
+        let coming = || wanted.difference(&members.voters);
+        let unhindered = coming().filter(|new| in_the_way().all(|(_, heir)| heir != *new));
+        let before: Vec<_> = unhindered.filter(|_| members.voters.contains(first)).map(further).collect();
+        return Some(if !before.is_empty() {
+            Step::Change(before)
+        } else if *first == own {
             hand_over()
         } else {
-            Step::Change(ways.map(|way| vec![way]).collect())
+            // Where the group cannot spare it, its node may have made room all the same.
+            Step::Change(
+                [vec![MemberChange::Remove(*first)]].into_iter().chain(coming().map(further)).collect(),
+            )
         });
     }
     if let Some(missing) = wanted.difference(&all).next() {
@@ -210,16 +220,33 @@ mod tests {
         Some(Step::Change(vec![changes.to_vec()]))
     }
 
+    /// The voters after each step that changes them, where replica 1 leads and nothing is refused.
+    fn voters_on_the_way(wanted: &[u64], in_the_way: &[(u64, u64)]) -> Vec<Vec<u64>> {
+        let in_the_way = in_the_way.iter().map(|(old, new)| (ReplicaId(*old), ReplicaId(*new))).collect();
+        let wanted = MembersWanted { replicas: set(wanted), in_the_way };
+        let (mut members, mut voters) = (members(&[1, 2, 3], &[]), Vec::new());
+        for _ in 0..10 {
+            let Some(Step::Change(ways)) = next_step(&members, &wanted, ReplicaId(1)) else { break };
+            let has_changed = match ways[0][0] {
+                MemberChange::Learner(new) => !members.learners.insert(new),
+                MemberChange::Voter(new) => members.learners.remove(&new) && members.voters.insert(new),
+                MemberChange::Remove(old) => members.voters.remove(&old),
+            };
+            voters.extend(has_changed.then(|| members.voters.iter().map(|voter| voter.0).collect()));
+        }
+        voters
+    }
+
     #[test]
-    fn others_become_voters_where_one_that_is_in_the_way_cannot_be_spared() {
-        let wanted = MembersWanted { replicas: set(&[4, 13, 15]), in_the_way: set(&[3]) };
-        let step = next_step(&members(&[2, 3, 4], &[13]), &wanted, ReplicaId(4));
-        let ways = [
-            MemberChange::Remove(ReplicaId(3)),
-            MemberChange::Voter(ReplicaId(13)),
-            MemberChange::Learner(ReplicaId(15)),
-        ];
-        assert_eq!(step, Some(Step::Change(ways.map(|way| vec![way]).into())));
+    fn a_voter_that_is_in_the_way_goes_when_all_vote_whom_it_does_not_hinder() {
+        let voters = voters_on_the_way(&[1, 4, 5], &[(3, 5)]);
+        assert_eq!(voters, [&[1, 2, 3, 4][..], &[1, 2, 4], &[1, 2, 4, 5], &[1, 4, 5]]);
+    }
+
+    #[test]
+    fn of_two_that_are_in_the_way_one_is_replaced_before_the_other_goes() {
+        let voters = voters_on_the_way(&[1, 4, 5], &[(2, 4), (3, 5)]);
+        assert_eq!(voters, [&[1, 3][..], &[1, 3, 4], &[1, 4], &[1, 4, 5]]);
     }
 
     #[test]
@@ -265,7 +292,10 @@ mod tests {
         };
         let heard = [(1, 1), (2, 2), (3, 3), (4, 4), (5, 1)].map(|(replica, node)| (replica, NodeId(node)));
         let wanted = MembersWanted::of(&placement, &heard.into());
-        assert_eq!(wanted, MembersWanted { replicas: set(&[2, 3, 5]), in_the_way: set(&[1]) });
+        assert_eq!(
+            wanted,
+            MembersWanted { replicas: set(&[2, 3, 5]), in_the_way: [(ReplicaId(1), ReplicaId(5))].into() }
+        );
         let members = members(&[1, 2, 3], &[4]);
         let ways = vec![vec![MemberChange::Remove(ReplicaId(1))], vec![MemberChange::Learner(ReplicaId(5))]];
         assert_eq!(next_step(&members, &wanted, ReplicaId(2)), Some(Step::Change(ways)));
