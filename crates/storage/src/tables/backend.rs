@@ -17,9 +17,6 @@ pub(super) struct Backend {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn File>,
     pub(super) syncs: Arc<AtomicU64>,
-    /// Bytes written since the last sync, and after how many there is one that redb has not asked for.
-    unsynced: Arc<AtomicU64>,
-    pub(super) unsynced_bytes_max: u64,
     /// How often redb has been given up with the file open; held while it uses that.
     given_up: Arc<RwLock<u64>>,
     /// The same when this one was made: it is over when they differ.
@@ -28,15 +25,7 @@ pub(super) struct Backend {
 
 impl Backend {
     pub(super) fn new(path: PathBuf, file: Arc<dyn File>) -> Self {
-        Self {
-            path,
-            file,
-            syncs: Arc::default(),
-            unsynced: Arc::default(),
-            unsynced_bytes_max: u64::MAX,
-            given_up: Arc::default(),
-            made_at: 0,
-        }
+        Self { path, file, syncs: Arc::default(), given_up: Arc::default(), made_at: 0 }
     }
 
     /// The file, for redb to open it once more.
@@ -87,17 +76,13 @@ impl redb::StorageBackend for Backend {
 
     fn sync_data(&self) -> io::Result<()> {
         self.syncs.fetch_add(1, Ordering::Relaxed);
-        self.unsynced.store(0, Ordering::Relaxed);
         // Also for want of room: what a failed sync has left behind is unknown, and nobody may go on with it.
         self.file.sync_data().map_err(|error| io::Error::other(error.to_string()))
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let _in_use = self.in_use()?;
-        self.file.write_at(data, offset)?;
-        let bytes = len_u64(data.len());
-        let unsynced = self.unsynced.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if unsynced < self.unsynced_bytes_max { Ok(()) } else { self.sync_data() }
+        self.file.write_at(data, offset)
     }
 }
 

@@ -5,15 +5,17 @@
 //! rows travel. The one thing to know: a half-made copy has position 0 and is thrown away.
 
 use std::fmt;
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
-use platform::Disk;
+use bytes::{Bytes, BytesMut};
+use platform::{Disk, File};
 use redb::{Database, OwnedRange, ReadableDatabase as _};
 
-use super::file::{FACTS, ROWS, Tables, facts_of, in_order, verified};
-use super::row::Facts;
+use super::file::{FACTS, ROWS, Tables, Trouble, facts_of, in_order, verified};
+use super::gathering::{Gathering, LONG_BYTES};
+use super::row::{self, Facts};
 use super::{Applied, Batch, Durability, Options};
 use crate::directory;
 use crate::error::Error;
@@ -27,6 +29,9 @@ pub struct Totals {
     /// Sum of the checksums of all rows.
     pub digest: u64,
 }
+
+/// Small rows of a page are together in memory of this size.
+const SHARED_BYTES: usize = 32 << 10;
 
 /// The rows of a table file as they were at one moment.
 pub struct Rows {
@@ -82,13 +87,21 @@ impl Rows {
         let Some(rest) = &mut self.rest else { return Ok(Vec::new()) };
         self.tables.guarded(|| {
             let (mut page, mut bytes) = (Vec::new(), 0);
+            let mut memory = BytesMut::new();
+            let mut keep = |piece: &[u8]| {
+                if memory.capacity() < piece.len() {
+                    memory = BytesMut::with_capacity(piece.len().max(SHARED_BYTES));
+                }
+                memory.extend_from_slice(piece);
+                memory.split().freeze()
+            };
             for row in rest {
                 let (key, stored) = row?;
-                let key = Bytes::copy_from_slice(key.value());
+                let key = keep(key.value());
                 in_order(page.last().map(|(last, _): &(Bytes, Bytes)| &last[..]), &key)?;
                 let (_, value) = verified(&key, stored.value())?;
                 bytes += key.len() + value.len();
-                page.push((key, Bytes::copy_from_slice(value)));
+                page.push((key, keep(value)));
                 if bytes >= bytes_max {
                     break;
                 }
@@ -103,19 +116,17 @@ impl Rows {
 pub struct Copy {
     tables: Tables,
     /// What the tables are opened with once they are whole.
-    options: Options,
+    whole: (Options, Arc<dyn File>),
     /// Rows that are not written yet, and their bytes.
-    gathered: Batch,
+    gathered: Vec<(Bytes, Bytes)>,
     gathered_bytes: usize,
 }
 
 /// So many bytes of a copy are made durable together. Each commit of the node log waits behind as much.
-const SYNC_BYTES: u64 = 512 << 10;
-/// So many are one transaction, whose end has syncs of its own.
-const STORE_BYTES: usize = 4 << 20;
+const SYNC_BYTES: usize = 896 << 10;
 /// Memory for pages while a copy is made. Those of one transaction that find no room are written, read again for
 /// their checksums, and written again.
-const CACHE_BYTES: usize = 8 * STORE_BYTES;
+const CACHE_BYTES: usize = 8 * SYNC_BYTES;
 
 impl Copy {
     /// Begins a copy for the place of `path`; an earlier one is thrown away.
@@ -124,21 +135,26 @@ impl Copy {
         if disk.exists(&beside).map_err(Error::io("look for", &beside))? {
             disk.remove(&beside).map_err(Error::io("remove", &beside))?;
         }
-        let making = Options { cache_bytes: CACHE_BYTES, unsynced_bytes_max: SYNC_BYTES, ..options.clone() };
-        let tables = Tables::open(disk, &beside, making)?;
-        Ok(Self { tables, options, gathered: Batch::default(), gathered_bytes: 0 })
+        let mut tables =
+            Tables::open(disk, &beside, Options { cache_bytes: CACHE_BYTES, ..options.clone() })?;
+        let file = Arc::clone(&tables.backend.file);
+        tables.backend.file = Arc::new(Gathering::new(Arc::clone(&file)));
+        tables.give_up();
+        Ok(Self { tables, whole: (options, file), gathered: Vec::new(), gathered_bytes: 0 })
     }
 
-    /// Adds rows.
+    /// Adds rows, in key order and after all before them. After an error the copy is to be given up.
     pub fn put(&mut self, rows: Vec<(Bytes, Bytes)>) -> Result<(), Error> {
         self.gathered_bytes += rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
-        self.gathered.writes.extend(rows.into_iter().map(|(key, value)| (key, Some(value))));
-        if self.gathered_bytes < STORE_BYTES { Ok(()) } else { self.write() }
+        self.gathered.extend(rows);
+        if self.gathered_bytes < SYNC_BYTES { Ok(()) } else { self.write() }
     }
 
     fn write(&mut self) -> Result<(), Error> {
-        self.gathered_bytes = 0;
-        self.tables.store(std::mem::take(&mut self.gathered), Durability::Checkpoint)
+        self.tables.check_room(std::mem::take(&mut self.gathered_bytes))?;
+        self.tables.guarded(|| append(&*self.tables.database()?, &self.gathered))?;
+        self.gathered.clear();
+        Ok(())
     }
 
     /// All of it is there: checks that, and makes it durable with its position.
@@ -151,12 +167,38 @@ impl Copy {
             return Err(Error::CorruptTable { file: self.tables.path.clone(), key: None, why });
         }
         self.tables.store(Batch { writes: Vec::new(), applied }, Durability::Checkpoint)?;
-        self.tables.options = self.options;
+        (self.tables.options, self.tables.backend.file) = self.whole;
         // Closed and opened, it has no more memory than any other.
         self.tables.give_up();
         self.tables.facts()?;
         Ok(self.tables)
     }
+}
+
+/// Puts rows behind the last one, a page at a time, with one sync. It is no checkpoint: what makes one quick to open
+/// after a crash is spared, since a half-made copy is thrown away.
+fn append(database: &Database, rows: &[(Bytes, Bytes)]) -> Result<(), Trouble> {
+    let transaction = database.begin_write()?;
+    {
+        let (mut facts_table, mut table) = (transaction.open_table(FACTS)?, transaction.open_table(ROWS)?);
+        let (mut facts, mut stored) = (facts_of(&facts_table)?, Vec::new());
+        let mut end = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
+        for (key, value) in rows {
+            facts.add(row::wrap(key, value, &mut stored));
+            facts.weigh(0, key.len() + stored.len());
+            if stored.len() < LONG_BYTES {
+                end.insert_before(&key[..], &stored[..])?;
+            } else {
+                // A cursor would copy it once more.
+                end.close()?;
+                table.insert(&key[..], &stored[..])?;
+                end = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
+            }
+        }
+        end.close()?;
+        facts_table.insert(row::FACTS_KEY, &facts.wrapped()[..])?;
+    }
+    Ok(transaction.commit()?)
 }
 
 /// Puts a whole copy in the place of `path`, durably. Whoever has the old file open keeps it.
@@ -209,26 +251,4 @@ pub fn open(disk: Arc<dyn Disk>, path: &Path, compacted: u64, options: Options) 
 
 fn beside(path: &Path) -> PathBuf {
     path.with_extension("copy")
-}
-
-#[cfg(test)]
-mod tests {
-    use platform::fault::SimDisk;
-
-    use super::*;
-
-    #[test]
-    fn a_copy_reaches_the_disk_in_pieces_and_its_later_checkpoints_at_once() {
-        let rows = || (0..32).map(|key| (Bytes::from(vec![key]), Bytes::from(vec![key; 500_000])));
-        let disk = Arc::new(SimDisk::new(1));
-        let mut copy = Copy::begin(disk, Path::new("/data/t.redb"), Options::default()).unwrap();
-        copy.put(rows().collect()).unwrap();
-        let facts = copy.tables.facts().unwrap();
-        let tables = copy.finish(Applied::default(), Totals { rows: 32, digest: facts.digest }).unwrap();
-        let copied = tables.syncs();
-        assert!(copied >= 32, "{copied}");
-        let writes = rows().map(|(key, value)| (key, Some(value))).collect();
-        tables.store(Batch { writes, ..Batch::default() }, Durability::Checkpoint).unwrap();
-        assert!(tables.syncs() - copied < 8, "{}", tables.syncs() - copied);
-    }
 }

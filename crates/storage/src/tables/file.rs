@@ -112,7 +112,8 @@ impl Tables {
     /// other error the tables are dead and must be opened again.
     #[expect(clippy::needless_pass_by_value, reason = "the caller is done with a stored batch")]
     pub fn store(&self, batch: Batch, durability: Durability) -> Result<(), Error> {
-        self.check_room(&batch)?;
+        let sizes = batch.writes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len));
+        self.check_room(sizes.sum())?;
         let _storing = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
         let is_buffered = durability == Durability::Buffered;
         if is_buffered {
@@ -276,11 +277,9 @@ impl Tables {
     }
 
     /// Refuses while there is little room: redb cannot go on after a write that failed, and has to be opened again.
-    fn check_room(&self, batch: &Batch) -> Result<(), Error> {
-        let sizes = batch.writes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len));
+    pub(super) fn check_room(&self, row_bytes: usize) -> Result<(), Error> {
         // Twice: a page is written anew for each change in it, and the allocator's notes as well.
-        let bytes =
-            len_u64(sizes.sum::<usize>()).saturating_mul(2).saturating_add(self.options.free_bytes_min);
+        let bytes = len_u64(row_bytes).saturating_mul(2).saturating_add(self.options.free_bytes_min);
         let dir = self.path.parent().unwrap_or(Path::new(""));
         let free = self.disk.free_bytes(dir).map_err(Error::io("ask for free space of", dir))?;
         // What the file has free is asked last: that is not for every store.
@@ -377,12 +376,7 @@ fn open(disk: Arc<dyn Disk>, path: PathBuf, options: Options, mode: Mode) -> Res
     Ok(Tables { database, used, buffered, storing, backend, disk, path, options, poison })
 }
 
-fn opened(
-    mut backend: Backend,
-    options: &Options,
-    is_verified: bool,
-) -> Result<Database, redb::DatabaseError> {
-    backend.unsynced_bytes_max = options.unsynced_bytes_max;
+fn opened(backend: Backend, options: &Options, is_verified: bool) -> Result<Database, redb::DatabaseError> {
     let mut builder = Database::builder();
     builder.set_cache_size(options.cache_bytes);
     builder.set_check_integrity_on_open(is_verified);

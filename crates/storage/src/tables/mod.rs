@@ -6,6 +6,7 @@
 mod backend;
 pub mod copy;
 mod file;
+mod gathering;
 mod row;
 mod shrink;
 
@@ -24,8 +25,6 @@ pub struct Options {
     pub free_bytes_min: u64,
     /// A smaller file stays as it is, however little is in it.
     pub shrink_bytes_min: u64,
-    /// The file is synced after so many bytes, also in the middle of a store.
-    pub unsynced_bytes_max: u64,
 }
 
 impl Default for Options {
@@ -35,7 +34,6 @@ impl Default for Options {
             verify_bytes_max: 32 << 20,
             free_bytes_min: 1 << 20,
             shrink_bytes_min: 16 << 20,
-            unsynced_bytes_max: u64::MAX,
         }
     }
 }

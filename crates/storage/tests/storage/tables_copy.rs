@@ -140,6 +140,50 @@ fn a_large_copy_is_durable_in_parts_and_none_of_them_counts_alone() {
     assert!(matches!(refused, Error::CorruptTable { .. }), "{refused}");
 }
 
+/// Of about 1 MB: short rows, and a long one among them.
+fn part(number: u8) -> Vec<(Bytes, Bytes)> {
+    let value = |row| Bytes::from(vec![row; if row == 100 { 100_000 } else { 3_900 }]);
+    (0..=u8::MAX).map(|row| (Bytes::from(vec![number, row]), value(row))).collect()
+}
+
+#[test]
+fn a_part_of_hundreds_of_pages_takes_one_sync_and_few_writes() {
+    let disk = SimDisk::new(1);
+    let mut copy = Copy::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
+    (0..9).for_each(|number| copy.put(part(number)).expect("there is room"));
+    let before = disk.counters();
+    copy.put(part(9)).expect("there is room");
+    let (syncs, writes) = (disk.counters().syncs - before.syncs, disk.counters().writes - before.writes);
+    assert!(syncs == 1 && writes <= 16, "{syncs} syncs, {writes} writes");
+}
+
+#[test]
+fn rows_that_come_twice_are_refused() {
+    let mut copy =
+        Copy::begin(Arc::new(SimDisk::new(1)), Path::new(OTHER), Options::default()).expect("room");
+    copy.put(part(1)).expect("there is room");
+    assert!(matches!(copy.put(part(1)), Err(Error::CorruptTable { .. })));
+}
+
+#[test]
+fn wherever_the_power_fails_a_copy_is_whole_or_in_nobodys_way() {
+    let source = filled(&SimDisk::new(1));
+    let writes = (1..3).flat_map(part).map(|(key, value)| (key, Some(value))).collect();
+    source.store(Batch { writes, applied: applied(10) }, Durability::Checkpoint).expect("there is room");
+    let is_finished = |io: &u64| {
+        let disk = SimDisk::new(*io);
+        disk.crash_at_io(*io);
+        let copy = copied(&disk, &mut Rows::of(&source).expect("it is readable"));
+        disk.halt();
+        let (compacted, rows) = copy.map_or((0, Vec::new()), |_| (10, all(&source)));
+        disk.restart(Restart::PowerCut);
+        let opened = copy::open(Arc::new(disk), Path::new(OTHER), compacted, Options::default());
+        assert!(all(&opened.expect("it opens")) == rows, "after I/O {io}");
+        compacted > 0
+    };
+    assert!((1..1_000).find(is_finished) > Some(20));
+}
+
 #[test]
 fn a_file_that_the_log_relies_on_is_missed_by_name() {
     let disk = SimDisk::new(1);

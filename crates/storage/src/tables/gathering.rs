@@ -1,0 +1,116 @@
+//! A file whose short writes wait for its next sync, and then go out in order, neighbours as one.
+//!
+//! redb writes the pages of a transaction one by one, in no order. Those of a copy lie side by side, and ext4 writes
+//! and syncs them in less than half the time as one piece. Not here: a limit; whoever writes syncs often.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use platform::File;
+
+/// A write of so many bytes gains nothing by company.
+pub(super) const LONG_BYTES: usize = 64 << 10;
+
+/// Bytes by their offset. Invariant: none overlap.
+type Writes = BTreeMap<u64, Vec<u8>>;
+
+/// See the file's header. The error of a write may be that of a later call.
+#[derive(Debug)]
+pub(super) struct Gathering {
+    file: Arc<dyn File>,
+    waiting: Mutex<Writes>,
+}
+
+impl Gathering {
+    pub(super) fn new(file: Arc<dyn File>) -> Self {
+        Self { file, waiting: Mutex::default() }
+    }
+
+    /// What waits, once none of it is for the bytes `from..to`.
+    fn clear_of(&self, from: u64, to: u64) -> io::Result<MutexGuard<'_, Writes>> {
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        if waiting.range(..to).next_back().is_some_and(|(offset, bytes)| end(*offset, bytes) > from) {
+            let writes: Vec<_> = std::mem::take(&mut *waiting).into_iter().collect();
+            for run in writes.chunk_by(|(offset, bytes), (next, _)| end(*offset, bytes) == *next) {
+                let pieces: Vec<&[u8]> = run.iter().map(|(_, bytes)| &bytes[..]).collect();
+                self.file.write_at(&pieces.concat(), run[0].0)?;
+            }
+        }
+        Ok(waiting)
+    }
+
+    /// The file, with all that was written.
+    fn written(&self) -> io::Result<&dyn File> {
+        self.clear_of(0, u64::MAX).map(|_| &*self.file)
+    }
+}
+
+fn end(offset: u64, bytes: &[u8]) -> u64 {
+    offset.saturating_add(bytes.len() as u64)
+}
+
+impl File for Gathering {
+    fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+        self.written()?.read_at(bytes, offset)
+    }
+
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let mut waiting = self.clear_of(offset, end(offset, bytes))?;
+        if !(1..LONG_BYTES).contains(&bytes.len()) {
+            return self.file.write_at(bytes, offset);
+        }
+        waiting.insert(offset, bytes.to_vec());
+        Ok(())
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.written()?.sync_data()
+    }
+
+    fn sync_all(&self) -> io::Result<()> {
+        self.written()?.sync_all()
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.written()?.len()
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.written()?.set_len(len)
+    }
+
+    fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.written()?.allocate(offset, len)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use platform::fault::SimDisk;
+    use platform::{Disk as _, Mode};
+
+    use super::*;
+
+    #[test]
+    fn the_later_write_counts_however_three_of_them_lie() {
+        let places = [(0, 4), (4, 4), (2, 4), (4, 2), (4, 0), (9, 1), (3, LONG_BYTES)];
+        let pairs = places.iter().flat_map(|first| places.map(|second| (*first, second)));
+        for writes in pairs.flat_map(|(first, second)| places.map(|third| [first, second, third])) {
+            let file = SimDisk::new(1).open(Path::new("/file"), Mode::CreateNew).unwrap();
+            let gathering = Gathering::new(Arc::clone(&file));
+            let mut wanted = vec![0; 2 * LONG_BYTES];
+            gathering.write_at(&wanted, 0).unwrap();
+            for (mark, (offset, len)) in (1..).zip(writes) {
+                wanted[offset..][..len].fill(mark);
+                gathering.write_at(&wanted[offset..][..len], offset as u64).unwrap();
+            }
+            gathering.sync_data().unwrap();
+            let mut found = [0; 16];
+            file.read_at(&mut found, 0).unwrap();
+            assert_eq!(found, wanted[..16], "{writes:?}");
+        }
+    }
+}
