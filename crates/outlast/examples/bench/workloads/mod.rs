@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 use crate::process::Server;
 
 /// All of them, in the order in which they run: the short ones first.
-pub(crate) const NAMES: [&str; 19] = [
+pub(crate) const NAMES: [&str; 20] = [
     "machine",
     "idle",
     "latency",
@@ -46,6 +46,7 @@ pub(crate) const NAMES: [&str; 19] = [
     "cluster",
     "groups",
     "replace",
+    "replace_small",
     "long",
     "waiting",
     "lists",
@@ -63,7 +64,8 @@ pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
     match name {
         "cluster" => return cluster::run().await,
         "groups" => return groups::run().await,
-        "replace" => return replace::run().await,
+        "replace" => return replace::run(450, 1_000_000).await,
+        "replace_small" => return replace::run(150_000, 1_000).await,
         _ => {}
     }
     let server = match name {

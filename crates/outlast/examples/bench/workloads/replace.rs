@@ -1,6 +1,6 @@
 //! A replica is made anew from the others: how fast its bytes arrive, and what callers notice meanwhile.
 //!
-//! The rate is from when the new replica has its place until it votes. Bytes are known, times are reported. Not here:
+//! The rate is from when the new replica has its place until it votes. Bytes are counted, times are reported. Not here:
 //! replicas that only lack the end of the log.
 
 use std::time::{Duration, Instant};
@@ -12,8 +12,6 @@ use super::{Protocol, WAIT, hello_sequence, many, one, worker};
 use crate::cluster::{listed, start};
 use crate::process::Server;
 
-const VALUE_BYTES: usize = 1_000_000;
-const VALUES: usize = 450;
 /// For how long calls are timed while nothing else goes on.
 const CALM: Duration = Duration::from_secs(5);
 /// Who asks without a pause takes a core from what is measured.
@@ -25,12 +23,12 @@ async fn stored(_: Context, _text: String) -> Result<u32, Failure> {
     Ok(0)
 }
 
-async fn fill(client: &Client) -> anyhow::Result<()> {
-    many(VALUES, 4, |number| {
+async fn fill(client: &Client, values: usize, value_bytes: usize) -> anyhow::Result<()> {
+    many(values, (4_000_000 / value_bytes).min(256), |number| {
         let client = client.clone();
         let word = format!("value {number:04} ");
         async move {
-            client.start(stored, word.repeat(VALUE_BYTES / word.len())).await?;
+            client.start(stored, word.repeat(value_bytes / word.len())).await?;
             Ok(())
         }
     })
@@ -74,22 +72,25 @@ async fn slowest_during<T>(client: &Client, other: impl Future<Output = T>) -> a
     Ok((calls.await??, outcome))
 }
 
-pub(crate) async fn run() -> anyhow::Result<String> {
+/// The partition has so many instances, with inputs of so many bytes.
+pub(crate) async fn run(values: usize, value_bytes: usize) -> anyhow::Result<String> {
     let nodes = start(1)?;
     // The first is called, the second leads, the third is replaced.
     nodes[0].ask(&["partition", "move-leader", "default", "0", "--to", "n2"])?;
     let client = Client::new(&nodes[0].grpc)?;
     let worker = worker(&nodes[0], Protocol::Published).start()?;
-    fill(&client).await?;
+    fill(&client, values, value_bytes).await?;
     // The tables are still taking in what was filled in, which would flatter the comparison.
     slowest_during(&client, tokio::time::sleep(CALM)).await?;
+    let bytes = nodes[1].counter("outlast_table_written_bytes_total")?;
     let (calm, ()) = slowest_during(&client, tokio::time::sleep(CALM)).await?;
     let (busy, beside_calls) = slowest_during(&client, replace(&nodes[0])).await?;
     let (beside_calls, alone) = (beside_calls?, replace(&nodes[0]).await?);
     worker.stop().await;
-    let rate = |took: Duration| (VALUES * VALUE_BYTES) as f64 / 1e6 / took.as_secs_f64();
+    let rate = |took: Duration| bytes as f64 / 1e6 / took.as_secs_f64();
     Ok(format!(
-        "{:.0} MB/s, and {:.0} beside calls · slowest of a hundred sequences {calm:.1?}, and {busy:.1?} meanwhile",
+        "{} MB at {:.0} MB/s, and {:.0} beside calls · slowest of a hundred sequences {calm:.1?}, and {busy:.1?} meanwhile",
+        bytes / 1_000_000,
         rate(alone),
         rate(beside_calls)
     ))
