@@ -111,6 +111,7 @@ const COLUMNS: &[Column] = &[
     column("LEADER", |it, _| leader(it)),
     column("REPLICAS", |it, _| replicas(it)),
     column("VOTERS", |it, _| voters(it)),
+    wide("LAG", |it, _| of_replicas(it, |replica| cell::plain(&replica["lag"]))),
     wide("FIRST", |it, _| cell::plain(&it["first"])),
     wide("VERSION", |it, _| cell::plain(&it["version"])),
 ];

@@ -1,5 +1,5 @@
-//! Who owns the hub and who leads how many of its partitions, as the cluster says when it is asked; and moving
-//! the hub from region to region, as an operator does.
+//! Who owns the hub, who leads how many of its partitions and who is how far behind, as the cluster says when it is
+//! asked; and moving the hub from region to region, as an operator does.
 //!
 //! Asked once a second over the door for everybody, so that it is known whoever lives. Not here: what moves the
 //! hub when its region is gone. Nobody has to ask for that.
@@ -30,6 +30,8 @@ const AGAIN: Duration = Duration::from_millis(250);
 pub(super) struct Said {
     /// By node, how many partitions it leads; empty while nobody has said.
     pub(super) leads: Vec<usize>,
+    /// By node, how many entries its replicas lack together; empty while nobody has said.
+    pub(super) lags: Vec<u64>,
     /// The region that owns the hub, and the epoch; none while nobody has said.
     pub(super) owner: Option<(String, u64)>,
 }
@@ -43,7 +45,9 @@ pub(super) fn follow(http: SocketAddr, places: Vec<Place>) -> Leaders {
         while !told.is_closed() {
             let api = api(http);
             if let Ok(Ok(answer)) = timeout(ANSWER_MAX, api.get("/api/v1/hubs/default/partitions")).await {
-                told.send_modify(|said| said.leads = count(&answer, &places));
+                told.send_modify(|said| {
+                    (said.leads, said.lags) = (count(&answer, &places), lags(&answer, &places))
+                });
             }
             if let Ok(Ok(lease)) = timeout(ANSWER_MAX, api.get("/api/v1/hubs/default/lease")).await {
                 told.send_modify(|said| said.owner = owner(&lease));
@@ -67,6 +71,17 @@ fn count(answer: &Value, places: &[Place]) -> Vec<usize> {
     };
     let leaders: Vec<String> = partitions.iter().filter_map(leader).collect();
     places.iter().map(|place| leaders.iter().filter(|name| **name == place.name).count()).collect()
+}
+
+fn lags(answer: &Value, places: &[Place]) -> Vec<u64> {
+    let partitions = answer["partitions"].as_array().into_iter().flatten();
+    let replicas: Vec<&Value> =
+        partitions.filter_map(|partition| partition["replicas"].as_array()).flatten().collect();
+    let lag = |place: &Place| {
+        let there = replicas.iter().filter(|replica| replica["node_name"] == place.name[..]);
+        there.filter_map(|replica| replica["lag"].as_u64()).sum()
+    };
+    places.iter().map(lag).collect()
 }
 
 /// Gives the hub to a region; what the receipt says.
@@ -131,6 +146,14 @@ mod tests {
         let answer =
             json!({ "partitions": [partition(7.into()), partition(7.into()), partition(Value::Null)] });
         assert_eq!(count(&answer, &places(9)), [0, 0, 0, 2, 0, 0, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_node_lags_by_what_all_of_its_replicas_lack() {
+        let partition = |lag: Value| json!({ "replicas": [{ "node_name": "west-2", "lag": lag }] });
+        let answer =
+            json!({ "partitions": [partition(3.into()), partition(4.into()), partition(Value::Null)] });
+        assert_eq!(lags(&answer, &places(9)), [0, 7, 0, 0, 0, 0, 0, 0, 0]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! Not here: keys (`keys`), and the plain lines of a run without a terminal (`story`).
 
+use std::iter::Sum;
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -70,8 +71,8 @@ impl Screen {
         let mut lines = self.head.clone();
         lines.push(String::new());
         lines.push(self.dim(&format!(
-            "  {:<9}{:<10}{:<16}{:<8}{:<13}{}",
-            "REGION", "NODES", "HUB", "LEADS", "ORDERS DONE", "ONE WAY TO"
+            "  {:<9}{:<10}{:<16}{:<7}{:<7}{:<13}{}",
+            "REGION", "NODES", "HUB", "LEADS", "LAG", "ORDERS DONE", "ONE WAY TO"
         )));
         lines.extend((0..regions(self.places.len()).len()).map(|region| self.region(region)));
         lines.extend([String::new(), self.counts(), String::new()]);
@@ -89,10 +90,7 @@ impl Screen {
         let states = self.states.borrow();
         let marks: Vec<String> = nodes.iter().map(|node| self.mark(states[*node])).collect();
         let said = self.leaders.borrow().clone();
-        let leads = match said.leads.is_empty() {
-            true => "-".to_owned(),
-            false => nodes.iter().map(|node| said.leads[*node]).sum::<usize>().to_string(),
-        };
+        let (leads, lag) = (together(&said.leads, &nodes), together(&said.lags, &nodes));
         let role = match said.owner {
             None => "-".to_owned(),
             Some((owner, epoch)) if owner == names[region] || names.len() == 1 => {
@@ -107,7 +105,7 @@ impl Screen {
         // Marks may have colours, which take no place.
         let room = " ".repeat(10_usize.saturating_sub(2 * nodes.len() - 1));
         let far = self.dim(&far.join(", "));
-        format!("  {:<9}{}{room}{role:<16}{leads:<8}{done:<13}{far}", names[region], marks.join(" "))
+        format!("  {:<9}{}{room}{role:<16}{leads:<7}{lag:<7}{done:<13}{far}", names[region], marks.join(" "))
     }
 
     fn counts(&self) -> String {
@@ -120,7 +118,9 @@ impl Screen {
         };
         let (lost, twice) = (bad(lost, "lost"), bad(twice, "charged twice"));
         let finished = self.paint("1", &format!("{finished} orders finished"));
-        format!("  {finished} · {under_way} in flight · {lost} · {twice}")
+        let longest = self.book.read(|page| page.outages.iter().map(|outage| outage.longest).max());
+        let outage = longest.map(|longest| format!(" · longest outage {:.2} s", longest.as_secs_f64()));
+        format!("  {finished} · {under_way} in flight · {lost} · {twice}{}", outage.unwrap_or_default())
     }
 
     fn mark(&self, state: State) -> String {
@@ -139,6 +139,12 @@ impl Screen {
     fn paint(&self, colour: &str, text: &str) -> String {
         if self.is_coloured { format!("\x1b[{colour}m{text}\x1b[0m") } else { text.to_owned() }
     }
+}
+
+/// The sum of what is said of these nodes, if anything is.
+fn together<T: Copy + Sum + ToString>(said: &[T], nodes: &[usize]) -> String {
+    let sum: Option<T> = nodes.iter().map(|node| said.get(*node).copied()).sum();
+    sum.map_or_else(|| "-".to_owned(), |sum| sum.to_string())
 }
 
 fn head(scene: &Scene, dir: &Path) -> Vec<String> {

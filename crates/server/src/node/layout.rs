@@ -72,6 +72,8 @@ pub struct Layout {
     /// The replicas that vote in some partitions, where somebody asked their leaders: during a change also those
     /// that are to go.
     pub voters: BTreeMap<(HubId, PartitionId), Vec<u64>>,
+    /// Of the same partitions: how many entries of its leader's log each replica lacks.
+    pub lags: BTreeMap<(HubId, PartitionId), BTreeMap<u64, u64>>,
     /// Writes that nodes have queued, as far as this one was told.
     pub queued: BTreeMap<NodeId, u32>,
     /// When the catalog said so, since 1970.
@@ -94,6 +96,11 @@ impl Layout {
         Cluster { nodes, hubs, placements, changing, absent }
     }
 
+    /// How many entries a replica lacks; `None`: its leader was not asked, or has not said.
+    pub fn lag(&self, group: (HubId, PartitionId), replica: u64) -> Option<u64> {
+        self.lags.get(&group)?.get(&replica).copied()
+    }
+
     /// A node.
     pub fn node(&self, id: NodeId) -> Option<&NodeView> {
         self.nodes.iter().find(|node| node.id == id)
@@ -109,11 +116,20 @@ impl Node {
             placements.extend(self.placements(hub.id).await?);
         }
         let leaders = self.leaders(&placements);
-        let (voters, heard_at) = (BTreeMap::new(), self.platform.clock.wall());
+        let heard_at = self.platform.clock.wall();
         let (absent, mut queued) = (self.absent(&nodes), self.hearing.queued());
         queued.insert(self.gateway().me(), self.queued.waiting());
-        let is_kept = false;
-        Ok(Layout { charter, nodes, hubs, placements, leaders, voters, queued, heard_at, absent, is_kept })
+        Ok(Layout {
+            charter,
+            nodes,
+            hubs,
+            placements,
+            leaders,
+            queued,
+            heard_at,
+            absent,
+            ..Layout::default()
+        })
     }
 
     /// Who leads these partitions, as far as this node knows.
@@ -142,13 +158,15 @@ impl Node {
             VotersOf::Catalog | VotersOf::All => Some(CATALOG),
         };
         let is_meant = |placement: &&PlacementView| *of == VotersOf::All || Some(placement.hub) == hub;
-        let voters = layout.placements.iter().filter(is_meant).map(async |placement| {
+        let asked = layout.placements.iter().filter(is_meant).map(async |placement| {
             let group = (placement.hub, placement.partition);
-            let members = tokio::time::timeout(within, self.members(group.0, group.1)).await.ok()?.ok()?;
-            Some((group, members.voters.union(&members.outgoing).map(|replica| replica.0).collect()))
+            Some((group, tokio::time::timeout(within, self.members_and_lags(group)).await.ok()?.ok()?))
         });
-        let voters = futures_util::future::join_all(voters).await;
-        layout.voters = voters.into_iter().flatten().collect();
+        for (group, (members, lags)) in futures_util::future::join_all(asked).await.into_iter().flatten() {
+            let voters = members.voters.union(&members.outgoing).map(|replica| replica.0);
+            layout.voters.insert(group, voters.collect());
+            layout.lags.insert(group, lags);
+        }
         Ok(layout)
     }
 

@@ -102,7 +102,7 @@ impl Partition {
             Question::FeedLetters { subscription, after, limit } => {
                 Answer::FeedLetters(self.see(|rows| feed::dead_letters(rows, subscription, *after, *limit))?)
             }
-            Question::Members => Answer::Members(self.group.settled_members().clone()),
+            Question::Members => self.members(),
             Question::Singleton { name } => {
                 Answer::Singleton(self.see(|rows| singletons::singleton(rows, name))?)
             }
@@ -151,6 +151,15 @@ impl Partition {
         let mut rows = WorkingSet::new();
         loading::load(&needs, &self.overlay, &self.tables, &mut rows)?;
         Ok(rows)
+    }
+
+    fn members(&self) -> Answer {
+        let members = self.group.settled_members().clone();
+        // What the leader itself has not synced yet is no lag.
+        let others = members.members().into_iter().filter(|member| *member != self.group.replica());
+        let lags = others.filter_map(|member| Some((member.0, self.group.behind(member)?)));
+        let lags = lags.chain([(self.group.replica().0, 0)]).collect();
+        Answer::Members(members, lags)
     }
 
     pub(super) fn load_meta(&mut self) -> Result<view::Meta, Halt> {

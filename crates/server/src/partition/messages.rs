@@ -3,6 +3,7 @@
 //! The order duties are written at the fields of [`Outputs`]. Not here: what a command means
 //! (`engine`), and how the outside world is reached (`outside`).
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -278,8 +279,9 @@ pub enum Answer {
     FeedEvents(Vec<LifecycleEvent>),
     /// To [`Question::FeedLetters`].
     FeedLetters(Vec<DeadLetter>),
-    /// To [`Question::Members`], as of the last change that counts on the leader, after a restart too.
-    Members(replication::Membership),
+    /// To [`Question::Members`], as of the last change that counts on the leader, after a restart too; and how many
+    /// entries of the leader's log each of them lacks.
+    Members(replication::Membership, BTreeMap<u64, u64>),
     /// To [`Question::Fitness`].
     Fitness(Fitness),
     /// To [`Question::Singleton`]; `None`: nobody.

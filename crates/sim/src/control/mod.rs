@@ -166,13 +166,13 @@ impl World {
             (Some(Call::Leases), Settled::Answer(Ok(Answer::Leases(leases)))) => {
                 self.leases_told(life, leases)
             }
-            (Some(Call::Leaves(partition)), Settled::Answer(Ok(Answer::Members(members)))) => {
+            (Some(Call::Leaves(partition)), Settled::Answer(Ok(Answer::Members(members, _)))) => {
                 self.leave(life, partition, &members);
                 Ok(())
             }
             (Some(Call::Settles(partition)), Settled::Answer(answer)) => {
                 let members: Option<Membership> = match answer {
-                    Ok(Answer::Members(members)) => Some(members),
+                    Ok(Answer::Members(members, _)) => Some(members),
                     Ok(_) | Err(_) => None,
                 };
                 self.settles(life, partition, members.as_ref());

@@ -165,7 +165,7 @@ async fn a_node_alone_holds_everything_and_survives_no_zone() {
     let (_, hub) = client.call("POST", "/api/v1/hubs", Some(new)).await;
     assert_eq!((&hub["survive"], &hub["replicas"]), (&json!("host"), &json!(5)), "{hub}");
     let (_, shown) = client.get("/api/v1/hubs/orders/partitions/1").await;
-    assert_eq!(shown["replicas"], json!([{"replica": 1, "node": 1, "witness": false}]), "{shown}");
+    assert_eq!(shown["replicas"], json!([{"replica": 1, "node": 1, "witness": false, "lag": 0}]), "{shown}");
     assert_eq!(shown["leader"], 1, "{shown}");
     let zone = json!({"name": "zoned", "survive": "zone"});
     let (status, refused) = client.call("POST", "/api/v1/hubs", Some(zone)).await;

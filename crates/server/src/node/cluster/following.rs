@@ -255,9 +255,17 @@ impl Node {
         hub: HubId,
         partition: PartitionId,
     ) -> Result<Membership, Unavailable> {
+        Ok(self.members_and_lags((hub, partition)).await?.0)
+    }
+
+    /// The same, and how many entries each of them lacks.
+    pub(crate) async fn members_and_lags(
+        &self,
+        (hub, partition): (HubId, PartitionId),
+    ) -> Result<(Membership, BTreeMap<u64, u64>), Unavailable> {
         let member = self.member_of(hub, partition)?;
         match member.route.ask(&self.catalog_admission, Question::Members, None).await? {
-            Answer::Members(members) => Ok(members),
+            Answer::Members(members, lags) => Ok((members, lags)),
             _ => Err(mismatch()),
         }
     }

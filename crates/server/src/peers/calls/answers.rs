@@ -2,6 +2,8 @@
 //!
 //! Not here: the parts they are made of (`instances`, `entities`, `feeds`, `catalog`).
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use engine::catalog::health::Report;
 use engine::catalog::{Approval, Charter, Lease, LeaseChange, PlacementView};
@@ -28,6 +30,9 @@ struct WireAnswer {
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 40, 50"
     )]
     kind: Option<Kind>,
+    /// Beside `Members`: entries that each lacks. Older nodes do not say.
+    #[prost(btree_map = "uint64, uint64", tag = "60")]
+    lags: BTreeMap<u64, u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -153,13 +158,14 @@ pub fn answer(answer: &Result<Answer, Unavailable>) -> Bytes {
         Ok(Answer::LeaseChanges(changes)) => Kind::LeaseChanges(List { items: changes.clone() }),
         Ok(Answer::Fitness(fitness)) => Kind::Fitness(fitness.clone()),
         Ok(Answer::Singleton(held)) => Kind::Singleton(Found { found: held.clone() }),
-        Ok(Answer::Members(members)) => Kind::Members(members.encode()),
+        Ok(Answer::Members(members, _)) => Kind::Members(members.encode()),
         Ok(Answer::Credentials(credentials)) => Kind::Credentials(list(credentials)),
         Ok(Answer::Reports(reports)) => Kind::Reports(List { items: reports.clone() }),
         Ok(Answer::Approvals(approvals)) => Kind::Approvals(List { items: approvals.clone() }),
         Ok(Answer::Deeds(page)) => Kind::Deeds(page.into()),
     };
-    WireAnswer { kind: Some(kind) }.encode_to_vec().into()
+    let lags = if let Ok(Answer::Members(_, lags)) = answer { lags.clone() } else { BTreeMap::new() };
+    WireAnswer { kind: Some(kind), lags }.encode_to_vec().into()
 }
 
 /// See [`answer`].
@@ -194,7 +200,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<Answer, Unavailable>> {
         Kind::Deeds(page) => Answer::Deeds(page.read()?),
         Kind::Members(members) => {
             let members = replication::Membership::decode(members);
-            Answer::Members(members.ok_or(Malformed("members that may not be"))?)
+            Answer::Members(members.ok_or(Malformed("members that may not be"))?, wire.lags)
         }
     }))
 }

@@ -121,6 +121,10 @@ pub struct Replica {
     pub node_name: Option<String>,
     /// Whether it is a witness: it votes, keeps the log alone, and never leads.
     pub witness: bool,
+    /// How many entries of the leader's log it lacks, as far as it has told the leader. Absent where no leader answers
+    /// soon, or it is no member yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lag: Option<u64>,
 }
 
 /// A hub's partitions.

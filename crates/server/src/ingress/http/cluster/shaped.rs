@@ -61,6 +61,7 @@ pub(super) fn partition(view: &PlacementView, layout: &Layout) -> Partition {
         node: replica.node.0,
         node_name: name(replica.node),
         witness: replica.is_witness(),
+        lag: layout.lag((view.hub, view.partition), replica.replica),
     });
     Partition {
         partition: view.partition.0,

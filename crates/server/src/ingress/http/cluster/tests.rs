@@ -62,6 +62,7 @@ pub(in super::super) fn layout() -> Layout {
         absent: Absent::default(),
         is_kept: false,
         voters: [((HubId(1), PartitionId(1)), vec![1])].into(),
+        lags: [((HubId(1), PartitionId(1)), [(1, 0)].into())].into(),
         queued: BTreeMap::new(),
         nodes: vec![node(1, "a"), node(2, "b"), node(3, "b")],
         hubs: vec![hub],
@@ -171,7 +172,7 @@ async fn partitions_show_where_their_replicas_are_to_be() {
     let (status, list) = ask("GET", "/api/v1/hubs/orders/partitions").await;
     assert_eq!((status, list["partitions"].as_array().map(Vec::len)), (200, Some(2)));
     let (_, one) = ask("GET", "/api/v1/hubs/orders/partitions/1").await;
-    let replicas = json!([{ "replica": 1, "node": 1, "node_name": "n1", "witness": false }]);
+    let replicas = json!([{ "replica": 1, "node": 1, "node_name": "n1", "witness": false, "lag": 0 }]);
     let shown = json!({ "partition": 1, "version": 0, "first": [1], "replicas": replicas, "voters": [1], "leader": 1 });
     assert_eq!(one, shown);
     assert_eq!(ask("GET", "/api/v1/hubs/orders/partitions/2").await.1["code"], "OL-2064");
