@@ -54,6 +54,9 @@ pub enum Refusal {
     /// A field has a value that no correct replica sends in this situation.
     #[error("field {0} is out of range")]
     Field(&'static str),
+    /// A leader counts on entries that this replica does not have.
+    #[error("the leader counts on entries beyond this log")]
+    BeyondTheLog,
     /// Only a leader that is established can do this.
     #[error("this replica does not lead")]
     NotEstablished,

@@ -52,7 +52,11 @@ impl Group {
 
     /// Lets something happen to the group.
     pub fn step(&mut self, input: Input) -> Result<(), Error> {
-        self.contained(|driver| driver.step(input))?
+        let outcome = self.contained(|driver| driver.step(input))?;
+        if let Err(Error::Stopped { why, .. }) = &outcome {
+            self.stopped = Some(why.clone());
+        }
+        outcome
     }
 
     /// The next thing to do, if there is any.

@@ -16,6 +16,7 @@ pub const ALL: &[&str] = &[
     "doubt-not-taken-up",
     "doubtful-vote-counts-in-full",
     "vote-leaves-unvouched",
+    "lost-entries-go-unnoticed",
     "change-forgotten-at-compaction",
     "change-written-before-the-commit-of-the-last",
     "installed-before-durable",

@@ -4,7 +4,7 @@
 //! beyond the log, an append that contradicts what is committed, a gap. All of these are checked
 //! here first, against what this replica knows; a message that fails changes nothing.
 //! Not here: form and addresses (`wire`). A lie that looks true is not found here either: peers are
-//! authenticated, and a replica whose disk has lied stops itself.
+//! authenticated, and a replica whose disk has lied stops itself (`driver::doubt`).
 
 use raft::eraftpb::Message;
 use raft::{Raft, StateRole};
@@ -158,7 +158,9 @@ fn heartbeat(raft: &Raft<LogStore>, message: &Message) -> Result<Verdict, Refusa
         return Ok(Verdict::Take);
     }
     from_the_leader(raft, message)?;
-    require(message.commit <= raft.raft_log.last_index(), "commit")?;
+    if message.commit > raft.raft_log.last_index() {
+        return Err(Refusal::BeyondTheLog);
+    }
     Ok(Verdict::Take)
 }
 

@@ -45,6 +45,7 @@ const CLUSTERS: &[&str] = &[
     "gone-before-others-vote",
     "lease-looked-at-when-asked",
     "time-of-one-clock",
+    "lost-entries-go-unnoticed",
 ];
 
 /// Seeded bugs that take more accidents in a row than random runs have, or members that come and go, or

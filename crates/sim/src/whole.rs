@@ -37,6 +37,7 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
     world.begin(TROUBLE / 2 / clients);
     world.run(world.now + TROUBLE, |_| false)?;
     world.heal();
+    world.bring_liar_back()?;
     everything_ends(world)?;
     settles(world)?;
     (0..world.nodes.len()).for_each(|node| world.kill(node, Restart::PowerCut));

@@ -6,6 +6,7 @@
 //! the doubtful replica goes on in the next term (`open`); whoever leads from then on was elected
 //! by enough others ([`elects`]); and with an entry of such a leader doubt ends
 //! ([`Driver::is_doubtful`]). A group of which all replicas are up is never stopped by it.
+//! A disk that lied may leave no cut tail, only a short log: the leader's heartbeats show it ([`Driver::refused`]).
 //!
 //! Not here: finding out that a tail was cut off (`storage`).
 
@@ -15,8 +16,12 @@ use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
 use super::Driver;
+use crate::error::{Error, Refusal};
 use crate::mutants;
 use crate::types::{Proof, ReplicaId};
+
+/// So many heartbeats in a row are no message that was garbled.
+const HEARTBEATS_BEYOND_MAX: u8 = 3;
 
 /// Votes for a candidate, until they are enough; by voter, with its word on whether it is doubtful.
 #[derive(Debug, Default)]
@@ -60,6 +65,23 @@ impl Driver {
     /// that was elected without counting on what may be lost, behind all that it may have been.
     pub(crate) fn is_doubtful(&self) -> bool {
         self.doubted > 0 && self.node.store().last().term <= self.doubted
+    }
+
+    /// What follows from an input that was not taken. A heartbeat commits only what its receiver has acknowledged, so
+    /// a replica that lacks it has lost it. The leader would never send it again, and count on the replica all the same.
+    pub(super) fn refused(&mut self, refusal: Refusal) -> Error {
+        if refusal == Refusal::BeyondTheLog && !mutants::active("lost-entries-go-unnoticed") {
+            self.heartbeats_beyond += 1;
+        }
+        if self.heartbeats_beyond < HEARTBEATS_BEYOND_MAX {
+            return Error::Refused(refusal);
+        }
+        let why = format!(
+            "its log ends at {}, and it had acknowledged more: the disk has lost what it had called durable, or the data \
+             directory is an older copy",
+            self.last().index
+        );
+        Error::Stopped { group: self.config.group, why }
     }
 
     /// Takes a vote for this replica; returns the votes that count now, because they are enough.

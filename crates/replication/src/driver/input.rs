@@ -43,6 +43,9 @@ impl Driver {
             Heard::ReadReady { read, index } => return self.heard_read(from, read, index),
         };
         let verdict = validate::check(&self.node.raft, &incoming, self.durable >= self.urgent)?;
+        if incoming.kind == Kind::Heartbeat {
+            self.heartbeats_beyond = 0;
+        }
         let is_replaced = self.installing.is_some();
         let is_no_heir = is_replaced || self.is_witness();
         if verdict == Verdict::Stale || (is_no_heir && incoming.kind == Kind::TimeoutNow) {

@@ -103,6 +103,8 @@ pub(crate) struct Driver {
     settling: Option<u64>,
     /// What this replica acknowledged in this term and before may be lost; 0: nothing may.
     doubted: u64,
+    /// Heartbeats in a row that counted on entries which this replica does not have.
+    heartbeats_beyond: u8,
     /// Votes for this replica that do not count yet.
     ballot: Ballot,
     agreement: Agreement,
@@ -157,7 +159,7 @@ impl Driver {
             }
         };
         self.observe();
-        outcome.map_err(Error::Refused)
+        outcome.map_err(|refusal| self.refused(refusal))
     }
 
     fn state_record(&self) -> Record {

@@ -96,6 +96,7 @@ impl Driver {
             settled: node.store().members().clone(),
             settling: None,
             doubted,
+            heartbeats_beyond: 0,
             ballot: Ballot::default(),
             config,
             node,

@@ -6,8 +6,8 @@
 use replication::testing::{Cluster, Faults, Violation, WITNESS};
 use replication::{Input, MemberChange, ReplicaId, Role, mutants};
 
-/// `sim` finds this: it takes a leader that lets entries wait for company.
-const FOUND_ELSEWHERE: [&str; 1] = ["entries-joined-elsewhere"];
+/// `sim` finds these: they take a leader that lets entries wait for company, or a disk that lies.
+const FOUND_ELSEWHERE: [&str; 2] = ["entries-joined-elsewhere", "lost-entries-go-unnoticed"];
 
 /// Seeds that find what is too rare for the first few hundred.
 const RARE: [u64; 1] = [1638];

@@ -31,6 +31,11 @@ impl Elections {
         *durable = term.max(*durable);
     }
 
+    /// What was called durable so far may not be.
+    pub fn on_lied(&mut self) {
+        self.durable.clear();
+    }
+
     /// A replica was opened and is in `term`.
     pub fn on_opened(&self, partition: PartitionId, replica: u64, term: u64) -> Result<(), Violation> {
         let durable = self.durable.get(&(partition, replica)).copied().unwrap_or(0);

@@ -12,7 +12,7 @@ use platform::fault::Restart;
 use server::partition::messages::Event;
 
 use super::World;
-use super::process::{CATALOG, node_id};
+use super::process::node_id;
 use super::queue::{Happening, MS, Micros};
 use crate::faults::{Death, Fault};
 use crate::violation::Violation;
@@ -196,42 +196,20 @@ impl World {
 
     /// A process is gone, and comes back some time after `late`.
     pub(crate) fn kill_for(&mut self, node: usize, how: Restart, late: u64) {
+        if self.is_lying(node) {
+            return self.take_away(node);
+        }
         let Some(machine) = self.nodes.get_mut(node) else { return };
         if machine.restarting {
             return;
         }
         machine.restarting = true;
-        // See `lose`.
+        // See `can_spare`.
         let how = if self.lost.is_some() && !self.healed { Restart::ProcessKilled } else { how };
         machine.die(how);
         self.trace.line(format_args!("{} node {node} died: {how:?}", self.now));
         let at = self.soon(10 * MS, 150 * MS) + late;
         self.queue.push(at, Happening::Start(node));
-        self.notice(node, None);
-    }
-
-    /// A machine is gone for good, with its disk; only where the others can do without it. At first the catalog is on
-    /// one node alone, a replica whose log was torn by a power cut cannot spare another, and witnesses are full within
-    /// moments here, after which they wait for whoever lacks something (`FAULTS.md`).
-    pub(crate) fn lose(&mut self, node: usize) {
-        let can_spare_one = |partition: PartitionId| {
-            let processes = self.nodes.iter().filter_map(|machine| machine.process.as_ref());
-            let residents = processes.filter_map(|process| process.residents.get(&partition));
-            let groups: Vec<_> = residents.map(|resident| resident.core.group()).collect();
-            groups.len() > 2
-                && groups.iter().all(|it| it.settled_members().voters.len() > 2 && !it.is_doubtful())
-        };
-        let mut all = (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
-        if self.setup.witness || !all.all(can_spare_one) {
-            return;
-        }
-        let Some(machine) = self.nodes.get_mut(node).filter(|machine| !machine.restarting) else { return };
-        // So nobody starts it.
-        machine.restarting = true;
-        machine.die(Restart::PowerCut);
-        self.lost = Some(node);
-        self.marks.reach("node lost with its disk");
-        self.trace.line(format_args!("{} node {node} is lost", self.now));
         self.notice(node, None);
     }
 

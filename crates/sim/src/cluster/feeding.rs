@@ -46,7 +46,11 @@ impl World {
                 return Ok(());
             }
             Err(StartError::Other(why)) => {
-                let invariant = if machine.rotted.is_some() { violation::NOTICED } else { "NodeOpens" };
+                let is_rotted = machine.rotted.is_some();
+                if self.is_given_up(node) {
+                    return Ok(());
+                }
+                let invariant = if is_rotted { violation::NOTICED } else { "NodeOpens" };
                 return Err(Violation { invariant, detail: format!("node {node}: {why}") });
             }
         }
@@ -236,9 +240,11 @@ impl World {
             return Ok(());
         }
         if let Some(why) = &outputs.halted {
-            require(machine.may_halt(), "NothingHalts", || {
-                format!("{partition:?} on node {}: {why}", life.node)
-            })?;
+            let may_halt = machine.may_halt();
+            if self.is_given_up(life.node) {
+                return Ok(());
+            }
+            require(may_halt, "NothingHalts", || format!("{partition:?} on node {}: {why}", life.node))?;
             self.marks.reach("sync failed and the node stopped");
             // Somebody sees the alarm and starts it anew.
             self.kill(life.node, Restart::PowerCut);
@@ -407,7 +413,7 @@ impl World {
             self.checkers.elections.on_leader(partition, term, node)?;
         }
         if let Some(members) = members.filter(|_| self.setup.sites > 0 && partition != CATALOG) {
-            self.checkers.grants.on_members(partition, &members, self.lost.is_some())?;
+            self.checkers.grants.on_members(partition, &members, self.lost.or(self.liar).is_some())?;
         }
         if let Some(term) = leads.filter(|_| led != leads) {
             self.trace.line(format_args!("{} node {node} leads {partition:?} in term {term}", self.now));

@@ -4,7 +4,8 @@
 //! - [`queue`]: what will happen; [`network`]: links; [`node`], [`process`]: machines
 //! - `feeding`: cores and what they say; `disks`: log and store threads; `performing`: effects
 //! - `breaking`: faults happen; `asking`: requests and answers; [`payloads`]: large texts
-//! - `leases`: the hub gets another owner; `carrying`: rows for replicas that are behind
+//! - `leases`: the hub gets another owner; `carrying`: rows for replicas that are behind; `losing`: disks
+//!   that are lost, or lie
 //!
 //! Not here: which faults and which orchestrations (`faults`, `workloads`), what must hold
 //! (`checkers`).
@@ -16,6 +17,7 @@ mod couriers;
 mod disks;
 mod feeding;
 pub(crate) mod leases;
+mod losing;
 pub mod network;
 pub mod node;
 pub mod payloads;
@@ -86,6 +88,8 @@ pub struct World {
     pub rotted: Option<usize>,
     /// A machine that is gone for good; never two.
     pub lost: Option<usize>,
+    /// The machine whose disk has lied.
+    pub liar: Option<usize>,
     /// What whoever runs the cluster was told last.
     pub operator: Option<Settled>,
     /// Nobody hears what the catalog's replicas say, until then.
@@ -124,6 +128,7 @@ impl World {
             plan,
             rotted: None,
             lost: None,
+            liar: None,
             operator: None,
             catalog_mute_until: 0,
             wrong_clock: None,

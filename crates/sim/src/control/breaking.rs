@@ -64,6 +64,7 @@ impl World {
                 self.lose(node);
                 None
             }
+            Fault::LyingDisk { node, ms } => self.begin_lying(node).then_some(ms * MS),
             Fault::MuteCatalog { ms } => {
                 self.catalog_mute_until = self.now + ms * MS;
                 None
@@ -100,6 +101,7 @@ impl World {
         match *fault {
             Fault::CutSite { .. } | Fault::CutLinks { .. } => self.network.mend(),
             Fault::Bar { .. } => self.bar(None),
+            Fault::LyingDisk { node, .. } => self.take_away(node),
             Fault::Drain { node, .. } => self.drain(node, NodeState::Active),
             Fault::StopLeader { .. }
             | Fault::HandOver { .. }

@@ -120,6 +120,7 @@ impl World {
                 self.opened(life, partition)
             }
             Err(StartError::Full) => Ok(()),
+            Err(StartError::Other(_)) if self.is_given_up(life.node) => Ok(()),
             Err(StartError::Other(why)) => {
                 let detail = format!("{partition:?} on node {}: {why}", life.node);
                 Err(Violation { invariant: "NodeOpens", detail })

@@ -52,6 +52,14 @@ pub enum Fault {
         /// This one.
         node: usize,
     },
+    /// A disk makes nothing durable and says that it does; then its machine loses power, and comes back when the
+    /// others have gone on without it.
+    LyingDisk {
+        /// This one's.
+        node: usize,
+        /// For so long.
+        ms: u64,
+    },
     /// The catalog's replicas do not hear each other for a while; their nodes do.
     MuteCatalog {
         /// For so long.
@@ -143,6 +151,11 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
     if of.nodes > VOTERS && random.chance(300) {
         let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
         plan.push((20 * MS + random.below(end - 20 * MS), Any::Whole(Fault::LoseNode { node })));
+    } else if of.nodes > VOTERS && random.chance(400) {
+        let (node, ms) =
+            (usize::try_from(random.below(of.nodes as u64)).unwrap_or(0), 10 + random.below(200));
+        // Late, so that it is often back before it is replaced for its silence.
+        plan.push((end - ms * MS - random.below(end / 8), Any::Whole(Fault::LyingDisk { node, ms })));
     }
     plan.sort_by_key(|(at, _)| *at);
     plan

@@ -97,6 +97,12 @@ impl Inode {
         }
     }
 
+    /// As if nothing had been written since the last sync.
+    pub(super) fn drop_cache(&mut self) {
+        self.dirty.clear();
+        self.len = self.platter_len;
+    }
+
     /// The power fails: each dirty sector is kept, lost or torn, and so is the length.
     pub(super) fn power_fails(&mut self, entropy: &SimEntropy) {
         self.ghosts.clear();

@@ -1,7 +1,7 @@
 //! A disk in memory that keeps the letter of the contract and nothing more.
 //!
 //! What is not synced may be lost, kept or torn at a power cut, sector by sector, name by name;
-//! syncs fail, space runs out, bits flip, all on demand and on a seed.
+//! syncs fail or lie, space runs out, bits flip, all on demand and on a seed.
 //!
 //! Not here: sleeping. A slow sync only adds to `sync_delay`, for the simulation to charge.
 
@@ -105,6 +105,11 @@ impl SimDisk {
     /// written, and a later sync succeeds without it: as on Linux.
     pub fn fail_syncs(&self, count: u64) {
         self.world().faults.syncs_to_fail = count;
+    }
+
+    /// Until the next power cut syncs of files succeed, and make nothing durable.
+    pub fn lie(&self) {
+        self.world().faults.lies = true;
     }
 
     /// The next `count` writes fail half-way.

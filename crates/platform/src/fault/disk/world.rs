@@ -22,6 +22,8 @@ pub(super) struct Faults {
     pub(super) syncs_to_fail: u64,
     pub(super) writes_to_fail: u64,
     pub(super) slow_sync: Option<(u64, Duration)>,
+    /// Syncs of files do nothing, and say that all is well.
+    pub(super) lies: bool,
     pub(super) corrupt_reads: u64,
     pub(super) capacity: Option<u64>,
     /// After so many writes one finds no room.
@@ -240,7 +242,9 @@ impl World {
             self.inode_mut(inode)?.sync_fails(&entropy);
             return Err(io::Error::other("simulated sync error"));
         }
-        self.inode_mut(inode)?.sync();
+        if !self.faults.lies {
+            self.inode_mut(inode)?.sync();
+        }
         Ok(())
     }
 
@@ -316,7 +320,12 @@ impl World {
         if how == Restart::PowerCut {
             let entropy = SimEntropy::new(self.entropy.next_u64());
             self.names.power_fails(&entropy);
+            // A drive that lies may have written some of what it had, or nothing at all.
+            let loses_all = std::mem::take(&mut self.faults.lies) && entropy.chance(700);
             for inode in self.inodes.values_mut() {
+                if loses_all {
+                    inode.drop_cache();
+                }
                 inode.power_fails(&entropy);
             }
             let named = self.names.inodes();

@@ -7,6 +7,7 @@ use storage::{GroupKey, NodeLog, Roster};
 
 use super::*;
 use crate::doctor::{Finding, Glass, examine_on};
+use crate::node::layout::VotersOf;
 use crate::partition::messages::Event;
 
 fn keys(member: &Member) -> BTreeSet<GroupKey> {
@@ -28,6 +29,25 @@ impl Member {
             }
         };
         tokio::time::timeout(PATIENCE, replaced).await.expect("damaged replicas are replaced");
+    }
+
+    /// Waits until the replicas of a node lack nothing, as their leaders say.
+    async fn has_caught_up(&self, node: NodeId) {
+        let caught_up = async {
+            let mut often = tokio::time::interval(Duration::from_millis(20));
+            loop {
+                let layout = self.node.layout_with_voters(&VotersOf::All, PATIENCE).await.unwrap_or_default();
+                let there = layout.placements.iter().flat_map(|it| &it.replicas).filter(|it| it.node == node);
+                let places = layout.placements.iter().map(|it| (it.hub, it.partition));
+                let lags: Vec<_> =
+                    places.zip(there).map(|(group, it)| layout.lag(group, it.replica)).collect();
+                if lags == [Some(0); 3] {
+                    return;
+                }
+                often.tick().await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, caught_up).await.expect("it catches up");
     }
 }
 
@@ -113,4 +133,34 @@ async fn a_copy_of_rows_goes_on_where_a_part_was_lost() {
     assert_eq!(found.and_then(|order| order.input), Some("order-7".repeat(50_000)));
     second.end(&net).await;
     third.end(&net).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_comes_back_with_an_older_disk_has_everything_again() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let hub = first.hub().await;
+    let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
+    first.has_voters(3).await;
+    let disk = third.end(&net).await;
+    let (older, third) = (disk.fork(3), start(&net, 3, disk).await);
+    // Without the second node, nothing is committed that the third has not acknowledged.
+    let away = second.end(&net).await;
+    let orders = async |numbers: std::ops::Range<u32>| {
+        for number in numbers {
+            assert!(matches!(begin(&hub, &format!("order-{number}")).await, Reply::Started { .. }));
+        }
+    };
+    orders(0..8).await;
+    let second = start(&net, 2, away).await;
+    first.has_caught_up(second.id).await;
+    third.end(&net).await;
+    let third = start(&net, 3, older).await;
+    orders(8..16).await;
+    first.has_caught_up(third.id).await;
+    drop(hub);
+    for member in [first, second, third] {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
 }

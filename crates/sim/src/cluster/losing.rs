@@ -1,0 +1,100 @@
+//! A node is lost with its disk; or its disk lies, and it comes back with less than it had acknowledged.
+//!
+//! Either happens to one node of a run, and only where the others can do without it. Not here: what becomes of a
+//! damaged replica in a server, which is made anew where it is; here its node is lost, and removed.
+
+use engine::id::PartitionId;
+use platform::fault::Restart;
+
+use super::World;
+use super::process::CATALOG;
+use super::queue::Happening;
+use crate::violation::Violation;
+
+impl World {
+    /// Whether a node runs, and the others can do without it. At first the catalog is on one node alone, a replica
+    /// whose log was torn by a power cut cannot spare another, and witnesses are full within moments here, after which
+    /// they wait for whoever lacks something (`FAULTS.md`).
+    fn can_spare(&self, node: usize) -> bool {
+        let can_spare_one = |partition: PartitionId| {
+            let processes = self.nodes.iter().filter_map(|machine| machine.process.as_ref());
+            let residents = processes.filter_map(|process| process.residents.get(&partition));
+            let groups: Vec<_> = residents.map(|resident| resident.core.group()).collect();
+            groups.len() > 2
+                && groups.iter().all(|it| it.settled_members().voters.len() > 2 && !it.is_doubtful())
+        };
+        let mut all = (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
+        let runs = self.nodes.get(node).is_some_and(|machine| !machine.restarting);
+        runs && !self.setup.witness && all.all(can_spare_one)
+    }
+
+    /// A machine is gone for good, with its disk.
+    pub(crate) fn lose(&mut self, node: usize) {
+        if self.can_spare(node) {
+            self.marks.reach("node lost with its disk");
+            self.take_away(node);
+        }
+    }
+
+    /// A machine loses power, and nobody starts it.
+    pub(crate) fn take_away(&mut self, node: usize) {
+        let Some(machine) = self.nodes.get_mut(node).filter(|machine| !machine.restarting) else { return };
+        machine.restarting = true;
+        machine.die(Restart::PowerCut);
+        self.lost = Some(node);
+        self.trace.line(format_args!("{} node {node} is lost", self.now));
+        self.notice(node, None);
+    }
+
+    /// Whether a machine's disk lies from now on. It counts as lost already: nobody else may lose anything.
+    pub(crate) fn begin_lying(&mut self, node: usize) -> bool {
+        let Some(machine) = self.nodes.get(node).filter(|_| self.can_spare(node)) else { return false };
+        machine.disk.lie();
+        (self.lost, self.liar) = (Some(node), Some(node));
+        true
+    }
+
+    /// Whether a machine's disk lies, or has and it is not back yet.
+    pub(super) fn is_lying(&self, node: usize) -> bool {
+        self.liar == Some(node) && self.lost == Some(node)
+    }
+
+    /// A machine whose disk has lied is started again, when the others have all that was committed. Before that its
+    /// vote could elect a replica that lacks what it has lost (`FAULTS.md`).
+    pub(crate) fn bring_liar_back(&mut self) -> Result<(), Violation> {
+        let Some(node) = self.liar else { return Ok(()) };
+        self.take_away(node);
+        let all = || (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
+        let then: Vec<_> =
+            all().map(|partition| (partition, self.checkers.committed.highest(partition))).collect();
+        let have_all =
+            |world: &Self| then.iter().all(|(partition, index)| world.voters_have(*partition, *index));
+        if self.run(self.now + crate::scenario::PEACE, have_all)? {
+            self.marks.reach("node back whose disk had lied");
+            self.checkers.elections.on_lied();
+            self.lost = None;
+            self.queue.push(self.now, Happening::Start(node));
+        }
+        Ok(())
+    }
+
+    /// Whether somebody leads a partition, and its voters have its log up to here, but for one whose disk has lied.
+    fn voters_have(&self, partition: PartitionId, index: u64) -> bool {
+        let process = self.leader(partition).and_then(|node| self.nodes.get(node)?.process.as_ref());
+        let Some(leader) = process.and_then(|it| it.residents.get(&partition)) else { return false };
+        let group = leader.core.group();
+        let mut honest =
+            group.members().halves().flatten().filter(|voter| leader.node_of(voter.0) != self.liar);
+        honest.all(|voter| group.behind(*voter).is_some_and(|behind| group.last().index >= index + behind))
+    }
+
+    /// Whether a node that finds damage may: its disk has lied. It is lost for good then.
+    pub(crate) fn is_given_up(&mut self, node: usize) -> bool {
+        let has_lied = self.liar == Some(node);
+        if has_lied {
+            self.marks.reach("what a lying disk lost is noticed");
+            self.take_away(node);
+        }
+        has_lied
+    }
+}
