@@ -93,6 +93,7 @@ pub const ALL: &[&str] = &[
     "work goes on without the catalog",
     "leader asked while its witness is full",
     "clock an hour off",
+    "clocks go at different paces",
     "wrong clock corrected by the seeds'",
 ];
 
@@ -116,6 +117,7 @@ pub const WHOLE: &[&str] = &[
     "work goes on without the catalog",
     "leader asked while its witness is full",
     "clock an hour off",
+    "clocks go at different paces",
     "wrong clock corrected by the seeds'",
 ];
 

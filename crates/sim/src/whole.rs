@@ -8,6 +8,7 @@ use platform::fault::{Restart, SimEntropy};
 use crate::cluster::World;
 use crate::cluster::process::Setup;
 use crate::cluster::queue::{MS, Micros};
+use crate::control::serving::DRIFT_MAX;
 use crate::faults::whole::{Of, plan};
 use crate::scenario::{PEACE, everything_ends};
 use crate::violation::{Violation, require};
@@ -27,7 +28,14 @@ pub(crate) fn world(seed: u64, keep_trace: bool) -> World {
     // Two sites with rows and a witness at the third: either may be lost.
     let witness = sites == 3 && seed % 4 == 3;
     let setup = Setup { seed, voters: 3, nodes, partitions, sites, witness };
-    World::new(setup, plan(seed, of, TROUBLE), keep_trace)
+    let mut world = World::new(setup, plan(seed, of, TROUBLE), keep_trace);
+    if random.chance(300) {
+        world.marks.reach("clocks go at different paces");
+        for node in &mut world.nodes {
+            node.drift = DRIFT_MAX.cast_signed() * (random.below(3).cast_signed() - 1);
+        }
+    }
+    world
 }
 
 pub(crate) fn play(world: &mut World) -> Result<(), Violation> {

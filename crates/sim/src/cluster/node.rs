@@ -24,6 +24,8 @@ pub struct Node {
     /// What time it is here.
     pub clock: Arc<SimClock>,
     clock_at: Micros,
+    /// By so many thousandths it is faster than the world's.
+    pub drift: i64,
     /// What runs, if it is up.
     pub process: Option<Process>,
     lives: u64,
@@ -52,6 +54,7 @@ impl Node {
             disk: SimDisk::new(seed),
             clock: Arc::new(SimClock::new(Duration::from_secs(EPOCH_SECONDS.unsigned_abs()))),
             clock_at: 0,
+            drift: 0,
             process: None,
             lives: 0,
             restart: Restart::ProcessKilled,
@@ -64,8 +67,18 @@ impl Node {
 
     /// Lets this machine's clock catch up with the world.
     pub fn catch_up(&mut self, now: Micros) {
-        self.clock.advance(Duration::from_micros(now - self.clock_at));
+        self.clock.advance(Duration::from_nanos((now - self.clock_at) * self.pace()));
         self.clock_at = now;
+    }
+
+    /// How long it takes in the world until this machine's clock has gone on by so much.
+    pub fn takes(&self, span: Micros) -> Micros {
+        (span * 1_000).div_ceil(self.pace())
+    }
+
+    /// Nanoseconds of its clock in a microsecond of the world.
+    fn pace(&self) -> u64 {
+        1_000_u64.saturating_add_signed(self.drift)
     }
 
     /// The number of a new process.

@@ -21,7 +21,9 @@ use crate::cluster::queue::{Happening, Life, MS, Micros};
 pub(crate) const LEASE: Micros = 500 * MS;
 /// How often it asks them.
 const RENEW_EVERY: Micros = 60 * MS;
-/// All clocks are equally fast here.
+/// By so many thousandths a clock may be fast or slow.
+pub(crate) const DRIFT_MAX: u64 = 9;
+/// Enough for the slowest clock against the fastest.
 const MARGIN: Duration = Duration::from_millis(10);
 
 impl World {
@@ -83,8 +85,9 @@ impl World {
         let Some(grant) = control.seed.as_ref().filter(|_| is_seed).map(|seed| seed.grant(mark)) else {
             return;
         };
-        let wall = self.nodes.get(seed).map_or(Duration::ZERO, |machine| machine.clock.wall());
-        self.checkers.serving.on_granted(by, node_id(seed), self.now + LEASE);
+        let Some(machine) = self.nodes.get(seed) else { return };
+        let wall = machine.clock.wall();
+        self.checkers.serving.on_granted(by, node_id(seed), self.now + machine.takes(LEASE));
         for delay in self.between(seed, by.node) {
             let grant = grant.clone();
             self.queue.push(self.now + delay, Happening::LeaseGranted { to: by, seed, asked, grant, wall });
