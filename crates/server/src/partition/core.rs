@@ -197,6 +197,8 @@ pub struct Tuning {
     pub work_item_bytes: usize,
     /// After how many entries replicas compare their rows. All have to use the same number.
     pub compared_every: u64,
+    /// Whether each entry's changes are held against the engine's invariants, as a debug build always does.
+    pub is_checked: bool,
     /// Whether the node may act for its partitions.
     pub serving: Serving,
     /// What all nodes of the cluster know.
@@ -218,6 +220,7 @@ impl Default for Tuning {
             apart: Apart::default(),
             work_item_bytes: engine::limits::WORK_ITEM_BYTES_MAX,
             compared_every: 1_024,
+            is_checked: false,
             serving: Serving::default(),
             agreed: Agreed::default(),
         }

@@ -6,6 +6,7 @@ use engine::id::LogId;
 use engine::limits;
 use engine::partition::command::{Command, CompleteActivities, CompleteActivity};
 use engine::partition::effect::{Durability, Effect, Effects, Refusal, Reply};
+use engine::partition::invariants;
 use engine::payload::is_held_apart;
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
@@ -197,11 +198,15 @@ impl Partition {
 
     /// Applies an entry at its place, loading what it touches.
     pub(super) fn apply_at(&mut self, id: LogId, entry: &Entry) -> Result<Applied, Halt> {
-        loop {
+        let applied = loop {
             match self.machine.try_apply(&mut self.rows, id, entry) {
-                Ok(applied) => return Ok(applied),
+                Ok(applied) => break applied,
                 Err(needs) => self.load_now(&needs)?,
             }
+        };
+        match self.tuning.is_checked.then(|| invariants::check_changed(&self.rows)).flatten() {
+            None => Ok(applied),
+            Some(violation) => Err(Halt::Damaged(format!("after entry {id}: {violation:?}"))),
         }
     }
 

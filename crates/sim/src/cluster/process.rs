@@ -479,6 +479,7 @@ fn tuning(setup: &Setup) -> Tuning {
         provided_max: 64,
         apart: payloads::apart(setup.seed),
         compared_every: 8,
+        is_checked: true,
         ..Tuning::default()
     }
 }
