@@ -238,7 +238,7 @@ impl Admits for Admitting {
     fn admit(&self, asks: Asks) -> Admitted<'_> {
         Box::pin(async move {
             let refused = |why: String| Refusal::new(&codes::JOIN_REFUSED, why);
-            let oldest = self.0.gateway().agreed().edition();
+            let oldest = self.0.gateway().agreed().oldest();
             if asks.edition.max(EDITION_OLDEST) < oldest {
                 let text = format!("it speaks version {}, the cluster {oldest} at least", asks.edition);
                 return Err(Refusal::new(&codes::PEER_VERSION, text));

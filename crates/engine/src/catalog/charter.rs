@@ -22,8 +22,8 @@ use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, dec
 
 /// What this program knows: all that [`since`] names, and from 2 on outcomes of activities that share an entry.
 pub const EDITION: u32 = 3;
-/// The oldest edition of a node that it works with, in a cluster that has not agreed on a later one. Nodes of
-/// edition 2 name this one when they ask to join.
+/// The first edition: all that a cluster uses until its nodes have agreed on a later one. Nodes of edition 2 name
+/// this one when they ask to join.
 pub const EDITION_OLDEST: u32 = 1;
 
 /// See the file's header.

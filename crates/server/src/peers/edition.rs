@@ -30,6 +30,11 @@ impl Agreed {
         self.0.load(Ordering::Relaxed)
     }
 
+    /// The oldest edition of a node that this one works with: the one before its own, until all know a later one.
+    pub fn oldest(&self) -> u32 {
+        self.edition().max(EDITION - 1)
+    }
+
     /// The catalog says so.
     pub(crate) fn hear(&self, edition: u32) {
         self.0.fetch_max(edition, Ordering::Relaxed);

@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
 use super::table::{Occupied, Place, Table};
 use super::tls;
-use super::wire::{GREETING_BYTES_MAX, Hello, Incoming, PROTOCOL, PROTOCOL_OLDEST, Verdict, say};
+use super::wire::{GREETING_BYTES_MAX, Hello, Incoming, PROTOCOL, Verdict, say};
 use crate::observe::codes;
 use crate::peers::Refusal;
 use crate::peers::edition::Agreed;
@@ -118,7 +118,7 @@ impl Own {
     fn hello(&self) -> Hello {
         Hello {
             protocol: PROTOCOL,
-            protocol_oldest: PROTOCOL_OLDEST,
+            protocol_oldest: self.agreed.oldest(),
             cluster: self.identity.cluster.0.to_vec(),
             node: self.identity.node.0,
             incarnation: self.incarnation,
@@ -136,7 +136,7 @@ impl Own {
         table: &Table,
     ) -> Result<(), Refusal> {
         let no = |code, text: String| Err(Refusal::new(code, text));
-        let oldest = self.agreed.edition().max(PROTOCOL_OLDEST);
+        let oldest = self.agreed.oldest();
         if hello.protocol < oldest || PROTOCOL < hello.protocol_oldest {
             let text = format!(
                 "node {} ({}) speaks the versions {} to {} of the protocol between nodes, node {} ({}) {oldest} to {PROTOCOL}",

@@ -12,7 +12,7 @@ use super::greeting::{Dialled, Own, Trouble};
 use super::table::{Place, Table};
 use super::testing::{NOW, World, clock};
 use super::tls;
-use super::wire::{GREETING_BYTES_MAX, Hello, Incoming, Verdict, say};
+use super::wire::{GREETING_BYTES_MAX, Hello, Incoming, PROTOCOL, Verdict, say};
 use crate::observe::codes::{self, Code};
 use crate::peers::edition::Agreed;
 use crate::peers::identity::{ClusterId, Identity};
@@ -139,36 +139,50 @@ async fn a_second_connection_is_spare_or_takes_over_as_the_lower_number_says() {
     assert!(again.0.is_ok() && again.1.is_ok());
 }
 
+/// What a node tells another that speaks this version and no other, and what it makes of it.
+async fn verdict_on(node: &Own, other: &Own, protocol: u32) -> (Verdict, Result<Place, Trouble>) {
+    let (mut near, far) = tls(other, node).await;
+    let certificate = shown(far.get_ref().1.peer_certificates());
+    let table = Table::new();
+    let says = async {
+        let (cluster, node) = (other.identity.cluster.0.to_vec(), other.identity.node.0);
+        let hello = Hello { protocol, protocol_oldest: protocol, cluster, node, ..Hello::default() };
+        say(&mut near, &hello).await.unwrap();
+        say(&mut near, &Verdict::default()).await.unwrap();
+        let mut incoming = Incoming::new(GREETING_BYTES_MAX);
+        let _theirs: Hello = incoming.hear(&mut near).await.unwrap();
+        let verdict: Verdict = incoming.hear(&mut near).await.unwrap();
+        drop(near);
+        verdict
+    };
+    let (verdict, found) = tokio::join!(says, node.greet(far, certificate, None, &table));
+    (verdict, found.map(|greeted| greeted.place))
+}
+
 #[tokio::test]
 async fn a_version_that_is_not_understood_is_refused_and_told_so() {
     let world = World::new();
     let (low, high) = (own(world.identity(1), 1), own(world.identity(2), 1));
-    // All nodes of its cluster know a later version than the first by now.
+    // All nodes of its cluster know this version by now.
     let late = Own { agreed: Agreed::default(), ..own(world.identity(1), 1) };
-    for (node, other, protocol) in [(&low, &high, 9), (&high, &low, 9), (&late, &high, 1)] {
-        let (mut near, far) = tls(other, node).await;
-        let certificate = shown(far.get_ref().1.peer_certificates());
-        let table = Table::new();
-        let later = async {
-            let hello = Hello {
-                protocol,
-                protocol_oldest: protocol,
-                cluster: world.cluster.0.to_vec(),
-                node: other.identity.node.0,
-                ..Hello::default()
-            };
-            say(&mut near, &hello).await.unwrap();
-            let mut incoming = Incoming::new(GREETING_BYTES_MAX);
-            let _theirs: Hello = incoming.hear(&mut near).await.unwrap();
-            let verdict: Verdict = incoming.hear(&mut near).await.unwrap();
-            drop(near);
-            verdict
-        };
-        let (verdict, found) = tokio::join!(later, node.greet(far, certificate, None, &table));
+    let cases =
+        [(&low, &high, 9), (&high, &low, 9), (&low, &high, PROTOCOL - 2), (&late, &high, PROTOCOL - 1)];
+    for (node, other, protocol) in cases {
+        let (verdict, found) = verdict_on(node, other, protocol).await;
         assert_eq!(verdict.code, codes::PEER_VERSION.id);
         let theirs = format!("{protocol} to {protocol}");
         assert!(verdict.text.contains(&theirs), "{}", verdict.text);
-        assert_eq!(refused(&found.map(|greeted| greeted.place)), &codes::PEER_VERSION);
+        assert_eq!(refused(&found), &codes::PEER_VERSION);
+    }
+}
+
+#[tokio::test]
+async fn the_version_before_is_spoken_with_during_an_upgrade() {
+    let world = World::new();
+    let (low, high) = (own(world.identity(1), 1), own(world.identity(2), 1));
+    for (node, other) in [(&low, &high), (&high, &low)] {
+        let (verdict, found) = verdict_on(node, other, PROTOCOL - 1).await;
+        assert!(verdict == Verdict::default() && found.is_ok(), "{verdict:?}");
     }
 }
 
