@@ -26,7 +26,7 @@ use crate::peers::gateway::Gateway;
 use crate::peers::identity::admitting::{Admits, Admitted, Asks, Joins};
 use crate::peers::identity::files::{Files, Kept};
 use crate::peers::identity::renewing::Renewing;
-use crate::peers::links::{Carrier, Hears, Lane, Links};
+use crate::peers::links::{Carrier, Hears, Lane, Links, Peer};
 use crate::peers::net::{Sessions, Settings, Start, Way};
 use crate::serve::Error;
 
@@ -59,6 +59,12 @@ struct Late(OnceLock<Arc<Sessions>>);
 impl Carrier for Late {
     fn send(&self, to: NodeId, lane: Lane, frame: Frame) -> bool {
         self.0.get().is_some_and(|sessions| sessions.send(to, lane, frame))
+    }
+
+    fn refuse(&self, peers: BTreeSet<Peer>) {
+        if let Some(sessions) = self.0.get() {
+            sessions.refuse(peers);
+        }
     }
 }
 

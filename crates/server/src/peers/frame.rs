@@ -391,6 +391,9 @@ pub struct Hears {
     /// Writes that the sender has queued, see `crate::queued`.
     #[prost(uint32, tag = "3")]
     pub queued: u32,
+    /// Which process of each of `nodes`, in their order. Older nodes do not say.
+    #[prost(fixed64, repeated, tag = "4")]
+    pub incarnations: Vec<u64>,
 }
 
 /// A person wants a partition to be led by a node for a while.

@@ -3,6 +3,7 @@
 //! A *session* is the time during which two nodes hear each other. Not here: sockets and proof of who
 //! is at the other end; what carries frames has both, or is a test's loop.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use engine::id::NodeId;
@@ -32,6 +33,8 @@ pub trait Carrier: Send + Sync + std::fmt::Debug {
     /// Queues a frame and never blocks; `false`: there is no session, or its queue is full, and the
     /// frame is gone.
     fn send(&self, to: NodeId, lane: Lane, frame: Frame) -> bool;
+    /// Has no session with these processes from now on, in place of those that were named before.
+    fn refuse(&self, _peers: BTreeSet<Peer>) {}
 }
 
 /// What becomes of what is heard. Called from the session's task: implementations only post.
@@ -64,6 +67,13 @@ impl Links {
     /// Whether there may be anybody to speak to.
     pub fn are_some(&self) -> bool {
         self.0.is_some()
+    }
+
+    /// See [`Carrier::refuse`].
+    pub fn refuse(&self, peers: BTreeSet<Peer>) {
+        if let Some(carrier) = &self.0 {
+            carrier.refuse(peers);
+        }
     }
 
     /// See [`Carrier::send`].

@@ -30,6 +30,8 @@ struct Inside {
     /// Pairs with a session, the lower node first, and which session it is.
     up: BTreeMap<(NodeId, NodeId), u64>,
     sessions: u64,
+    /// Who has refused whom.
+    refused: watch::Sender<Vec<(NodeId, Peer)>>,
     /// What comes of calls gets lost.
     swallows_outcomes: bool,
     /// The part of this number gets lost, once in each copy of rows.
@@ -108,6 +110,17 @@ impl Cable {
         inside.say(b, Said::Connected(peer(a)));
     }
 
+    /// To `a`, its session with `b` is one with another process of that node from now on. Returns when it refuses that.
+    pub(crate) async fn until_twin_is_refused(&self, a: NodeId, b: NodeId) -> Vec<(NodeId, Peer)> {
+        let mut refused = {
+            let inside = self.lock();
+            inside.say(a, Said::Lost(peer(b)));
+            inside.say(a, Said::Connected(Peer { incarnation: 0, ..peer(b) }));
+            inside.refused.subscribe()
+        };
+        refused.wait_for(|refused| !refused.is_empty()).await.expect("the cable is there").clone()
+    }
+
     /// It ends, and what is on its way is lost.
     pub(crate) fn cut(&self, a: NodeId, b: NodeId) {
         let mut inside = self.lock();
@@ -164,6 +177,11 @@ struct Plug {
 }
 
 impl Carrier for Plug {
+    fn refuse(&self, peers: BTreeSet<Peer>) {
+        let peers = peers.into_iter().map(|peer| (self.node, peer));
+        self.cable.lock().refused.send_modify(|refused| refused.extend(peers));
+    }
+
     fn send(&self, to: NodeId, _lane: Lane, frame: Frame) -> bool {
         let mut inside = self.cable.lock();
         if let Some(Kind::Rows(rows)) = &frame.kind

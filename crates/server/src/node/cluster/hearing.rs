@@ -16,8 +16,10 @@ use tokio::sync::Notify;
 
 use super::remembering::OnDisk;
 use super::serving::Leasing;
+use super::twins::Twins;
 use super::{Seats, copies};
 use crate::node::Node;
+use crate::observe::codes;
 use crate::partition::mailbox::Mailbox;
 use crate::peers::frame::{self, Frame, Kind};
 use crate::peers::links::{Hears, Peer};
@@ -47,6 +49,8 @@ pub(crate) struct Hearing {
 struct Heard {
     /// Nodes with which there is a session, and whom each of them hears.
     connected: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    /// Which process of each.
+    twins: Twins,
     /// Which edition each of them knows, once it has said so.
     editions: BTreeMap<NodeId, u32>,
     /// Writes that nodes have queued, as each has said last: they are there also when it is not heard any more.
@@ -172,11 +176,29 @@ impl Node {
     /// silence would begin only then.
     pub(super) async fn keep_listening(&self) {
         loop {
-            self.hearing.heard_moved.notified().await;
+            let moved = self.hearing.heard_moved.notified();
+            if self.hearing.lock().twins.is_in_doubt() {
+                // Either way it is looked again.
+                drop(tokio::time::timeout(self.config.peers.silence_max, moved).await);
+            } else {
+                moved.await;
+            }
             self.tell_heard();
+            self.refuse_twins();
             let known = Arc::clone(&self.known.borrow());
             self.absent(&known.nodes);
         }
+    }
+
+    fn refuse_twins(&self) {
+        let (me, now) = (self.gateway().me(), self.platform.clock.monotonic());
+        let twins = self.hearing.lock().twins.look(me, now, 2 * self.config.peers.silence_max);
+        let Some(twins) = twins else { return };
+        for peer in &twins {
+            let (code, node) = (codes::PEER_TWICE.id, peer.node.0);
+            tracing::error!(code, node, "others hear another process of this node; the one here is refused");
+        }
+        self.gateway().links().refuse(twins);
     }
 
     /// Tells the others whom this node hears and how many writes it has queued, if that has changed.
@@ -188,12 +210,13 @@ impl Node {
             if !std::mem::take(&mut heard.is_news) && !is_more {
                 return;
             }
-            heard.connected.keys().copied().collect::<Vec<NodeId>>()
+            heard.twins.own.clone()
         };
-        let nodes: Vec<u64> = connected.iter().map(|node| node.0).collect();
-        for node in connected {
-            let hears = frame::Hears { nodes: nodes.clone(), edition: EDITION, queued };
-            self.gateway().send(node, Kind::Hears(hears));
+        let (nodes, incarnations) =
+            connected.iter().map(|(node, incarnation)| (node.0, *incarnation)).unzip();
+        let hears = frame::Hears { nodes, edition: EDITION, queued, incarnations };
+        for node in connected.into_keys() {
+            self.gateway().send(node, Kind::Hears(hears.clone()));
         }
     }
 }
@@ -203,6 +226,7 @@ impl Hears for Hearing {
         {
             let mut heard = self.lock();
             heard.connected.insert(peer.node, BTreeSet::new());
+            heard.twins.own.insert(peer.node, peer.incarnation);
             heard.left.remove(&peer.node);
             heard.silence.ends(peer.node);
             heard.is_news = true;
@@ -227,8 +251,9 @@ impl Hears for Hearing {
                 self.lock().left.insert(from);
                 self.leases_moved.notify_one();
             }
-            Some(Kind::Hears(frame::Hears { nodes, edition, queued })) => {
+            Some(Kind::Hears(frame::Hears { nodes, edition, queued, incarnations })) => {
                 let mut heard = self.lock();
+                heard.twins.said.insert(from, nodes.iter().copied().map(NodeId).zip(incarnations).collect());
                 heard.queued.insert(from, queued);
                 heard.editions.insert(from, edition);
                 let hears: BTreeSet<NodeId> = nodes.into_iter().map(NodeId).collect();
@@ -246,6 +271,8 @@ impl Hears for Hearing {
     fn lost(&self, peer: Peer) {
         let mut heard = self.lock();
         heard.connected.remove(&peer.node);
+        heard.twins.own.remove(&peer.node);
+        heard.twins.said.remove(&peer.node);
         heard.editions.remove(&peer.node);
         heard.is_news = true;
         drop(heard);

@@ -2,7 +2,7 @@
 //! all of them.
 //!
 //! - `seats`: the replicas of this node; [`copies`]: rows carried between replicas; `hearing`: what
-//!   others say to them
+//!   others say to them; `twins`: two processes of one node
 //! - [`following`]: this node becomes what the catalog says; [`placing`]: where replicas should be;
 //!   `remembering`: what it said last; `editions`: what all nodes know; `reporting`: what is wrong here
 //! - `mending`: a damaged replica is replaced; [`leading`]: who should lead
@@ -27,6 +27,7 @@ mod seats;
 pub mod serving;
 #[cfg(test)]
 mod tests;
+mod twins;
 
 use std::sync::Arc;
 

@@ -44,8 +44,8 @@ super::codes! { PEER_CODES
         "Bring the older node to a later version of the program. Versions next to each other work together."
     }
     Error PEER_TWICE "OL-5015" "two processes say that they are the same node" {
-        "A node has a session with one process of another node, and a second process with the same identity came."
-        "The second one is refused for as long as the first lives. Nothing was changed. After a crash of the machine this can be seen for a moment, until the first session is given up."
+        "A node has a session with one process of another node, and a second process with the same identity came; or two nodes have met one of them each."
+        "The second one is refused for as long as the first lives. Where two nodes have met one each, that of the node with the higher number is refused for as long as the other is heard. Nothing was changed. After a crash of the machine this can be seen for a moment, until the first session is given up."
         "If two are running, stop the one with the copied data directory and never start it again: a copy has promised things that the other does not know of. Give it an empty data directory and let it join as a new node."
     }
     Error PEER_NONSENSE "OL-5016" "somebody does not speak the protocol between nodes" {

@@ -181,10 +181,12 @@ impl Own {
         if table.is_expelled(node) {
             return no(&codes::PEER_REMOVED, format!("node {node} was removed from the cluster"));
         }
+        let peer = Peer { node, incarnation: hello.incarnation };
+        if table.is_refused(&peer) {
+            return no(&codes::PEER_TWICE, format!("other nodes have met another process of node {node}"));
+        }
         match table.incarnation(node) {
-            Some(incarnation) if incarnation != hello.incarnation => {
-                Err(twice(&Peer { node, incarnation: hello.incarnation }, incarnation))
-            }
+            Some(incarnation) if incarnation != hello.incarnation => Err(twice(&peer, incarnation)),
             Some(_) | None => Ok(()),
         }
     }

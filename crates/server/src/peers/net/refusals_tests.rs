@@ -114,6 +114,10 @@ async fn two_processes_of_one_node_are_refused_by_whoever_meets_both() {
         drop(held);
         let (near, far) = meet((&second, &seconds), (&node, &table), NodeId(here)).await;
         assert!(near.is_ok() && far.is_ok(), "once the first is gone, the second is welcome");
+        table.refuse(table.peers().into_iter().collect());
+        drop((near, far));
+        let (near, far) = meet((&second, &seconds), (&node, &table), NodeId(here)).await;
+        assert_eq!((refused(&near), refused(&far)), (&codes::PEER_TWICE, &codes::PEER_TWICE));
     }
     let (one, other) = (own(world.identity(1), 1), own(world.identity(1), 2));
     check_refused(&one, &other, 1, &codes::PEER_TWICE).await;

@@ -3,7 +3,7 @@
 //! One task accepts connections and keeps a dialler for each node that is known. Not here: what is said
 //! (`frame`), and who is believed (`greeting`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -179,6 +179,10 @@ impl Sessions {
 impl Carrier for Sessions {
     fn send(&self, to: NodeId, lane: Lane, frame: Frame) -> bool {
         self.shared.table.send(to, lane, frame)
+    }
+
+    fn refuse(&self, peers: BTreeSet<Peer>) {
+        self.shared.table.refuse(peers);
     }
 }
 

@@ -25,6 +25,8 @@ struct Entry {
 pub(super) struct Table {
     entries: RwLock<BTreeMap<NodeId, Entry>>,
     expelled: RwLock<BTreeSet<NodeId>>,
+    /// Processes beside which another of the same node runs, and counts.
+    twins: RwLock<BTreeSet<Peer>>,
     /// Counts the sessions that have ended.
     ended: watch::Sender<u64>,
 }
@@ -74,6 +76,7 @@ impl Table {
         Arc::new(Self {
             entries: RwLock::default(),
             expelled: RwLock::default(),
+            twins: RwLock::default(),
             ended: watch::Sender::new(0),
         })
     }
@@ -139,6 +142,17 @@ impl Table {
     /// Whether a node is kept out.
     pub(super) fn is_expelled(&self, node: NodeId) -> bool {
         self.expelled.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
+    }
+
+    /// Keeps these processes out, and no others.
+    pub(super) fn refuse(&self, peers: BTreeSet<Peer>) {
+        *self.twins.write().unwrap_or_else(PoisonError::into_inner) = peers;
+        self.peers().iter().filter(|peer| self.is_refused(peer)).for_each(|peer| self.cut(peer.node));
+    }
+
+    /// Whether a process is kept out.
+    pub(super) fn is_refused(&self, peer: &Peer) -> bool {
+        self.twins.read().unwrap_or_else(PoisonError::into_inner).contains(peer)
     }
 
     /// Ends a session at once.

@@ -139,3 +139,19 @@ async fn what_is_wrong_with_one_node_is_known_to_another() {
     second.end(&net).await;
     first.end(&net).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_two_processes_of_a_node_that_nobody_meets_both_one_is_refused() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    drop(first.hub().await);
+    let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
+    first.has_voters(3).await;
+    let refused = tokio::time::timeout(PATIENCE, net.cable.until_twin_is_refused(second.id, third.id)).await;
+    let (by, twin) = refused.expect("it is noticed").remove(0);
+    assert_eq!((by, twin.node, twin.incarnation), (second.id, third.id, 0));
+    for member in [first, second, third] {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}

@@ -1,0 +1,90 @@
+//! Two processes of one node, of which different nodes have met one each.
+//!
+//! Who meets both refuses the second (`peers::net`). Where nobody does, both would vote as the same replicas. So nodes
+//! tell each other which process they hear, and the one with the lowest number is right. Not here: telling (`hearing`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use engine::id::NodeId;
+
+use crate::peers::links::Peer;
+
+/// The incarnation of each node with which one has a session.
+pub(super) type Processes = BTreeMap<NodeId, u64>;
+
+/// See the file's header.
+#[derive(Debug, Default)]
+pub(super) struct Twins {
+    /// Of this node.
+    pub(super) own: Processes,
+    /// Of those that it has a session with, as each has said.
+    pub(super) said: BTreeMap<NodeId, Processes>,
+    /// Since when a process that was met here is another than the one that counts, of that incarnation.
+    since: BTreeMap<(Peer, u64), Duration>,
+    refused: BTreeSet<Peer>,
+}
+
+impl Twins {
+    /// The processes that this node is not to hear, where those are others than at the last look. A node that restarts
+    /// looks like two for a moment, until the last session with its old process has ended: `patience` is longer than
+    /// that. What was said may be old all the same, so nobody is refused for longer than it stands.
+    pub(super) fn look(&mut self, me: NodeId, now: Duration, patience: Duration) -> Option<BTreeSet<Peer>> {
+        let differs = |peer: Peer| {
+            let counts = *self.said.range(..me).find_map(|(_, heard)| heard.get(&peer.node))?;
+            let case = (peer, counts);
+            let since = self.since.get(&case).copied().unwrap_or(now);
+            (counts != case.0.incarnation).then_some((case, since))
+        };
+        let heard =
+            self.own.iter().map(|(node, incarnation)| Peer { node: *node, incarnation: *incarnation });
+        self.since = heard.chain(self.refused.iter().cloned()).filter_map(differs).collect();
+        let certain = self.since.iter().filter(|(_, since)| **since + patience <= now);
+        let refused: BTreeSet<Peer> = certain.map(|((peer, _), _)| peer.clone()).collect();
+        (std::mem::replace(&mut self.refused, refused) != self.refused).then(|| self.refused.clone())
+    }
+
+    /// Whether a later look may find one, although nothing else is heard.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.since.len() > self.refused.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What node 3, which hears process 70 of node 9, makes of what others hear of that node, second after second.
+    fn refused(seconds: &[&[(u64, u64)]]) -> bool {
+        let of_nine = |incarnation| Processes::from([(NodeId(9), incarnation)]);
+        let mut twins = Twins { own: of_nine(70), ..Twins::default() };
+        for (second, said) in (0..).zip(seconds) {
+            twins.said = said.iter().map(|(node, heard)| (NodeId(*node), of_nine(*heard))).collect();
+            if twins.look(NodeId(3), Duration::from_secs(second), Duration::from_secs(2)).is_some() {
+                twins.own.clear();
+            }
+        }
+        !twins.refused.is_empty()
+    }
+
+    #[test]
+    fn the_process_counts_that_the_lowest_number_hears() {
+        assert!(refused(&[&[(2, 71)][..]; 3]));
+        assert!(!refused(&[&[(4, 71)][..]; 3]), "that node gives way");
+        assert!(!refused(&[&[(1, 70), (2, 71)][..]; 3]), "and so does this one");
+    }
+
+    #[test]
+    fn a_process_is_refused_for_as_long_as_another_is_said_to_run() {
+        let other = &[(2, 71)][..];
+        assert!(refused(&[other; 9]));
+        assert!(!refused(&[other, other, other, &[]]));
+        assert!(!refused(&[other, other, other, &[(2, 70)]]));
+    }
+
+    #[test]
+    fn a_node_that_restarts_is_not_taken_for_two() {
+        assert!(!refused(&[&[(2, 69)], &[(2, 69)], &[], &[(2, 70)], &[(2, 70)]]));
+        assert!(!refused(&[&[(2, 69)], &[(2, 69)], &[(2, 71)], &[(2, 71)]]));
+    }
+}
