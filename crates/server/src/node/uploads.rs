@@ -11,11 +11,12 @@ use engine::partition::command::{Command, StorePayload};
 use engine::partition::effect::{Refusal, Reply};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use super::Member;
 use super::hub::mismatch;
 use super::payloads::{Apart, Payload};
-use super::{LEADER_WAIT, Member};
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Outcome, Request, Unavailable};
+use crate::peers::hold;
 use crate::peers::route::Answered;
 
 /// Commands with large texts on their way to one partition; others wait their turn.
@@ -72,7 +73,7 @@ impl Uploads {
     ) -> Result<Reply, Unavailable> {
         let _room = self.room.enter(payloads)?;
         // Whoever waits holds room that others want, and where nobody leads all do.
-        let place = tokio::time::timeout(LEADER_WAIT, self.places.acquire());
+        let place = tokio::time::timeout_at(hold::until(), self.places.acquire());
         let _place = place.await.map_err(|_| Unavailable::Overloaded)?;
         for _ in 0..TRIES {
             let mut last = None;

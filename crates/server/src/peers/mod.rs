@@ -4,7 +4,7 @@
 //! - [`links`]: how the rest of the server sends and hears it · [`net`]: carries it over TCP
 //! - [`identity`]: how a node proves who it is
 //! - [`gateway`]: hears other nodes and makes what they say calls of local partitions
-//! - [`route`]: the way to a partition wherever it is led, as [`routing`] knows
+//! - [`route`]: the way to a partition wherever it is led, as [`routing`] knows · `hold`: for how long
 //! - [`edition`]: what all of them know
 //! - [`work`]: workers that take work of other nodes · `waits`: those who wait there
 //!
@@ -17,6 +17,7 @@ pub mod edition;
 pub mod frame;
 mod gate;
 pub mod gateway;
+pub(crate) mod hold;
 pub mod identity;
 pub mod links;
 pub mod net;

@@ -12,12 +12,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::id::{Epoch, InstanceId, NodeId};
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 use super::calls::{self, Malformed};
-use super::frame;
 use super::gateway::Gateway;
 use super::numbering::{Numbering, is_sent_again};
 use super::routing::{Key, Leading, Rank};
+use super::{frame, hold};
 use crate::dispatch::{Dispatch, Token};
 use crate::node::LEADER_WAIT;
 use crate::partition::address::{Address, Waiting};
@@ -127,6 +128,8 @@ struct Going<'a, A> {
     asked: Box<A>,
     answered: Option<Answered<'a>>,
     may_repeat: bool,
+    /// Counted from before it was first sent, however long the process has stood still since.
+    until: Instant,
 }
 
 impl<A> Going<'_, A> {
@@ -248,7 +251,8 @@ impl Route {
         answered: Option<Answered<'_>>,
     ) -> Result<A::Told, Unavailable> {
         let may_repeat = asked.may_repeat(self.gateway.numbering());
-        let going = |asked| Going { admission, asked, answered, may_repeat };
+        let until = hold::until();
+        let going = |asked| Going { admission, asked, answered, may_repeat, until };
         let mut unknown = false;
         let going = match self.post(admission, asked)? {
             Posted::Here(told, copy) => {
@@ -265,7 +269,7 @@ impl Route {
         };
         // In a box: who is led here does not carry it around.
         let going = Box::pin(self.ask_until(going, &mut unknown));
-        match tokio::time::timeout(LEADER_WAIT, going).await.unwrap_or(Err(Unavailable::NotLeading)) {
+        match tokio::time::timeout_at(until, going).await.unwrap_or(Err(Unavailable::NotLeading)) {
             // The last leader has changed nothing, but one before it may have.
             Err(_) if unknown => Err(A::LOST),
             Err(Unavailable::NotLeading) if !self.gateway.serves() => Err(Unavailable::NotServing),
@@ -292,7 +296,7 @@ impl Route {
         unknown: &mut bool,
     ) -> Result<A::Told, Unavailable> {
         let mut leading = self.leading.clone();
-        loop {
+        while !hold::is_over(going.until) {
             let node = match &*leading.borrow_and_update() {
                 Leading::Here { .. } => Some(None),
                 Leading::At { node, .. } => Some(Some(*node)),
@@ -325,6 +329,7 @@ impl Route {
             // It does not lead any more, or not yet, and may say so before it is known here.
             drop(tokio::time::timeout(AGAIN, leading.changed()).await);
         }
+        Err(Unavailable::NotLeading)
     }
 
     async fn call<A: Asked>(

@@ -10,6 +10,8 @@ use std::time::Duration;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
+use crate::peers::hold;
+
 /// How much earlier than the transport we answer, if the deadline is not very short.
 const EARLIER: Duration = Duration::from_millis(50);
 /// The digits that the header may have.
@@ -29,7 +31,7 @@ pub(super) async fn keep<T>(
     let Some(deadline) = deadline else { return answer.await };
     let late =
         || Status::deadline_exceeded("the call's own deadline has passed; whether it had an effect is open");
-    tokio::time::timeout(deadline, answer).await.unwrap_or_else(|_| Err(late()))
+    tokio::time::timeout(deadline, hold::within(deadline, answer)).await.unwrap_or_else(|_| Err(late()))
 }
 
 /// `20S`: up to eight digits and a unit.

@@ -110,7 +110,7 @@ super::codes! { PEER_CODES
     }
     Warning PARTITION_LEADERLESS "OL-5032" "partitions have no leader" {
         "This node hears of nobody who leads some partitions of a hub: an election is under way, or too many of their replicas are down."
-        "Requests for these partitions wait up to 15 seconds for a leader and are refused then, with nothing changed. Nothing acknowledged is lost."
+        "Requests for these partitions wait 15 seconds for a leader, or up to 45 where their deadline allows, and are refused then, with nothing changed. Nothing acknowledged is lost."
         "An election takes a second or two. If it lasts, `outlast partition list HUB` says on which nodes the replicas are: a majority of them has to be up, with room on their disks."
     }
     Warning NODE_SILENT "OL-5033" "a node is silent" {

@@ -115,3 +115,25 @@ async fn where_all_disks_are_full_callers_are_told_so_and_there_is_room_again() 
     tokio::time::timeout(PATIENCE, accepted).await.expect("there is room again");
     end(&net, members, hub).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_caller_with_a_long_deadline_is_held_when_others_have_been_refused() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let hub = first.hub().await;
+    let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
+    first.has_voters(3).await;
+    let (disk, _) = (second.end(&net).await, third.end(&net).await);
+    let patient = crate::peers::hold::within(PATIENCE, begin(&hub, "order"));
+    let other = async {
+        assert!(hub.counts(instance("order").partition(2)).await.is_err());
+        start(&net, 2, disk).await
+    };
+    let (reply, second) = tokio::join!(patient, other);
+    assert!(matches!(reply, Reply::Started { .. }));
+    drop(hub);
+    for member in [first, second] {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}

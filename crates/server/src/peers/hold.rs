@@ -1,0 +1,56 @@
+//! For how long a call is held while nobody leads its partition.
+//!
+//! That is a matter of the whole call, so it goes around what is done and every request of it finds it. Not here:
+//! the holding (`route`), and ending a call whose deadline is near (`ingress`).
+
+use std::time::Duration;
+
+use engine::limits::CALL_WINDOW_SECONDS;
+use tokio::time::Instant;
+
+use crate::node::LEADER_WAIT;
+
+/// A call that is sent again has to arrive while its first time is remembered.
+const HOLD_MAX: Duration = Duration::from_secs(CALL_WINDOW_SECONDS * 3 / 4);
+/// So long before its deadline a caller is told whether anything was changed, which the deadline would leave open.
+const EARLIER: Duration = Duration::from_secs(1);
+
+tokio::task_local! {
+    static DEADLINE: Instant;
+}
+
+/// Does something for a caller who waits so long.
+pub(crate) fn within<T>(deadline: Duration, does: impl Future<Output = T>) -> impl Future<Output = T> {
+    DEADLINE.scope(now() + deadline, does)
+}
+
+/// Until when what the caller of this task asks now is held. A deadline that is near ends the call by itself.
+pub(crate) fn until() -> Instant {
+    let now = now();
+    let left = DEADLINE.try_with(|deadline| deadline.duration_since(now)).unwrap_or_default();
+    now + left.saturating_sub(EARLIER).clamp(LEADER_WAIT, HOLD_MAX)
+}
+
+/// Whether a hold is over. A timer says so only after what it waits for has had another turn.
+pub(super) fn is_over(until: Instant) -> bool {
+    until <= now()
+}
+
+#[expect(clippy::disallowed_methods, reason = "the runtime's timers go by its own clock")]
+fn now() -> Instant {
+    Instant::now()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_long_deadline_makes_the_hold_longer_up_to_a_limit() {
+        for (deadline, hold) in [(2, 15), (30, 29), (3_600, 45)] {
+            let (before, hold) = (now(), Duration::from_secs(hold));
+            let until = within(Duration::from_secs(deadline), async { until() }).await;
+            assert!((before + hold..=now() + hold).contains(&until), "{deadline} s");
+        }
+    }
+}
