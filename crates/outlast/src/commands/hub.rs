@@ -44,6 +44,9 @@ pub(crate) enum Hub {
         /// How many replicas each partition should have [default: 3]
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
         replicas: Option<u32>,
+        /// With how few it can do: below that its health is in error, and it is not placed [default: 2, or 1 of 1]
+        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
+        replicas_min: Option<u32>,
         /// Create it although all nodes are in one domain of the level to survive
         #[arg(long)]
         accept_one_domain: bool,
@@ -181,15 +184,23 @@ impl Hub {
                 tell_age(&hub["as_of"], (&look, global.quiet));
                 show(&hub, &look)?;
             }
-            Self::Create { name, partitions, mode, survive, replicas, accept_one_domain, domains } => {
+            Self::Create {
+                name,
+                partitions,
+                mode,
+                survive,
+                replicas,
+                replicas_min,
+                accept_one_domain,
+                domains,
+            } => {
                 let mut body = json!({ "name": name });
-                let numbers = [("partitions", partitions), ("replicas", replicas)];
+                let numbers =
+                    [("partitions", partitions), ("replicas", replicas), ("replicas_min", replicas_min)];
                 numbers.into_iter().for_each(|(field, number)| set(&mut body, field, number));
                 let words = [("mode", mode), ("survive", survive)];
                 words.into_iter().for_each(|(field, word)| set(&mut body, field, word));
-                if accept_one_domain {
-                    body["one_domain_is_fine"] = true.into();
-                }
+                set(&mut body, "one_domain_is_fine", accept_one_domain.then_some(true));
                 set(&mut body, "placement", (domains != Domains::default()).then(|| domains.body()));
                 show(&api.post("/api/v1/hubs", Some(&body)).await?, &look)?;
             }

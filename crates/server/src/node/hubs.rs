@@ -175,7 +175,7 @@ impl Node {
             mode: mode.into(),
             survive: wanted.survive.into(),
             replicas_target: wanted.target.unwrap_or(0),
-            replicas_min: 0,
+            replicas_min: wanted.min.unwrap_or(0),
             placement: wanted.policy,
             owner: Some(self.first_owner(&placements, &drained).await?),
             placements,

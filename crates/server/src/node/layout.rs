@@ -23,6 +23,8 @@ pub struct ReplicasWanted {
     pub survive: Survive,
     /// How many replicas each partition should have; `None`: as many as is usual.
     pub target: Option<u32>,
+    /// With how few it can do; `None`: as is usual.
+    pub min: Option<u32>,
     /// One domain of the level to survive is enough.
     pub one_domain_is_fine: bool,
     /// Where they may be; `None`: anywhere.
@@ -31,7 +33,7 @@ pub struct ReplicasWanted {
 
 impl Default for ReplicasWanted {
     fn default() -> Self {
-        Self { survive: Survive::Host, target: None, one_domain_is_fine: false, policy: None }
+        Self { survive: Survive::Host, target: None, min: None, one_domain_is_fine: false, policy: None }
     }
 }
 
@@ -40,7 +42,7 @@ impl ReplicasWanted {
         let policy = self.policy.as_ref().unwrap_or(PlacementPolicy::ANYWHERE);
         let count = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         let target = count(self.target.unwrap_or(catalog::REPLICAS_TARGET));
-        let min = count(catalog::REPLICAS_MIN).min(target);
+        let min = count(self.min.unwrap_or(catalog::REPLICAS_MIN)).min(target);
         Wish { survive: self.survive, target, min, one_domain_is_fine: self.one_domain_is_fine, policy }
     }
 }

@@ -41,6 +41,9 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
     assert_eq!(ask("node show n1")["labels"]["disk"], "nvme");
     is_refused("hub create default --invalid-domain /usa", "no node is in /usa");
     is_refused("hub create default --required-domain /us", r#""n1" is outside the required domains"#);
+    is_refused("hub create default --replicas 5 --replicas-min 5", "cannot be placed");
+    let said = cluster.ask_in_vain(0, &["hub", "create", "default", "--replicas-min", "4"], 2);
+    assert!(said.contains("has to be 1 to its 3 replicas"), "{said}");
     ask("hub create default --partitions 2 --required-domain /eu --preferred-leader-domain /eu/b");
     is_on(&cluster, [1, 2, 3], 2);
     is_refused("partition add-replica default 0 --on n4 --instead-of n3", "n4 is outside the required");

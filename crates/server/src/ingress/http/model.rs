@@ -144,6 +144,8 @@ pub struct Hub {
     pub survive: HubSurvive,
     /// How many replicas each partition should have.
     pub replicas: u32,
+    /// With fewer that are heard a partition's health is in error, and with fewer nodes none of its replicas moves.
+    pub replicas_min: u32,
     /// Where they may be; anywhere where absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub placement: Option<HubPlacement>,
@@ -273,11 +275,29 @@ pub struct NewHub {
     #[schema(minimum = 1, maximum = 9)]
     #[serde(default, deserialize_with = "whole_number")]
     pub replicas: Option<u32>,
+    /// With how few it can do, at most `replicas`; 2 where absent, or 1 of 1.
+    #[schema(minimum = 1, maximum = 9)]
+    #[serde(default, deserialize_with = "whole_number")]
+    pub replicas_min: Option<u32>,
     /// Create it although all nodes are in one domain of the level to survive.
     #[serde(default)]
     pub one_domain_is_fine: bool,
     /// Where its replicas may be; anywhere where absent.
     pub placement: Option<HubPlacement>,
+}
+
+impl NewHub {
+    /// What is wrong with its numbers of replicas.
+    pub(super) fn validate_replicas(&self) -> Result<(), String> {
+        let (name, target) = (&self.name, self.replicas.unwrap_or(engine::catalog::REPLICAS_TARGET));
+        match self.replicas_min {
+            _ if !(1..=9).contains(&target) => Err(format!("replicas of {name} is not 1 to 9")),
+            Some(min) if !(1..=target).contains(&min) => {
+                Err(format!("replicas_min of {name} is {min}, and has to be 1 to its {target} replicas"))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
 }
 
 /// The greatest loss that a hub's partitions are to survive, where the cluster has enough nodes.

@@ -144,6 +144,7 @@ impl NodeApi {
         let wanted = ReplicasWanted {
             survive: new.survive.map_or(Survive::Host, shapes::survive_of),
             target: new.replicas,
+            min: new.replicas_min,
             one_domain_is_fine: new.one_domain_is_fine,
             policy: new.placement.clone().map(Into::into),
         };

@@ -94,6 +94,7 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
         },
         survive: survive(view.survive),
         replicas: view.replicas_target,
+        replicas_min: view.replicas_min,
         placement: HubPlacement::of(&view.placement),
         created_at: Some(time(view.created)),
         deleted_at: view.deleted.map(time),

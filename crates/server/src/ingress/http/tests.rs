@@ -123,6 +123,7 @@ fn hub(name: &str, state: HubState) -> Hub {
         mode: HubMode::Conservative,
         survive: HubSurvive::Host,
         replicas: 3,
+        replicas_min: 2,
         created_at: None,
         deleted_at: None,
         kept_until: None,

@@ -35,9 +35,7 @@ pub(in super::super) async fn create(
     if new.partitions.is_some_and(|partitions| !(1..=1_024).contains(&partitions)) {
         return Err(Problem::new(&codes::BODY_INVALID, "partitions is not 1 to 1024"));
     }
-    if new.replicas.is_some_and(|replicas| !(1..=9).contains(&replicas)) {
-        return Err(Problem::new(&codes::BODY_INVALID, "replicas is not 1 to 9"));
-    }
+    new.validate_replicas().map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
     if let Some(placement) = &new.placement {
         placement.validate(&app.backend.layout().await?)?;
     }

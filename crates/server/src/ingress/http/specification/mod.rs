@@ -46,6 +46,9 @@ pub struct WantedHub {
     /// How many replicas each partition should have, for all its life.
     #[schema(minimum = 1, maximum = 9)]
     pub replicas: Option<u32>,
+    /// With how few it can do, for all its life.
+    #[schema(minimum = 1, maximum = 9)]
+    pub replicas_min: Option<u32>,
     /// Create it although all nodes are in one domain of the level to survive.
     pub one_domain_is_fine: bool,
     /// Where its replicas may be, as a whole.

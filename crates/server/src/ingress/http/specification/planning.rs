@@ -92,9 +92,6 @@ fn plan_placement(layout: &Layout, hub: &HubView, policy: PlacementPolicy) -> Op
 }
 
 async fn create(app: &App, layout: &Layout, (name, wanted): (&String, &WantedHub)) -> Result<Step, Problem> {
-    if wanted.replicas.is_some_and(|replicas| !(1..=9).contains(&replicas)) {
-        return Err(Problem::new(&codes::BODY_INVALID, format!("replicas of {name} is not 1 to 9")));
-    }
     wanted.placement.iter().try_for_each(|placement| placement.validate(layout))?;
     let new = NewHub {
         name: name.to_owned(),
@@ -102,9 +99,11 @@ async fn create(app: &App, layout: &Layout, (name, wanted): (&String, &WantedHub
         mode: wanted.mode,
         survive: wanted.survive,
         replicas: wanted.replicas,
+        replicas_min: wanted.replicas_min,
         one_domain_is_fine: wanted.one_domain_is_fine,
         placement: wanted.placement.clone(),
     };
+    new.validate_replicas().map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
     let mut hub = app.backend.new_hub(new).await?;
     let mut detail = format!("{} partitions", hub.partitions);
     detail.extend(hub.placement.iter().map(|policy| format!(", {policy}")));
@@ -122,6 +121,7 @@ fn stays_as_made(known: &HubView, wanted: &WantedHub) -> Result<(), Problem> {
     let others = [
         ("partitions", wanted.partitions.is_some_and(|wanted| wanted != known.partitions)),
         ("replicas", wanted.replicas.is_some_and(|wanted| wanted != known.replicas_target)),
+        ("replicas_min", wanted.replicas_min.is_some_and(|wanted| wanted != known.replicas_min)),
         ("mode", wanted.mode.is_some_and(|wanted| shapes::mode_of(wanted) != known.mode)),
         ("survive", wanted.survive.is_some_and(|wanted| shapes::survive_of(wanted) != known.survive)),
     ];
