@@ -234,6 +234,8 @@ async fn a_plan_does_what_was_looked_at_or_nothing_and_a_locked_cluster_knows_no
         client.call("POST", "/api/v1/hubs", Some(json!({"name": "mails"}))).await.1["code"],
         "OL-2080"
     );
+    let moved = client.call("POST", "/api/v1/hubs/orders/partitions/0/add-replica?on=1", None).await;
+    assert_eq!(moved.1["code"], "OL-2080");
     let fire = Some(json!({"reason": "fire"}));
     assert_eq!(client.call("POST", "/api/v1/cluster/break-lock", fire).await.0, 204);
     assert_eq!(client.call("POST", "/api/v1/hubs", Some(json!({"name": "mails"}))).await.0, 201);

@@ -6,7 +6,9 @@
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::placement::{Wish, barred, loads, warnings};
-use engine::catalog::{Command, HubView, NodeState, NodeView, PlaceReplicas, PlacementView, Reply};
+use engine::catalog::{
+    Command, HubView, Lock, NodeState, NodeView, PlaceReplicas, PlacementView, Refusal, Reply,
+};
 use engine::id::{NodeId, PartitionId};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -46,6 +48,10 @@ pub(in super::super) async fn add(
 ) -> Result<JsonBody<Partition>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let layout = app.backend.layout_with(VotersOf::Hub(hub.clone())).await?;
+    // The catalog cannot tell this from the moves that the cluster makes by itself.
+    if layout.charter.lock() == Lock::Locked {
+        return Err(Problem::new(&codes::CLUSTER_LOCKED, Refusal::Locked.to_string()));
+    }
     let (view, placement) = settled(&layout, &hub, number)?;
     let gone = instead_of.map(|name| find(&layout, &name)).transpose()?;
     let nodes = with(&layout, (view, placement), find(&layout, &on)?, gone).map_err(stays)?;
