@@ -11,6 +11,10 @@ fn a_name_is_resolved_after_its_leader_died_and_without_the_catalog() {
     cluster.ask(0, &["instance", "start", "order", "--id", "order-7"]);
     let partition = cluster.ask(0, &["instance", "show", "order-7"])["partition"].clone();
     cluster.ask(0, &["partition", "move-leader", "default", &partition.to_string(), "--to", "n3"]);
+    let audited = cluster.ask(0, &["audit", "list"]);
+    let verbs: Vec<_> =
+        audited["deeds"].as_array().expect("a list").iter().map(|deed| &deed["verb"]).collect();
+    assert!(verbs.windows(2).any(|pair| pair == ["move-leader", "leader-moved"]), "{verbs:?}");
     let found = cluster.ask_until(0, &resolve, |found| found["partitions"][0]["leader"] == 3);
     assert_eq!(found["partitions"][0]["partition"], partition);
 

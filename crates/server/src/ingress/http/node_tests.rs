@@ -197,6 +197,20 @@ async fn who_creates_a_hub_is_in_the_audit_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_by_filter_is_in_the_audit_log_before_it_begins_and_with_its_outcome() {
+    let server = Server::start(config(), platform(&SimDisk::new(10))).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    assert_eq!(client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await.0, 201);
+    let all = "/runtime/webhooks/durabletask/instances?taskHub=orders&createdTimeFrom=2020-01-01T00:00:00Z";
+    assert_eq!(client.call("DELETE", all, None).await.0, 404, "nothing has ended");
+    let (_, log) = client.get("/api/v1/audit").await;
+    let verbs: Vec<&Value> =
+        log["deeds"].as_array().expect("a list").iter().map(|deed| &deed["verb"]).collect();
+    assert_eq!(verbs, ["create-hub", "purge", "purged"]);
+    server.stop().await.expect("everything is on disk");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plan_does_what_was_looked_at_or_nothing_and_a_locked_cluster_knows_no_other_way() {
     let disk = SimDisk::new(1);
     let server = Server::start(config(), platform(&disk)).await.expect("it starts");

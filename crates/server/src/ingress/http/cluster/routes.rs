@@ -294,7 +294,10 @@ pub(in super::super) async fn move_leader(
         return Err(stays(why));
     }
     app.note("move-leader", &hub, format!("partition {number} to {}", node.name)).await?;
-    if !app.backend.move_leader(group, node.id).await? {
+    let has_moved = app.backend.move_leader(group, node.id).await?;
+    let outcome = if has_moved { "leader-moved" } else { "leader-stayed" };
+    app.note(outcome, &hub, format!("partition {number}")).await?;
+    if !has_moved {
         let why =
             format!("{} does not take over: it lacks too much of the log, or does not answer", node.name);
         return Err(stays(why));
