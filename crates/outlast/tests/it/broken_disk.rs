@@ -111,7 +111,7 @@ fn a_full_disk_stops_acceptance_loses_nothing_and_heals_when_there_is_room() {
 }
 
 /// Writes a file until there is no room.
-fn fill(path: &Path) {
+pub(crate) fn fill(path: &Path) {
     let mut file = File::create(path).expect("there is room for a name");
     let block = vec![0xff; 1 << 16];
     while file.write_all(&block).is_ok() {}

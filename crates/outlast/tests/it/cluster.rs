@@ -424,6 +424,9 @@ fn a_node_that_is_left_alone_says_so_soon_and_goes_on_when_another_is_back() {
     });
     let status = told.expect("it is said that nobody leads");
     assert_eq!(status["hubs"][1]["name"], "default", "{status}");
+    let stopped: Vec<&Value> =
+        status["degraded"].as_array().expect("a list").iter().map(|it| &it["because"]).collect();
+    assert_eq!(stopped, ["OL-5031", "OL-5032"], "{status}");
     cluster.nodes[0].start(&[]);
     cluster.has_leaders();
     cluster.has_kept();

@@ -1,5 +1,5 @@
 //! Three real nodes, each on a host with a network and a clock of its own: bad links, links cut one way, processes
-//! that stand still or are killed, clocks that jump, a disk that fails.
+//! that stand still or are killed, clocks that jump, a disk that fails or is full.
 //!
 //! `cargo xtask test namespaces` runs these where the kernel lets anybody make such hosts. What is judged is every
 //! order that was acknowledged (`tests/sdk/python/orders.py`). Not here: the hosts and what is between them (`wires`).
@@ -123,4 +123,26 @@ fn orders_go_on_when_the_disk_of_one_node_fails_to_sync() {
     cluster.start_again(0);
     shop.close();
     cluster.has_leaders();
+}
+
+#[test]
+fn orders_go_on_when_the_disk_of_one_node_is_full() {
+    let (_wires, mut cluster) = cluster(bad_weather());
+    cluster.stop(0);
+    let data = cluster.nodes[0].data.clone();
+    let small = "mv \"$1\" \"$1.old\" && mkdir \"$1\" && mount -t tmpfs -o size=512m,mode=700 none \"$1\" && cp -a \"$1.old/.\" \"$1\"";
+    Program::start(Command::new("sh").args(["-c", small, "sh"]).arg(&data)).succeeded();
+    cluster.start_again(0);
+    cluster.has_leaders();
+    let mut shop = Shop::open(&cluster, (1, 2));
+    shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
+    let ballast = data.join("ballast");
+    crate::broken_disk::fill(&ballast);
+    shop.close();
+    std::fs::remove_file(&ballast).expect("our own file can be removed");
+    // With room again it makes a majority with one other.
+    cluster.kill(1);
+    cluster.ask(2, &["instance", "start", "counts", "--id", "afterwards", "--input", "0"]);
+    cluster.kill(0);
+    Program::start(Command::new("umount").arg("--lazy").arg(&data)).succeeded();
 }

@@ -125,12 +125,20 @@ async fn hubs_go_on_for_longer_than_any_lease_while_the_catalog_stands_still() {
         member.serves(true).await;
         member.node.catalog.release().await;
     }
+    // The worker comes when the catalog is gone already.
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(work::work(Arc::clone(&hub), Arc::default()));
+    for member in &members {
+        tasks.spawn(work::tick(Arc::clone(&member.node)));
+    }
     let clock = &members[0].node.platform().clock;
     let (until, mut number) = (clock.monotonic() + LEASE * 3, 0);
     while clock.monotonic() < until {
         assert!(matches!(begin(&hub, &format!("order-{number}")).await, Reply::Started { .. }));
+        work::ends(&hub, &format!("order-{number}")).await;
         number += 1;
     }
+    tasks.shutdown().await;
     drop(hub);
     for member in members {
         member.end(&net).await;
