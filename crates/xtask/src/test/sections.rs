@@ -48,8 +48,9 @@ pub(super) const SECTIONS: &[Section] = &[
 const SEEDS: &str = "2000";
 /// For all of the simulation: whole clusters have what seeds and seeded bugs leave of it.
 const SIMULATION: Duration = Duration::from_secs(12 * 60);
-/// So many whole clusters run however long that takes: a slower machine or simulator does not check less.
-const CLUSTER_SEEDS: &str = "1000";
+/// So many whole clusters run however long that takes: four fifths of the 2,699 that two cores fit in, so that a
+/// slower machine or simulator checks hardly less.
+const CLUSTER_SEEDS: &str = "2160";
 /// Each mutant must be found within these.
 const MUTANT_SEEDS: &str = "2000";
 /// A section that hangs is ended after this, far over what it needs on two busy cores.
