@@ -1,5 +1,5 @@
-//! Feeds partitions: takes everything that waits, lets each touched partition step and settle, sends its
-//! records to the log first, then performs its effects.
+//! Feeds partitions: takes everything that waits, lets each touched partition step and settle, performs its
+//! effects, and gives the records of all of them to the log together.
 //!
 //! Nothing is decided here. A runner holds several partitions, in slots; they share nothing but whoever
 //! does its work: one thread at a time (`tray`). Not here: one partition and who waits for it (`resident`).
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use engine::time::Timestamp;
 
-use self::resident::{Resident, Rows, Waiter, Waits};
+use self::resident::{Company, Resident, Rows, Waiter, Waits};
 use super::address::Delivery;
 use super::clock::{AgreedTime, StampClock};
 use super::mailbox::Mailbox;
@@ -25,8 +25,7 @@ const TICK: Duration = Duration::from_millis(100);
 /// The same for groups that nobody uses. Where a leader is lost and its node is not, they miss it so much later.
 const SLOW_TICK: Duration = Duration::from_secs(1);
 
-/// What so many partitions have to say to other nodes leaves when all are done, in few writes: mostly it is that they
-/// are there.
+/// From so many partitions in a round on they are [`Company::Many`].
 const MANY: usize = 16;
 
 /// Some partitions, and when they want to be woken.
@@ -110,19 +109,22 @@ impl Runner {
                 touched.extend(self.tick(pace, now));
             }
         }
-        let (is_only, are_many) = (touched.len() == 1, touched.len() >= MANY);
+        let company = match touched.len() {
+            1 if mail.is_empty() => Company::Idle,
+            1 => Company::Alone,
+            ..MANY => Company::Few,
+            _ => Company::Many,
+        };
         for slot in &touched {
             let Some(resident) = self.residents.get_mut(slot) else { continue };
-            if resident.settle(now, (is_only && mail.is_empty(), !are_many)) {
+            if resident.settle(now, company) {
                 // A long cascade must not keep the others' timers and ticks waiting.
-                resident.settle(self.clock.now(), (false, true));
+                resident.settle(self.clock.now(), Company::Alone);
             }
         }
         for slot in touched {
             let Some(resident) = self.residents.get_mut(&slot) else { continue };
-            if are_many {
-                resident.speak();
-            }
+            resident.follow_up();
             self.waits.insert(slot, resident.waits);
         }
         self.wake_at = self.waits.values().filter_map(|waits| waits.wake_at).min();

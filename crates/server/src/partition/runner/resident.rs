@@ -39,6 +39,19 @@ pub(super) struct Waits {
     pub(super) pace: Pace,
 }
 
+/// With how many others a partition is settled in one round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Company {
+    /// None, and nothing else waits for this thread: it may write its records itself.
+    Idle,
+    /// None.
+    Alone,
+    /// Its records go to the log with theirs, see [`Resident::follow_up`]: one sync for the round.
+    Few,
+    /// And so does what it says to other replicas, in few writes: mostly it is that it is there.
+    Many,
+}
+
 #[derive(Debug)]
 pub(super) struct Resident {
     pub(super) partition: Partition,
@@ -50,6 +63,8 @@ pub(super) struct Resident {
     pub(super) rows: Rows,
     /// What a witness has for more of the log.
     room: Room,
+    /// Somebody waits for records that were not given to the log yet.
+    is_urgent: bool,
 }
 
 impl Resident {
@@ -63,6 +78,7 @@ impl Resident {
             waits: Waits { wake_at: None, pace: Pace::None },
             rows: Rows::Own,
             room: Room::Enough,
+            is_urgent: false,
         }
     }
 
@@ -73,11 +89,10 @@ impl Resident {
         ticket
     }
 
-    /// Ends a batch: records leave first, so that the disk works while effects are performed. Where nobody
-    /// else waits for this thread (`idle`), it writes them by itself, after the effects. True: they are
-    /// durable, and what follows from that is to be settled too.
-    /// What it has to say to other replicas waits for [`Self::speak`] unless it `speaks` now.
-    pub(super) fn settle(&mut self, now: Timestamp, (idle, speaks): (bool, bool)) -> bool {
+    /// Ends a batch. Records of a partition that is alone leave first, so that the disk works while effects are
+    /// performed; or it writes them by itself, after the effects. True: they are durable, and what follows from that is
+    /// to be settled too.
+    pub(super) fn settle(&mut self, now: Timestamp, company: Company) -> bool {
         let Self { partition, outside, outputs, waiters, .. } = self;
         partition.settle(now, outputs);
         outside.metrics.partitions.rows_read.inc_by(partition.take_rows_read());
@@ -91,14 +106,15 @@ impl Resident {
             outside.witness_has(room);
         }
         let urgent = outside.gather(outputs.log.drain(..), std::mem::take(&mut outputs.flush));
-        let writes = urgent && idle && outside.may_write(partition.persisted());
-        if urgent && !writes {
+        let writes = urgent && company == Company::Idle && outside.may_write(partition.persisted());
+        self.is_urgent = urgent && matches!(company, Company::Few | Company::Many);
+        if urgent && !writes && !self.is_urgent {
             outside.hand_over();
         }
         if let Some(store) = outputs.store.take() {
             outside.store(partition, store);
         }
-        if speaks {
+        if company != Company::Many {
             say(outside, outputs);
         }
         outside.carry(partition, outputs.behind.drain(..));
@@ -128,9 +144,14 @@ impl Resident {
         true
     }
 
-    /// Says to other replicas what was held back.
-    pub(super) fn speak(&mut self) {
-        say(&self.outside, &mut self.outputs);
+    /// Lets go of what waited for the end of the round.
+    pub(super) fn follow_up(&mut self) {
+        if std::mem::take(&mut self.is_urgent) {
+            self.outside.hand_over();
+        }
+        if !self.outputs.messages.is_empty() {
+            say(&self.outside, &mut self.outputs);
+        }
     }
 
     /// What is still waiting learns that nobody leads here any more.
