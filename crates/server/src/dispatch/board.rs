@@ -252,14 +252,13 @@ impl Board {
             }
             // A late answer to an earlier hand-out: the present one goes on.
             Ended::Refused if !answered => {}
-            // The answer was to something else than is offered now, such as a new instance of the
-            // same id whose offer was only noted.
-            Ended::Refused if item.again => {
-                (item.attempts, item.again) = (0, false);
-                item.state = State::Waiting;
+            // It may be a late one too, while the present answer is on its way and gets lost. Or something else is
+            // offered now, such as a new instance of the same id. Building it shows whether anything is left to do.
+            Ended::Refused => {
+                item.attempts = if std::mem::take(&mut item.again) { 0 } else { item.attempts };
+                (item.state, item.keeper) = (State::Waiting, None);
                 self.place(id, End::Front);
             }
-            Ended::Refused => self.remove(id),
         }
     }
 

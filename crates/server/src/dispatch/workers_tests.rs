@@ -309,3 +309,15 @@ fn a_worker_has_its_slot_again_when_another_node_leads_what_it_works_for() {
     table.board.led_elsewhere(HOME);
     assert_eq!(table.works(), [turn("stays")]);
 }
+
+#[test]
+fn a_late_answer_that_is_refused_does_not_take_the_work_along_whose_own_answer_gets_lost() {
+    let mut table = Table::new();
+    table.worker(1, 0);
+    table.offer(&turn("a"));
+    let present = table.one();
+    table.board.answered(present.hand_out, &present.work, epoch(1));
+    table.board.ended(&turn("a"), Ended::Refused);
+    table.board.unanswered(present.hand_out, &present.work);
+    assert_eq!(table.one().attempt, 2);
+}
