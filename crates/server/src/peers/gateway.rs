@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
 use engine::id::{HubId, InstanceId, NodeId, PartitionId};
+use engine::partition::effect::{Refusal, Reply};
 use platform::entropy::Entropy;
 use prometheus_client::metrics::gauge::Gauge;
 
@@ -528,7 +529,8 @@ fn short(said: Bytes, or: impl Fn(Unavailable) -> Bytes) -> Bytes {
 
 impl Tells<Outcome> for Caller {
     fn tell(mut self: Box<Self>, outcome: Result<Outcome, Unavailable>) {
-        if outcome.is_err() {
+        // Its large texts may be brought again, or its gateway may give up, and nobody would hear of that.
+        if matches!(outcome, Err(_) | Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing)))) {
             self.unanswered();
         }
         self.say(short(calls::outcome(&outcome), |why| calls::outcome(&Err(why))));

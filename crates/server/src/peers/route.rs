@@ -27,6 +27,8 @@ use crate::partition::messages::{Answer, Event, Outcome, Question, Request, Unav
 
 /// A lost leader is missed after two seconds at most, and then another is elected.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
+/// For so long an item that was given back waits until its leader is heard.
+const KEPT_BACK_MAX: Duration = Duration::from_secs(60 * 60);
 /// Before somebody is asked again who said that he does not lead.
 const AGAIN: Duration = Duration::from_millis(50);
 
@@ -371,11 +373,26 @@ impl Route {
     }
 
     fn send_back(&self, fill: impl FnOnce(frame::GivenBack) -> frame::GivenBack) -> bool {
-        let Some(node) = self.is_at() else { return false };
-        let back = fill(frame::GivenBack { hub: self.key.0.0, ..frame::GivenBack::default() });
+        let back = || fill(frame::GivenBack { hub: self.key.0.0, ..frame::GivenBack::default() });
+        let Some(node) = self.is_at() else {
+            if !self.is_led() && !self.gateway.is_alone() {
+                self.send_back_later(back());
+            }
+            return false;
+        };
         // It is gone with the session at the most, and with that the item is handed out again.
-        self.gateway.send(node, frame::Kind::GivenBack(back));
+        self.gateway.send(node, frame::Kind::GivenBack(back()));
         true
+    }
+
+    /// Whoever handed the item out may lead all the same, unheard by this node, and still hear its worker by another.
+    fn send_back_later(&self, back: frame::GivenBack) {
+        let (route, Ok(runtime)) = (self.clone(), tokio::runtime::Handle::try_current()) else { return };
+        runtime.spawn(async move {
+            if let (Ok(()), Some(node)) = (route.leads_within(KEPT_BACK_MAX).await, route.is_at()) {
+                route.gateway.send(node, frame::Kind::GivenBack(back));
+            }
+        });
     }
 
     fn empty_call(&self) -> frame::Call {

@@ -3,11 +3,15 @@
 //! Node 1 has all replicas, node 2 none. Not here: several nodes that lead.
 
 use engine::id::{NodeId, PartitionId};
+use engine::partition::command::{Command, CompleteActivity};
+use engine::partition::effect::{Refusal, Reply};
 
 use super::*;
-use crate::node::HubError;
-use crate::partition::messages::Unavailable;
+use crate::dispatch::Work;
+use crate::node::{HubError, payloads};
+use crate::partition::messages::{self, Outcome, Unavailable};
 use crate::peers::gateway::Gateway;
+use crate::peers::route::Answered;
 use crate::queued::{self, Ended, Standing};
 use crate::testing::cable::Cable;
 
@@ -41,6 +45,24 @@ impl Two {
 
     fn cut(&self) {
         self.cable.cut(LEADER, GATEWAY);
+    }
+
+    /// Waits for an item that is handed out after a pause.
+    async fn again<T>(&self, item: impl Future<Output = T>) -> T {
+        let (node, mut often) = (&self.leader.node, tokio::time::interval(Duration::from_millis(20)));
+        let ticks = async {
+            for _ in 0..3_000 {
+                often.tick().await;
+                node.open_hub_list()
+                    .iter()
+                    .for_each(|hub| hub.dispatch().tick(node.platform().clock.monotonic()));
+            }
+        };
+        tokio::select! {
+            biased;
+            item = item => item,
+            () = ticks => panic!("it is not handed out again"),
+        }
     }
 
     async fn stop(self) {
@@ -138,6 +160,52 @@ async fn items_of_a_gateways_worker_are_handed_out_again_when_its_session_ends()
     assert_eq!(turn.new_events.len(), 2, "one result: {late:?}");
     worker.answer(&token, vec![done("1")]).await.expect("accepted");
     assert_eq!(ends(&two.gateway, "a").await.output.as_deref(), Some("1"));
+    two.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_is_given_back_through_a_node_that_hears_no_leader_is_handed_out_again_when_it_does() {
+    let two = Two::new().await;
+    let mut worker = two.leader.worker(everything()).await;
+    two.gateway.start("a", "hello").await;
+    let (_, token) = worker.turn().await;
+    let hub = two.gateway.node.hub("default").await.expect("a hub");
+    let token = hub.dispatch().token(&token).expect("one of ours");
+    let route = hub.route(token.partition).expect("a partition");
+    two.cut();
+    while route.is_led() {
+        tokio::task::yield_now().await;
+    }
+    hub.abandoned(&token);
+    two.mend();
+    let (_, token) = two.again(worker.turn()).await;
+    worker.answer(&token, vec![done("1")]).await.expect("accepted");
+    drop((hub, route));
+    two.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_whose_large_text_never_arrives_is_asked_for_again() {
+    let two = Two::new().await;
+    let mut worker = two.gateway.worker(everything()).await;
+    two.gateway.start("a", "hello").await;
+    let (_, token) = worker.turn().await;
+    worker.answer(&token, vec![task("greet")]).await.expect("accepted");
+    let hub = two.gateway.node.hub("default").await.expect("a hub");
+    let token = hub.dispatch().token(&worker.activity().await.1).expect("one of ours");
+    let Work::Activity { key: activity } = token.work() else { panic!("{token:?} is no activity's") };
+    let (epoch, execution, result) =
+        (token.token_epoch(), token.execution.clone(), Some("x".repeat(100_000)));
+    let outcome = CompleteActivity { activity, epoch, execution, result, ..CompleteActivity::default() };
+    let mut command = Command::CompleteActivity(outcome);
+    assert_eq!(payloads::take_out(&mut command, payloads::Apart::default()).len(), 1);
+    let answered = Some(Answered { dispatch: hub.dispatch(), token: &token });
+    let route = hub.route(token.partition).expect("a partition");
+    let told = route.ask(hub.admission(), messages::Request::Partition(command), answered).await;
+    assert!(matches!(told, Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing)))), "{told:?}");
+    let (_, token) = two.again(worker.activity()).await;
+    worker.answer_activity(&token, "1").await.expect("accepted");
+    drop((hub, route));
     two.stop().await;
 }
 
