@@ -104,6 +104,11 @@ impl Gate {
     pub(super) fn led_by(&self, partition: PartitionId, node: NodeId) -> Vec<Out> {
         let mut inside = self.lock();
         let mut gone = Vec::new();
+        inside.waiting.retain(|item| {
+            let forgotten = item.out.filter(|out| item.from != node && out.partition == partition);
+            gone.extend(forgotten);
+            forgotten.is_none()
+        });
         for outs in inside.out.iter_mut().filter(|(from, _)| **from != node).map(|(_, outs)| outs) {
             for kind in Kind::ALL {
                 let outs = outs.of_mut(kind);
@@ -273,6 +278,15 @@ mod tests {
         assert_eq!(gate.led_by(PartitionId(0), HERE), [], "it still does");
         assert_eq!(next(&gate), None);
         assert_eq!(gate.led_by(PartitionId(0), THERE), [Out::from(&token(1, 0))]);
+        assert_eq!(next(&gate), Some(2));
+    }
+
+    #[test]
+    fn what_waits_for_a_partition_goes_when_another_node_leads_it() {
+        let gate = Gate::new(slots(1));
+        arrives(&gate, THERE, &token(1, 0));
+        assert_eq!(gate.led_by(PartitionId(0), HERE), [Out::from(&token(1, 0))]);
+        arrives(&gate, HERE, &token(2, 0));
         assert_eq!(next(&gate), Some(2));
     }
 
