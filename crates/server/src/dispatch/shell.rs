@@ -577,6 +577,11 @@ pub struct Slots {
 }
 
 impl Slots {
+    /// Whether their worker is handed work: not if dispatch was closed when it came, or has been since.
+    pub fn are_served(&self) -> bool {
+        self.dispatch.lock().routes.contains_key(&self.id)
+    }
+
     /// It has so many from now on, at most as many as it was connected with, or is allowed.
     pub fn set(&self, slots: PerKind<u32>) {
         self.dispatch.change(|board| board.resize(self.id, slots));

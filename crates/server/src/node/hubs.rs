@@ -459,7 +459,7 @@ impl Node {
         let closed = self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).remove(&view.id);
         let hub = match closed {
             Some(hub) => {
-                hub.links.dispatch.reopen();
+                self.gateway().reopen_hub(&hub);
                 hub
             }
             None => self.made(view),

@@ -185,6 +185,12 @@ impl Gateway {
         self.served.write().unwrap_or_else(PoisonError::into_inner).hubs.insert(hub.id(), hub);
     }
 
+    /// A hub that was closed takes workers again, those of other nodes too.
+    pub(crate) fn reopen_hub(&self, hub: &Hub) {
+        hub.dispatch().reopen();
+        self.desk.reopened(hub, &self.post);
+    }
+
     /// Others may not ask a hub through this node any more.
     pub(crate) fn close_hub(&self, hub: HubId) {
         self.served.write().unwrap_or_else(PoisonError::into_inner).hubs.remove(&hub);

@@ -55,7 +55,8 @@ struct Near {
 /// A worker that is connected to another node. Dropped, its stream ends.
 #[derive(Debug)]
 struct Far {
-    hub: HubId,
+    /// What its node has said last.
+    told: frame::Worker,
     slots: Slots,
     pump: AbortHandle,
 }
@@ -197,43 +198,62 @@ impl Desk {
 
     /// A worker of another node, or its new share.
     pub(super) fn far_worker(&self, from: NodeId, hub: &Hub, told: frame::Worker, post: &Arc<Post>) {
-        let key = (from, told.worker);
-        let slots = PerKind { turns: told.turns, activities: told.activities, batches: told.batches };
+        connect_far(&mut self.far(), (from, told), hub, post);
+    }
+
+    /// A hub is open again: workers that came through nodes which had opened it sooner were turned away.
+    pub(super) fn reopened(&self, hub: &Hub, post: &Arc<Post>) {
         let mut far = self.far();
-        if let Some(known) = far.get(&key).filter(|known| !known.pump.is_finished() && known.hub == hub.id())
-        {
-            return known.slots.set(slots);
-        }
-        let filter = calls::read_filter(told.filter);
-        let Ok(filter) = filter.inspect_err(|why| tracing::warn!(%from, %why, "a worker's filter")) else {
-            return;
-        };
-        if hub.dispatch().workers() >= WORKERS_MAX {
-            return tracing::warn!(%from, hub = hub.name(), "too many workers");
-        }
-        let asked = |slots: u32| i32::try_from(slots).unwrap_or(i32::MAX);
-        let slots = PerKind {
-            turns: asked(slots.turns),
-            activities: asked(slots.activities),
-            batches: asked(slots.batches),
-        };
-        let at_once = if told.at_once == 0 { u32::MAX } else { told.at_once };
-        let past = match (told.streams_past, told.keeps_code) {
-            (true, true) => Past::Kept,
-            (true, false) => Past::Streamed,
-            (false, _) => Past::Inline,
-        };
-        let (site, app) = (told.site.unwrap_or_default(), told.app);
-        let stream = hub.dispatch().connect_far(Worker { filter, slots, at_once, past, site, app }, from);
-        let slots = stream.slots();
-        let pump = tokio::spawn(pump(stream, Arc::clone(post), key)).abort_handle();
-        far.insert(key, Far { hub: hub.id(), slots, pump });
+        let of_hub = far.iter().filter(|(_, known)| known.told.hub == hub.id().0);
+        let of_hub: Vec<_> = of_hub.map(|((from, _), known)| (*from, known.told.clone())).collect();
+        of_hub.into_iter().for_each(|(from, told)| connect_far(&mut far, (from, told), hub, post));
     }
 
     /// A worker of another node has gone.
     pub(super) fn far_gone(&self, from: NodeId, worker: u64) {
         self.far().remove(&(from, worker));
     }
+}
+
+/// See [`Desk::far_worker`].
+fn connect_far(
+    far: &mut BTreeMap<(NodeId, u64), Far>,
+    (from, told): (NodeId, frame::Worker),
+    hub: &Hub,
+    post: &Arc<Post>,
+) {
+    let key = (from, told.worker);
+    let slots = PerKind { turns: told.turns, activities: told.activities, batches: told.batches };
+    if let Some(known) =
+        far.get_mut(&key).filter(|known| known.slots.are_served() && known.told.hub == told.hub)
+    {
+        known.told = told;
+        return known.slots.set(slots);
+    }
+    let filter = calls::read_filter(told.filter.clone());
+    let Ok(filter) = filter.inspect_err(|why| tracing::warn!(%from, %why, "a worker's filter")) else {
+        return;
+    };
+    if hub.dispatch().workers() >= WORKERS_MAX {
+        return tracing::warn!(%from, hub = hub.name(), "too many workers");
+    }
+    let asked = |slots: u32| i32::try_from(slots).unwrap_or(i32::MAX);
+    let slots = PerKind {
+        turns: asked(slots.turns),
+        activities: asked(slots.activities),
+        batches: asked(slots.batches),
+    };
+    let at_once = if told.at_once == 0 { u32::MAX } else { told.at_once };
+    let past = match (told.streams_past, told.keeps_code) {
+        (true, true) => Past::Kept,
+        (true, false) => Past::Streamed,
+        (false, _) => Past::Inline,
+    };
+    let (site, app) = (told.site.clone().unwrap_or_default(), told.app.clone());
+    let stream = hub.dispatch().connect_far(Worker { filter, slots, at_once, past, site, app }, from);
+    let slots = stream.slots();
+    let pump = tokio::spawn(pump(stream, Arc::clone(post), key)).abort_handle();
+    far.insert(key, Far { told, slots, pump });
 }
 
 /// Sends a worker's items to its node until it goes.

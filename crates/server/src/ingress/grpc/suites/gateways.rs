@@ -210,6 +210,20 @@ async fn an_answer_whose_large_text_never_arrives_is_asked_for_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_that_came_while_the_leader_had_its_hub_closed_has_work_when_it_is_open() {
+    let two = Two::new().await;
+    let hub = two.leader.node.hub("default").await.expect("a hub");
+    hub.dispatch().close();
+    let mut worker = two.gateway.worker(everything()).await;
+    two.gateway.start("a", "hello").await;
+    two.leader.node.gateway().reopen_hub(&hub);
+    let (_, token) = two.again(worker.turn()).await;
+    worker.answer(&token, vec![done("1")]).await.expect("accepted");
+    drop(hub);
+    two.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_whose_session_ends_are_made_again_and_count_once() {
     let two = Two::new().await;
     let mut worker = two.gateway.worker(everything()).await;
