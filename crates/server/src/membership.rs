@@ -61,6 +61,10 @@ impl Carrier for Late {
         self.0.get().is_some_and(|sessions| sessions.send(to, lane, frame))
     }
 
+    fn cut(&self, node: NodeId) {
+        self.0.get().inspect(|sessions| sessions.cut(node));
+    }
+
     fn refuse(&self, peers: BTreeSet<Peer>) {
         if let Some(sessions) = self.0.get() {
             sessions.refuse(peers);

@@ -33,6 +33,8 @@ pub trait Carrier: Send + Sync + std::fmt::Debug {
     /// Queues a frame and never blocks; `false`: there is no session, or its queue is full, and the
     /// frame is gone.
     fn send(&self, to: NodeId, lane: Lane, frame: Frame) -> bool;
+    /// Ends the session with a node, if there is one; another may begin.
+    fn cut(&self, _node: NodeId) {}
     /// Has no session with these processes from now on, in place of those that were named before.
     fn refuse(&self, _peers: BTreeSet<Peer>) {}
 }
@@ -67,6 +69,11 @@ impl Links {
     /// Whether there may be anybody to speak to.
     pub fn are_some(&self) -> bool {
         self.0.is_some()
+    }
+
+    /// See [`Carrier::cut`].
+    pub fn cut(&self, node: NodeId) {
+        self.0.iter().for_each(|carrier| carrier.cut(node));
     }
 
     /// See [`Carrier::refuse`].

@@ -14,8 +14,8 @@ use super::links::{Lane, Links};
 use super::net::wire::FRAME_BYTES_MAX;
 use crate::observe::codes;
 
-/// Frames kept for one node, and their bytes. A node that is so far behind loses what comes on top, and
-/// with it the time that somebody waits for it.
+/// Frames kept for one node, and their bytes. The session with a node that is so far behind is ended: both make up
+/// for all that was lost with a session, and for nothing else.
 const KEPT_MAX: usize = 65_536;
 const KEPT_BYTES_MAX: usize = 64 << 20;
 
@@ -104,7 +104,9 @@ impl Post {
             return;
         }
         if !queue.push(kind, bytes) {
-            return tracing::warn!(code = codes::OVERLOADED.id, %to, "another node is far behind; a frame is lost");
+            tracing::warn!(code = codes::OVERLOADED.id, %to, "another node is far behind; its session is ended");
+            kept.remove(&to);
+            return self.links.cut(to);
         }
         self.keeps.store(true, Ordering::Relaxed);
     }
@@ -136,9 +138,9 @@ mod tests {
     use crate::peers::frame::{Frame, Work, WorkerGone};
     use crate::peers::links::Carrier;
 
-    /// Takes so many frames more.
+    /// Takes so many frames more; and whether it was cut.
     #[derive(Debug, Default)]
-    struct Narrow(Mutex<(usize, Vec<u64>)>);
+    struct Narrow(Mutex<(usize, Vec<u64>)>, AtomicBool);
 
     impl Narrow {
         fn room(&self, frames: usize) {
@@ -151,6 +153,10 @@ mod tests {
     }
 
     impl Carrier for Narrow {
+        fn cut(&self, _node: NodeId) {
+            self.1.store(true, Ordering::Relaxed);
+        }
+
         fn send(&self, _to: NodeId, _lane: Lane, frame: Frame) -> bool {
             let mut inside = self.0.lock().expect("no panic");
             let (true, Some(Kind::WorkerGone(gone))) = (inside.0 > 0, frame.kind) else { return false };
@@ -158,6 +164,18 @@ mod tests {
             inside.1.push(gone.worker);
             true
         }
+    }
+
+    #[test]
+    fn a_session_ends_before_a_frame_is_lost() {
+        let narrow = Arc::new(Narrow::default());
+        let post = Post::new(Links::new(Arc::<Narrow>::clone(&narrow)));
+        post.connected(NodeId(2));
+        let sent = (0..).take(2 * KEPT_MAX).position(|worker| {
+            post.send(NodeId(2), Kind::WorkerGone(WorkerGone { worker }));
+            narrow.1.load(Ordering::Relaxed)
+        });
+        assert_eq!(sent, Some(KEPT_MAX));
     }
 
     #[test]

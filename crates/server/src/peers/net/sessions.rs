@@ -181,6 +181,10 @@ impl Carrier for Sessions {
         self.shared.table.send(to, lane, frame)
     }
 
+    fn cut(&self, node: NodeId) {
+        self.shared.table.cut(node);
+    }
+
     fn refuse(&self, peers: BTreeSet<Peer>) {
         self.shared.table.refuse(peers);
     }
