@@ -12,6 +12,7 @@ use storage::tables::{Batch, Durability, Tables};
 
 use crate::observe::metrics::LogMetrics;
 use crate::partition::address::Address;
+use crate::partition::core::Halt;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
 
@@ -67,7 +68,7 @@ pub fn run(mailbox: &Mailbox<Job>, metrics: &LogMetrics, (clock, calm): (&dyn Cl
                         }
                         Err(error) => {
                             tracing::error!(code = error.code(), %error, "a checkpoint failed");
-                            Event::Failed { why: error.to_string() }
+                            Event::from(&Halt::Tables(error))
                         }
                     };
                     owner.send(event);

@@ -304,11 +304,7 @@ impl Outside {
             Ok(None) => grant.nothing(),
             Err(halt) => {
                 grant.nothing();
-                let why = halt.to_string();
-                self.address.send(match halt.is_damage() {
-                    true => Event::Damaged { why },
-                    false => Event::Failed { why },
-                });
+                self.address.send(Event::from(&halt));
             }
         }
     }

@@ -15,7 +15,7 @@ use storage::tables::Tables;
 use storage::tables::copy::Rows;
 
 use super::core::{Halt, Partition, Storing};
-use super::messages::{Outputs, StoreOutput};
+use super::messages::{Event, Outputs, StoreOutput};
 use super::mutants;
 use super::overlay::Overlay;
 
@@ -148,5 +148,13 @@ impl Partition {
         }
         outputs.replaced = Some(id.index);
         Ok(())
+    }
+}
+
+/// What a partition is told of trouble that somebody met outside of its step.
+impl From<&Halt> for Event {
+    fn from(halt: &Halt) -> Self {
+        let why = halt.to_string();
+        if halt.is_damage() { Self::Damaged { why } } else { Self::Failed { why } }
     }
 }

@@ -40,7 +40,8 @@ pub struct Tables {
     pub(super) path: PathBuf,
     pub(super) options: Options,
     /// The first failed write or sync. Invariant: once set, nothing is read or written any more.
-    poison: Mutex<Option<String>>,
+    /// What has ended them, and whether that was damage.
+    poison: Mutex<Option<(String, bool)>>,
 }
 
 impl fmt::Debug for Tables {
@@ -290,12 +291,14 @@ impl Tables {
 
     pub(super) fn poison(&self, error: &Error) {
         let mut poison = self.poison.lock().unwrap_or_else(PoisonError::into_inner);
-        poison.get_or_insert_with(|| error.to_string());
+        poison.get_or_insert_with(|| (error.to_string(), matches!(error, Error::CorruptTable { .. })));
     }
 
     pub(super) fn guarded<T>(&self, work: impl FnOnce() -> Result<T, Trouble>) -> Result<T, Error> {
-        if let Some(why) = &*self.poison.lock().unwrap_or_else(PoisonError::into_inner) {
-            return Err(Error::Poisoned { why: why.clone() });
+        match &*self.poison.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some((why, true)) => return Err(self.error(Trouble::Rot(None, format!("found before: {why}")))),
+            Some((why, false)) => return Err(Error::Poisoned { why: why.clone() }),
+            None => {}
         }
         match catch_unwind(AssertUnwindSafe(work)) {
             Ok(outcome) => outcome.map_err(|trouble| self.error(trouble)),
