@@ -342,6 +342,7 @@ impl Outside {
             %why,
             "a partition has halted"
         );
+        self.seat.halted();
         self.metrics.partitions.halted.inc();
     }
 }

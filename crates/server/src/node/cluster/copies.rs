@@ -18,6 +18,7 @@ use storage::tables::copy::{Copy, Rows, Totals};
 use super::seats::Seats;
 use crate::observe::codes;
 use crate::partition::address::Address;
+use crate::partition::core::Halt;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
 use crate::partition::replica::Seat;
@@ -71,6 +72,19 @@ pub struct Send {
     pub rows: Rows,
     /// Who took part as of the rows' position.
     pub members: Membership,
+}
+
+impl Send {
+    /// The rows are damaged where the partition itself may never read. Another voter is to lead, and has them copied;
+    /// this one is replaced after that. It does not halt: its vote may be needed until then, and no bad row is used.
+    fn make_way(&self, seats: &Seats) {
+        self.seat.damaged();
+        let others =
+            self.members.voters.iter().map(|voter| voter.0).filter(|it| *it != self.seat.key.replica);
+        if let Some((_, address)) = seats.get(self.seat.hub, self.seat.partition) {
+            address.send(Event::HandOver { to: others.collect() });
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -173,8 +187,10 @@ impl Copies {
                     sending.ahead.push_back(part);
                 }
                 Err(error) => {
-                    // The partition meets the damage when it reads the row itself, and halts.
                     tracing::error!(code = error.code(), %error, "rows cannot be read for another replica");
+                    if Halt::Tables(error).is_damage() {
+                        sending.send.make_way(&self.seats);
+                    }
                     return self.end(copy);
                 }
             }

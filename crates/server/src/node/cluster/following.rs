@@ -232,6 +232,7 @@ impl Node {
                     member.release().await;
                 }
                 self.seats.remove(seat.hub, seat.partition);
+                self.metrics.partitions.halted.dec_by(seat.has_halted().into());
                 if seat.is_damaged() {
                     self.put_aside((seat.hub, seat.partition), seat.key);
                 } else {

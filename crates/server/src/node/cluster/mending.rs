@@ -37,6 +37,7 @@ impl Node {
                 self.give_up(layout, place, key, &members).await;
             } else if has_left(&members, key.replica) {
                 self.put_aside(place, key);
+                self.metrics.partitions.halted.dec();
             }
         }
     }
@@ -75,7 +76,6 @@ impl Node {
         }
         self.forget(&[key]);
         self.hearing.mended(place);
-        self.metrics.partitions.halted.dec();
     }
 }
 

@@ -40,6 +40,7 @@ pub struct Seat {
     /// Rows that were brought lie beside this replica's, and the log has not decided about them yet.
     brought: AtomicBool,
     damaged: AtomicBool,
+    halted: AtomicBool,
     /// Who should take part, as the replica was told last.
     wanted: Mutex<MembersWanted>,
 }
@@ -64,6 +65,7 @@ impl Seat {
             carried: Mutex::default(),
             brought: AtomicBool::new(false),
             damaged: AtomicBool::new(false),
+            halted: AtomicBool::new(false),
             wanted: Mutex::default(),
         }
     }
@@ -137,7 +139,17 @@ impl Seat {
         self.carried.lock().unwrap_or_else(PoisonError::into_inner).remove(&to);
     }
 
-    /// The replica has halted, since what it holds is damaged.
+    /// The replica has halted, and is counted among those.
+    pub fn halted(&self) {
+        self.halted.store(true, Ordering::Release);
+    }
+
+    /// Whether that is so.
+    pub fn has_halted(&self) -> bool {
+        self.halted.load(Ordering::Acquire)
+    }
+
+    /// What the replica holds is damaged.
     pub fn damaged(&self) {
         self.damaged.store(true, Ordering::Release);
     }
