@@ -301,9 +301,7 @@ impl Node {
             self.metrics.forget_hub(&hub.name);
         }
         self.gateway().forget_hub(id);
-        let mut groups: Vec<GroupKey> = self.seats.take_hub(id).iter().map(|seat| seat.key).collect();
-        groups.extend(self.recovered_of(|(hub, _)| hub == id));
-        self.forget(&groups);
+        self.forget_replicas(id);
         self.hub_changes.send_modify(|count| *count += 1);
     }
 
@@ -319,7 +317,8 @@ impl Node {
         let closed: Vec<HubId> =
             self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).keys().copied().collect();
         let recovered = self.recovered_of(|_| true).into_iter().map(|key| place_of(key).0);
-        open.chain(closed).chain(recovered).filter(|hub| *hub != CATALOG).collect()
+        let unopened = self.hearing.unopened().into_iter().map(|((hub, _), ..)| hub);
+        open.chain(closed).chain(recovered).chain(unopened).filter(|hub| *hub != CATALOG).collect()
     }
 
     async fn change_catalog(&self, name: &str, command: catalog::Command) -> Result<(), HubError> {
@@ -415,8 +414,7 @@ impl Node {
         let views = self.hubs().await.map_err(StartError::Catalog)?;
         // A stop may have come between a hub's removal and that of its data.
         let known: BTreeSet<HubId> = views.iter().map(|view| view.id).chain([CATALOG]).collect();
-        let orphans = self.recovered_of(|(hub, _)| !known.contains(&hub));
-        self.forget(&orphans);
+        self.hubs_here().difference(&known).for_each(|gone| self.forget_replicas(*gone));
         for view in views {
             if view.deleted.is_none() {
                 self.open_hub(&view).await?;

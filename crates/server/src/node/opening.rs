@@ -14,6 +14,7 @@ use engine::partition::effect::Durability;
 use replication::{Group, ReplicaId};
 use storage::GroupKey;
 
+use super::cluster::Broken;
 use super::{Member, Node, StartError, store_writer};
 use crate::node::cluster::serving::Serving;
 use crate::observe::codes;
@@ -79,7 +80,7 @@ impl Node {
     pub(super) fn leave_closed(&self, damaged: &BTreeMap<GroupKey, storage::Damage>) {
         for (group, damage) in damaged {
             let (hub, partition) = place_of(*group);
-            self.hearing.broke((hub, partition), Some(*group));
+            self.hearing.broke((hub, partition), Broken::Damaged(*group));
             self.metrics.partitions.halted.inc();
             let at = format!("{} at {}", damage.file.display(), damage.offset);
             stays_closed(
@@ -114,8 +115,8 @@ impl Node {
                 // Nothing is wrong with it, and the next who asks tries again.
                 return;
             }
-            let damaged = halt.is_damage().then(|| group_key(hub, partition, seated.replica));
-            self.hearing.broke((hub, partition), damaged);
+            let why = if halt.is_damage() { Broken::Damaged } else { Broken::Failed };
+            self.hearing.broke((hub, partition), why(group_key(hub, partition, seated.replica)));
             self.metrics.partitions.halted.inc();
         })
     }

@@ -40,8 +40,19 @@ pub(crate) struct Hearing {
     heard: Mutex<Heard>,
     /// What is on disk of what the catalog says.
     pub(super) on_disk: Mutex<OnDisk>,
-    /// Partitions whose replica here did not open, and which it is where that is because of damage.
-    broken: Mutex<BTreeMap<(HubId, PartitionId), Option<GroupKey>>>,
+    /// Partitions whose replica here is closed.
+    broken: Mutex<BTreeMap<(HubId, PartitionId), Broken>>,
+}
+
+/// Why a partition's replica here is closed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Broken {
+    /// It would not open another time either.
+    Damaged(GroupKey),
+    /// It did not open, and may at the next start.
+    Failed(GroupKey),
+    /// The partition's history is over.
+    Over,
 }
 
 /// Who is there.
@@ -86,15 +97,20 @@ impl Hearing {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A partition's replica here did not open; `damaged`: which it is, where it would not another time.
-    pub(crate) fn broke(&self, place: (HubId, PartitionId), damaged: Option<GroupKey>) {
-        self.broken.lock().unwrap_or_else(PoisonError::into_inner).insert(place, damaged);
+    /// A partition's replica here is closed, and stays so.
+    pub(crate) fn broke(&self, place: (HubId, PartitionId), why: Broken) {
+        self.broken.lock().unwrap_or_else(PoisonError::into_inner).insert(place, why);
     }
 
-    /// Replicas that are damaged and did not open.
-    pub(crate) fn damaged(&self) -> Vec<((HubId, PartitionId), GroupKey)> {
+    /// Replicas that did not open, and whether each is damaged.
+    pub(crate) fn unopened(&self) -> Vec<((HubId, PartitionId), GroupKey, bool)> {
         let broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
-        broken.iter().filter_map(|(place, damaged)| Some((*place, (*damaged)?))).collect()
+        let unopened = broken.iter().filter_map(|(place, why)| match why {
+            Broken::Damaged(key) => Some((*place, *key, true)),
+            Broken::Failed(key) => Some((*place, *key, false)),
+            Broken::Over => None,
+        });
+        unopened.collect()
     }
 
     /// The partition can have a replica here again.

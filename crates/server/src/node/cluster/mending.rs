@@ -21,25 +21,42 @@ use crate::observe::codes;
 const OTHERS_MIN: usize = 2;
 
 impl Node {
-    /// One step for each damaged replica of this node. One that is open leaves like any that is placed
-    /// elsewhere.
+    /// One step for each replica of this node that is damaged or did not open. One that is open leaves like any that is
+    /// placed elsewhere; one that is not damaged waits for the next start, or for a person who has it replaced.
     pub(super) async fn mend(&self, layout: &Layout) {
         let open = self.seats.all().into_iter().map(|(seat, _)| seat).filter(|seat| seat.is_damaged());
-        let open = open.map(|seat| ((seat.hub, seat.partition), seat.key, true));
-        let closed = self.hearing.damaged().into_iter().map(|(place, key)| (place, key, false));
+        let open = open.map(|seat| ((seat.hub, seat.partition), seat.key, (true, true)));
+        let closed = self.hearing.unopened().into_iter().map(|(place, key, bad)| (place, key, (false, bad)));
         // Whoever leads can say who takes part. All are asked at once: where nobody leads, nobody else waits for it.
-        let asked = open.chain(closed).map(async |(place, key, is_open)| {
+        let asked = open.chain(closed).map(async |(place, key, how)| {
             let members = tokio::time::timeout(MEMBERS_WAIT, self.members(place.0, place.1)).await;
-            Some((place, key, is_open, members.ok()?.ok()?))
+            Some((place, key, how, members.ok()?.ok()?))
         });
-        for (place, key, is_open, members) in join_all(asked).await.into_iter().flatten() {
-            if is_open || stays(layout, place, key.replica) {
+        for (place, key, (is_open, is_damaged), members) in join_all(asked).await.into_iter().flatten() {
+            let stays = is_open || stays(layout, place, key.replica);
+            if stays && is_damaged {
                 self.give_up(layout, place, key, &members).await;
-            } else if has_left(&members, key.replica) {
+            } else if !stays && has_left(&members, key.replica) {
                 self.put_aside(place, key);
                 self.metrics.partitions.halted.dec();
             }
         }
+    }
+
+    /// A hub is no more, nor are its replicas that are open or never were. The log frees no segment while it has one
+    /// that is damaged.
+    pub(in crate::node) fn forget_replicas(&self, hub: HubId) {
+        let seats = self.seats.take_hub(hub);
+        let mut groups: Vec<GroupKey> = seats.iter().map(|seat| seat.key).collect();
+        let mut halted = seats.iter().filter(|seat| seat.has_halted()).count();
+        groups.extend(self.recovered_of(|(of, _)| of == hub));
+        for (place, key, _) in self.hearing.unopened().into_iter().filter(|(place, ..)| place.0 == hub) {
+            self.hearing.mended(place);
+            groups.extend(Some(key).filter(|key| !groups.contains(key)));
+            halted += 1;
+        }
+        self.forget(&groups);
+        self.metrics.partitions.halted.dec_by(i64::try_from(halted).unwrap_or(0));
     }
 
     async fn give_up(

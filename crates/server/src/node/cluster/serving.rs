@@ -353,7 +353,7 @@ impl Node {
             }
             let (hub, partition, code) = (group.0.0, group.1.0, codes::HISTORY_OVER.id);
             tracing::error!(code, hub, partition, "the history of a replica is over; it is closed");
-            self.hearing.broke(group, None);
+            self.hearing.broke(group, super::Broken::Over);
             if let Ok(member) = self.member_of(seat.hub, seat.partition) {
                 member.release().await;
             }

@@ -164,3 +164,28 @@ async fn a_node_that_comes_back_with_an_older_disk_has_everything_again() {
     }
     net.cable.unplug();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_did_not_open_goes_with_its_hub() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    for number in 0..8 {
+        assert!(matches!(
+            begin(&*first.hub().await, &format!("order-{number}")).await,
+            Reply::Started { .. }
+        ));
+    }
+    let disk = first.end(&net).await;
+    let file = Path::new("/data/tables/hub-1-partition-0.redb");
+    assert!(disk.flip_bit(file, 0, 0));
+    let first = start(&net, 1, disk).await;
+    let mut known = first.node.known();
+    known.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept).await.expect("the node is there");
+    let halted = || first.node.metrics().partitions.halted.get();
+    assert_eq!(halted(), 1);
+    first.node.delete_hub("orders", "ann").await.expect("it is deleted");
+    first.node.remove_hub("orders", "ann").await.expect("it is removed");
+    assert_eq!((halted(), first.disk.contents(file)), (0, None));
+    first.end(&net).await;
+    net.cable.unplug();
+}
