@@ -5,6 +5,7 @@
 //!
 //! Not here: sleeping. A slow sync only adds to `sync_delay`, for the simulation to charge.
 
+mod file;
 mod inode;
 mod names;
 mod world;
@@ -15,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use self::file::SimFile;
 use self::world::World;
 use crate::{Disk, Entropy as _, File, Lock, LockError, Mode};
 
@@ -173,66 +175,6 @@ impl SimDisk {
     /// What was done so far.
     pub fn counters(&self) -> Counters {
         self.world().counters
-    }
-}
-
-/// An open file; dead once the disk restarted.
-#[derive(Debug)]
-struct SimFile {
-    disk: SimDisk,
-    inode: u64,
-    incarnation: u64,
-    mode: Mode,
-}
-
-impl SimFile {
-    fn world(&self) -> io::Result<MutexGuard<'_, World>> {
-        let world = self.disk.world();
-        if world.incarnation == self.incarnation {
-            Ok(world)
-        } else {
-            Err(io::Error::other("this handle is from before the restart"))
-        }
-    }
-
-    fn writable(&self) -> io::Result<MutexGuard<'_, World>> {
-        match self.mode {
-            Mode::Read => Err(io::ErrorKind::PermissionDenied.into()),
-            Mode::ReadWrite | Mode::Create | Mode::CreatePrivate | Mode::CreateNew => self.world(),
-        }
-    }
-}
-
-impl File for SimFile {
-    fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
-        self.world()?.read(self.inode, bytes, offset)
-    }
-
-    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.writable()?.write(self.inode, bytes, offset)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.world()?.sync(self.inode)
-    }
-
-    fn sync_all(&self) -> io::Result<()> {
-        self.world()?.sync(self.inode)
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        self.world()?.len(self.inode)
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.writable()?.set_len(self.inode, len)
-    }
-
-    fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
-        let end = offset.checked_add(len).ok_or(io::ErrorKind::InvalidInput)?;
-        let mut world = self.writable()?;
-        let now = world.len(self.inode)?;
-        if now < end { world.set_len(self.inode, end) } else { Ok(()) }
     }
 }
 
