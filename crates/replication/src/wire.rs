@@ -242,6 +242,12 @@ pub(crate) struct Incoming {
     pub(crate) extra: Extra,
 }
 
+/// Whether a message between replicas tells its receiver to take the lead. One that should not lead may drop it: the
+/// leader goes on after an election's time.
+pub fn is_hand_over(message: &Bytes) -> bool {
+    Envelope::decode(message.clone()).is_ok_and(|envelope| envelope.kind == i32::from(Kind::TimeoutNow))
+}
+
 /// Reads a message for `group` that came over a connection with `from`.
 pub(crate) fn decode(group: GroupKey, from: ReplicaId, bytes: Bytes) -> Result<Heard, Refusal> {
     let envelope = Envelope::decode(bytes).map_err(|_| Refusal::Undecodable)?;

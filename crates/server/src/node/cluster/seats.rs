@@ -84,6 +84,10 @@ impl Seats {
             // This node has not heard yet of where it was placed.
             None => seat.learn(message.from, from),
         }
+        // Whoever evens leaders out does not know of the damage, and would end the copy that is to mend it.
+        if seat.is_damaged() && replication::is_hand_over(&message.bytes) {
+            return;
+        }
         address.send(Event::Received { from: message.from, bytes: message.bytes });
     }
 }

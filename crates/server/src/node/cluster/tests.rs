@@ -43,6 +43,8 @@ struct Net {
     there: Mutex<BTreeSet<NodeId>>,
     /// How long its nodes serve without the seeds.
     lease: Duration,
+    /// `storage.cache_bytes` of its nodes.
+    cache: &'static str,
 }
 
 impl Net {
@@ -51,7 +53,7 @@ impl Net {
     }
 
     fn with_leases(lease: Duration) -> Self {
-        Self { cable: Cable::new(), there: Mutex::default(), lease }
+        Self { cable: Cable::new(), there: Mutex::default(), lease, cache: "16MiB" }
     }
 
     fn join(&self, id: NodeId, gateway: Arc<Gateway>) {
@@ -92,6 +94,7 @@ async fn open(net: &Net, (id, site): (u64, &str), disk: &platform::fault::SimDis
         .flag("--margin", "serving.margin", "50ms")
         .flag("--data", "node.data_dir", "/data")
         .flag("--segment", "storage.segment_bytes", "1MiB")
+        .flag("--cache", "storage.cache_bytes", net.cache)
         .flag("--partitions", "hubs.partitions", "2")
         .flag("--threads", "runner.threads", "1")
         .load()

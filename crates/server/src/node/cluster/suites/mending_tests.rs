@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use engine::partition::command::Terminate;
 use platform::Disk as _;
 use storage::{GroupKey, NodeLog, Roster};
 
@@ -187,5 +188,48 @@ async fn a_replica_that_did_not_open_goes_with_its_hub() {
     first.node.remove_hub("orders", "ann").await.expect("it is removed");
     assert_eq!((halted(), first.disk.contents(file)), (0, None));
     first.end(&net).await;
+    net.cable.unplug();
+}
+
+/// Flips a bit wherever the tables of the hub have `text`, and says of which partition those are.
+fn rot_rows_with(disk: &platform::fault::SimDisk, text: &str) -> PartitionId {
+    let rotted = (0..2).find(|partition| {
+        let file = format!("/data/tables/hub-1-partition-{partition}.redb");
+        let bytes = disk.contents(Path::new(&file)).unwrap_or_default();
+        let places = (0..).zip(bytes.windows(text.len())).filter(|(_, there)| *there == text.as_bytes());
+        places.filter(|(at, _)| disk.flip_bit(Path::new(&file), *at, 1)).count() > 0
+    });
+    PartitionId(rotted.expect("a row has it"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_rows_cannot_be_copied_makes_way_and_is_replaced_too() {
+    const INPUT: &str = "what nobody reads until it is copied";
+    let net = Net { cache: "1MiB", ..Net::new() };
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let hub = first.hub().await;
+    let (order, input) = (instance("order-1"), Some(INPUT.repeat(20_000)));
+    let begun = StartOrchestration { instance: "order-1".to_owned(), input, ..StartOrchestration::default() };
+    hub.ask(&order, Command::StartOrchestration(begun)).await.expect("a leader takes it");
+    // Nothing is left to do for it, so no leader looks at it.
+    let ended = Terminate { instance: "order-1".to_owned(), ..Terminate::default() };
+    hub.ask(&order, Command::Terminate(ended)).await.expect("a leader takes it");
+    // They are sent copies, so the rows are in the file by then, and the log does not have them any more.
+    let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
+    first.has_voters(3).await;
+    let (before, group) = (keys(&first), (hub.id(), rot_rows_with(&first.disk, INPUT)));
+    assert!(second.node.move_leader(group, first.id).await);
+    assert_eq!(keys(&first), before, "nothing has read the row yet");
+
+    let (_, address) = second.node.seats.get(group.0, group.1).expect("a replica");
+    address.send(Event::Damaged { why: "a test says so".to_owned() });
+    first.has_others_than(&before).await;
+    second.has_voters(3).await;
+    third.end(&net).await;
+    let found = hub.instance(&order, true).await.expect("the two new replicas are a majority");
+    assert_eq!(found.and_then(|order| order.input), Some(INPUT.repeat(20_000)));
+    drop(hub);
+    first.end(&net).await;
+    second.end(&net).await;
     net.cable.unplug();
 }
