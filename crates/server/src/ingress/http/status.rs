@@ -53,7 +53,7 @@ impl NodeApi {
         warnings.extend(nodes.nodes.iter().filter_map(|node| silent(node, &absent)));
         for (hub, partitions) in node.leaderless() {
             let list = partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            let detail = format!("hub {hub}: partitions {list}");
+            let detail = format!("hub {hub}: nobody leads partitions {list}");
             warnings.push(warning(&codes::PARTITION_LEADERLESS, detail));
         }
         let charter = charter.unwrap_or_else(|| node.known().borrow().charter);
