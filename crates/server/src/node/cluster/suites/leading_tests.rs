@@ -27,7 +27,7 @@ impl Member {
 }
 
 /// Three nodes, each with a replica of everything, and a hub.
-async fn three(net: &Net) -> ([Member; 3], Arc<Hub>) {
+pub(super) async fn three(net: &Net) -> ([Member; 3], Arc<Hub>) {
     let first = start(net, 1, platform::fault::SimDisk::new(1)).await;
     let hub = first.hub().await;
     let second = first.with_another(net, 2).await;
@@ -36,7 +36,7 @@ async fn three(net: &Net) -> ([Member; 3], Arc<Hub>) {
     ([first, second, third], hub)
 }
 
-async fn end(net: &Net, members: [Member; 3], hub: Arc<Hub>) {
+pub(super) async fn end(net: &Net, members: [Member; 3], hub: Arc<Hub>) {
     drop(hub);
     for member in members {
         member.end(net).await;
@@ -119,10 +119,7 @@ async fn where_all_disks_are_full_callers_are_told_so_and_there_is_room_again() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_caller_with_a_long_deadline_is_held_when_others_have_been_refused() {
     let net = Net::new();
-    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
-    let hub = first.hub().await;
-    let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
-    first.has_voters(3).await;
+    let ([first, second, third], hub) = three(&net).await;
     let (disk, _) = (second.end(&net).await, third.end(&net).await);
     let patient = crate::peers::hold::within(PATIENCE, begin(&hub, "order"));
     let other = async {

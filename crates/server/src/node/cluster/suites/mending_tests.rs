@@ -6,6 +6,7 @@ use engine::partition::command::Terminate;
 use platform::Disk as _;
 use storage::{GroupKey, NodeLog, Roster};
 
+use super::leading::{end, three};
 use super::*;
 use crate::doctor::{Finding, Glass, examine_on};
 use crate::node::layout::VotersOf;
@@ -55,10 +56,7 @@ impl Member {
 /// Three nodes with an order. Stops one, lets `rot` have its disk, and starts it again.
 async fn check(rot: impl Fn(&platform::fault::SimDisk)) {
     let net = Net::new();
-    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
-    let hub = first.hub().await;
-    let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
-    first.has_voters(3).await;
+    let ([first, second, third], hub) = three(&net).await;
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
     let before = keys(&second);
     let disk = second.end(&net).await;
@@ -139,10 +137,7 @@ async fn a_copy_of_rows_goes_on_where_a_part_was_lost() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_comes_back_with_an_older_disk_has_everything_again() {
     let net = Net::new();
-    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
-    let hub = first.hub().await;
-    let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
-    first.has_voters(3).await;
+    let ([first, second, third], hub) = three(&net).await;
     let disk = third.end(&net).await;
     let (older, third) = (disk.fork(3), start(&net, 3, disk).await);
     // Without the second node, nothing is committed that the third has not acknowledged.
@@ -159,11 +154,7 @@ async fn a_node_that_comes_back_with_an_older_disk_has_everything_again() {
     let third = start(&net, 3, older).await;
     orders(8..16).await;
     first.has_caught_up(third.id).await;
-    drop(hub);
-    for member in [first, second, third] {
-        member.end(&net).await;
-    }
-    net.cable.unplug();
+    end(&net, [first, second, third], hub).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
