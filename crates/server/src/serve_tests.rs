@@ -313,7 +313,7 @@ async fn an_open_node_is_warned_of_again_and_again_until_it_stops() {
     tokio::time::timeout(DEADLINE, repeating).await.expect("in time").expect("no panic");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_a_cluster_with_nothing_to_finish_does_not_wait_until_its_time_is_over() {
     let disk = platform::fault::SimDisk::new(1);
     let files = Files::new(Arc::new(disk.clone()), "/data".as_ref());
@@ -327,7 +327,7 @@ async fn a_node_of_a_cluster_with_nothing_to_finish_does_not_wait_until_its_time
     stopped.expect("long before its time is over").expect("nothing is broken");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_certificate_has_ended_starts_with_a_new_one_and_says_when_that_ends() {
     let disk = platform::fault::SimDisk::new(1);
     let files = Files::new(Arc::new(disk.clone()), "/data".as_ref());

@@ -35,6 +35,7 @@ use std::time::Duration;
 use engine::id::{HubId, PartitionId};
 use storage::log::NodeLog;
 use storage::{GroupKey, GroupLog, Roster};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
 use self::budget::{Budget, DiskRoom};
@@ -107,12 +108,16 @@ pub struct Node {
 impl Node {
     /// Opens the data directory, brings up the catalog and every hub in it. Returns once all of
     /// them lead, so that queries work.
+    ///
+    /// # Panics
+    /// On a runtime of one thread: tasks of a node wait for its disk, and others have to go on meanwhile.
     pub async fn start(
         config: Config,
         platform: Platform,
         metrics: Arc<Metrics>,
         place: Place,
     ) -> Result<Arc<Self>, StartError> {
+        assert_eq!(Handle::current().runtime_flavor(), RuntimeFlavor::MultiThread, "a node needs threads");
         let node = tokio::task::spawn_blocking(move || Self::open(config, platform, metrics, place))
             .await
             .map_err(|error| StartError::System {
