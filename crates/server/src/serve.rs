@@ -145,6 +145,17 @@ impl Server {
         self.membership.as_ref().and_then(Membership::listens)
     }
 
+    /// Returns when a bug has ended one of its tasks, with what that said. The node would still say that it is ready,
+    /// but no longer follow the catalog, say, or take connections: whoever runs it is to stop it.
+    pub async fn broken(&mut self) -> String {
+        while let Some(ended) = self.listeners.join_next().await {
+            if let Err(why) = ended {
+                return why.to_string();
+            }
+        }
+        std::future::pending().await
+    }
+
     /// Drains and stops: workers are sent away, what is in flight is answered, everything
     /// acknowledged is on disk.
     pub async fn stop(mut self) -> Result<(), storage::Error> {

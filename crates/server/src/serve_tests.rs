@@ -346,6 +346,16 @@ async fn a_node_whose_certificate_has_ended_starts_with_a_new_one_and_says_when_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_that_a_bug_has_ended_is_told_of_and_the_server_stops_in_order() {
+    let mut server = start().await;
+    server.listeners.spawn(async {});
+    server.listeners.spawn(async { panic!("a bug") });
+    let said = tokio::time::timeout(DEADLINE, server.broken()).await.expect("it is noticed");
+    assert!(said.contains("a bug"), "{said}");
+    server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partition_that_cannot_read_its_log_stops_alone() {
     let disk = platform::fault::SimDisk::new(1);
     let server = start_on(disk.clone(), &[]).await;

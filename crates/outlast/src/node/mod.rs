@@ -36,7 +36,7 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
     let system = |error| Failed::local(format!("listen to signals: {error}"));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(system)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(system)?;
-    let server = tokio::select! {
+    let mut server = tokio::select! {
         biased;
         started = Server::start(loaded.config, Platform { calm: crate::memory::give_back, ..Platform::real() }) => started.map_err(|error| trouble::tell(&error, data))?,
         () = told(&mut interrupt, &mut terminate) => return Ok(Exit::Interrupted),
@@ -60,14 +60,18 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
     if !is_quiet {
         welcome(&endpoints, data);
     }
-    told(&mut interrupt, &mut terminate).await;
+    let bug = tokio::select! {
+        biased;
+        () = told(&mut interrupt, &mut terminate) => None,
+        said = server.broken() => Some(said),
+    };
     endpoints.remove(data);
     tokio::select! {
         biased;
         stopped = server.stop() => stopped.map_err(|error| trouble::at_the_end(&error.to_string()))?,
         () = told(&mut interrupt, &mut terminate) => note("told twice, stopping at once"),
     }
-    Ok(Exit::Done)
+    bug.map_or(Ok(Exit::Done), |said| Err(trouble::broken(&said)))
 }
 
 /// Somebody says stop.

@@ -59,6 +59,13 @@ pub(super) fn locked_out(data: &Path) -> Failed {
         .next(next)
 }
 
+/// A server that has stopped because one of its tasks did.
+pub(super) fn broken(said: &str) -> Failed {
+    Failed::new(Exit::Failure, &codes::TASK_ENDED, format!("the server has stopped for a bug: {said}"))
+        .not_happened("nothing acknowledged was lost")
+        .next("start it again, and report the lines above")
+}
+
 /// A server that could not put everything in order at the end.
 pub(super) fn at_the_end(said: &str) -> Failed {
     Failed::new(Exit::Failure, &codes::LOG_POISONED, format!("stop: {said}"))

@@ -88,6 +88,11 @@ super::codes! { START_CODES
         "Until then everything goes on. Afterwards other nodes do not speak with this one (`cluster/node.pem`), or clients and workers do not (`tls.certificate`). Nodes do not mind the end of the authority's own (`cluster/ca.pem`), programs that trust it do."
         "For clients: put a new one in its place, it is taken at once; `outlast cluster certificate` makes one. Nodes have theirs signed anew in its last year by a node with the authority's key (`DATA_DIR/cluster/ca.key`): start one, and see that the others reach it."
     }
+    Error TASK_ENDED "OL-1026" "the node has stopped for a bug" {
+        "Something that has to run for as long as the node does has ended by a mistake in Outlast. The message says what it said."
+        "Nothing is lost. The node has handed over what it led and stopped, since it could not be relied on any more."
+        "Start it again, and report the last lines of its log."
+    }
     Warning CLOCK_JUMPED "OL-1030" "the clock jumped" {
         "The wall clock moved against the monotonic clock by more than half a second."
         "Nothing is lost. A jump ahead is not followed, so timers do not fire early; after a jump back, time goes a tenth slower until the clock has caught up."
