@@ -9,7 +9,7 @@ use std::path::Path;
 use ::http::{HeaderValue, Request, Response, header};
 use engine::catalog::{Command, CreateCredential, RemoveCredential, Role};
 use engine::id::NodeId;
-use http_body_util::{BodyExt as _, Empty};
+use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
@@ -141,7 +141,7 @@ impl Guarded {
         endpoint.connect_with_connector(connector).await.expect("a connection")
     }
 
-    async fn http(&self) -> SendRequest<Empty<bytes::Bytes>> {
+    async fn http(&self) -> SendRequest<Full<bytes::Bytes>> {
         let stream = self.tls(self.server.http()[0], b"http/1.1", None).await.expect("a connection");
         let (sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.expect("it speaks HTTP");
@@ -208,26 +208,34 @@ async fn call(channel: &Channel, rpc: Rpc, token: Option<&str>, hub: &str) -> Re
 }
 
 async fn ask(
-    http: &mut SendRequest<Empty<bytes::Bytes>>,
+    http: &mut SendRequest<Full<bytes::Bytes>>,
     (method, path): (&str, &str),
     token: Option<&str>,
     hub: &str,
-) -> Response<()> {
+) -> Response<bytes::Bytes> {
     let path = path.replace("{hub}", hub).replace("{id}", "@a@b").replace("{node}", "n9");
     let path = path.replace(['{', '}'], "");
     let query = if path.starts_with("/runtime") { format!("?taskHub={hub}") } else { String::new() };
-    let mut request = Request::builder().method(method).uri(path + &query);
-    request = request.header(header::HOST, "127.0.0.1");
+    send(http, (method, &(path + &query)), token, String::new()).await
+}
+
+async fn send(
+    http: &mut SendRequest<Full<bytes::Bytes>>,
+    (method, path): (&str, &str),
+    token: Option<&str>,
+    json: String,
+) -> Response<bytes::Bytes> {
+    let mut request = Request::builder().method(method).uri(path);
+    request = request.header(header::HOST, "127.0.0.1").header(header::CONTENT_TYPE, "application/json");
     if let Some(token) = token {
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
     http.ready().await.expect("the connection lives");
-    let sent = http.send_request(request.body(Empty::new()).expect("a request"));
+    let sent = http.send_request(request.body(Full::from(json)).expect("a request"));
     let answer: Response<Incoming> =
         tokio::time::timeout(DEADLINE, sent).await.expect("in time").expect("an answer");
     let (head, body) = answer.into_parts();
-    body.collect().await.expect("a body");
-    Response::from_parts(head, ())
+    Response::from_parts(head, body.collect().await.expect("a body").to_bytes())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -263,6 +271,34 @@ async fn each_role_may_do_what_the_table_says_on_its_own_hub_and_nothing_elsewhe
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    guarded.server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_security_admin_of_a_hub_lets_in_there_and_knows_of_nobody_else() {
+    const ALL: &str = "/api/v1/credentials";
+    let guarded = Guarded::start().await;
+    guarded.let_in("ann", Role::SecurityAdmin, &[OWN]).await;
+    for (name, hubs) in [("all", &[][..]), ("both", &[OWN, OTHER]), ("stranger", &[OTHER])] {
+        guarded.let_in(name, Role::Viewer, hubs).await;
+    }
+    let mut http = guarded.http().await;
+    let mut ann = async |method, path: &str, json| send(&mut http, (method, path), Some("ann"), json).await;
+    for (hubs, status) in [(&[][..], 403), (&[OWN, OTHER], 403), (&[OTHER], 403), (&[OWN], 201)] {
+        let new = serde_json::json!({ "name": "shop", "roles": ["worker"], "hubs": hubs });
+        assert_eq!(ann("POST", ALL, new.to_string()).await.status(), status, "{hubs:?}");
+    }
+    let shadow =
+        serde_json::json!({ "name": "Bob", "roles": ["viewer"], "hubs": [OWN], "proof": "certificate" });
+    assert_eq!(ann("POST", ALL, shadow.to_string()).await.status(), 403);
+    let listed: serde_json::Value =
+        serde_json::from_slice(ann("GET", ALL, String::new()).await.body()).expect("JSON");
+    let names = listed["credentials"].as_array().expect("a list").iter().map(|it| &it["name"]);
+    assert_eq!(names.collect::<Vec<_>>(), ["ann", "shop"]);
+    for (name, status) in [("all", 404), ("both", 404), ("stranger", 404), ("shop", 204)] {
+        assert_eq!(ann("DELETE", &format!("{ALL}/{name}"), String::new()).await.status(), status, "{name}");
+    }
+    assert_eq!(guarded.server.node.credentials().await.expect("the catalog answers").len(), 4);
     guarded.server.stop().await.expect("an orderly stop");
 }
 

@@ -132,6 +132,15 @@ pub fn authorize(principal: &Principal, action: Action, resource: Resource<'_>) 
     if is_allowed { Ok(()) } else { Err(denied(principal, action, resource)) }
 }
 
+/// Whether `principal` may see, give and revoke a credential for these task hubs; none: for all of them. So nobody
+/// lets anybody in where he has no say himself.
+pub fn authorize_credential(principal: &Principal, hubs: &[String]) -> Result<(), Denied> {
+    if hubs.is_empty() {
+        return authorize(principal, Action::Secure, Resource::Node);
+    }
+    hubs.iter().try_for_each(|hub| authorize(principal, Action::Secure, Resource::Hub(hub)))
+}
+
 /// A credential for some task hubs is for nothing else.
 fn is_within(credential: &CredentialView, resource: Resource<'_>) -> bool {
     match resource {

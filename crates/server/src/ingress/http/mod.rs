@@ -111,8 +111,7 @@ tokio::task_local! {
 impl App {
     /// Asks whether the caller may; every handler but those about health and documentation does.
     fn allow(&self, action: Action, resource: Resource<'_>) -> Result<(), Problem> {
-        authorize(&self.caller()?, action, resource)
-            .map_err(|denied| Problem::new(&codes::DENIED, denied.to_string()))
+        Ok(authorize(&self.caller()?, action, resource)?)
     }
 
     /// Who makes this request.

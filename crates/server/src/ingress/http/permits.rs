@@ -59,9 +59,9 @@ pub(crate) const PERMITS: &[(&str, &str, Need)] = &[
     ("PUT", "/api/v1/nodes/{node}/capacity", Node(Administer)),
     ("POST", "/api/v1/nodes/{node}/drain", Node(Administer)),
     ("POST", "/api/v1/nodes/{node}/resume", Node(Administer)),
-    ("GET", "/api/v1/credentials", Node(Secure)),
-    ("POST", "/api/v1/credentials", Node(Secure)),
-    ("DELETE", "/api/v1/credentials/{name}", Node(Secure)),
+    ("GET", "/api/v1/credentials", Somewhere(Secure)),
+    ("POST", "/api/v1/credentials", Somewhere(Secure)),
+    ("DELETE", "/api/v1/credentials/{name}", Somewhere(Secure)),
     ("GET", "/api/v1/approvals", Node(Recover)),
     ("POST", "/api/v1/approvals/{number}", Node(Recover)),
     ("GET", "/api/v1/audit", Node(Secure)),
@@ -156,7 +156,7 @@ pub(super) async fn admit(request: Request) -> Result<(Option<Principal>, Reques
     } else {
         path_values(&mut parts, &()).await?.remove("hub").unwrap_or_default()
     };
-    permit(&caller, need, &hub).map_err(|denied| Problem::new(&codes::DENIED, denied.to_string()))?;
+    permit(&caller, need, &hub)?;
     Ok((Some(caller), Request::from_parts(parts, body)))
 }
 

@@ -10,6 +10,7 @@ use http::{HeaderValue, StatusCode, header};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::ingress::auth::Denied;
 use crate::observe::codes::{self, Code};
 
 /// An error answer.
@@ -76,6 +77,12 @@ pub(crate) struct ProblemBody {
     detail: String,
     /// What to do next.
     next: &'static str,
+}
+
+impl From<Denied> for Problem {
+    fn from(denied: Denied) -> Self {
+        Self::new(&codes::DENIED, denied.to_string())
+    }
 }
 
 impl IntoResponse for Problem {

@@ -6,7 +6,7 @@ use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use engine::catalog::{
-    Approve, CREDENTIALS_MAX, Command, CreateCredential, Refusal, RemoveCredential, Reply,
+    Approve, CREDENTIALS_MAX, Command, CreateCredential, CredentialView, Refusal, RemoveCredential, Reply,
 };
 use engine::time::Timestamp;
 use http::StatusCode;
@@ -16,13 +16,14 @@ use utoipa::IntoParams;
 use super::super::App;
 use super::super::extract::{Json, NamePath, NumberPath, Params};
 use super::super::model::SCHEMA;
+use super::super::permits::{Need, permit};
 use super::super::problem::Problem;
 use super::{
     ApprovalList, CredentialCreated, CredentialList, DeedList, DeedMark, NewCredential, Proof, approval,
     credential, deed,
 };
 use crate::ingress::auth::access::{TOKEN_PREFIX, token_hash};
-use crate::ingress::auth::{Action, ROLES, Resource};
+use crate::ingress::auth::{Action, ROLES, Resource, authorize_credential};
 use crate::node::access::{audited, barred};
 use crate::observe::{codes, rfc3339};
 
@@ -30,11 +31,10 @@ use crate::observe::{codes, rfc3339};
 const PAGE: usize = 100;
 const PAGE_MAX: usize = 1_000;
 
-/// Everybody who may come in.
+/// Everybody who may come in. Who has a say on some task hubs sees those who are let in for no others.
 #[utoipa::path(get, path = "/api/v1/credentials", tag = "access", operation_id = "listCredentials", responses((status = 200, body = CredentialList)))]
 pub(in super::super) async fn list(State(app): State<App>) -> Result<JsonBody<CredentialList>, Problem> {
-    app.allow(Action::Secure, Resource::Node)?;
-    let credentials = app.backend.credentials().await?;
+    let credentials = within_reach(&app).await?;
     Ok(JsonBody(CredentialList { schema: SCHEMA, credentials: credentials.iter().map(credential).collect() }))
 }
 
@@ -44,7 +44,10 @@ pub(in super::super) async fn create(
     State(app): State<App>,
     Json(new): Json<NewCredential>,
 ) -> Result<Response, Problem> {
-    app.allow(Action::Secure, Resource::Node)?;
+    // A certificate may have several names, and counts as the first credential that has one: another for it could take
+    // from its holder what he may do on other hubs.
+    let touched = if new.proof == Proof::Certificate { &[] } else { new.hubs.as_slice() };
+    authorize_credential(&app.caller()?, touched)?;
     if new.roles.len() > ROLES.len() {
         return Err(Problem::new(&codes::BODY_INVALID, "a role is named more than once"));
     }
@@ -80,9 +83,21 @@ pub(in super::super) async fn revoke(
     State(app): State<App>,
     NamePath(name): NamePath,
 ) -> Result<StatusCode, Problem> {
-    app.allow(Action::Secure, Resource::Node)?;
+    let is_for_all = authorize_credential(&app.caller()?, &[]).is_ok();
+    if !is_for_all && within_reach(&app).await?.iter().all(|known| known.name != name) {
+        return Err(refused(Refusal::NotFound, &name, 0));
+    }
     change(&app, Command::RemoveCredential(RemoveCredential { name: name.clone() }), &name).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// The credentials on which the caller has a say.
+async fn within_reach(app: &App) -> Result<Vec<CredentialView>, Problem> {
+    let caller = app.caller()?;
+    permit(&caller, Need::Somewhere(Action::Secure), "")?;
+    let mut credentials = app.backend.credentials().await?;
+    credentials.retain(|known| authorize_credential(&caller, &known.hubs).is_ok());
+    Ok(credentials)
 }
 
 async fn change(app: &App, command: Command, name: &str) -> Result<(), Problem> {
