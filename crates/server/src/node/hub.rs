@@ -32,6 +32,7 @@ use crate::partition::outside::HubLinks;
 use crate::partition::replica::looking::Looking;
 use crate::partition::watch::{Until, Watch, Watchers};
 use crate::peers::gateway::Gateway;
+use crate::peers::hold;
 use crate::peers::route::{Answered, Route};
 use crate::peers::work::Items;
 use crate::queued::Wish;
@@ -188,8 +189,13 @@ impl Hub {
         }
         if !payloads.is_empty() {
             // In a box: most commands have no large texts.
-            return Box::pin(member.uploads.ask(member, &self.admission, (&payloads, *command), answered))
-                .await;
+            return Box::pin(hold::briefly(member.uploads.ask(
+                member,
+                &self.admission,
+                (&payloads, *command),
+                answered,
+            )))
+            .await;
         }
         match member.route.ask(&self.admission, Request::Partition(*command), answered).await? {
             Outcome::Partition(reply) => Ok(reply),

@@ -130,11 +130,18 @@ struct Going<'a, A> {
     asked: Box<A>,
     answered: Option<Answered<'a>>,
     may_repeat: bool,
-    /// Counted from before it was first sent, however long the process has stood still since.
-    until: Instant,
+    /// When its caller is told that nobody leads.
+    held_until: Instant,
+    /// Counted from before it was sent and may have happened, however long the process has stood still since.
+    repeat_until: Instant,
 }
 
 impl<A> Going<'_, A> {
+    /// When it is not sent any more.
+    fn until(&self, may_have_happened: bool) -> Instant {
+        if may_have_happened { self.held_until.min(self.repeat_until) } else { self.held_until }
+    }
+
     /// Whether another leader may answer what this one has not.
     fn goes_on(&self, why: &Unavailable) -> bool {
         match why {
@@ -253,8 +260,8 @@ impl Route {
         answered: Option<Answered<'_>>,
     ) -> Result<A::Told, Unavailable> {
         let may_repeat = asked.may_repeat(self.gateway.numbering());
-        let until = hold::until();
-        let going = |asked| Going { admission, asked, answered, may_repeat, until };
+        let (held_until, repeat_until) = (hold::until(), hold::repeat_until());
+        let going = |asked| Going { admission, asked, answered, may_repeat, held_until, repeat_until };
         let mut unknown = false;
         let going = match self.post(admission, asked)? {
             Posted::Here(told, copy) => {
@@ -271,7 +278,7 @@ impl Route {
         };
         // In a box: who is led here does not carry it around.
         let going = Box::pin(self.ask_until(going, &mut unknown));
-        match tokio::time::timeout_at(until, going).await.unwrap_or(Err(Unavailable::NotLeading)) {
+        match tokio::time::timeout_at(held_until, going).await.unwrap_or(Err(Unavailable::NotLeading)) {
             // The last leader has changed nothing, but one before it may have.
             Err(_) if unknown => Err(A::LOST),
             Err(Unavailable::NotLeading) if !self.gateway.serves() => Err(Unavailable::NotServing),
@@ -298,7 +305,7 @@ impl Route {
         unknown: &mut bool,
     ) -> Result<A::Told, Unavailable> {
         let mut leading = self.leading.clone();
-        while !hold::is_over(going.until) {
+        while !hold::is_over(going.until(*unknown)) {
             let node = match &*leading.borrow_and_update() {
                 Leading::Here { .. } => Some(None),
                 Leading::At { node, .. } => Some(Some(*node)),
@@ -307,10 +314,13 @@ impl Route {
             let before = *unknown;
             if before {
                 going.asked.is_repeated();
+            } else {
+                going.repeat_until = hold::repeat_until();
             }
             let told = match node {
                 None => {
-                    leading.changed().await.map_err(|_| Unavailable::NotLeading)?;
+                    let changed = tokio::time::timeout_at(going.until(before), leading.changed()).await;
+                    changed.ok().and_then(Result::ok).ok_or(Unavailable::NotLeading)?;
                     continue;
                 }
                 Some(None) => match self.post(going.admission, going.asked.clone()) {
