@@ -69,6 +69,15 @@ pub(crate) fn kind_of(entry: &Entry) -> EntryKind {
     }
 }
 
+/// What a replica may have lost of what it acknowledged. The default: nothing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Doubt {
+    /// Entries of this term and before.
+    pub(crate) term: u64,
+    /// Where its log ended before it began blank; see [`crate::Suspect`].
+    pub(crate) floor: LogId,
+}
+
 /// The state record of a group.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct StateBytes {
@@ -96,10 +105,15 @@ pub(crate) struct StateBytes {
     pub(crate) learners: Vec<u64>,
     #[prost(uint64, repeated, tag = "11")]
     pub(crate) learners_next: Vec<u64>,
+    /// See [`Doubt::floor`].
+    #[prost(uint64, tag = "12")]
+    pub(crate) floor_index: u64,
+    #[prost(uint64, tag = "13")]
+    pub(crate) floor_term: u64,
 }
 
 impl StateBytes {
-    pub(crate) fn of(hard: &HardState, members: &Membership, compacted: LogId, doubted_term: u64) -> Self {
+    pub(crate) fn of(hard: &HardState, members: &Membership, compacted: LogId, doubt: Doubt) -> Self {
         let conf = members.conf_state();
         Self {
             version: VERSION,
@@ -109,10 +123,12 @@ impl StateBytes {
             voters: conf.voters,
             compacted_index: compacted.index,
             compacted_term: compacted.term,
-            doubted_term,
+            doubted_term: doubt.term,
             outgoing: conf.voters_outgoing,
             learners: conf.learners,
             learners_next: conf.learners_next,
+            floor_index: doubt.floor.index,
+            floor_term: doubt.floor.term,
         }
     }
 
@@ -141,6 +157,10 @@ impl StateBytes {
             learners: set(&self.learners),
             learners_next: set(&self.learners_next),
         }
+    }
+
+    pub(crate) fn doubt(&self) -> Doubt {
+        Doubt { term: self.doubted_term, floor: LogId { term: self.floor_term, index: self.floor_index } }
     }
 
     pub(crate) fn compacted(&self) -> LogId {
@@ -176,7 +196,12 @@ mod tests {
         let state = StateBytes { outgoing: vec![1, 2], learners: vec![5], learners_next: vec![1], ..state };
         assert_eq!(state.encoded(), golden);
         assert_eq!(StateBytes::decoded(&golden).unwrap(), state);
-        let again = StateBytes::of(&state.hard_state(), &state.membership(), state.compacted(), 6);
+        let golden = Bytes::from([&golden[..], &[96, 8, 104, 5]].concat());
+        let state = StateBytes { floor_index: 8, floor_term: 5, ..state };
+        assert_eq!(state.encoded(), golden);
+        assert_eq!(StateBytes::decoded(&golden).unwrap(), state);
+        let again =
+            StateBytes::of(&state.hard_state(), &state.membership(), state.compacted(), state.doubt());
         assert_eq!(again, state);
     }
 

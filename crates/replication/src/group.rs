@@ -15,6 +15,7 @@ use crate::driver::Driver;
 use crate::error::{Error, ProposeError};
 use crate::format::StateBytes;
 use crate::membership::Membership;
+use crate::suspect::Suspect;
 use crate::types::{Config, Input, LogId, Output, ReplicaId, Role};
 
 /// One replica of one replicated log.
@@ -30,8 +31,17 @@ impl Group {
     /// caller's state has durably applied everything up to `applied`. Entries from there to the
     /// known commit come out as `Committed` before anything else.
     pub fn open(config: Config, log: Option<GroupLog>, applied: LogId) -> Result<Self, Error> {
-        let key = config.group;
-        let opened = catch_unwind(AssertUnwindSafe(|| Driver::open(config, log, applied)));
+        Self::of(config.group, || Driver::open(config, log, applied))
+    }
+
+    /// Opens a damaged replica without entries, once a candidate [covers](Suspect::is_covered_by) it. The caller's state
+    /// is durably gone by now; the first output ends the damaged log and begins the new one, and is written whole.
+    pub fn open_blank(config: Config, suspect: Suspect) -> Result<Self, Error> {
+        Self::of(config.group, || Driver::open_blank(config, suspect.doubt))
+    }
+
+    fn of(key: GroupKey, open: impl FnOnce() -> Result<Driver, Error>) -> Result<Self, Error> {
+        let opened = catch_unwind(AssertUnwindSafe(open));
         let driver = opened.unwrap_or_else(|panic| Err(Error::Corrupt { group: key, why: text(&*panic) }))?;
         Ok(Self { key, driver, stopped: None })
     }

@@ -5,7 +5,7 @@
 //! - `driver`: feeds the consensus library and holds back what the disk has not answered for.
 //! - `log_store`, `format`: the entries in memory, and their form in the node log.
 //! - `wire`, `validate`: messages, and what they must look like before they count.
-//! - `election`: seeded timeouts.
+//! - `election`: seeded timeouts; `suspect`: damaged replicas that nobody can replace.
 //! - [`mutants`]: bugs put in on purpose; [`testing`]: a toy cluster that would find them.
 //!
 //! Not here: what entries mean, threads, disks and sockets. No type of the consensus library leaves
@@ -19,6 +19,7 @@ pub mod group;
 mod log_store;
 pub mod membership;
 pub mod mutants;
+mod suspect;
 pub mod testing;
 pub mod types;
 mod validate;
@@ -27,6 +28,7 @@ mod wire;
 pub use error::{Error, ProposeError, Refusal};
 pub use group::Group;
 pub use membership::{MemberChange, Membership};
+pub use suspect::Suspect;
 pub use types::{
     CommittedEntry, Config, EntryKind, Event, Input, Limits, LogId, Outgoing, Output, Proof, ReplicaId, Role,
     Sum,

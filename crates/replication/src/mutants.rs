@@ -15,6 +15,8 @@ pub const ALL: &[&str] = &[
     "own-ack-before-fsync",
     "doubt-not-taken-up",
     "doubtful-vote-counts-in-full",
+    "blank-replica-votes-below-its-floor",
+    "blank-replica-is-a-candidate",
     "vote-leaves-unvouched",
     "lost-entries-go-unnoticed",
     "change-forgotten-at-compaction",

@@ -12,7 +12,7 @@ use storage::GroupKey;
 
 use crate::error::Refusal;
 use crate::format::EntryBytes;
-use crate::types::{ReplicaId, Sum};
+use crate::types::{LogId, ReplicaId, Sum};
 
 /// The only version so far.
 const VERSION: u32 = 1;
@@ -240,6 +240,14 @@ pub(crate) struct Incoming {
     pub(crate) kind: Kind,
     pub(crate) message: Message,
     pub(crate) extra: Extra,
+}
+
+impl Incoming {
+    /// Where it asks for a vote: the last entry of who asks.
+    pub(crate) fn candidacy(&self) -> Option<LogId> {
+        let last = LogId { term: self.message.log_term, index: self.message.index };
+        matches!(self.kind, Kind::Vote | Kind::PreVote).then_some(last)
+    }
 }
 
 /// Whether a message between replicas tells its receiver to take the lead. One that should not lead may drop it: the

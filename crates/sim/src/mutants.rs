@@ -52,6 +52,8 @@ const CLUSTERS: &[&str] = &[
 /// that sit between nodes of a server: tests of their own crates play these.
 const ELSEWHERE: &[&str] = &[
     "vouched-without-sync",
+    "blank-replica-votes-below-its-floor",
+    "blank-replica-is-a-candidate",
     "vote-leaves-unvouched",
     "change-forgotten-at-compaction",
     "change-written-before-the-commit-of-the-last",

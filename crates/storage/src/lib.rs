@@ -18,6 +18,6 @@ pub mod tables;
 pub mod testing;
 
 pub use error::Error;
-pub use log::{Damage, GroupKey, GroupLog, NodeLog, Record, Recovered, Roster, TailReport, Usage};
+pub use log::{Damage, GroupKey, GroupLog, NodeLog, Record, Recovered, Remains, Roster, TailReport, Usage};
 pub use scrub::ScrubReport;
 pub use tables::{Applied, Batch, Durability, Tables};

@@ -92,7 +92,7 @@ impl Driver {
         if changes && !mutants::active("change-written-before-the-commit-of-the-last") {
             let store = self.node.store();
             let hard = HardState { commit: commit.min(first.index - 1), ..store.hard.clone() };
-            let state = StateBytes::of(&hard, store.base(), store.compacted(), self.doubted).encoded();
+            let state = StateBytes::of(&hard, store.base(), store.compacted(), self.doubt).encoded();
             output.records.push(Record::State { group, state });
         }
         let bytes = entries.iter().map(|entry| EntryBytes::of(entry).encode_to_vec().into()).collect();

@@ -7,6 +7,7 @@
 //! by enough others ([`elects`]); and with an entry of such a leader doubt ends
 //! ([`Driver::is_doubtful`]). A group of which all replicas are up is never stopped by it.
 //! A disk that lied may leave no cut tail, only a short log: the leader's heartbeats show it ([`Driver::refused`]).
+//! One that began blank ([`crate::Suspect`]) knows what it has lost, and elects nobody who lacks that, nor itself.
 //!
 //! Not here: finding out that a tail was cut off (`storage`).
 
@@ -17,8 +18,9 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::Driver;
 use crate::error::{Error, Refusal};
+use crate::format::Doubt;
 use crate::mutants;
-use crate::types::{Proof, ReplicaId};
+use crate::types::{LogId, Proof, ReplicaId};
 
 /// So many heartbeats in a row are no message that was garbled.
 const HEARTBEATS_BEYOND_MAX: u8 = 3;
@@ -52,19 +54,44 @@ fn elects(voters: usize, votes: usize, firm: usize) -> bool {
     firm >= majority || votes >= shares_two_with_any_majority.max(majority)
 }
 
+impl Doubt {
+    /// The term in which it goes on. Whoever leads in the doubted one counts on what may be lost, and is not to go on;
+    /// a later leader is elected without this replica's word. Before the first term there was nothing to lose.
+    pub(super) fn next_term(self) -> u64 {
+        if self.term == 0 { 0 } else { self.term + 1 }
+    }
+
+    /// Whether this replica had more than a log that ends with `last`.
+    pub(super) fn is_above(self, last: LogId) -> bool {
+        last < self.floor
+    }
+}
+
 impl Driver {
     /// How durable terms and votes have to be. Where others hear of them they are vouched for, so they
     /// are never in a tail that is cut off: what may be lost are only entries of the leader of the
     /// last term.
     pub(super) fn proof(&self) -> Proof {
-        let is_heard = !self.members().is_only_voter(self.replica());
+        let is_heard = self.is_below_floor() || !self.members().is_only_voter(self.replica());
         if is_heard && !mutants::active("vote-leaves-unvouched") { Proof::Vouched } else { Proof::Synced }
     }
 
     /// See [`crate::Group::is_doubtful`]. An entry of a term above the doubted one came from a leader
     /// that was elected without counting on what may be lost, behind all that it may have been.
     pub(crate) fn is_doubtful(&self) -> bool {
-        self.doubted > 0 && self.node.store().last().term <= self.doubted
+        self.doubt.term > 0 && self.node.store().last().term <= self.doubt.term
+    }
+
+    /// Whether it has begun blank, and is not as far again as it was. Its members may be those of long ago, itself alone
+    /// among them.
+    pub(super) fn is_below_floor(&self) -> bool {
+        self.doubt.is_above(self.node.store().last()) && !mutants::active("blank-replica-is-a-candidate")
+    }
+
+    /// Time passes, so that a leader that is gone is missed and others get its vote.
+    pub(super) fn tick_without_candidacy(&mut self) {
+        let raft = &mut self.node.raft;
+        raft.election_elapsed = raft.election_timeout().min(raft.election_elapsed + 1);
     }
 
     /// What follows from an input that was not taken. A heartbeat commits only what its receiver has acknowledged, so

@@ -47,8 +47,13 @@ impl Driver {
             self.heartbeats_beyond = 0;
         }
         let is_replaced = self.installing.is_some();
-        let is_no_heir = is_replaced || self.is_witness();
-        if verdict == Verdict::Stale || (is_no_heir && incoming.kind == Kind::TimeoutNow) {
+        let is_no_heir = is_replaced || self.is_witness() || self.is_below_floor();
+        let lacks_what_was_lost = incoming.candidacy().is_some_and(|last| self.doubt.is_above(last))
+            && !mutants::active("blank-replica-votes-below-its-floor");
+        if verdict == Verdict::Stale
+            || lacks_what_was_lost
+            || (is_no_heir && incoming.kind == Kind::TimeoutNow)
+        {
             return Ok(());
         }
         let Incoming { kind, message, extra } = incoming;
@@ -134,7 +139,8 @@ impl Driver {
         let was_due = std::mem::take(&mut self.campaign_due);
         let others_vote = !self.members().is_only_voter(self.replica());
         // The library checks this only where its own clock makes a candidate.
-        if !self.node.raft.promotable() || self.installing.is_some() || (was_due && others_vote) {
+        let may = self.node.raft.promotable() && self.installing.is_none() && !self.is_below_floor();
+        if !may || (was_due && others_vote) {
             return;
         }
         // The only error is a log that cannot be read, and this one is in memory.

@@ -33,7 +33,7 @@ impl Driver {
     /// Whether nobody else gets the log.
     pub(crate) fn is_lone_voter(&self) -> bool {
         let members = self.members();
-        members.is_only_voter(self.replica()) && members.learners.is_empty()
+        members.is_only_voter(self.replica()) && members.learners.is_empty() && !self.is_below_floor()
     }
 
     pub(super) fn change_members(&mut self, changes: Vec<MemberChange>) -> Result<(), Refusal> {
@@ -210,7 +210,7 @@ impl Driver {
             output.records.push(Record::Entries { group, first: id.index + 1, entries: Vec::new() });
         }
         store.install(id, members);
-        let state = StateBytes::of(&store.hard, store.base(), id, self.doubted).encoded();
+        let state = StateBytes::of(&store.hard, store.base(), id, self.doubt).encoded();
         output.records.push(Record::State { group, state });
         output.records.push(Record::Compacted { group, upto: id.index });
         (self.installing, self.settling) = (Some((number, id)), Some(number));

@@ -34,7 +34,7 @@ use self::held::Held;
 use self::witness::Full;
 use crate::election::Timeouts;
 use crate::error::Error;
-use crate::format::StateBytes;
+use crate::format::{Doubt, StateBytes};
 use crate::log_store::LogStore;
 use crate::membership::Membership;
 use crate::mutants;
@@ -101,8 +101,7 @@ pub(crate) struct Driver {
     settled: Membership,
     /// The output that makes the newest change so.
     settling: Option<u64>,
-    /// What this replica acknowledged in this term and before may be lost; 0: nothing may.
-    doubted: u64,
+    doubt: Doubt,
     /// Heartbeats in a row that counted on entries which this replica does not have.
     heartbeats_beyond: u8,
     /// Votes for this replica that do not count yet.
@@ -123,6 +122,10 @@ impl Driver {
         let outcome = match input {
             // A replica whose log is being replaced is no candidate.
             Input::Tick if self.installing.is_some() => Ok(()),
+            Input::Tick if self.is_below_floor() => {
+                self.tick_without_candidacy();
+                Ok(())
+            }
             Input::Tick => {
                 self.grow_idle();
                 self.note_end();
@@ -164,7 +167,7 @@ impl Driver {
 
     fn state_record(&self) -> Record {
         let store = self.node.store();
-        let mut state = StateBytes::of(&store.hard, store.base(), store.compacted(), self.doubted);
+        let mut state = StateBytes::of(&store.hard, store.base(), store.compacted(), self.doubt);
         if mutants::active("vote-forgotten") {
             state.vote = 0;
         }

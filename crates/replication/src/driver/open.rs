@@ -8,6 +8,7 @@
 //! | entries of a term above the state's     | the term is raised, without a vote: a torn tail    |
 //! |                                         | took the state, and nothing was said in that term  |
 //! | a tail was cut off, and there are others| the term is raised and doubted: see `doubt`        |
+//! | a suspect that a candidate covers       | its log ends, and it is created in doubt           |
 //! | a state compacted beyond the log        | the log is compacted as well: the process stopped  |
 //! |                                         | between the two records                            |
 //! | changes of members up to `applied`      | they count; later ones come out as they are given  |
@@ -34,7 +35,7 @@ use super::held::Held;
 use super::witness::Full;
 use crate::election::Timeouts;
 use crate::error::Error;
-use crate::format::{EntryBytes, StateBytes};
+use crate::format::{Doubt, EntryBytes, StateBytes};
 use crate::log_store::LogStore;
 use crate::membership::Membership;
 use crate::mutants;
@@ -45,15 +46,31 @@ impl Driver {
     /// Opens a replica; see [`crate::Group::open`].
     pub(crate) fn open(config: Config, log: Option<GroupLog>, applied: LogId) -> Result<Self, Error> {
         check_config(&config)?;
-        let replica = crate::types::ReplicaId(config.group.replica);
-        let Opened { mut store, records, doubted } = match log {
+        let opened = match log {
             Some(log) => recovered(&config, log, applied)?,
             None if applied.index > 0 => {
                 return Err(corrupt(&config, format!("applied {applied:?} and no log")));
             }
-            None => created(&config, true),
+            None => created(&config, vec![Record::Opened { group: config.group }], Doubt::default()),
         };
-        let lone = store.members().is_only_voter(replica);
+        Self::of(config, opened, applied)
+    }
+
+    /// See [`crate::Group::open_blank`].
+    pub(crate) fn open_blank(config: Config, doubt: Doubt) -> Result<Self, Error> {
+        check_config(&config)?;
+        let group = config.group;
+        let opened = created(&config, vec![Record::Destroyed { group }, Record::Opened { group }], doubt);
+        Self::of(config, opened, LogId::default())
+    }
+
+    fn of(
+        config: Config,
+        Opened { mut store, records, doubt }: Opened,
+        applied: LogId,
+    ) -> Result<Self, Error> {
+        let replica = crate::types::ReplicaId(config.group.replica);
+        let lone = store.members().is_only_voter(replica) && !doubt.is_above(store.last());
         if lone && store.members().learners.is_empty() {
             store.forget(applied.index);
         }
@@ -95,7 +112,7 @@ impl Driver {
             installing: None,
             settled: node.store().members().clone(),
             settling: None,
-            doubted,
+            doubt,
             heartbeats_beyond: 0,
             ballot: Ballot::default(),
             config,
@@ -133,22 +150,17 @@ struct Opened {
     store: LogStore,
     /// To be written before anything else.
     records: Vec<Record>,
-    /// See [`StateBytes::doubted_term`].
-    doubted: u64,
+    doubt: Doubt,
 }
 
-/// A new replica, and the records that make it exist.
-fn created(config: &Config, announce: bool) -> Opened {
-    let group = config.group;
+/// A replica without entries; `records` and its first state make it exist.
+fn created(config: &Config, mut records: Vec<Record>, doubt: Doubt) -> Opened {
     let members = Membership::of_voters(config.voters.iter().copied());
-    let hard = HardState::default();
-    let state = StateBytes::of(&hard, &members, LogId::default(), 0).encoded();
-    let mut records = vec![Record::State { group, state }];
-    if announce {
-        records.insert(0, Record::Opened { group });
-    }
+    let hard = HardState { term: doubt.next_term(), ..HardState::default() };
+    let state = StateBytes::of(&hard, &members, LogId::default(), doubt).encoded();
+    records.push(Record::State { group: config.group, state });
     let store = LogStore::new(LogId::default(), VecDeque::new(), hard, members);
-    Opened { store, records, doubted: 0 }
+    Opened { store, records, doubt }
 }
 
 fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, Error> {
@@ -159,7 +171,7 @@ fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, E
         if log.compacted > 0 || !log.entries.is_empty() || applied.index > 0 {
             return Err(corrupt(config, "there are entries and no state record"));
         }
-        return Ok(created(config, false));
+        return Ok(created(config, Vec::new(), Doubt::default()));
     };
     let state = StateBytes::decoded(state).map_err(|why| corrupt(config, why))?;
     let compacted = state.compacted();
@@ -173,21 +185,17 @@ fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, E
     if applied.index > 0 && in_log.is_some_and(|term| term != applied.term) {
         return Err(corrupt(config, format!("applied {applied:?}, the log has {in_log:?} there")));
     }
-    let (mut doubted, mut records) = (state.doubted_term, Vec::new());
+    let (mut doubt, mut records) = (state.doubt(), Vec::new());
     let mut store = LogStore::new(compacted, entries, hard.clone(), state.membership());
     replay_changes(config, &mut store, applied.index)?;
     let replica = crate::types::ReplicaId(config.group.replica);
     // Others may have come after what is applied: the log says so, and they count on this vote too.
     let was_joined = store.changes_upto(u64::MAX).iter().any(|(index, _)| *index > applied.index);
-    let is_heard = was_joined || !store.members().is_only_voter(replica);
+    let is_heard = was_joined || doubt.is_above(last) || !store.members().is_only_voter(replica);
     if log.tail == Tail::Cut && is_heard && !mutants::active("doubt-not-taken-up") {
-        doubted = hard.term;
-        if doubted > 0 {
-            // Whoever leads in the doubted term counts on what this replica may have lost: it is not
-            // to go on. A later leader is elected without this replica's word.
-            (hard.term, hard.vote) = (doubted + 1, 0);
-        }
-        let state = StateBytes::of(&hard, store.base(), compacted, doubted).encoded();
+        doubt.term = hard.term;
+        (hard.term, hard.vote) = (doubt.next_term(), 0);
+        let state = StateBytes::of(&hard, store.base(), compacted, doubt).encoded();
         records.push(Record::State { group: config.group, state });
     }
     if log.compacted < compacted.index {
@@ -195,7 +203,7 @@ fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, E
         records.push(Record::Compacted { group: config.group, upto: compacted.index });
     }
     store.hard = hard;
-    Ok(Opened { store, records, doubted })
+    Ok(Opened { store, records, doubt })
 }
 
 /// What the entries up to `applied` have made of the membership.

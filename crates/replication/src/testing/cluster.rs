@@ -12,7 +12,7 @@ use storage::{GroupKey, Record};
 
 use super::churn::Carried;
 use super::{Checks, MemoryLog, Random, Violation};
-use crate::{Config, Error, Event, Group, Input, LogId, Outgoing, Output, Proof, ReplicaId, Role};
+use crate::{Config, Error, Event, Group, Input, LogId, Outgoing, Output, Proof, ReplicaId, Role, Suspect};
 
 /// How often things go wrong, in a thousand of the steps in which they could.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +51,9 @@ impl Faults {
 pub(super) struct Replica {
     /// `None` while it is down.
     pub(super) group: Option<Group>,
-    log: MemoryLog,
+    pub(super) log: MemoryLog,
+    /// Its log is damaged: it stays down until a candidate covers it.
+    pub(super) suspect: Option<Suspect>,
     /// The newest output that was written, and the newest that a sync has covered.
     written: u64,
     synced: u64,
@@ -91,7 +93,7 @@ pub struct Cluster {
     reads: Vec<(u64, u64, u64)>,
     /// One-way links that lose everything.
     pub(super) cut: Vec<(u64, u64)>,
-    checks: Checks,
+    pub(super) checks: Checks,
     proposed: u64,
     /// The replica that has lost something durable.
     rotted: Option<u64>,
@@ -144,6 +146,7 @@ impl Cluster {
             let replica = Replica {
                 group: None,
                 log: MemoryLog::default(),
+                suspect: None,
                 written: 0,
                 synced: 0,
                 vouch: false,
@@ -261,8 +264,7 @@ impl Cluster {
         self.all.get(at).map_or(1, |replica| replica.0)
     }
 
-    pub(super) fn start(&mut self, id: u64) -> Result<(), Violation> {
-        self.answering = false;
+    pub(super) fn config(&self, id: u64) -> Config {
         let mut config = Config::new(GroupKey { partition: 1, lineage: 1, replica: id }, self.voters.clone());
         config.seed = self.seed;
         // Soon, so that groups doze in the middle of everything.
@@ -275,9 +277,13 @@ impl Cluster {
             config.limits.behind_bytes_max = 600;
             config.limits.catch_up_bytes_max = 6_000;
         }
-        let Some(replica) = self.replicas.get_mut(&id).filter(|replica| replica.group.is_none()) else {
-            return Ok(());
-        };
+        config
+    }
+
+    pub(super) fn start(&mut self, id: u64) -> Result<(), Violation> {
+        let config = self.config(id);
+        let may_start = |replica: &&mut Replica| replica.group.is_none() && replica.suspect.is_none();
+        let Some(replica) = self.replicas.get_mut(&id).filter(may_start) else { return Ok(()) };
         let compacted = replica.log.durable().map(Group::compacted);
         if let Some(staged) = replica.staged.take()
             && Some(staged) == compacted
@@ -285,6 +291,12 @@ impl Cluster {
             replica.checkpoint = staged;
         }
         let opened = Group::open(config, replica.log.durable().cloned(), replica.checkpoint);
+        self.begin(id, opened)
+    }
+
+    pub(super) fn begin(&mut self, id: u64, opened: Result<Group, Error>) -> Result<(), Violation> {
+        self.answering = false;
+        let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
         let group = opened.map_err(|error| stopped(id, &error))?;
         let (members, checkpoint) = (group.members().clone(), replica.checkpoint);
         replica.group = Some(group);
@@ -387,6 +399,7 @@ impl Cluster {
     }
 
     pub(super) fn hand_over(&mut self, from: u64, message: Outgoing) -> Result<(), Violation> {
+        self.tell_suspect(from, &message)?;
         self.step(message.to.0, Input::Message { from: ReplicaId(from), bytes: message.bytes })
     }
 

@@ -6,7 +6,7 @@
 
 use prost::Message as _;
 use storage::log::Tail;
-use storage::{GroupLog, Record};
+use storage::{GroupLog, Record, Remains};
 
 use crate::format::{EntryBytes, StateBytes};
 use crate::types::LogId;
@@ -59,6 +59,12 @@ impl MemoryLog {
     pub fn rotted(&self) -> Option<Self> {
         let durable = self.before.clone().map(|log| GroupLog { tail: Tail::Cut, ..log })?;
         Some(Self { durable: Some(durable), ..Self::default() })
+    }
+
+    /// What a restart would find if something before the end were damaged.
+    pub fn remains(&self) -> Option<Remains> {
+        let log = self.durable.as_ref()?;
+        Some(Remains { state: log.state.clone()?, index: log.last(), entry: log.entries.last()?.clone() })
     }
 
     /// Records that are not durable.
@@ -116,6 +122,6 @@ fn take(log: &mut Option<GroupLog>, record: Record) {
             log.first = log.first.max(upto + 1);
         }
         Record::Sealed { .. } => log.sealed = true,
-        Record::Destroyed { .. } => *log = GroupLog::default(),
+        Record::Destroyed { .. } => *log = GroupLog { first: 1, ..GroupLog::default() },
     }
 }

@@ -5,7 +5,7 @@
 //! - [`memory_log`]: what a node log keeps, with a line between durable and not.
 //! - [`random`]: the generator behind every choice.
 //! - [`cluster`]: replicas, messages and faults; `links`: cut and mended; `churn`: members that come and go;
-//!   `time`: how it passes.
+//!   `time`: how it passes; `damage`: logs that rot before their end.
 //! - [`checks`]: what must hold after every step.
 //!
 //! Not here: the real node log, tables and partitions; crate `sim` runs those.
@@ -13,6 +13,7 @@
 pub mod checks;
 mod churn;
 pub mod cluster;
+mod damage;
 pub mod hostile;
 mod links;
 pub mod memory_log;

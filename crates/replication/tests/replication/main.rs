@@ -10,5 +10,6 @@ mod members_model;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod one_voter;
+mod suspects;
 mod three_voters;
 mod witness;

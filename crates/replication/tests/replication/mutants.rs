@@ -6,6 +6,8 @@
 use replication::testing::{Cluster, Faults, Violation, WITNESS};
 use replication::{Input, MemberChange, ReplicaId, Role, mutants};
 
+use crate::suspects;
+
 /// `sim` finds these: they take a leader that lets entries wait for company, or a disk that lies.
 const FOUND_ELSEWHERE: [&str; 2] = ["entries-joined-elsewhere", "lost-entries-go-unnoticed"];
 
@@ -168,6 +170,8 @@ fn every_seeded_bug_is_found() {
             full_witness().is_err()
                 || replaced_beside_a_full_witness().is_err()
                 || (0..400).any(|seed| run_with_witness(seed).is_err())
+        } else if name.starts_with("blank") {
+            suspects::covered_by_one_that_is_lost().and(suspects::first_of_a_group_that_has_grown()).is_err()
         } else {
             asked_twice().is_err()
                 || awake_alone().is_err()

@@ -275,6 +275,7 @@ impl Node {
         };
         node.gateway().set_replicas(Arc::clone(&node.hearing) as Arc<dyn Hears>);
         node.leave_closed(&recovered.quarantined);
+        node.hearing.suspects.found(&recovered.remains);
         node.start_threads(log).map_err(system("start a thread"))?;
         node.catalog = node.open_catalog()?;
         node.gateway().serve_catalog(node.catalog.route.clone(), node.catalog_admission.clone());

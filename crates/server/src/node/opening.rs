@@ -72,6 +72,7 @@ impl Node {
         let known = recovered.keys().find(|key| place_of(**key).0 == CATALOG);
         match known {
             Some(key) => Some(Seated { replica: ReplicaId(key.replica), ..Seated::first() }),
+            None if self.hearing.is_broken(CATALOG, PartitionId(0)) => None,
             None => (self.gateway().me() == FIRST_NODE && self.place.founds).then(Seated::first),
         }
     }
@@ -143,7 +144,11 @@ impl Node {
         let applied = tables.applied()?;
         let applied = replication::LogId { term: applied.term, index: applied.index };
         let log = recovered().remove(&key);
-        let group = Group::open(config, log, applied)?;
+        let group = match self.hearing.suspects.take(key) {
+            // It is opened only once it is covered.
+            Some(suspect) => Group::open_blank(config, suspect)?,
+            None => Group::open(config, log, applied)?,
+        };
         let core = Partition::open(Parts {
             machine,
             group,

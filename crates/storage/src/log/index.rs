@@ -182,8 +182,9 @@ impl Index {
         for record in records {
             let group = record.group();
             let known = self.groups.get(&group);
-            let destroyed = matches!(record, Record::Destroyed { .. });
-            if known.is_some_and(|known| known.damage.is_some()) && !destroyed {
+            // What follows its end in one append is of a new beginning.
+            let is_over = matches!(record, Record::Destroyed { .. }) || heads.contains_key(&group);
+            if known.is_some_and(|known| known.damage.is_some()) && !is_over {
                 return Err(Error::Quarantined { group });
             }
             let head = heads.get(&group).copied().unwrap_or_else(|| known.map(|known| known.head));

@@ -22,4 +22,6 @@ pub mod types;
 
 pub use node_log::NodeLog;
 pub(crate) use survey::{report as survey_report, unvouched};
-pub use types::{Damage, GroupKey, GroupLog, Options, Record, Recovered, Roster, Tail, TailReport, Usage};
+pub use types::{
+    Damage, GroupKey, GroupLog, Options, Record, Recovered, Remains, Roster, Tail, TailReport, Usage,
+};

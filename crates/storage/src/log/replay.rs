@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::index::{Group, Index};
-use super::types::{Damage, GroupKey, GroupLog, Roster};
+use super::types::{Damage, GroupKey, GroupLog, Remains, Roster};
 use crate::format::v1::{self, Append, Fact, Present};
 
 /// What is rebuilt of one group besides the index.
@@ -21,11 +21,19 @@ struct Content {
     entries: BTreeMap<u64, Bytes>,
 }
 
+/// What a damaged group has written last, since the newest loss.
+#[derive(Debug, Default)]
+struct Ending {
+    state: Option<Bytes>,
+    entry: Option<(u64, Bytes)>,
+}
+
 /// The state of a replay.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
     pub(super) index: Index,
     contents: BTreeMap<GroupKey, Content>,
+    endings: BTreeMap<GroupKey, Ending>,
     /// Groups that may have lost records at the newest loss.
     suspects: BTreeMap<GroupKey, Damage>,
     /// A loss after which no list of all groups was seen.
@@ -44,6 +52,7 @@ pub(super) struct Outcome {
     pub(super) index: Index,
     pub(super) groups: BTreeMap<GroupKey, GroupLog>,
     pub(super) quarantined: BTreeMap<GroupKey, Damage>,
+    pub(super) remains: BTreeMap<GroupKey, Remains>,
     pub(super) roster: Roster,
     pub(super) oldest: u64,
     pub(super) previous: Option<v1::Previous>,
@@ -57,6 +66,7 @@ impl Replay {
                 self.suspects.entry(*key).or_insert_with(|| damage.clone());
             }
         }
+        self.endings.clear();
         self.unlisted = Some(damage.clone());
         self.unexplained = Some(from);
         self.previous = None;
@@ -143,6 +153,7 @@ impl Replay {
         if let Some(Fact::Destroyed(_)) = &record.fact {
             self.suspects.remove(&key);
             self.contents.remove(&key);
+            self.endings.remove(&key);
             self.index.groups.remove(&key);
             return;
         }
@@ -150,12 +161,12 @@ impl Replay {
         let opens = known.is_none() && matches!(&record.fact, Some(Fact::Opened(_)));
         let follows = known.map_or(0, |group| group.head.number) + 1 == record.number;
         if known.is_some_and(|group| group.damage.is_some()) {
-            return;
+            return self.endings.entry(key).or_default().note(record);
         }
         if !follows || (known.is_none() && !opens) {
             let suspicion = self.suspects.remove(&key).or_else(|| self.unlisted.clone());
             self.damage(key, suspicion.unwrap_or_else(|| unproven(key)));
-            return;
+            return self.endings.entry(key).or_default().note(record);
         }
         self.suspects.remove(&key);
         self.index.note(record, ordinal);
@@ -202,9 +213,43 @@ impl Replay {
         }
         let damaged = |(key, group): (&GroupKey, &Group)| Some((*key, group.damage.clone()?));
         let quarantined = self.index.groups.iter().filter_map(damaged).collect();
+        let remains = self.endings.into_iter().filter_map(|(key, ending)| Some((key, ending.remains()?)));
         let roster = if self.unlisted.is_some() { Roster::GroupsMayBeMissing } else { Roster::Complete };
         let (oldest, previous) = (self.oldest, self.previous);
-        Outcome { index: self.index, groups, quarantined, roster, oldest, previous }
+        Outcome {
+            index: self.index,
+            groups,
+            quarantined,
+            remains: remains.collect(),
+            roster,
+            oldest,
+            previous,
+        }
+    }
+}
+
+impl Ending {
+    fn note(&mut self, record: &v1::Record) {
+        match &record.fact {
+            Some(Fact::State(state)) => self.state = Some(state.clone()),
+            Some(Fact::Entries(entries)) => {
+                self.entry = (entries.first..).zip(entries.entries.iter().cloned()).last();
+            }
+            // What is carried forward is older than what it follows.
+            Some(
+                Fact::Carried(_)
+                | Fact::Compacted(_)
+                | Fact::Opened(_)
+                | Fact::Sealed(_)
+                | Fact::Destroyed(_),
+            )
+            | None => {}
+        }
+    }
+
+    fn remains(self) -> Option<Remains> {
+        let (state, (index, entry)) = self.state.zip(self.entry)?;
+        Some(Remains { state, index, entry })
     }
 }
 

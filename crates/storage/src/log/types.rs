@@ -120,6 +120,17 @@ impl GroupLog {
     }
 }
 
+/// How the log of a quarantined group ended, where that was written after all that is lost.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Remains {
+    /// Its newest state.
+    pub state: Bytes,
+    /// The index of the entry that was written last.
+    pub index: u64,
+    /// That entry.
+    pub entry: Bytes,
+}
+
 /// Where the log is damaged, and what is known about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
@@ -168,6 +179,8 @@ pub struct Recovered {
     pub groups: BTreeMap<GroupKey, GroupLog>,
     /// The groups that lost records, or cannot be proven not to have.
     pub quarantined: BTreeMap<GroupKey, Damage>,
+    /// What is known of some of those all the same.
+    pub remains: BTreeMap<GroupKey, Remains>,
     /// Every damaged place, whether or not its groups are known.
     pub damage: Vec<Damage>,
     /// Whether a damaged place may have held the only records of a group that is not listed.

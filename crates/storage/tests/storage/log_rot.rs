@@ -11,7 +11,7 @@ use bytes::Bytes;
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};
 use storage::Error;
-use storage::log::{GroupKey, GroupLog, NodeLog, Options, Record, Recovered, Roster, Tail};
+use storage::log::{GroupKey, GroupLog, NodeLog, Options, Record, Recovered, Remains, Roster, Tail};
 use storage::testing::model::{Model, Workload, group};
 
 const DIR: &str = "/data/log";
@@ -78,6 +78,14 @@ fn check(model: &Model, opened: &Recovered, label: &str) -> BTreeSet<GroupKey> {
                 assert!(named || warned, "{label}: group {key} is not lost in silence");
             }
         }
+    }
+    for (key, remains) in &opened.remains {
+        let log = &model.groups[key];
+        assert!(opened.quarantined.contains_key(key), "{label}: only of group {key} nothing is missing");
+        assert_eq!(Some(&remains.state), log.state.as_ref(), "{label}: it is the newest state of {key}");
+        // Entries may have been compacted since.
+        let is_last = remains.index == log.last() && log.entries.last() == Some(&remains.entry);
+        assert!(is_last || log.entries.is_empty(), "{label}: it is the last entry of {key}");
     }
     let known = |key: &&GroupKey| !model.groups.contains_key(*key);
     assert_eq!(opened.groups.keys().find(known), None, "{label}: no group comes out of nowhere");
@@ -331,6 +339,35 @@ fn damage_stays_known_and_the_other_groups_go_on() {
     log.close().unwrap();
     let (_log, found) = open(&disk).unwrap();
     assert!(found.quarantined.is_empty() && found.groups.contains_key(&healthy), "{found:?}");
+}
+
+#[test]
+fn a_damaged_group_says_how_it_ended_and_may_begin_anew() {
+    let (disk, group) = (SimDisk::new(7), group(1));
+    let (mut log, _) = open(&disk).unwrap();
+    let text = |number: u64| Bytes::from(format!("what was written as number {number}"));
+    let state = |number| Record::State { group, state: text(number) };
+    log.append(&[Record::Opened { group }]).unwrap();
+    let mut ends = Vec::new();
+    for first in 1..=3 {
+        log.append(&[Record::Entries { group, first, entries: vec![text(first)] }, state(first)]).unwrap();
+        log.sync().unwrap();
+        ends.push(log.usage().bytes);
+    }
+    log.close().unwrap();
+    assert!(disk.flip_bit(&segment(1), ends[0] - 30, 0));
+
+    let twice = disk.fork(1);
+    assert!(twice.flip_bit(&segment(1), ends[2] - 30, 0));
+    assert_eq!(open(&twice).unwrap().1.remains, [].into(), "the second entry is whole, and not the last");
+
+    let (mut log, found) = open(&disk).unwrap();
+    assert_eq!(found.remains, [(group, Remains { state: text(3), index: 3, entry: text(3) })].into());
+    log.append(&[Record::Destroyed { group }, Record::Opened { group }, state(4)]).unwrap();
+    log.close().unwrap();
+    let (_log, found) = open(&disk).unwrap();
+    assert!(found.quarantined.is_empty() && found.remains.is_empty(), "{found:?}");
+    assert_eq!(found.groups[&group], GroupLog { state: Some(text(4)), first: 1, ..GroupLog::default() });
 }
 
 #[test]

@@ -62,6 +62,7 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
         () = node.keep_lease() => {}
         () = node.keep_listening() => {}
         () = node.keep_reporting() => {}
+        () = node.keep_suspects() => {}
         () = leases::run(Arc::clone(&node)) => {}
         () = leases::returning::run(Arc::clone(&node)) => {}
         () = unheard => {}
@@ -185,13 +186,19 @@ impl Node {
         if self.seats.get(id, partition).is_some() || self.hearing.is_broken(id, partition) {
             return;
         }
+        self.take_seat(id, machine, &seated, hub);
+    }
+
+    /// Opens a replica, and lets its hub know.
+    pub(super) fn take_seat(&self, id: HubId, machine: Machine, seated: &Seated, hub: Option<&HubView>) {
+        let partition = machine.partition();
         let open_here = hub.and_then(|hub| self.hub_here(hub.id));
         let (links, mode) = match (&open_here, hub) {
             (Some(open), Some(hub)) => (Some(Arc::clone(&open.links)), hub.mode),
             (None, Some(_)) => return,
             (_, None) => (None, Mode::Conservative),
         };
-        let opened = tokio::task::block_in_place(|| self.open_partition(id, machine, &seated, (links, mode)));
+        let opened = tokio::task::block_in_place(|| self.open_partition(id, machine, seated, (links, mode)));
         let address = match opened {
             Ok(address) => address,
             Err(why) => return stays_closed(id, partition, &why),

@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 
 use super::remembering::OnDisk;
 use super::serving::Leasing;
+use super::suspects::Suspects;
 use super::twins::Twins;
 use super::{Seats, copies};
 use crate::node::Node;
@@ -42,6 +43,8 @@ pub(crate) struct Hearing {
     pub(super) on_disk: Mutex<OnDisk>,
     /// Partitions whose replica here is closed.
     broken: Mutex<BTreeMap<(HubId, PartitionId), Broken>>,
+    /// What some of them still know.
+    pub(crate) suspects: Suspects,
 }
 
 /// Why a partition's replica here is closed.
@@ -89,6 +92,7 @@ impl Hearing {
             heard: Mutex::default(),
             on_disk: Mutex::default(),
             broken: Mutex::default(),
+            suspects: Suspects::default(),
         }
     }
 
@@ -258,6 +262,7 @@ impl Hears for Hearing {
         let Some(rest) = self.seats.heard(from, frame, &self.copies) else { return };
         match rest.kind {
             Some(Kind::CatalogMoved(_)) => self.catalog_moved(),
+            Some(Kind::Raft(message)) => self.suspects.heard(&message),
             Some(Kind::Hold(hold)) => self.hold(hold),
             Some(Kind::AsksLease(asks)) => self.leasing.asked(from, asks),
             Some(Kind::GrantsLease(grants)) => self.leasing.heard(from, grants),

@@ -5,7 +5,7 @@
 //!   others say to them; `twins`: two processes of one node
 //! - [`following`]: this node becomes what the catalog says; [`placing`]: where replicas should be;
 //!   `remembering`: what it said last; `editions`: what all nodes know; `reporting`: what is wrong here
-//! - `mending`: a damaged replica is replaced; [`leading`]: who should lead
+//! - `mending`: a damaged replica is replaced; `suspects`: where too many are; [`leading`]: who should lead
 //! - [`serving`]: whether this node may act for its partitions at all; `histories`: and by which history
 //! - `leases`: which site owns a hub, and what follows from it; `leaving`: an orderly end
 //!
@@ -25,6 +25,7 @@ mod remembering;
 mod reporting;
 mod seats;
 pub mod serving;
+mod suspects;
 #[cfg(test)]
 mod tests;
 mod twins;

@@ -58,7 +58,10 @@ impl Seats {
     /// Takes what another node says to a replica of this one. Gives back what is for somebody else.
     pub(crate) fn heard(&self, from: NodeId, frame: Frame, copies: &Mailbox<copies::Job>) -> Option<Frame> {
         match frame.kind {
-            Some(Kind::Raft(message)) => self.message(from, message),
+            Some(Kind::Raft(message)) => match self.get(HubId(message.hub), PartitionId(message.partition)) {
+                Some((seat, address)) => deliver((&seat, &address), from, message),
+                None => return Some(Frame { kind: Some(Kind::Raft(message)) }),
+            },
             Some(Kind::Rows(part)) => copies.send(copies::Job::Part { from, part }),
             Some(Kind::RowsTaken(taken)) => copies.send(copies::Job::Taken { from, taken }),
             // Whoever led may have stopped without a word to the group.
@@ -70,24 +73,21 @@ impl Seats {
         }
         None
     }
+}
 
-    fn message(&self, from: NodeId, message: Raft) {
-        let Some((seat, address)) = self.get(HubId(message.hub), PartitionId(message.partition)) else {
-            return;
-        };
-        if message.lineage != seat.key.lineage || message.to != seat.key.replica {
-            return;
-        }
-        match seat.node_of(message.from) {
-            Some(node) if node != from => return,
-            Some(_) => {}
-            // This node has not heard yet of where it was placed.
-            None => seat.learn(message.from, from),
-        }
-        // Whoever evens leaders out does not know of the damage, and would end the copy that is to mend it.
-        if seat.is_damaged() && replication::is_hand_over(&message.bytes) {
-            return;
-        }
-        address.send(Event::Received { from: message.from, bytes: message.bytes });
+fn deliver((seat, address): (&Seat, &Address), from: NodeId, message: Raft) {
+    if message.lineage != seat.key.lineage || message.to != seat.key.replica {
+        return;
     }
+    match seat.node_of(message.from) {
+        Some(node) if node != from => return,
+        Some(_) => {}
+        // This node has not heard yet of where it was placed.
+        None => seat.learn(message.from, from),
+    }
+    // Whoever evens leaders out does not know of the damage, and would end the copy that is to mend it.
+    if seat.is_damaged() && replication::is_hand_over(&message.bytes) {
+        return;
+    }
+    address.send(Event::Received { from: message.from, bytes: message.bytes });
 }

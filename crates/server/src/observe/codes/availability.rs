@@ -59,6 +59,11 @@ super::codes! { AVAILABILITY_CODES
         "The partition goes on where most of its other replicas do without the witness; else it takes no new work, and can still be read. Nothing acknowledged is lost."
         "Bring the node back that is down (`outlast node list`). If it is gone for good, let another join at its site, which takes its place. To go on meanwhile, or if the rest has been used up too, set `node.witness_bytes_max` higher and start the witness again."
     }
+    Warning REPLICA_BLANK "OL-4012" "a damaged replica begins blank" {
+        "The log of this replica is damaged, and its partition has no leader that could replace it. Another replica has shown that it has all that this one had."
+        "Nothing is lost. This replica gives up what it has and gets everything from the next leader. Until then its vote counts only with more than a majority: of three replicas, all must be there."
+        "Start the partition's other nodes if they are down, and look for the cause: disks, memory, power. The old rows are kept as `tables/*.damaged` in the data directory."
+    }
     Warning LOCK_BROKEN "OL-4020" "the cluster's lock was broken" {
         "The cluster was changed only by plans, until somebody broke the lock in an emergency. Task hubs and nodes may be otherwise than the file says."
         "Everything goes on. Whoever may change task hubs and nodes does so without a plan."

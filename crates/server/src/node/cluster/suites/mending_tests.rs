@@ -2,14 +2,17 @@
 
 use std::path::Path;
 
+use engine::id::HubId;
 use engine::partition::command::Terminate;
 use platform::Disk as _;
-use storage::{GroupKey, NodeLog, Roster};
+use storage::{GroupKey, NodeLog, Recovered, Roster};
 
 use super::leading::{end, three};
 use super::*;
 use crate::doctor::{Finding, Glass, examine_on};
+use crate::node::access::deed;
 use crate::node::layout::VotersOf;
+use crate::node::opening::{CATALOG, place_of};
 use crate::partition::messages::Event;
 
 fn keys(member: &Member) -> BTreeSet<GroupKey> {
@@ -90,26 +93,98 @@ async fn a_replica_whose_rows_have_rotted_is_replaced_by_the_others() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_whose_log_has_rotted_are_replaced_by_the_others() {
-    check(|disk| {
-        let log = disk.list(Path::new("/data/log")).expect("a log");
-        let segment = log.iter().find(|path| path.extension().is_some_and(|it| it == "log"));
-        let segment = segment.expect("a segment").as_path();
-        let file = disk.open(segment, platform::disk::Mode::Read).expect("a segment");
-        let mut bytes = vec![0; 1 << 20];
-        file.read_at(&mut bytes, 0).expect("it is longer");
-        // What a later record says again may rot without harm: from the end on, the first that matters.
-        let written = (0..).zip(&bytes).filter(|(_, byte)| **byte != 0).map(|(at, _)| at);
-        let matters = written.collect::<Vec<u64>>().into_iter().rev().step_by(50).find(|at| {
-            assert!(disk.flip_bit(segment, *at, 3));
-            let glass = Arc::new(Glass::new(Arc::new(disk.clone())));
-            let found = NodeLog::open(glass, Path::new("/data/log"), storage::log::Options::default());
-            let is_enough = found
-                .is_ok_and(|(_, found)| found.roster == Roster::Complete && !found.quarantined.is_empty());
-            is_enough || !disk.flip_bit(segment, *at, 3)
-        });
-        assert!(matters.is_some(), "some of it matters");
-    })
-    .await;
+    // One that knew how it ended would begin blank if there were an election.
+    check(|disk| rot_log(disk, |found| !found.quarantined.is_empty() && found.remains.is_empty())).await;
+}
+
+/// What a start would find in the log; the disk stays as it is.
+fn found_on(disk: &platform::fault::SimDisk) -> Result<Recovered, storage::Error> {
+    let glass = Arc::new(Glass::new(Arc::new(disk.clone())));
+    Ok(NodeLog::open(glass, Path::new("/data/log"), storage::log::Options::default())?.1)
+}
+
+/// Flips the last bit of the log with which it is found as wanted. What a later record says again may rot without harm.
+fn rot_log(disk: &platform::fault::SimDisk, is_wanted: impl Fn(&Recovered) -> bool) {
+    let log = disk.list(Path::new("/data/log")).expect("a log");
+    let segment = log.iter().find(|path| path.extension().is_some_and(|it| it == "log"));
+    let segment = segment.expect("a segment").as_path();
+    let bytes = disk.contents(segment).expect("a segment");
+    let written = (0..).zip(&bytes).filter(|(_, byte)| **byte != 0).map(|(at, _)| at);
+    let matters = written.collect::<Vec<u64>>().into_iter().rev().step_by(50).find(|at| {
+        assert!(disk.flip_bit(segment, *at, 3));
+        let is_enough =
+            found_on(disk).is_ok_and(|found| found.roster == Roster::Complete && is_wanted(&found));
+        is_enough || !disk.flip_bit(segment, *at, 3)
+    });
+    assert!(matters.is_some(), "some of it matters");
+}
+
+/// Waits until nobody lacks anything: what is written next is in another append of each log.
+async fn has_all(members: &[Member]) {
+    for member in members {
+        members[0].has_caught_up(member.id).await;
+    }
+}
+
+/// All three nodes stop, and for a partition of this hub the two logs rot that are not the longest.
+async fn check_two_damaged(damaged: HubId) {
+    let net = Net::new();
+    let (members, hub) = three(&net).await;
+    let orders = (0..).map(|number| instance(&format!("order-{number}")));
+    let orders: Vec<_> = orders.filter(|id| id.partition(2) == PartitionId(0)).take(6).collect();
+    for order in &orders {
+        assert!(matches!(begin(&hub, order.as_str()).await, Reply::Started { .. }));
+        has_all(&members).await;
+    }
+    for order in &orders {
+        members[0].node.note_deed("ann", deed("look", order.as_str(), "")).await.expect("it is written down");
+        has_all(&members).await;
+    }
+    drop(hub);
+    let mut disks = Vec::new();
+    for member in members {
+        disks.push((member.id.0, member.end(&net).await));
+    }
+    disks.sort_by_cached_key(|(_, disk)| {
+        let groups = found_on(disk).expect("it opens").groups;
+        groups.iter().find(|(key, _)| place_of(**key) == (damaged, PartitionId(0))).map(|(_, log)| log.last())
+    });
+    let is_damaged = |found: &Recovered| {
+        let places = found.quarantined.keys().map(|key| (place_of(*key), found.remains.contains_key(key)));
+        places.eq([((damaged, PartitionId(0)), true)])
+    };
+    disks.iter().take(2).for_each(|(_, disk)| rot_log(disk, is_damaged));
+    let mut members = Vec::new();
+    for (id, disk) in disks {
+        members.push(start(&net, id, disk).await);
+    }
+    let mut known = members[0].node.known();
+    let heard = known.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept);
+    drop(tokio::time::timeout(PATIENCE, heard).await.expect("the catalog has a leader"));
+    has_all(&members).await;
+    assert!(members.iter().all(|member| member.node.metrics().partitions.halted.get() == 0));
+    members.pop().expect("the third").end(&net).await;
+    let hub = members[0].hub().await;
+    for id in &orders {
+        assert!(hub.instance(id, false).await.expect("the two are a majority").is_some(), "{id} is lost");
+    }
+    let deeds = members[0].node.deeds(0, 100).await.expect("the two are a majority").deeds;
+    assert_eq!(deeds.iter().filter(|deed| deed.verb == "look").count(), orders.len());
+    drop(hub);
+    for member in members {
+        assert_eq!(found_on(&member.end(&net).await).expect("it opens").quarantined, [].into());
+    }
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_damaged_logs_of_three_are_filled_again_by_the_third() {
+    check_two_damaged(HubId(1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_damaged_logs_of_the_catalog_are_filled_again_without_it() {
+    check_two_damaged(CATALOG).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
