@@ -18,7 +18,7 @@ use super::access::audited;
 use super::cluster::leases::steps::BY;
 use super::cluster::leases::unsettled::Unsettled;
 use super::hub::{Hub, mismatch};
-use super::layout::ReplicasWanted;
+use super::layout::{Layout, ReplicasWanted};
 use super::opening::{CATALOG, Seated, place_of, stays_closed};
 use super::{ADMITTED_MAX, Member, Node, StartError, log_writer};
 use crate::dispatch::{self, Dispatch, Strangers, TokenKey};
@@ -154,7 +154,7 @@ impl Node {
         &self,
         name: &str,
         (partitions, mode): (u32, Mode),
-        wanted: ReplicasWanted,
+        (wanted, layout): (ReplicasWanted, &Layout),
     ) -> Result<catalog::CreateHub, HubError> {
         validate(name)?;
         if !(1..=1024).contains(&partitions) {
@@ -162,11 +162,11 @@ impl Node {
         }
         let mut key = [0; 32];
         self.platform.entropy.fill(&mut key);
-        let placements = self.first_placements(name, partitions, &wanted).await?;
+        let placements = layout.first_placements(partitions, &wanted);
+        let placements = placements.map_err(|why| HubError::Unplaceable(name.to_owned(), why))?;
         // A deleted hub heard nothing of it.
         let mut leases = self.leases().await?;
-        let hubs = self.hubs().await?;
-        leases.retain(|lease| hubs.iter().any(|hub| hub.id.0 == lease.hub && hub.deleted.is_none()));
+        leases.retain(|lease| layout.hubs.iter().any(|hub| hub.id.0 == lease.hub && hub.deleted.is_none()));
         let drained = drained(&leases);
         Ok(catalog::CreateHub {
             name: name.to_owned(),
@@ -177,7 +177,7 @@ impl Node {
             replicas_target: wanted.target.unwrap_or(0),
             replicas_min: wanted.min.unwrap_or(0),
             placement: wanted.policy,
-            owner: Some(self.first_owner(&placements, &drained).await?),
+            owner: Some(self.first_owner(&layout.nodes, &placements, &drained)),
             placements,
             policy: (!drained.is_empty()).then(|| LeasePolicy { drained, ..LeasePolicy::default() }),
         })
@@ -197,7 +197,7 @@ impl Node {
             Some(hub) => return Err(HubError::Exists(hub.name)),
             None => {}
         }
-        let new = self.new_hub(name, divided, wanted).await?;
+        let new = self.new_hub(name, divided, (wanted, &self.layout().await?)).await?;
         self.change_catalog(name, audited(by, catalog::Command::CreateHub(new))).await?;
         let view = self.hubs().await?.into_iter().find(|hub| hub.name == name);
         let view = view.ok_or_else(|| HubError::NotFound(name.to_owned()))?;
@@ -229,17 +229,12 @@ impl Node {
 
     /// The site that owns a new hub: this node's, or where that is a witness or its site is drained, one that has the
     /// hub's rows.
-    async fn first_owner(
-        &self,
-        placements: &[catalog::Placed],
-        drained: &[String],
-    ) -> Result<String, HubError> {
-        let known = self.cluster_nodes().await?;
+    fn first_owner(&self, known: &[NodeView], placements: &[catalog::Placed], drained: &[String]) -> String {
         let holders = placements.iter().flat_map(|placed| &placed.nodes).map(|node| NodeId(*node));
         let mut nodes = std::iter::once(self.gateway().me()).chain(holders);
         let may_own = |node: &&NodeView| !node.witness && !drained.contains(&node.site);
         let owner = nodes.find_map(|id| known.iter().find(|node| node.id == id).filter(may_own));
-        Ok(owner.map_or_else(|| self.config.location.site.clone(), |node| node.site.clone()))
+        owner.map_or_else(|| self.config.location.site.clone(), |node| node.site.clone())
     }
 
     /// Deletes a hub: its work stops, its name answers "deleted", it can be brought back.

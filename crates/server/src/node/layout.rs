@@ -12,7 +12,6 @@ use engine::id::{HubId, NodeId, PartitionId};
 
 use super::Node;
 use super::hub::{Hub, mismatch};
-use super::hubs::HubError;
 use super::opening::CATALOG;
 use crate::partition::messages::{Answer, Outcome, Question, Request, Unavailable};
 
@@ -82,6 +81,8 @@ pub struct Layout {
     pub heard_at: Duration,
     /// Who nobody hears, as far as this node is told.
     pub absent: Absent,
+    /// Where the partitions of hubs are to be that a plan would create.
+    pub planned: Vec<Placed>,
     /// It is what was kept when the catalog was heard last, before this start.
     pub is_kept: bool,
 }
@@ -101,6 +102,40 @@ impl Layout {
     /// How many entries a replica lacks; `None`: its leader was not asked, or has not said.
     pub fn lag(&self, group: (HubId, PartitionId), replica: u64) -> Option<u64> {
         self.lags.get(&group)?.get(&replica).copied()
+    }
+
+    /// Where the partitions of a new hub begin, each chosen with those before in mind; empty: all on the only node.
+    pub(super) fn first_placements(
+        &self,
+        partitions: u32,
+        wanted: &ReplicasWanted,
+    ) -> Result<Vec<Placed>, NotPlaced> {
+        let (nodes, wish) = (&self.nodes, wanted.wish());
+        if nodes.len() <= 1 && (wish.survive == Survive::Host || wish.one_domain_is_fine) {
+            return Ok(Vec::new());
+        }
+        if nodes.is_empty() {
+            let (level, like) = (Level::of(wish.survive), "this node".to_owned());
+            return Err(NotPlaced::OneDomain {
+                level,
+                domain: String::new(),
+                like,
+                of: 1,
+                passed: Vec::new(),
+            });
+        }
+        let (mut loads, mut placed) = (placement::loads(&self.placements), Vec::new());
+        for node in self.planned.iter().flat_map(|planned| &planned.nodes) {
+            *loads.entry(NodeId(*node)).or_default() += 1;
+        }
+        let only = placement::place_beside_catalog(nodes, &self.placements, wish);
+        for _ in 0..partitions {
+            let chosen = placement::place(nodes, &loads, wish, &[])?.nodes;
+            let chosen = only.map_or(chosen, |only| vec![only]);
+            chosen.iter().for_each(|node| *loads.entry(*node).or_default() += 1);
+            placed.push(Placed { nodes: chosen.into_iter().map(|node| node.0).collect() });
+        }
+        Ok(placed)
     }
 
     /// A node.
@@ -221,44 +256,6 @@ impl Node {
             Outcome::Partition(_) => Err(mismatch()),
         }
     }
-
-    /// Where the partitions of a new hub begin; empty: all on this node, which is the only one.
-    pub(super) async fn first_placements(
-        &self,
-        name: &str,
-        partitions: u32,
-        wanted: &ReplicasWanted,
-    ) -> Result<Vec<Placed>, HubError> {
-        let nodes = self.cluster_nodes().await?;
-        if nodes.len() <= 1 && (wanted.survive == Survive::Host || wanted.one_domain_is_fine) {
-            return Ok(Vec::new());
-        }
-        if nodes.is_empty() {
-            let (level, like) = (Level::of(wanted.survive), "this node".to_owned());
-            let why = NotPlaced::OneDomain { level, domain: String::new(), like, of: 1, passed: Vec::new() };
-            return Err(HubError::Unplaceable(name.to_owned(), why));
-        }
-        place_all(&nodes, &self.layout().await?.placements, partitions, wanted.wish())
-            .map_err(|why| HubError::Unplaceable(name.to_owned(), why))
-    }
-}
-
-/// Nodes for each of so many partitions, each chosen with those before in mind.
-fn place_all(
-    nodes: &[NodeView],
-    placements: &[PlacementView],
-    partitions: u32,
-    wish: Wish,
-) -> Result<Vec<Placed>, NotPlaced> {
-    let (mut loads, mut placed) = (placement::loads(placements), Vec::new());
-    let only = placement::place_beside_catalog(nodes, placements, wish);
-    for _ in 0..partitions {
-        let chosen = placement::place(nodes, &loads, wish, &[])?.nodes;
-        let chosen = only.map_or(chosen, |only| vec![only]);
-        chosen.iter().for_each(|node| *loads.entry(*node).or_default() += 1);
-        placed.push(Placed { nodes: chosen.into_iter().map(|node| node.0).collect() });
-    }
-    Ok(placed)
 }
 
 #[cfg(test)]
@@ -289,7 +286,7 @@ mod tests {
     fn the_partitions_of_a_new_hub_are_spread_over_zones_and_nodes() {
         let nodes: Vec<NodeView> = (1..=6).map(node).collect();
         let wanted = ReplicasWanted { survive: Survive::Zone, ..ReplicasWanted::default() };
-        let placed = place_all(&nodes, &[], 4, wanted.wish()).unwrap();
+        let placed = Layout { nodes, ..Layout::default() }.first_placements(4, &wanted).unwrap();
         let mut held: BTreeMap<u64, u32> = BTreeMap::new();
         for partition in &placed {
             let zones: BTreeSet<u64> = partition.nodes.iter().map(|id| id % 3).collect();
@@ -311,8 +308,9 @@ mod tests {
             left: Vec::new(),
         };
         let placed = |nodes: &[NodeView]| {
-            let wanted = ReplicasWanted::default();
-            let placed = place_all(nodes, std::slice::from_ref(&catalog), 2, wanted.wish()).unwrap();
+            let layout =
+                Layout { nodes: nodes.to_vec(), placements: vec![catalog.clone()], ..Layout::default() };
+            let placed = layout.first_placements(2, &ReplicasWanted::default()).unwrap();
             placed.into_iter().map(|partition| partition.nodes).collect::<Vec<_>>()
         };
         assert_eq!(placed(&nodes[..2]), [[1], [1]]);

@@ -5,6 +5,7 @@
 use serde_json::Value;
 
 use crate::cluster::{Cluster, ORDERS, Shop};
+use crate::scratch::Scratch;
 
 const DOMAIN: &str = "OUTLAST_LOCATION__FAULT_DOMAIN";
 
@@ -57,4 +58,23 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
     ask(elsewhere);
     is_on(&cluster, [1, 3, 4], 4);
     shop.close();
+}
+
+#[test]
+fn a_plan_creates_hubs_with_the_room_that_its_other_changes_leave() {
+    let (cluster, scratch) = (Cluster::of_three_with(&[]), Scratch::new());
+    let file = scratch.join("cluster.toml");
+    let apply = ["cluster", "apply", file.to_str().expect("a path of text")];
+    let wanted = |replicas: u32| {
+        let hubs = "[hubs.a]\npartitions = 4\nreplicas_min = 3\n[hubs.b]\npartitions = 4\nreplicas_min = 3\n";
+        let text = format!("{hubs}[nodes.n3]\ncapacity = {{ replicas = {replicas} }}\n");
+        std::fs::write(&file, text).expect("it is written");
+    };
+    let listed = cluster.ask_until(0, &["node", "show", "n3"], |node| node["replicas"] != 0);
+    let has = u32::try_from(listed["replicas"].as_u64().expect("a count")).expect("a few");
+    wanted(has + 7);
+    let said = cluster.ask_in_vain(0, &apply, 1);
+    assert!(said.contains(r#""n3" is full"#), "{said}");
+    wanted(has + 8);
+    assert_eq!(cluster.ask(0, &apply)["changes"].as_array().map(Vec::len), Some(3));
 }

@@ -136,8 +136,8 @@ pub trait Backend: Send + Sync + 'static {
     }
     /// Creates a hub; the node's settings say what `new` leaves open. `by`: who says so.
     fn create_hub(&self, new: NewHub, by: String) -> Answer<'_, Hub>;
-    /// What would create such a hub now.
-    fn new_hub(&self, new: NewHub) -> Answer<'_, catalog::CreateHub>;
+    /// What would create such a hub in a cluster that is laid out so.
+    fn new_hub(&self, new: NewHub, layout: Layout) -> Answer<'_, catalog::CreateHub>;
     /// Carries a plan out, or says why not.
     fn apply_plan(&self, plan: catalog::ApplyPlan) -> Answer<'_, catalog::Reply>;
     /// Deletes a hub so that it can be brought back. `by`: who says so, here and below.

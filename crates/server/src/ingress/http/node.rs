@@ -338,10 +338,10 @@ impl Backend for NodeApi {
         })
     }
 
-    fn new_hub(&self, new: NewHub) -> Answer<'_, catalog::CreateHub> {
+    fn new_hub(&self, new: NewHub, layout: Layout) -> Answer<'_, catalog::CreateHub> {
         Box::pin(async move {
             let (divided, wanted) = self.made_as(&new);
-            self.node()?.new_hub(&new.name, divided, wanted).await.map_err(|error| from_hub(&error))
+            self.node()?.new_hub(&new.name, divided, (wanted, &layout)).await.map_err(|it| from_hub(&it))
         })
     }
 

@@ -60,6 +60,7 @@ pub(in super::super) fn layout() -> Layout {
         charter: Charter::default(),
         heard_at: std::time::Duration::ZERO,
         absent: Absent::default(),
+        planned: Vec::new(),
         is_kept: false,
         voters: [((HubId(1), PartitionId(1)), vec![1])].into(),
         lags: [((HubId(1), PartitionId(1)), [(1, 0)].into())].into(),

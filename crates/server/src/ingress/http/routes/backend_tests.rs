@@ -50,7 +50,7 @@ impl Backend for Fake {
         answer(Hub { mode: new.mode.unwrap_or(HubMode::Conservative), ..hub(&new.name, HubState::Active) })
     }
 
-    fn new_hub(&self, new: NewHub) -> Answer<'_, catalog::CreateHub> {
+    fn new_hub(&self, new: NewHub, _: Layout) -> Answer<'_, catalog::CreateHub> {
         answer(catalog::CreateHub { name: new.name, partitions: 8, ..catalog::CreateHub::default() })
     }
 

@@ -28,7 +28,7 @@ pub(super) type Step = (PlannedChange, Vec<Command>);
 
 /// What has to change so that everything is as it is wanted.
 pub(super) async fn plan(app: &App, layout: &Layout, wanted: &Specification) -> Result<Vec<Step>, Problem> {
-    // What is dangerous about a step is judged with the room and the nodes that the others leave.
+    // A step is made, and what is dangerous about it is judged, with the room and the nodes that the others leave.
     let (mut after, mut of_nodes, mut steps) = (layout.clone(), Vec::new(), Vec::new());
     for (name, node) in &wanted.nodes {
         let (known, Some(capacity)) = (find(layout, name)?, node.capacity) else { continue };
@@ -41,7 +41,7 @@ pub(super) async fn plan(app: &App, layout: &Layout, wanted: &Specification) -> 
         after.nodes.iter_mut().filter(|it| it.id == known.id).for_each(|it| it.state = state_of(state).0);
     }
     for (name, hub) in &wanted.hubs {
-        steps.extend(plan_hub(app, &after, (name, hub)).await?);
+        steps.extend(plan_hub(app, &mut after, (name, hub)).await?);
     }
     steps.extend(of_nodes);
     steps.extend(plan_charter(&layout.charter, wanted));
@@ -54,7 +54,7 @@ fn step((verb, on): (&'static str, &str), detail: String, danger: Option<String>
 
 async fn plan_hub(
     app: &App,
-    layout: &Layout,
+    layout: &mut Layout,
     (name, wanted): (&String, &WantedHub),
 ) -> Result<Vec<Step>, Problem> {
     let known = layout.hubs.iter().find(|hub| hub.name == *name);
@@ -91,7 +91,11 @@ fn plan_placement(layout: &Layout, hub: &HubView, policy: PlacementPolicy) -> Op
     Some(step(("set-placement", &hub.name), detail, danger, set))
 }
 
-async fn create(app: &App, layout: &Layout, (name, wanted): (&String, &WantedHub)) -> Result<Step, Problem> {
+async fn create(
+    app: &App,
+    layout: &mut Layout,
+    (name, wanted): (&String, &WantedHub),
+) -> Result<Step, Problem> {
     wanted.placement.iter().try_for_each(|placement| placement.validate(layout))?;
     let new = NewHub {
         name: name.to_owned(),
@@ -104,7 +108,8 @@ async fn create(app: &App, layout: &Layout, (name, wanted): (&String, &WantedHub
         placement: wanted.placement.clone(),
     };
     new.validate_replicas().map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
-    let mut hub = app.backend.new_hub(new).await?;
+    let mut hub = app.backend.new_hub(new, layout.clone()).await?;
+    layout.planned.extend(hub.placements.iter().cloned());
     let mut detail = format!("{} partitions", hub.partitions);
     detail.extend(hub.placement.iter().map(|policy| format!(", {policy}")));
     if let Some(lease) = &wanted.lease {
