@@ -26,8 +26,9 @@ impl Node {
             })?,
         ];
         if self.is_one_of_several() {
-            let copies =
-                Copies::new(self.copies.clone(), self.seats.clone(), Arc::clone(&self.platform.clock));
+            let (clock, received) =
+                (Arc::clone(&self.platform.clock), self.metrics.partitions.copied_bytes.clone());
+            let copies = Copies::new(self.copies.clone(), self.seats.clone(), clock, received);
             let work = move || {
                 platform::real::give_way();
                 copies.run();

@@ -35,13 +35,17 @@ async fn fill(client: &Client, values: usize, value_bytes: usize) -> anyhow::Res
     .await
 }
 
-/// Makes the third node's replica anew; how long from when it is placed until it votes.
-async fn replace(node: &Server) -> anyhow::Result<Duration> {
+/// Makes the third node's replica anew: the megabytes that it gets, and how many a second.
+async fn replace(nodes: &[Server]) -> anyhow::Result<(f64, f64)> {
+    let (node, copied) = (&nodes[0], || nodes[2].counter("outlast_replica_copied_bytes_total"));
+    let before = copied()?;
     node.ask(&["partition", "rebuild", "default", "0", "--on", "n3"])?;
     until_three(node, "replicas").await?;
     let began = Instant::now();
     until_three(node, "voters").await?;
-    Ok(began.elapsed())
+    let took = began.elapsed();
+    let megabytes = (copied()? - before) as f64 / 1e6;
+    Ok((megabytes, megabytes / took.as_secs_f64()))
 }
 
 async fn until_three(node: &Server, of: &str) -> anyhow::Result<()> {
@@ -82,16 +86,11 @@ pub(crate) async fn run(values: usize, value_bytes: usize) -> anyhow::Result<Str
     fill(&client, values, value_bytes).await?;
     // The tables are still taking in what was filled in, which would flatter the comparison.
     slowest_during(&client, tokio::time::sleep(CALM)).await?;
-    let bytes = nodes[1].counter("outlast_table_written_bytes_total")?;
     let (calm, ()) = slowest_during(&client, tokio::time::sleep(CALM)).await?;
-    let (busy, beside_calls) = slowest_during(&client, replace(&nodes[0])).await?;
-    let (beside_calls, alone) = (beside_calls?, replace(&nodes[0]).await?);
+    let (busy, beside_calls) = slowest_during(&client, replace(&nodes)).await?;
+    let ((_, beside_calls), (megabytes, alone)) = (beside_calls?, replace(&nodes).await?);
     worker.stop().await;
-    let rate = |took: Duration| bytes as f64 / 1e6 / took.as_secs_f64();
     Ok(format!(
-        "{} MB at {:.0} MB/s, and {:.0} beside calls · slowest of a hundred sequences {calm:.1?}, and {busy:.1?} meanwhile",
-        bytes / 1_000_000,
-        rate(alone),
-        rate(beside_calls)
+        "{megabytes:.0} MB at {alone:.0} MB/s, and {beside_calls:.0} beside calls · slowest of a hundred sequences {calm:.1?}, and {busy:.1?} meanwhile"
     ))
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use engine::id::{HubId, NodeId, PartitionId};
 use platform::clock::Clock;
+use prometheus_client::metrics::counter::Counter;
 use replication::Membership;
 use storage::Applied;
 use storage::tables::copy::{Copy, Rows, Totals};
@@ -124,12 +125,14 @@ pub(crate) struct Copies {
     resting: Vec<(Duration, Arc<Seat>, u64)>,
     receiving: BTreeMap<(HubId, PartitionId), Receiving>,
     copies: u64,
+    /// Bytes of rows that were written here.
+    received: Counter,
 }
 
 impl Copies {
-    pub(crate) fn new(mailbox: Mailbox<Job>, seats: Seats, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(mailbox: Mailbox<Job>, seats: Seats, clock: Arc<dyn Clock>, received: Counter) -> Self {
         let (sending, receiving, resting) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-        Self { mailbox, seats, clock, sending, resting, receiving, copies: 0 }
+        Self { mailbox, seats, clock, sending, resting, receiving, copies: 0, received }
     }
 
     /// Runs until told to stop.
@@ -258,6 +261,8 @@ impl Copies {
         }
         receiving.heard = heard;
         receiving.next += 1;
+        let bytes: usize = part.rows.iter().map(|row| row.key.len() + row.value.len()).sum();
+        self.received.inc_by(u64::try_from(bytes).unwrap_or(u64::MAX));
         let rows = part.rows.into_iter().map(|row| (row.key, row.value)).collect();
         let put = receiving.file.put(rows);
         if let Err(error) = &put {

@@ -108,6 +108,8 @@ pub struct PartitionMetrics {
     pub messages_sent: Counter,
     /// Messages to other replicas.
     pub replica_messages: Counter,
+    /// Bytes of rows that replicas here were sent as copies.
+    pub copied_bytes: Counter,
     /// Rows read from tables.
     pub rows_read: Counter,
 }

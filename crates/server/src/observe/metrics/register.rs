@@ -282,6 +282,12 @@ impl Register {
             "Messages to replicas on other nodes: entries, answers and heartbeats",
             partitions.replica_messages.clone(),
         );
+        self.bytes(
+            "replica_copied",
+            "",
+            "Rows that came from other nodes, for replicas that are new or too far behind",
+            partitions.copied_bytes.clone(),
+        );
         self.add(
             "table_rows_read",
             "",

@@ -202,6 +202,7 @@ async fn a_copy_of_rows_goes_on_where_a_part_was_lost() {
     let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
     first.has_voters(3).await;
     assert!(net.cable.copies_torn() >= 4, "two partitions went to two nodes");
+    assert!(second.node.metrics().partitions.copied_bytes.get() >= 8 * 350_000, "the inputs are counted");
     first.end(&net).await;
     let found = second.hub().await.instance(&instance("order-7"), true).await.expect("another leads");
     assert_eq!(found.and_then(|order| order.input), Some("order-7".repeat(50_000)));
