@@ -98,6 +98,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether a table file is damaged or gone, so that it would be no better after another start.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::CorruptTable { .. } | Self::Missing { .. })
+    }
+
     /// The stable code of this kind of error.
     pub fn code(&self) -> &'static str {
         match self {

@@ -159,9 +159,7 @@ impl Halt {
     /// Whether what this replica holds is damaged, so that it would be no better after another start.
     pub fn is_damage(&self) -> bool {
         match self {
-            Self::Tables(error) => {
-                matches!(error, storage::Error::CorruptTable { .. } | storage::Error::Missing { .. })
-            }
+            Self::Tables(error) => error.is_damage(),
             Self::Replication(error) => !matches!(error, replication::Error::Config { .. }),
             Self::Row(_) | Self::Entry { .. } | Self::Differs { .. } | Self::Damaged(_) => true,
             Self::Storage(_) => false,

@@ -39,8 +39,7 @@ pub struct Tables {
     disk: Arc<dyn Disk>,
     pub(super) path: PathBuf,
     pub(super) options: Options,
-    /// The first failed write or sync. Invariant: once set, nothing is read or written any more.
-    /// What has ended them, and whether that was damage.
+    /// What has ended them, and whether that was damage. Invariant: once set, nothing is read or written any more.
     poison: Mutex<Option<(String, bool)>>,
 }
 
@@ -291,7 +290,7 @@ impl Tables {
 
     pub(super) fn poison(&self, error: &Error) {
         let mut poison = self.poison.lock().unwrap_or_else(PoisonError::into_inner);
-        poison.get_or_insert_with(|| (error.to_string(), matches!(error, Error::CorruptTable { .. })));
+        poison.get_or_insert_with(|| (error.to_string(), error.is_damage()));
     }
 
     pub(super) fn guarded<T>(&self, work: impl FnOnce() -> Result<T, Trouble>) -> Result<T, Error> {

@@ -19,7 +19,6 @@ use storage::tables::copy::{Copy, Rows, Totals};
 use super::seats::Seats;
 use crate::observe::codes;
 use crate::partition::address::Address;
-use crate::partition::core::Halt;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
 use crate::partition::replica::Seat;
@@ -191,7 +190,7 @@ impl Copies {
                 }
                 Err(error) => {
                     tracing::error!(code = error.code(), %error, "rows cannot be read for another replica");
-                    if Halt::Tables(error).is_damage() {
+                    if error.is_damage() {
                         sending.send.make_way(&self.seats);
                     }
                     return self.end(copy);
