@@ -312,7 +312,7 @@ impl Node {
         let closed: Vec<HubId> =
             self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).keys().copied().collect();
         let recovered = self.recovered_of(|_| true).into_iter().map(|key| place_of(key).0);
-        let unopened = self.hearing.unopened().into_iter().map(|((hub, _), ..)| hub);
+        let unopened = self.hearing.unopened().into_iter().map(|(key, _)| place_of(key).0);
         open.chain(closed).chain(recovered).chain(unopened).filter(|hub| *hub != CATALOG).collect()
     }
 

@@ -106,12 +106,11 @@ impl Hearing {
         self.broken.lock().unwrap_or_else(PoisonError::into_inner).insert(place, why);
     }
 
-    /// Replicas that did not open, and whether each is damaged.
-    pub(crate) fn unopened(&self) -> Vec<((HubId, PartitionId), GroupKey, bool)> {
+    /// Replicas that did not open.
+    pub(crate) fn unopened(&self) -> Vec<(GroupKey, Broken)> {
         let broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
-        let unopened = broken.iter().filter_map(|(place, why)| match why {
-            Broken::Damaged(key) => Some((*place, *key, true)),
-            Broken::Failed(key) => Some((*place, *key, false)),
+        let unopened = broken.values().filter_map(|why| match why {
+            Broken::Damaged(key) | Broken::Failed(key) => Some((*key, *why)),
             Broken::Over => None,
         });
         unopened.collect()

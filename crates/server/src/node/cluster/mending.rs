@@ -11,10 +11,12 @@ use futures_util::future::join_all;
 use replication::Membership;
 use storage::GroupKey;
 
+use super::Broken;
 use super::following::{MEMBERS_WAIT, has_left, stays};
 use super::placing::can_go;
 use crate::node::Node;
 use crate::node::layout::Layout;
+use crate::node::opening::place_of;
 use crate::observe::codes;
 
 /// What is left of a partition's replicas must have a majority that can lose one.
@@ -24,21 +26,30 @@ impl Node {
     /// One step for each replica of this node that is damaged or did not open. One that is open leaves like any that is
     /// placed elsewhere; one that is not damaged waits for the next start, or for a person who has it replaced.
     pub(super) async fn mend(&self, layout: &Layout) {
-        let open = self.seats.all().into_iter().map(|(seat, _)| seat).filter(|seat| seat.is_damaged());
-        let open = open.map(|seat| ((seat.hub, seat.partition), seat.key, (true, true)));
-        let closed = self.hearing.unopened().into_iter().map(|(place, key, bad)| (place, key, (false, bad)));
+        let open = self.seats.all().into_iter().filter(|(seat, _)| seat.is_damaged());
+        let open = open.map(|(seat, _)| (seat.key, None));
+        let closed = self.hearing.unopened().into_iter().map(|(key, why)| (key, Some(why)));
         // Whoever leads can say who takes part. All are asked at once: where nobody leads, nobody else waits for it.
-        let asked = open.chain(closed).map(async |(place, key, how)| {
-            let members = tokio::time::timeout(MEMBERS_WAIT, self.members(place.0, place.1)).await;
-            Some((place, key, how, members.ok()?.ok()?))
+        let asked = open.chain(closed).map(async |(key, closed)| {
+            let (hub, partition) = place_of(key);
+            let members = tokio::time::timeout(MEMBERS_WAIT, self.members(hub, partition)).await;
+            Some((key, closed, members.ok()?.ok()?))
         });
-        for (place, key, (is_open, is_damaged), members) in join_all(asked).await.into_iter().flatten() {
-            let stays = is_open || stays(layout, place, key.replica);
-            if stays && is_damaged {
-                self.give_up(layout, place, key, &members).await;
-            } else if !stays && has_left(&members, key.replica) {
-                self.put_aside(place, key);
-                self.metrics.partitions.halted.dec();
+        for (key, closed, members) in join_all(asked).await.into_iter().flatten() {
+            let place = place_of(key);
+            // One may have begun blank while it was asked.
+            if closed.is_some_and(|why| !self.hearing.unopened().contains(&(key, why))) {
+                continue;
+            }
+            match (closed, stays(layout, place, key.replica)) {
+                (None, _) | (Some(Broken::Damaged(_)), true) => {
+                    self.give_up(layout, place, key, &members).await
+                }
+                (Some(_), false) if has_left(&members, key.replica) => {
+                    self.put_aside(place, key);
+                    self.metrics.partitions.halted.dec();
+                }
+                (Some(_), _) => {}
             }
         }
     }
@@ -50,8 +61,8 @@ impl Node {
         let mut groups: Vec<GroupKey> = seats.iter().map(|seat| seat.key).collect();
         let mut halted = seats.iter().filter(|seat| seat.has_halted()).count();
         groups.extend(self.recovered_of(|(of, _)| of == hub));
-        for (place, key, _) in self.hearing.unopened().into_iter().filter(|(place, ..)| place.0 == hub) {
-            self.hearing.mended(place);
+        for (key, _) in self.hearing.unopened().into_iter().filter(|(key, _)| place_of(*key).0 == hub) {
+            self.hearing.mended(place_of(key));
             groups.extend(Some(key).filter(|key| !groups.contains(key)));
             halted += 1;
         }

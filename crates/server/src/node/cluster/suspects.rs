@@ -13,6 +13,7 @@ use storage::tables::copy;
 use storage::{GroupKey, Remains};
 use tokio::sync::Notify;
 
+use super::Broken;
 use super::following::kept_or_placed;
 use crate::node::Node;
 use crate::node::opening::{CATALOG, place_of};
@@ -73,7 +74,7 @@ impl Node {
             suspects.covered.notified().await;
             let covered = std::mem::take(&mut suspects.lock().covered);
             for key in covered {
-                let is_damaged = self.hearing.unopened().contains(&(place_of(key), key, true));
+                let is_damaged = self.hearing.unopened().contains(&(key, Broken::Damaged(key)));
                 if is_damaged && self.leader_of(place_of(key)).is_none() {
                     self.begin_blank(key);
                 }
