@@ -34,6 +34,11 @@ impl Suspect {
         Some(Self { group, doubt: Doubt { term: state.term.max(floor.term), floor } })
     }
 
+    /// The last entry that it had.
+    pub fn floor(&self) -> LogId {
+        self.doubt.floor
+    }
+
     /// Whether a message for it shows that the replica `from` has no leader, and all that this one had.
     pub fn is_covered_by(&self, from: ReplicaId, message: Bytes) -> bool {
         let Ok(Heard::Consensus(incoming)) = wire::decode(self.group, from, message) else { return false };

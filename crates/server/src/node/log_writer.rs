@@ -378,12 +378,13 @@ fn entries(records: &[Record]) -> u64 {
 }
 
 /// Records in order, in portions of at most [`APPEND_BYTES`] or one entry. Splitting the entries of
-/// one record is harmless: a crash between two portions leaves a shorter log, and nobody was told.
+/// one record is harmless: a crash between two portions leaves a shorter log, and nobody was told. Only entries begin
+/// a portion: a replica that begins blank must not be found ended, or begun without its state.
 fn portions(records: Vec<Record>) -> Vec<Vec<Record>> {
     let mut portions = vec![Vec::new()];
     let mut bytes = 0;
     let mut push = |record: Record, size: usize| {
-        if bytes > 0 && bytes + size > APPEND_BYTES {
+        if bytes > 0 && bytes + size > APPEND_BYTES && matches!(record, Record::Entries { .. }) {
             portions.push(Vec::new());
             bytes = 0;
         }
@@ -597,6 +598,19 @@ mod tests {
             })
             .collect();
         assert_eq!(firsts, [vec![7], vec![8], vec![9]]);
+    }
+
+    #[test]
+    fn the_end_of_a_log_and_its_new_beginning_are_in_one_append() {
+        let group = GROUP;
+        let entries = vec![Bytes::from(vec![0; APPEND_BYTES - SMALL_RECORD_BYTES])];
+        let records = vec![
+            Record::Entries { group, first: 1, entries },
+            Record::Destroyed { group },
+            Record::Opened { group },
+            Record::State { group, state: Bytes::new() },
+        ];
+        assert_eq!(portions(records).len(), 1);
     }
 
     #[test]

@@ -98,17 +98,12 @@ impl Node {
 
     /// It is a member no more: the partition can be opened here again, as another replica.
     pub(super) fn put_aside(&self, place: (HubId, PartitionId), key: GroupKey) {
-        self.keep_rows_aside(place);
-        self.forget(&[key]);
-        self.hearing.mended(place);
-    }
-
-    /// They are for whoever looks for the cause.
-    pub(super) fn keep_rows_aside(&self, place: (HubId, PartitionId)) {
         let path = self.tables_path(place.0, place.1);
         if let Err(error) = self.platform.disk.rename(&path, &path.with_extension("damaged")) {
             tracing::debug!(%error, path = %path.display(), "damaged rows are not kept");
         }
+        self.forget(&[key]);
+        self.hearing.mended(place);
     }
 }
 

@@ -4,17 +4,19 @@
 //! that this one had, and the leader that they elect fills it again. That needs no catalog: it may be the catalog's own.
 //! Not here: why that is safe (`replication::Suspect`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use engine::id::{HubId, PartitionId};
-use replication::{ReplicaId, Suspect};
+use platform::Disk;
+use replication::{LogId, ReplicaId, Suspect};
 use storage::tables::copy;
 use storage::{GroupKey, Remains};
 use tokio::sync::Notify;
 
 use super::Broken;
-use super::following::kept_or_placed;
+use super::following::{Seated, kept_or_placed};
 use crate::node::Node;
 use crate::node::opening::{CATALOG, place_of};
 use crate::observe::codes;
@@ -31,8 +33,8 @@ pub(crate) struct Suspects {
 #[derive(Debug, Default)]
 struct Inside {
     all: BTreeMap<GroupKey, Suspect>,
-    /// Those that a candidate has covered since it was looked.
-    covered: BTreeSet<GroupKey>,
+    /// Those that a candidate has covered since it was looked, with their floors.
+    covered: BTreeMap<GroupKey, LogId>,
 }
 
 impl Suspects {
@@ -58,7 +60,7 @@ impl Suspects {
         for (key, suspect) in all.iter() {
             let is_meant = place_of(*key) == (HubId(message.hub), PartitionId(message.partition));
             if is_meant && suspect.is_covered_by(ReplicaId(message.from), message.bytes.clone()) {
-                covered.insert(*key);
+                covered.insert(*key, suspect.floor());
                 self.covered.notify_one();
             }
         }
@@ -73,34 +75,39 @@ impl Node {
         loop {
             suspects.covered.notified().await;
             let covered = std::mem::take(&mut suspects.lock().covered);
-            for key in covered {
+            for (key, floor) in covered {
                 let is_damaged = self.hearing.unopened().contains(&(key, Broken::Damaged(key)));
                 if is_damaged && self.leader_of(place_of(key)).is_none() {
-                    self.begin_blank(key);
+                    self.begin_blank(key, floor);
                 }
             }
         }
     }
 
-    fn begin_blank(&self, key: GroupKey) {
+    fn begin_blank(&self, key: GroupKey, floor: LogId) {
         let (layout, place @ (id, partition)) = (Arc::clone(&self.known.borrow()), place_of(key));
-        let Some(seated) = kept_or_placed(&layout, place, self.gateway().me(), &[key.replica]) else {
-            return;
-        };
         let hub = layout.hubs.iter().find(|hub| hub.id == id);
-        let machine = match hub {
-            Some(hub) => Machine::Partition { id: partition, of: hub.partitions },
-            None if id == CATALOG => Machine::Catalog,
-            None => return,
-        };
-        // Rows that outlast their log would be ahead of it.
-        let removed = tokio::task::block_in_place(|| {
-            self.keep_rows_aside(place);
-            copy::remove(&*self.platform.disk, &self.tables_path(id, partition))
-        });
-        if let Err(error) = removed {
+        let (machine, seated) =
+            match (hub, kept_or_placed(&layout, place, self.gateway().me(), &[key.replica])) {
+                _ if id == CATALOG => {
+                    (Machine::Catalog, Seated { replica: ReplicaId(key.replica), ..Seated::first() })
+                }
+                (Some(hub), Some(seated)) => {
+                    (Machine::Partition { id: partition, of: hub.partitions }, seated)
+                }
+                _ => return,
+            };
+        let path = self.tables_path(id, partition);
+        if let Err(error) = tokio::task::block_in_place(|| clear(&*self.platform.disk, &path, floor)) {
             return tracing::warn!(code = error.code(), %error, "the rows of a damaged replica do not go");
         }
+        self.hearing.mended(place);
+        self.take_seat(id, machine, &seated, hub);
+        if self.seats.get(id, partition).is_none() && !self.hearing.is_broken(id, partition) {
+            // The disk is full, say.
+            return self.hearing.broke(place, Broken::Damaged(key));
+        }
+        self.metrics.partitions.halted.dec();
         tracing::warn!(
             code = codes::REPLICA_BLANK.id,
             hub = id.0,
@@ -108,8 +115,37 @@ impl Node {
             replica = key.replica,
             "a damaged replica begins blank: nobody leads, and another has all that it had"
         );
-        self.hearing.mended(place);
-        self.metrics.partitions.halted.dec();
-        self.take_seat(id, machine, &seated, hub);
+    }
+}
+
+/// Takes the rows at `path` out of the way, durably: they would be ahead of a blank log. They are kept for whoever looks
+/// for the cause, under a name of this damage, so that a second attempt does not put its empty file in their place.
+fn clear(disk: &dyn Disk, path: &Path, floor: LogId) -> Result<(), storage::Error> {
+    let aside = path.with_extension(format!("{}.damaged", floor.index));
+    if !disk.exists(&aside).unwrap_or(false)
+        && let Err(error) = disk.rename(path, &aside)
+    {
+        tracing::debug!(%error, path = %path.display(), "damaged rows are not kept");
+    }
+    copy::remove(disk, path)
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::fault::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn a_second_attempt_keeps_the_rows_that_the_first_has_put_aside() {
+        let (disk, path) = (SimDisk::new(1), Path::new("/tables/one.redb"));
+        disk.create_dir_all(Path::new("/tables")).expect("a directory");
+        for rows in [&b"all rows"[..], b"none"] {
+            let file = disk.open(path, platform::Mode::Create).expect("a file");
+            file.write_at(rows, 0).expect("it is written");
+            clear(&disk, path, LogId { term: 2, index: 7 }).expect("they go");
+            assert_eq!(disk.contents(path), None);
+        }
+        assert_eq!(disk.contents(Path::new("/tables/one.7.damaged")), Some(b"all rows".to_vec()));
     }
 }
