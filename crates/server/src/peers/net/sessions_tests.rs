@@ -55,7 +55,9 @@ async fn frames_go_both_ways_in_order() {
 
 #[tokio::test]
 async fn a_long_frame_arrives_whole() {
-    let world = World::new();
+    let mut world = World::new();
+    // Both nodes are on one thread, and say nothing while it encodes so much.
+    world.silence_max *= 120;
     let (a, b) = pair(&world).await;
     let long = rows(5, 33 << 20);
     assert!(a.sessions.send(b.peer.node, Lane::Bulk, long.clone()));

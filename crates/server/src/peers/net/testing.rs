@@ -85,12 +85,14 @@ impl Hears for Heard {
 pub(super) struct World {
     pub(super) cluster: ClusterId,
     authority: Authority,
+    /// Of the nodes that begin from now on.
+    pub(super) silence_max: Duration,
 }
 
 impl World {
     pub(super) fn new() -> Self {
         let cluster = ClusterId([9; 16]);
-        Self { cluster, authority: Authority::found(cluster, NOW).unwrap() }
+        Self { cluster, authority: Authority::found(cluster, NOW).unwrap(), silence_max: SILENCE_MAX }
     }
 
     pub(super) fn identity(&self, node: u64) -> Identity {
@@ -110,7 +112,7 @@ impl World {
             incarnation,
             listener,
             hears: heard.clone(),
-            settings: Settings { silence_max: SILENCE_MAX },
+            settings: Settings { silence_max: self.silence_max },
             way: Way::default(),
             joins: None,
             clock: clock(),
