@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -118,5 +118,7 @@ fn a_node_that_is_cut_off_shows_what_it_has_and_how_old_that_is() {
     let said = cluster.ask_in_vain(0, &["instance", "show", "before", "--max-age", "4s"], 6);
     assert!(said.contains("OL-4022"), "{said}");
     net.isolate(&[0], false);
-    seen(&cluster, 0, &[], |shown| ids(shown).len() == 2 && age(shown).is_some_and(|age| age < 5_000));
+    let mended = Instant::now();
+    let is_since = |age: u64| Duration::from_millis(age) < mended.elapsed();
+    seen(&cluster, 0, &[], |shown| ids(shown).len() == 2 && age(shown).is_some_and(is_since));
 }

@@ -13,9 +13,9 @@ const MESSAGES: &str = "outlast_replica_messages_sent_total";
 /// Until leaders are even and files have given back their memory, and for how long it is looked then.
 const SETTLES: Duration = Duration::from_secs(45);
 const WATCHED: Duration = Duration::from_secs(20);
-/// Of one partition to its other replicas and back, in a second: each is heard every two, and asks every three how far
+/// Of one partition to its other replicas and back, in a second: each is heard every four, and asks every six how far
 /// the log is. Twice that, as leaders move to where they should be.
-const MESSAGES_MAX: f64 = 7.0;
+const MESSAGES_MAX: f64 = 4.0;
 
 /// What the busiest of three nodes costs all the time, and how many messages leave all of them in a second.
 #[derive(Debug)]

@@ -16,6 +16,9 @@ use crate::partition::mutants;
 
 /// How often the leader is asked.
 const ASK_EVERY: Duration = Duration::from_secs(3);
+/// The same where the group dozes. Longer than from one of its heartbeats to the next: an answer that comes after the
+/// next question does not count.
+const ASK_DOZING_EVERY: Duration = Duration::from_secs(5);
 
 /// Numbers of these reads are not those of questions, which count from 1.
 const OWN_READS: u64 = 1 << 63;
@@ -57,8 +60,8 @@ pub(in crate::partition) struct Freshness {
 
 impl Freshness {
     /// The number of a read, if it is time for one. `now` makes it one that no process before had.
-    fn next_read(&mut self, at: Duration, now: Timestamp) -> Option<u64> {
-        let is_due = self.asked_at.is_none_or(|last| last + ASK_EVERY <= at);
+    fn next_read(&mut self, every: Duration, at: Duration, now: Timestamp) -> Option<u64> {
+        let is_due = self.asked_at.is_none_or(|last| last + every <= at);
         if !is_due || self.told.is_some() {
             return None;
         }
@@ -89,7 +92,8 @@ impl Partition {
     /// A tick of the groups' clock came, `at` this time of the process.
     pub(in crate::partition) fn ask_how_far(&mut self, at: Duration, now: Timestamp) -> Result<(), Halt> {
         self.freshness.come_to(self.committed.index);
-        let Some(id) = self.freshness.next_read(at, now) else { return Ok(()) };
+        let every = if self.group.dozes() { ASK_DOZING_EVERY } else { ASK_EVERY };
+        let Some(id) = self.freshness.next_read(every, at, now) else { return Ok(()) };
         match self.group.step(Input::AskHowFar { id }) {
             Ok(()) => {}
             // There is no leader to ask: again with the next tick.
@@ -126,12 +130,12 @@ mod tests {
     #[test]
     fn rows_are_as_old_as_the_question_and_only_once_they_have_come_so_far() {
         let mut freshness = Freshness::default();
-        let read = freshness.next_read(Duration::ZERO, now(0)).expect("it is time");
-        assert_eq!(freshness.next_read(ASK_EVERY / 2, now(1)), None, "it was just asked");
+        let read = freshness.next_read(ASK_EVERY, Duration::ZERO, now(0)).expect("it is time");
+        assert_eq!(freshness.next_read(ASK_EVERY, ASK_EVERY / 2, now(1)), None, "it was just asked");
         assert!(freshness.told(read, 8));
         freshness.come_to(7);
         assert_eq!(freshness.whole_at, None, "an entry is missing");
-        assert_eq!(freshness.next_read(LATER, now(10)), None, "one at a time");
+        assert_eq!(freshness.next_read(ASK_EVERY, LATER, now(10)), None, "one at a time");
         freshness.come_to(8);
         assert_eq!(freshness.whole_at, Some(Duration::ZERO), "whenever the answer and the entry came");
     }
@@ -139,8 +143,8 @@ mod tests {
     #[test]
     fn an_answer_to_an_earlier_question_or_process_says_nothing() {
         let mut freshness = Freshness::default();
-        let lost = freshness.next_read(Duration::ZERO, now(0)).expect("it is time");
-        let read = freshness.next_read(LATER, now(10)).expect("the answer is lost");
+        let lost = freshness.next_read(ASK_EVERY, Duration::ZERO, now(0)).expect("it is time");
+        let read = freshness.next_read(ASK_EVERY, LATER, now(10)).expect("the answer is lost");
         assert!(freshness.told(lost, 3), "it was this one's, and is too late");
         freshness.come_to(9);
         assert_eq!(freshness.whole_at, None);

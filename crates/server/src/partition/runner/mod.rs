@@ -23,7 +23,7 @@ use super::replica::Pace;
 /// One tick of the groups' clock: a leader is heard of every two, and missed after ten to twenty.
 const TICK: Duration = Duration::from_millis(100);
 /// The same for groups that nobody uses. Where a leader is lost and its node is not, they miss it so much later.
-const SLOW_TICK: Duration = Duration::from_secs(1);
+const SLOW_TICK: Duration = Duration::from_secs(2);
 
 /// From so many partitions in a round on they are [`Company::Many`].
 const MANY: usize = 16;
