@@ -11,12 +11,12 @@ super::codes! { STORAGE_CODES
     Error LOG_CORRUPT "OL-S002" "the log is corrupt" {
         "A record of the node's log that was durable before cannot be read any more, although later ones can. The message names file, position and partition."
         "The node does not run the affected partition, because going on without the record could lose acknowledged work. Others go on."
-        "Run `outlast doctor` on the data directory: it reports what is damaged and does not change anything. Restore the directory from a backup, or keep it and report."
+        "Start a node of a cluster as it is, never from an older copy: the others fill its replicas again. Of a node alone, restore the directory from a backup, or keep it and report. `outlast doctor` says what is damaged and changes nothing."
     }
     Error TABLES_CORRUPT "OL-S003" "a table is corrupt" {
         "A value in a partition's tables does not match its checksum, or the tables' file cannot be opened. The message names file and key."
         "The partition stops on this node, and a node without others does not start; nothing is guessed. The log that the tables are made from may still hold everything since the last checkpoint."
-        "Run `outlast doctor` on the data directory. Restore it from a backup, or keep it and report."
+        "Start a node of a cluster as it is, never from an older copy: the others replace the replica. Of a node alone, restore the directory from a backup, or keep it and report. `outlast doctor` says what is damaged."
     }
     Error DISK_FULL "OL-S004" "the disk is full" {
         "The disk of the data directory has no room for new work, or refused to write for lack of space."
