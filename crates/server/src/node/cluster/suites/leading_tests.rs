@@ -101,15 +101,15 @@ async fn where_all_disks_are_full_callers_are_told_so_and_there_is_room_again() 
     let (members, hub) = three(&net).await;
     members.iter().for_each(|member| member.disk.set_capacity(Some(0)));
     // What the logs have reserved is used up first.
-    let mut refused = None;
+    let mut refusals = Vec::new();
     for number in 0..1_000 {
-        refused = begin_large(&hub, number).await.err();
-        if refused.is_some() {
+        refusals.extend(begin_large(&hub, number).await.err());
+        // Each replica that leads may have taken one before it found its disk full.
+        if refusals.last().is_some_and(|why| *why != Unavailable::Unknown) || refusals.len() > 6 {
             break;
         }
     }
-    assert!(matches!(refused, Some(Unavailable::Unknown | Unavailable::DiskFull)), "{refused:?}");
-    assert_eq!(begin_large(&hub, 1_001).await, Err(Unavailable::DiskFull));
+    assert_eq!(refusals.last(), Some(&Unavailable::DiskFull), "{refusals:?}");
     members.iter().for_each(|member| member.disk.set_capacity(None));
     let accepted = async { while begin_large(&hub, 1_002).await.is_err() {} };
     tokio::time::timeout(PATIENCE, accepted).await.expect("there is room again");
