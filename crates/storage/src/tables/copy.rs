@@ -219,6 +219,15 @@ pub fn remove(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     directory::sync(disk, path.parent().unwrap_or(Path::new("")))
 }
 
+/// Takes the file at `path` out of the way, durably, and keeps it as `aside`, in place of what has that name.
+/// After an error it has one of the two names.
+pub fn put_aside(disk: &dyn Disk, path: &Path, aside: &Path) -> Result<(), Error> {
+    if disk.exists(path).map_err(Error::io("look for", path))? {
+        disk.rename(path, aside).map_err(Error::io("rename", path))?;
+    }
+    remove(disk, path)
+}
+
 /// Opens the file at `path` for a log of which everything up to `compacted` is gone. If the file is
 /// older than that, the process stopped between the log's compaction and [`adopt`]: that is made up
 /// for here. A copy that the log knows nothing of is thrown away.

@@ -193,3 +193,20 @@ fn a_file_that_the_log_relies_on_is_missed_by_name() {
     assert!(!disk.exists(Path::new(PATH)).expect("a disk that answers"), "nothing is made in its place");
     open(0).expect("the log still has everything");
 }
+
+#[test]
+fn rows_that_are_put_aside_are_kept_under_one_name_or_the_other() {
+    let (path, aside) = (Path::new(PATH), Path::new(OTHER));
+    for (io, seed) in (0..4).flat_map(|io| (0..8).map(move |seed| (io, seed))) {
+        let disk = SimDisk::new(seed);
+        drop(filled(&disk));
+        disk.restart(Restart::PowerCut);
+        let rows = disk.contents(path).expect("a file");
+        disk.crash_at_io(disk.counters().ios + io);
+        let is_done = copy::put_aside(&disk, path, aside).is_ok();
+        disk.restart(Restart::PowerCut);
+        assert!(!is_done || disk.contents(path).is_none(), "I/O {io}, seed {seed}: they are back");
+        copy::put_aside(&disk, path, aside).expect("the second attempt");
+        assert!(disk.contents(path).is_none() && disk.contents(aside) == Some(rows), "I/O {io}, seed {seed}");
+    }
+}

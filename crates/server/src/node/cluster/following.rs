@@ -241,6 +241,8 @@ impl Node {
                 self.seats.remove(seat.hub, seat.partition);
                 self.metrics.partitions.halted.dec_by(seat.has_halted().into());
                 if seat.is_damaged() {
+                    // Until its rows are out of the way.
+                    self.metrics.partitions.halted.inc();
                     self.put_aside((seat.hub, seat.partition), seat.key);
                 } else {
                     self.forget(&[seat.key]);

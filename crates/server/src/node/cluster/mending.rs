@@ -10,6 +10,7 @@ use engine::id::{HubId, PartitionId};
 use futures_util::future::join_all;
 use replication::Membership;
 use storage::GroupKey;
+use storage::tables::copy;
 
 use super::Broken;
 use super::following::{MEMBERS_WAIT, has_left, stays};
@@ -45,10 +46,7 @@ impl Node {
                 (None, _) | (Some(Broken::Damaged(_)), true) => {
                     self.give_up(layout, place, key, &members).await
                 }
-                (Some(_), false) if has_left(&members, key.replica) => {
-                    self.put_aside(place, key);
-                    self.metrics.partitions.halted.dec();
-                }
+                (Some(_), false) if has_left(&members, key.replica) => self.put_aside(place, key),
                 (Some(_), _) => {}
             }
         }
@@ -96,14 +94,17 @@ impl Node {
         self.catalog_moved();
     }
 
-    /// It is a member no more: the partition can be opened here again, as another replica.
+    /// A replica that has halted is a member no more: the partition can be opened here again, as another replica. Where
+    /// its rows cannot be put aside it stays halted, until the next look.
     pub(super) fn put_aside(&self, place: (HubId, PartitionId), key: GroupKey) {
         let path = self.tables_path(place.0, place.1);
-        if let Err(error) = self.platform.disk.rename(&path, &path.with_extension("damaged")) {
-            tracing::debug!(%error, path = %path.display(), "damaged rows are not kept");
+        if let Err(error) = copy::put_aside(&*self.platform.disk, &path, &path.with_extension("damaged")) {
+            tracing::warn!(code = error.code(), %error, "the rows of a damaged replica do not go");
+            return self.hearing.broke(place, Broken::Damaged(key));
         }
         self.forget(&[key]);
         self.hearing.mended(place);
+        self.metrics.partitions.halted.dec();
     }
 }
 

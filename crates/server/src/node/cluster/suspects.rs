@@ -122,12 +122,12 @@ impl Node {
 /// for the cause, under a name of this damage, so that a second attempt does not put its empty file in their place.
 fn clear(disk: &dyn Disk, path: &Path, floor: LogId) -> Result<(), storage::Error> {
     let aside = path.with_extension(format!("{}.damaged", floor.index));
-    if !disk.exists(&aside).unwrap_or(false)
-        && let Err(error) = disk.rename(path, &aside)
-    {
-        tracing::debug!(%error, path = %path.display(), "damaged rows are not kept");
+    let unknown = |source| storage::Error::Io { doing: "look for", path: aside.clone(), source };
+    if disk.exists(&aside).map_err(unknown)? {
+        copy::remove(disk, path)
+    } else {
+        copy::put_aside(disk, path, &aside)
     }
-    copy::remove(disk, path)
 }
 
 #[cfg(test)]
