@@ -54,6 +54,47 @@ pub(super) struct Index {
 }
 
 impl Group {
+    /// Takes note of a record of this group that lies in segment `ordinal`.
+    pub(super) fn note(&mut self, record: &v1::Record, ordinal: u64) {
+        self.head.number = record.number;
+        match &record.fact {
+            Some(Fact::Opened(_)) => self.facts_at = ordinal,
+            Some(Fact::Entries(entries)) => {
+                self.cut_from(entries.first);
+                self.put(entries.first, &entries.entries, ordinal);
+            }
+            Some(Fact::State(state)) => {
+                self.state_at = Some(ordinal);
+                self.state_bytes = len_u64(state.len()) + 32;
+                self.tail = Tail::Whole;
+            }
+            Some(Fact::Compacted(upto)) => {
+                self.compact(*upto);
+                self.facts_at = ordinal;
+            }
+            Some(Fact::Sealed(_)) => {
+                self.head.sealed = true;
+                self.facts_at = ordinal;
+            }
+            Some(Fact::Carried(carried)) => {
+                self.facts_at = ordinal;
+                self.head.sealed |= carried.sealed;
+                if carried.cut {
+                    self.tail = Tail::Cut;
+                }
+                self.compact(carried.compacted);
+                if let Some(state) = &carried.state {
+                    self.state_at = Some(ordinal);
+                    self.state_bytes = len_u64(state.len()) + 32;
+                }
+                for run in &carried.runs {
+                    self.carry(run.first, &run.entries, ordinal);
+                }
+            }
+            Some(Fact::Destroyed(_)) | None => {}
+        }
+    }
+
     fn cut_from(&mut self, first: u64) {
         drop(self.runs.split_off(&first));
         if let Some((start, run)) = self.runs.range_mut(..first).next_back()
@@ -198,44 +239,9 @@ impl Index {
     /// Takes note of a record that lies in segment `ordinal`.
     pub(super) fn note(&mut self, record: &v1::Record, ordinal: u64) {
         let key = GroupKey::from(record.group);
-        let group = self.groups.entry(key).or_default();
-        group.head.number = record.number;
-        match &record.fact {
-            Some(Fact::Opened(_)) => group.facts_at = ordinal,
-            Some(Fact::Entries(entries)) => {
-                group.cut_from(entries.first);
-                group.put(entries.first, &entries.entries, ordinal);
-            }
-            Some(Fact::State(state)) => {
-                group.state_at = Some(ordinal);
-                group.state_bytes = len_u64(state.len()) + 32;
-                group.tail = Tail::Whole;
-            }
-            Some(Fact::Compacted(upto)) => {
-                group.compact(*upto);
-                group.facts_at = ordinal;
-            }
-            Some(Fact::Sealed(_)) => {
-                group.head.sealed = true;
-                group.facts_at = ordinal;
-            }
+        match record.fact {
             Some(Fact::Destroyed(_)) => drop(self.groups.remove(&key)),
-            Some(Fact::Carried(carried)) => {
-                group.facts_at = ordinal;
-                group.head.sealed |= carried.sealed;
-                if carried.cut {
-                    group.tail = Tail::Cut;
-                }
-                group.compact(carried.compacted);
-                if let Some(state) = &carried.state {
-                    group.state_at = Some(ordinal);
-                    group.state_bytes = len_u64(state.len()) + 32;
-                }
-                for run in &carried.runs {
-                    group.carry(run.first, &run.entries, ordinal);
-                }
-            }
-            None => {}
+            _ => self.groups.entry(key).or_default().note(record, ordinal),
         }
     }
 

@@ -39,7 +39,7 @@ impl NodeLog {
                 return Ok(());
             }
             // What cannot be read back intact stays where it is, for scrubbing to report.
-            let Some(records) = self.salvage(&groups)? else { return Ok(()) };
+            let Some(records) = self.still_needed(&groups)? else { return Ok(()) };
             let previous = self.previous.clone();
             let append = Append { records, previous, oldest: self.oldest + 1, ..Append::default() };
             let needed = self.framed_len(append.encoded_len());
@@ -70,7 +70,7 @@ impl NodeLog {
 
     /// The records that carry forward what `groups` need of the oldest segment; none if any of it
     /// cannot be read back.
-    fn salvage(&self, groups: &BTreeSet<GroupKey>) -> Result<Option<Vec<v1::Record>>, Error> {
+    fn still_needed(&self, groups: &BTreeSet<GroupKey>) -> Result<Option<Vec<v1::Record>>, Error> {
         if groups.is_empty() {
             return Ok(Some(Vec::new()));
         }

@@ -170,29 +170,7 @@ impl Replay {
         }
         self.suspects.remove(&key);
         self.index.note(record, ordinal);
-        self.content(key, record);
-    }
-
-    fn content(&mut self, key: GroupKey, record: &v1::Record) {
-        let content = self.contents.entry(key).or_default();
-        match &record.fact {
-            Some(Fact::Entries(entries)) => {
-                drop(content.entries.split_off(&entries.first));
-                content.entries.extend((entries.first..).zip(entries.entries.iter().cloned()));
-            }
-            Some(Fact::State(state)) => content.state = Some(state.clone()),
-            Some(Fact::Compacted(upto)) => content.compact(*upto),
-            Some(Fact::Carried(carried)) => {
-                if let Some(state) = &carried.state {
-                    content.state = Some(state.clone());
-                }
-                for run in &carried.runs {
-                    content.entries.extend((run.first..).zip(run.entries.iter().cloned()));
-                }
-                content.compact(carried.compacted);
-            }
-            Some(Fact::Opened(_) | Fact::Sealed(_) | Fact::Destroyed(_)) | None => {}
-        }
+        self.contents.entry(key).or_default().note(record);
     }
 
     /// Ends the replay: who could not be proven whole is quarantined.
@@ -254,6 +232,27 @@ impl Ending {
 }
 
 impl Content {
+    fn note(&mut self, record: &v1::Record) {
+        match &record.fact {
+            Some(Fact::Entries(entries)) => {
+                drop(self.entries.split_off(&entries.first));
+                self.entries.extend((entries.first..).zip(entries.entries.iter().cloned()));
+            }
+            Some(Fact::State(state)) => self.state = Some(state.clone()),
+            Some(Fact::Compacted(upto)) => self.compact(*upto),
+            Some(Fact::Carried(carried)) => {
+                if let Some(state) = &carried.state {
+                    self.state = Some(state.clone());
+                }
+                for run in &carried.runs {
+                    self.entries.extend((run.first..).zip(run.entries.iter().cloned()));
+                }
+                self.compact(carried.compacted);
+            }
+            Some(Fact::Opened(_) | Fact::Sealed(_) | Fact::Destroyed(_)) | None => {}
+        }
+    }
+
     fn compact(&mut self, upto: u64) {
         self.entries = self.entries.split_off(&(upto + 1));
     }
