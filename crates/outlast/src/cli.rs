@@ -127,7 +127,7 @@ pub(crate) enum Command {
     /// Settings: what is in force and why
     #[command(subcommand)]
     Config(config::Config),
-    /// Examine a data directory without changing it
+    /// Examine a data directory; nothing is changed unless it is told to salvage
     Doctor(doctor::Doctor),
     /// Print a completion script for a shell
     Completions(completions::Completions),

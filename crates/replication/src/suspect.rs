@@ -1,4 +1,4 @@
-//! Replicas whose log has provably lost something, where too many have for the others to replace them.
+//! Replicas whose log has provably lost something, where no leader is there to replace them.
 //!
 //! A suspect takes no part: it neither votes nor acknowledges. Where the end of its log is whole it knows its term and its
 //! last entry. A candidate with a state whose log is at least as far has all that the suspect could have helped to

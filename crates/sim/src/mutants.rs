@@ -67,6 +67,8 @@ const ELSEWHERE: &[&str] = &[
     "witness-keeps-its-office",
     "dozes-before-the-others",
     "copy-left-at-start",
+    "salvaged-without-its-end",
+    "salvaged-without-its-state",
     "domains-ignored",
     "placed-where-it-is-barred",
     "drained-without-another",

@@ -15,6 +15,8 @@ pub const ALL: &[&str] = &[
     "cut-tail-forgotten",
     "vouched-without-sync",
     "copy-left-at-start",
+    "salvaged-without-its-end",
+    "salvaged-without-its-state",
 ];
 
 #[cfg(feature = "mutants")]

@@ -1,4 +1,4 @@
-//! `outlast doctor`: examines a data directory without changing it.
+//! `outlast doctor`: examines a data directory, and changes it only when told to salvage.
 //!
 //! Works when the server does not, which is when it is needed. Exit code 8 if it found damage. Not here:
 //! what makes a file damaged (`server::doctor`).
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::{Value, json};
-use server::doctor::{Finding, examine};
+use server::doctor::{Finding, examine, salvage};
 use server::observe::codes;
 
 use crate::cli::Global;
@@ -22,6 +22,9 @@ pub(crate) struct Doctor {
     /// The data directory
     #[arg(long, default_value = DATA_DIR_DEFAULT, value_name = "DIR")]
     data: PathBuf,
+    /// First let those partitions go on whose log is damaged only where they need it no more
+    #[arg(long)]
+    salvage: bool,
 }
 
 const COLUMNS: &[Column] = &[
@@ -34,12 +37,18 @@ const COLUMNS: &[Column] = &[
 impl Doctor {
     pub(crate) fn run(self, global: &Global) -> Result<Exit, Failed> {
         check(&self.data)?;
+        let is_salvaged = self.salvage
+            && salvage(&self.data).map_err(|error| {
+                let code = codes::find(error.code()).unwrap_or(&codes::DATA_DIR_UNUSABLE);
+                Failed::new(Exit::Failure, code, error.to_string()).not_happened("nothing was taken away")
+            })?;
         let findings = examine(&self.data);
         output::print(&text(&findings, &Look::of(global)))?;
         let damaged = findings.iter().find(|finding| finding.is_damage());
         let Some(code) = damaged.and_then(|finding| finding.code) else { return Ok(Exit::Done) };
         let happened = format!("{} is damaged, as told above", self.data.display());
-        Err(Failed::new(Exit::NotPassed, code, happened).not_happened("no file was changed"))
+        let untouched = if is_salvaged { "nothing was taken away" } else { "no file was changed" };
+        Err(Failed::new(Exit::NotPassed, code, happened).not_happened(untouched))
     }
 }
 

@@ -7,8 +7,9 @@ use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Instant;
 
-use crate::program::{Program, python};
+use crate::program::{DEADLINE, Program, python};
 use crate::scratch::Scratch;
 use crate::server::{Server, dev, outlast};
 
@@ -62,6 +63,39 @@ fn a_flipped_bit_in_the_log_is_refused_with_file_and_position() {
     // Looking changes nothing: the bit flipped back, all is well.
     flip(&segment, used / 2);
     Server::start(&data).ask(&["status"]);
+}
+
+#[test]
+fn a_node_alone_goes_on_when_told_to_salvage_a_log_that_has_lost_nothing_it_needs() {
+    const SETTINGS: &[(&str, &str)] =
+        &[("OUTLAST_HUBS__PARTITIONS", "1"), ("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1s")];
+    let scratch = Scratch::new();
+    let data = scratch.join("data");
+    let mut server = Server::start_with(&data, SETTINGS);
+    server.ask(&["instance", "start", "order", "--id", "whose-record-rots"]);
+    // Whatever was written along with that is not the last of its kind.
+    server.ask(&["hub", "create", "another"]);
+    server.ask(&["instance", "start", "order", "--id", "later"]);
+    let began = Instant::now();
+    while !server.metrics().iter().any(|line| line == "outlast_rows_unstored_bytes 0") {
+        assert!(began.elapsed() < DEADLINE, "{:?}", server.metrics());
+    }
+    assert!(server.stop().success());
+    let (segment, _) = fullest_segment(&data);
+    let bytes = std::fs::read(&segment).expect("a segment can be read");
+    let record = bytes.windows(12).position(|there| there == b"-record-rots");
+    flip(&segment, record.expect("the log has the start") as u64);
+
+    Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(1);
+    let doctor = |more: &[&str]| Program::start(outlast().args(["doctor", "--data"]).arg(&data).args(more));
+    let advice = doctor(&[]).failed_with(NOT_PASSED);
+    assert!(advice.contains("needs none of them"), "{advice}");
+    let said = doctor(&["--salvage"]).succeeded();
+    assert!(said.contains("OL-S012"), "{said}");
+    let server = Server::start(&data);
+    for id in ["whose-record-rots", "later"] {
+        server.ask(&["instance", "show", id]);
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Examines a data directory without changing it: the node log and every table, read from end to end.
 //!
 //! It opens them as a start would, on a disk under glass (`glass`), so that what it says is what a start
-//! would say. Not here: advice on words (`observe::codes`) and printing (the binary).
+//! would say. Only [`salvage`] writes. Not here: advice on words (`observe::codes`) and printing (the binary).
 
 mod glass;
 mod tables;
@@ -58,20 +58,37 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
     findings
 }
 
+/// Lets those groups of a damaged log go on that have lost nothing that they need. The log is opened as a start does it,
+/// and added to. `false`: there are none, and no file was changed.
+pub fn salvage(data: &Path) -> Result<bool, Error> {
+    let disk: Arc<dyn Disk> = Arc::new(platform::real::RealDisk);
+    let open = |disk| NodeLog::open(disk, &data.join("log"), storage::log::Options::default());
+    if !open(Arc::new(Glass::new(Arc::clone(&disk)))).is_ok_and(|(_, found)| !found.salvageable.is_empty()) {
+        return Ok(false);
+    }
+    let (mut log, mut found) = open(disk)?;
+    log.salvage(&mut found)?;
+    log.close().map(|()| true)
+}
+
 fn findings_of(recovered: &Recovered, dir: &Path) -> Vec<Finding> {
+    let is_harmless = recovered.quarantined.is_empty() && recovered.roster == Roster::Complete;
     let mut findings: Vec<Finding> = recovered
         .damage
         .iter()
         .map(|damage| Finding {
             place: format!("{} position {}", damage.file.display(), damage.offset),
             detail: damage.why.clone(),
-            code: Some(&codes::LOG_CORRUPT),
+            code: Some(if is_harmless { &codes::DAMAGE_HARMLESS } else { &codes::LOG_CORRUPT }),
         })
         .collect();
-    findings.extend(recovered.quarantined.iter().map(|(group, damage)| Finding {
-        place: format!("group {group}"),
-        detail: format!("lost records from {} position {} on", damage.file.display(), damage.offset),
-        code: Some(&codes::LOG_CORRUPT),
+    findings.extend(recovered.quarantined.iter().map(|(group, damage)| {
+        let lost = format!("lost records from {} position {} on", damage.file.display(), damage.offset);
+        let detail = match recovered.salvageable.contains_key(group) {
+            true => format!("{lost}, and needs none of them: with `--salvage` it goes on"),
+            false => lost,
+        };
+        Finding { place: format!("group {group}"), detail, code: Some(&codes::LOG_CORRUPT) }
     }));
     if recovered.roster == Roster::GroupsMayBeMissing {
         findings.push(Finding {

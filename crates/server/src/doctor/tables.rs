@@ -48,7 +48,7 @@ impl Left {
     /// For the files in the directory `tables`.
     pub(super) fn of(log: &Recovered, tables: &Path) -> Self {
         let damaged = log.quarantined.keys().map(|group| (*group, Entries::UNKNOWN));
-        let sound = log.groups.iter().map(|(group, log)| (*group, Entries::of(log)));
+        let sound = log.groups.iter().chain(&log.salvageable).map(|(group, log)| (*group, Entries::of(log)));
         let files = damaged.chain(sound).map(|(group, left)| (tables.join(tables_file(group)), left));
         let others = match log.roster {
             Roster::Complete => Entries::NONE,

@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use engine::id::{HubId, PartitionId};
 use storage::log::NodeLog;
-use storage::{GroupKey, GroupLog, Roster};
+use storage::{GroupKey, GroupLog};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
@@ -228,12 +228,10 @@ impl Node {
         let system = |what| move |error| StartError::System { what, error };
         let options = log_writer::options(config.storage.segment_bytes, &*platform.entropy);
         // The log locks its directory: a second process stops here, before it touches anything else.
-        let (log, recovered) = NodeLog::open(Arc::clone(&platform.disk), &directory.join("log"), options)?;
+        let (mut log, mut recovered) =
+            NodeLog::open(Arc::clone(&platform.disk), &directory.join("log"), options)?;
         start::close_to_others(&*platform.disk, &directory);
-        let may_go_on = place.gateway.links().are_some() && recovered.roster == Roster::Complete;
-        if let Some((group, damage)) = recovered.quarantined.iter().next().filter(|_| !may_go_on) {
-            return Err(StartError::Damaged { group: group.to_string(), damage: damage.clone() });
-        }
+        start::meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
         let cache_bytes = config.storage.cache_bytes;
         let uploads = uploads::Room::default();
         let (seats, copies) = (Seats::default(), Mailbox::default());

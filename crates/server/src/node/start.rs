@@ -9,6 +9,7 @@ use std::sync::Arc;
 use platform::clock::Clock;
 use platform::disk::Disk;
 use platform::entropy::Entropy;
+use storage::{NodeLog, Recovered, Roster};
 
 use super::HubError;
 use crate::observe::codes::{self, Code};
@@ -53,6 +54,24 @@ pub(super) fn close_to_others(disk: &dyn Disk, data_dir: &Path) {
             tracing::warn!(code, dir = %dir.display(), %error, "other accounts of this machine can read the data");
         }
     }
+}
+
+/// A node with others salvages what it can of a damaged log, and leaves the rest to them. One alone changes nothing
+/// on its only disk before a person has looked.
+pub(super) fn meet_damage(
+    log: &mut NodeLog,
+    found: &mut Recovered,
+    has_others: bool,
+) -> Result<(), StartError> {
+    let Some((group, damage)) = found.quarantined.first_key_value() else { return Ok(()) };
+    if !has_others || found.roster != Roster::Complete {
+        return Err(StartError::Damaged { group: group.to_string(), damage: damage.clone() });
+    }
+    for (group, damage) in log.salvage(found)? {
+        let code = codes::DAMAGE_HARMLESS.id;
+        tracing::warn!(code, %group, %damage, "the log is damaged where this replica needs it no more; it goes on");
+    }
+    Ok(())
 }
 
 /// Why a node did not start.

@@ -3,7 +3,7 @@
 //! - [`types`]: what goes in and comes out.
 //! - `node_log`: [`NodeLog`], append, sync, close. `index`: what is known while it runs.
 //! - `open` ← `survey` ← `scan`: reading back. `recovery`: the table of decisions. `replay`: whose
-//!   records are there.
+//!   records are there. `salvage`: groups that have lost nothing that they need.
 //! - `segment`: files. `recycle`: giving them back.
 //!
 //! Not here: who decides when to sync (the server's log thread). `docs/design/storage.md` draws the
@@ -15,6 +15,7 @@ mod open;
 mod recovery;
 mod recycle;
 mod replay;
+mod salvage;
 mod scan;
 mod segment;
 mod survey;

@@ -78,21 +78,31 @@ impl NodeLog {
         if records.is_empty() {
             return Ok(());
         }
-        let mut append = self.compose(records)?;
-        if self.spare.is_none() && records.iter().any(adds_entries) {
+        self.append_as(records[0].group(), records.iter().any(adds_entries), |log| log.compose(records))
+    }
+
+    /// Writes what `compose` makes, which is asked again after a roll. `group` is named if it is too much.
+    pub(super) fn append_as(
+        &mut self,
+        group: GroupKey,
+        adds_entries: bool,
+        compose: impl Fn(&Self) -> Result<Append, Error>,
+    ) -> Result<(), Error> {
+        let mut append = compose(self)?;
+        if self.spare.is_none() && adds_entries {
             // Without a spare the rest of this segment is the reserve in which groups can still
             // vote, compact and be destroyed; entries wait until there is room again.
             self.prepare_spare()?;
         }
         let needed = self.framed_len(append.encoded_len());
         if needed > len_u64(self.options.append_bytes_max) {
-            let (group, max) = (records[0].group(), self.options.append_bytes_max);
+            let max = self.options.append_bytes_max;
             return Err(Error::Refused { group, why: format!("{needed} bytes at once, possible are {max}") });
         }
         if !self.fits(needed)? {
             // Numbers and the list of what was touched last change with the roll.
             self.roll(needed + 1024 + 64 * len_u64(self.index.groups.len()))?;
-            append = self.compose(records)?;
+            append = compose(self)?;
         }
         self.put(&append)?;
         self.usage.appends += 1;
@@ -280,7 +290,7 @@ impl NodeLog {
     }
 
     /// Judges the records, and gives them the form and the numbers that they have on disk.
-    fn compose(&self, records: &[Record]) -> Result<Append, Error> {
+    pub(super) fn compose(&self, records: &[Record]) -> Result<Append, Error> {
         let numbers = self.index.check(records)?;
         let records = records.iter().zip(numbers).map(|(record, number)| on_disk(record, number)).collect();
         Ok(Append { records, previous: self.previous.clone(), ..Append::default() })

@@ -42,13 +42,15 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     let first = options.first_ordinal;
     let Settled { current, tail, end } = settle(&*disk, dir, &found, first)?;
     let mut log = NodeLog::assemble(disk, dir, options, lock);
-    let Outcome { index, mut groups, quarantined, remains, roster, previous, .. } = outcome;
+    let Outcome { index, mut groups, quarantined, remains, mut salvageable, roster, previous, .. } = outcome;
     log.resume(&found.reading, index, previous);
     let oldest = found.ordinals.first().copied().unwrap_or(first);
     let newest = found.ordinals.last().copied().unwrap_or(first - 1);
     let damaged_end = found.reading.end.verdict() == Verdict::Quarantine;
     log.continue_in(current.filter(|_| !damaged_end), (oldest, newest), end)?;
     groups.iter_mut().for_each(|(key, group)| group.tail = log.index.tail(key));
+    let cut = salvageable.iter_mut().filter(|(key, _)| log.index.tail(key) == Tail::Cut);
+    cut.for_each(|(_, group)| group.tail = Tail::Cut);
     if !known {
         write_format(log.disk(), dir)?;
     }
@@ -56,7 +58,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     let was_clean = whole.end == Row::CleanEnd
         && (found.closed.sequence, found.closed.crc) == (whole.last_sequence, whole.last_crc)
         && whole.last_sequence > 0;
-    Ok((log, Recovered { groups, quarantined, remains, damage, roster, tail, was_clean }))
+    Ok((log, Recovered { groups, quarantined, remains, salvageable, damage, roster, tail, was_clean }))
 }
 
 fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn Lock>, Error> {

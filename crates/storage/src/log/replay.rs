@@ -1,7 +1,7 @@
 //! Turns the appends that can be believed into the logs of the groups, and says which groups lost
 //! records where some cannot be.
 //!
-//! Every group counts its records. After a loss each group is a suspect until its next record, a
+//! Every group counts its records. After a loss each group is in question until its next record, a
 //! roll call, or the word of the next append about the one before it shows that no number is missing.
 //!
 //! Not here: which appends can be believed (`recovery`).
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::index::{Group, Index};
 use super::types::{Damage, GroupKey, GroupLog, Remains, Roster};
 use crate::format::v1::{self, Append, Fact, Present};
+use crate::mutants;
 
 /// What is rebuilt of one group besides the index.
 #[derive(Debug, Default)]
@@ -26,6 +27,11 @@ struct Content {
 struct Ending {
     state: Option<Bytes>,
     entry: Option<(u64, Bytes)>,
+    /// As if nothing had come before.
+    group: Group,
+    content: Content,
+    /// Entries are among it. They replace all later ones, so where the log ends is known from there on.
+    knows_last: bool,
 }
 
 /// The state of a replay.
@@ -35,7 +41,7 @@ pub(super) struct Replay {
     contents: BTreeMap<GroupKey, Content>,
     endings: BTreeMap<GroupKey, Ending>,
     /// Groups that may have lost records at the newest loss.
-    suspects: BTreeMap<GroupKey, Damage>,
+    in_question: BTreeMap<GroupKey, Damage>,
     /// A loss after which no list of all groups was seen.
     unlisted: Option<Damage>,
     /// First lost sequence of a loss that no append after it has explained yet.
@@ -53,6 +59,7 @@ pub(super) struct Outcome {
     pub(super) groups: BTreeMap<GroupKey, GroupLog>,
     pub(super) quarantined: BTreeMap<GroupKey, Damage>,
     pub(super) remains: BTreeMap<GroupKey, Remains>,
+    pub(super) salvageable: BTreeMap<GroupKey, GroupLog>,
     pub(super) roster: Roster,
     pub(super) oldest: u64,
     pub(super) previous: Option<v1::Previous>,
@@ -63,7 +70,7 @@ impl Replay {
     pub(super) fn lose(&mut self, from: u64, damage: &Damage) {
         for (key, group) in &self.index.groups {
             if group.damage.is_none() {
-                self.suspects.entry(*key).or_insert_with(|| damage.clone());
+                self.in_question.entry(*key).or_insert_with(|| damage.clone());
             }
         }
         self.endings.clear();
@@ -105,7 +112,7 @@ impl Replay {
         for present in &previous.touched {
             self.present(present);
         }
-        self.suspects.retain(|key, _| touched.contains(key));
+        self.in_question.retain(|key, _| touched.contains(key));
         self.unlisted = None;
     }
 
@@ -123,9 +130,9 @@ impl Replay {
         for present in &roll_call.present {
             self.present(present);
         }
-        // A known group that is not listed was destroyed in what is lost; it stays a suspect.
-        self.suspects.retain(|key, _| !listed.contains(key));
-        for (key, damage) in std::mem::take(&mut self.suspects) {
+        // A known group that is not listed was destroyed in what is lost; it stays in question.
+        self.in_question.retain(|key, _| !listed.contains(key));
+        for (key, damage) in std::mem::take(&mut self.in_question) {
             self.damage(key, damage);
         }
         self.unlisted = None;
@@ -135,7 +142,7 @@ impl Replay {
         let key = GroupKey::from(present.group);
         let known = self.index.groups.get(&key).filter(|group| group.damage.is_none());
         let whole = known.is_some_and(|group| group.head.number == present.number) && !present.damaged;
-        let suspicion = self.suspects.remove(&key);
+        let suspicion = self.in_question.remove(&key);
         if !whole {
             let damage = suspicion.or_else(|| self.unlisted.clone()).unwrap_or_else(|| unproven(key));
             self.damage(key, damage);
@@ -151,7 +158,7 @@ impl Replay {
     fn record(&mut self, record: &v1::Record, ordinal: u64) {
         let key = GroupKey::from(record.group);
         if let Some(Fact::Destroyed(_)) = &record.fact {
-            self.suspects.remove(&key);
+            self.in_question.remove(&key);
             self.contents.remove(&key);
             self.endings.remove(&key);
             self.index.groups.remove(&key);
@@ -161,21 +168,21 @@ impl Replay {
         let opens = known.is_none() && matches!(&record.fact, Some(Fact::Opened(_)));
         let follows = known.map_or(0, |group| group.head.number) + 1 == record.number;
         if known.is_some_and(|group| group.damage.is_some()) {
-            return self.endings.entry(key).or_default().note(record);
+            return self.endings.entry(key).or_default().note(record, ordinal);
         }
         if !follows || (known.is_none() && !opens) {
-            let suspicion = self.suspects.remove(&key).or_else(|| self.unlisted.clone());
+            let suspicion = self.in_question.remove(&key).or_else(|| self.unlisted.clone());
             self.damage(key, suspicion.unwrap_or_else(|| unproven(key)));
-            return self.endings.entry(key).or_default().note(record);
+            return self.endings.entry(key).or_default().note(record, ordinal);
         }
-        self.suspects.remove(&key);
+        self.in_question.remove(&key);
         self.index.note(record, ordinal);
         self.contents.entry(key).or_default().note(record);
     }
 
     /// Ends the replay: who could not be proven whole is quarantined.
     pub(super) fn finish(mut self) -> Outcome {
-        for (key, damage) in std::mem::take(&mut self.suspects) {
+        for (key, damage) in std::mem::take(&mut self.in_question) {
             self.damage(key, damage);
         }
         let mut groups = BTreeMap::new();
@@ -191,26 +198,28 @@ impl Replay {
         }
         let damaged = |(key, group): (&GroupKey, &Group)| Some((*key, group.damage.clone()?));
         let quarantined = self.index.groups.iter().filter_map(damaged).collect();
-        let remains = self.endings.into_iter().filter_map(|(key, ending)| Some((key, ending.remains()?)));
+        let remains =
+            self.endings.iter().filter_map(|(key, ending)| Some((*key, ending.remains()?))).collect();
         let roster = if self.unlisted.is_some() { Roster::GroupsMayBeMissing } else { Roster::Complete };
+        let endings = self.endings.into_iter().filter(|_| roster == Roster::Complete);
+        let salvageable = endings.filter_map(|(key, ending)| Some((key, ending.into_log()?))).collect();
         let (oldest, previous) = (self.oldest, self.previous);
-        Outcome {
-            index: self.index,
-            groups,
-            quarantined,
-            remains: remains.collect(),
-            roster,
-            oldest,
-            previous,
-        }
+        Outcome { index: self.index, groups, quarantined, remains, salvageable, roster, oldest, previous }
     }
 }
 
 impl Ending {
-    fn note(&mut self, record: &v1::Record) {
+    fn note(&mut self, record: &v1::Record, ordinal: u64) {
+        if self.group.head.number + 1 != record.number {
+            *self = Self::default();
+        }
+        self.group.note(record, ordinal);
+        self.group.facts_at = ordinal;
+        self.content.note(record);
         match &record.fact {
             Some(Fact::State(state)) => self.state = Some(state.clone()),
             Some(Fact::Entries(entries)) => {
+                self.knows_last |= !entries.entries.is_empty();
                 self.entry = (entries.first..).zip(entries.entries.iter().cloned()).last();
             }
             // What is carried forward is older than what it follows.
@@ -225,9 +234,16 @@ impl Ending {
         }
     }
 
-    fn remains(self) -> Option<Remains> {
-        let (state, (index, entry)) = self.state.zip(self.entry)?;
+    fn remains(&self) -> Option<Remains> {
+        let (state, (index, entry)) = self.state.clone().zip(self.entry.clone())?;
         Some(Remains { state, index, entry })
+    }
+
+    /// The whole log, if nothing of it came before: its state, its end, and every entry after those that it let go.
+    fn into_log(self) -> Option<GroupLog> {
+        let knows_last = self.knows_last || mutants::active("salvaged-without-its-end");
+        let has_state = self.content.state.is_some() || mutants::active("salvaged-without-its-state");
+        self.content.into_log(&self.group).ok().filter(|_| knows_last && has_state)
     }
 }
 

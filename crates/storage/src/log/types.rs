@@ -181,6 +181,8 @@ pub struct Recovered {
     pub quarantined: BTreeMap<GroupKey, Damage>,
     /// What is known of some of those all the same.
     pub remains: BTreeMap<GroupKey, Remains>,
+    /// Those of them that have lost nothing that they still need, with their logs: see [`super::NodeLog::salvage`].
+    pub salvageable: BTreeMap<GroupKey, GroupLog>,
     /// Every damaged place, whether or not its groups are known.
     pub damage: Vec<Damage>,
     /// Whether a damaged place may have held the only records of a group that is not listed.

@@ -10,6 +10,7 @@ mod golden;
 mod log_crash;
 mod log_fault;
 mod log_rot;
+mod log_salvage;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod tables_copy;

@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use storage::mutants;
 
-use crate::{log_crash, log_fault, log_rot, tables_copy, tables_rot};
+use crate::{log_crash, log_fault, log_rot, log_salvage, tables_copy, tables_rot};
 
 /// Whether any of the checks fails while the bug is switched on.
 fn is_found(name: &'static str, checks: &[fn()]) -> bool {
@@ -38,6 +38,9 @@ fn every_seeded_bug_is_found() {
                 &[log_rot::a_flip_in_what_was_vouched_for_never_passes_for_an_unfinished_write]
             }
             "copy-left-at-start" => &[tables_copy::a_stop_before_the_copy_takes_its_place_is_made_up_for],
+            "salvaged-without-its-end" | "salvaged-without-its-state" => {
+                &[log_salvage::what_is_salvaged_is_what_was_written]
+            }
             unknown => panic!("no check is known to find {unknown}"),
         };
         assert!(is_found(name, checks), "{name} is found");

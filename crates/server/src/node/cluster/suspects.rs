@@ -1,4 +1,4 @@
-//! Replicas here whose log is damaged, in groups that have no majority without them.
+//! Replicas here whose log is damaged, in groups without a leader: most are damaged, or the others are electing.
 //!
 //! Nobody leads there, so nobody can replace them (`mending`). Each begins blank once a candidate shows that it has all
 //! that this one had, and the leader that they elect fills it again. That needs no catalog: it may be the catalog's own.

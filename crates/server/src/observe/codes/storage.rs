@@ -11,7 +11,7 @@ super::codes! { STORAGE_CODES
     Error LOG_CORRUPT "OL-S002" "the log is corrupt" {
         "A record of the node's log that was durable before cannot be read any more, although later ones can. The message names file, position and partition."
         "The node does not run the affected partition, because going on without the record could lose acknowledged work. Others go on."
-        "Start a node of a cluster as it is, never from an older copy: the others fill its replicas again. Of a node alone, restore the directory from a backup, or keep it and report. `outlast doctor` says what is damaged and changes nothing."
+        "Start a node of a cluster as it is, never from an older copy: the others fill its replicas again. Of a node alone, `outlast doctor` says what is damaged and changes nothing. Where it finds that nothing is lost, `outlast doctor --salvage` lets the node start again; else restore the directory from a backup, or keep it and report."
     }
     Error TABLES_CORRUPT "OL-S003" "a table is corrupt" {
         "A value in a partition's tables does not match its checksum, or the tables' file cannot be opened. The message names file and key."
@@ -57,5 +57,10 @@ super::codes! { STORAGE_CODES
         "The folder that the message names lets everybody in, and the file system did not let the node change that."
         "Whoever has an account on this machine can read inputs, outputs and keys. The node works."
         "Take the rights of others away from the data directory (`chmod -R o= DIRECTORY`), or put it on a file system that has such rights."
+    }
+    Warning DAMAGE_HARMLESS "OL-S012" "the log is damaged where it is not needed any more" {
+        "A record of the node's log cannot be read any more. The tables have what it said, or later records have replaced it."
+        "Nothing is lost, and the partitions go on. The damaged file goes when the log has grown past it."
+        "Look for the cause: a disk or memory that has changed these bytes may change others."
     }
 }

@@ -126,10 +126,9 @@ async fn has_all(members: &[Member]) {
     }
 }
 
-/// All three nodes stop, and for a partition of this hub the two logs rot that are not the longest.
-async fn check_two_damaged(damaged: HubId) {
-    let net = Net::new();
-    let (members, hub) = three(&net).await;
+/// Three nodes with orders of the first partition, and a deed about each.
+async fn three_with_orders(net: &Net) -> ([Member; 3], Vec<InstanceId>) {
+    let (members, hub) = three(net).await;
     let orders = (0..).map(|number| instance(&format!("order-{number}")));
     let orders: Vec<_> = orders.filter(|id| id.partition(2) == PartitionId(0)).take(6).collect();
     for order in &orders {
@@ -140,39 +139,55 @@ async fn check_two_damaged(damaged: HubId) {
         members[0].node.note_deed("ann", deed("look", order.as_str(), "")).await.expect("it is written down");
         has_all(&members).await;
     }
-    drop(hub);
+    (members, orders)
+}
+
+async fn disks_of(net: &Net, members: [Member; 3]) -> Vec<(u64, platform::fault::SimDisk)> {
     let mut disks = Vec::new();
     for member in members {
-        disks.push((member.id.0, member.end(&net).await));
+        disks.push((member.id.0, member.end(net).await));
     }
+    disks
+}
+
+/// All three nodes stop, and for a partition of this hub the two logs rot that are not the longest.
+async fn check_two_damaged(damaged: HubId) {
+    let net = Net::new();
+    let (members, orders) = three_with_orders(&net).await;
+    let mut disks = disks_of(&net, members).await;
     disks.sort_by_cached_key(|(_, disk)| {
         let groups = found_on(disk).expect("it opens").groups;
         groups.iter().find(|(key, _)| place_of(**key) == (damaged, PartitionId(0))).map(|(_, log)| log.last())
     });
     let is_damaged = |found: &Recovered| {
         let places = found.quarantined.keys().map(|key| (place_of(*key), found.remains.contains_key(key)));
-        places.eq([((damaged, PartitionId(0)), true)])
+        places.eq([((damaged, PartitionId(0)), true)]) && found.salvageable.is_empty()
     };
     disks.iter().take(2).for_each(|(_, disk)| rot_log(disk, is_damaged));
+    check_all_is_back(&net, disks, &orders).await;
+}
+
+/// Starts three nodes again: any two have all orders and deeds, and no log is left in quarantine.
+async fn check_all_is_back(net: &Net, disks: Vec<(u64, platform::fault::SimDisk)>, orders: &[InstanceId]) {
     let mut members = Vec::new();
     for (id, disk) in disks {
-        members.push(start(&net, id, disk).await);
+        members.push(start(net, id, disk).await);
     }
     let mut known = members[0].node.known();
     let heard = known.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept);
     drop(tokio::time::timeout(PATIENCE, heard).await.expect("the catalog has a leader"));
     has_all(&members).await;
     assert!(members.iter().all(|member| member.node.metrics().partitions.halted.get() == 0));
-    members.pop().expect("the third").end(&net).await;
+    members.pop().expect("the third").end(net).await;
     let hub = members[0].hub().await;
-    for id in &orders {
+    for id in orders {
         assert!(hub.instance(id, false).await.expect("the two are a majority").is_some(), "{id} is lost");
     }
     let deeds = members[0].node.deeds(0, 100).await.expect("the two are a majority").deeds;
     assert_eq!(deeds.iter().filter(|deed| deed.verb == "look").count(), orders.len());
     drop(hub);
     for member in members {
-        assert_eq!(found_on(&member.end(&net).await).expect("it opens").quarantined, [].into());
+        assert_eq!(found_on(&member.end(net).await).expect("it opens").quarantined, [].into());
     }
     net.cable.unplug();
 }
@@ -185,6 +200,32 @@ async fn two_damaged_logs_of_three_are_filled_again_by_the_third() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_damaged_logs_of_the_catalog_are_filled_again_without_it() {
     check_two_damaged(CATALOG).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn logs_that_are_all_damaged_in_what_the_tables_have_go_on() {
+    let net = Net::new();
+    let (members, orders) = three_with_orders(&net).await;
+    let is_theirs = |key: &GroupKey| place_of(*key) == (HubId(1), PartitionId(0));
+    let has_let_go = |member: &Member| {
+        let disk = member.disk.fork(1);
+        disk.restart(platform::fault::Restart::ProcessKilled);
+        let groups = found_on(&disk).expect("it opens").groups;
+        groups.iter().any(|(key, log)| is_theirs(key) && log.entries.len() <= orders.len() / 2)
+    };
+    let checkpoints = async {
+        let mut often = tokio::time::interval(Duration::from_millis(500));
+        while !members.iter().all(has_let_go) {
+            often.tick().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, checkpoints).await.expect("logs let go of what the tables have");
+    let disks = disks_of(&net, members).await;
+    let is_harmless = |found: &Recovered| {
+        found.salvageable.keys().any(is_theirs) && found.quarantined.keys().eq(found.salvageable.keys())
+    };
+    disks.iter().for_each(|(_, disk)| rot_log(disk, is_harmless));
+    check_all_is_back(&net, disks, &orders).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

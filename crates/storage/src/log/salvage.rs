@@ -1,0 +1,51 @@
+//! Takes groups out of quarantine that have lost nothing that they still need.
+//!
+//! Most of a log is dead: entries that the tables have, states that were replaced. Where all that a group has was
+//! written after the damage, it is ended and begun anew with that, in one append, so no later start looks at the damage.
+//!
+//! Not here: which groups those are (`replay`), and whether anybody has to be asked first (the caller).
+
+use super::node_log::NodeLog;
+use super::types::{Damage, GroupKey, GroupLog, Record, Recovered, Tail};
+use crate::error::Error;
+use crate::format::v1::{self, Append, Carried, Fact};
+
+impl NodeLog {
+    /// Writes the [salvageable](Recovered::salvageable) groups again, durably; from then on they are among the
+    /// [`Recovered::groups`]. Returns them with their damage. One for which there is no room stays in quarantine; any
+    /// error ends the log's life.
+    pub fn salvage(&mut self, found: &mut Recovered) -> Result<Vec<(GroupKey, Damage)>, Error> {
+        let mut salvaged = Vec::new();
+        for (group, log) in std::mem::take(&mut found.salvageable) {
+            match self.append_as(group, true, |this| this.anew(group, &log)) {
+                Ok(()) => {}
+                Err(Error::Full { .. } | Error::Refused { .. }) => continue,
+                Err(error) => return Err(error),
+            }
+            found.remains.remove(&group);
+            found.groups.insert(group, log);
+            salvaged.extend(found.quarantined.remove_entry(&group));
+        }
+        self.sync()?;
+        Ok(salvaged)
+    }
+
+    /// The append that ends a group, and begins it with all of `log`.
+    fn anew(&self, group: GroupKey, log: &GroupLog) -> Result<Append, Error> {
+        let mut append = self.compose(&[Record::Destroyed { group }, Record::Opened { group }])?;
+        let carried = Carried {
+            state: log.state.clone(),
+            compacted: log.compacted,
+            sealed: log.sealed,
+            runs: vec![v1::Entries { first: log.first, entries: log.entries.clone() }],
+            cut: log.tail == Tail::Cut,
+        };
+        // `Opened` is a group's first record.
+        append.records.push(v1::Record {
+            group: group.into(),
+            number: 2,
+            fact: Some(Fact::Carried(carried)),
+        });
+        Ok(append)
+    }
+}
