@@ -23,9 +23,9 @@ mod work_item;
 
 pub use board::{Fitness, GivenBack, HandOutId, Load, NAME_UNSAID, Needed, NeededKind, Stage, Standing};
 pub use filter::{Filter, Names, Trusted, Whose};
-pub use offer::{Ended, Kind, Offer, PerKind, Work};
+pub use offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 pub use options::Options;
-pub use shell::{Claims, Dispatch, Grant, Measure, Queue, Slots, Worker, WorkerStream};
+pub use shell::{Claims, Dispatch, Grant, Measure, Slots, Worker, WorkerStream};
 pub use strangers::{Strangers, Welcome};
 pub use token::{Invalid, Task, Token, TokenKey};
 pub use work_item::{Counts, CountsView, Item, Past};

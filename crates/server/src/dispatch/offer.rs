@@ -106,3 +106,18 @@ impl<T> PerKind<T> {
         }
     }
 }
+
+/// Work of one name and version that is waiting.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Queue {
+    /// Turns, activities or entity batches.
+    pub kind: Kind,
+    /// Their name.
+    pub name: String,
+    /// Their version, or "".
+    pub version: String,
+    /// How many wait.
+    pub waiting: usize,
+    /// Whether any connected worker takes them at all.
+    pub taken: bool,
+}

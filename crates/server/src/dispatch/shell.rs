@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use super::board::{Action, Assignment, Board, Fitness, GivenBack, Load, Standing};
 use super::filter::{Filter, Taker, Whose};
 use super::lanes::StreamId;
-use super::offer::{Ended, Kind, Offer, PerKind, Work};
+use super::offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 use super::options::Options;
 use super::token::{Invalid, Token, TokenKey};
 use super::work_item::{self, Counts, Encoded, Item, Past};
@@ -101,21 +101,6 @@ impl Worker {
         let (filter, past) = (Filter::Everything, Past::Inline);
         Self { filter, slots, at_once: u32::MAX, past, site: site.to_owned(), app: String::new() }
     }
-}
-
-/// Work of one name and version that is waiting.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Queue {
-    /// Turns, activities or entity batches.
-    pub kind: Kind,
-    /// Their name.
-    pub name: String,
-    /// Their version, or "".
-    pub version: String,
-    /// How many wait.
-    pub waiting: usize,
-    /// Whether any connected worker takes them at all.
-    pub taken: bool,
 }
 
 impl Dispatch {
