@@ -320,13 +320,17 @@ async fn reached(mut phases: watch::Receiver<Phase>, phase: Phase) {
 /// Tells dispatch the time where an item waits for one: a redelivery after a pause, a slow turn.
 async fn tick_dispatch(node: Arc<Node>, phases: watch::Receiver<Phase>) {
     let ticking = async {
+        let alarm = node.gateway().alarm();
         loop {
+            alarm.notified().await;
             tokio::time::sleep(DISPATCH_TICK).await;
             node.gateway().catch_up();
             let now = node.platform().clock.monotonic();
             for hub in node.open_hub_list() {
-                if hub.dispatch().due().is_some_and(|due| due <= now) {
-                    hub.dispatch().tick(now);
+                match hub.dispatch().due() {
+                    Some(due) if due <= now => hub.dispatch().tick(now),
+                    Some(_) => alarm.notify_one(),
+                    None => {}
                 }
             }
         }

@@ -14,7 +14,7 @@ use engine::catalog::LeasePolicy;
 use engine::id::{EntityId, Epoch, HubId, InstanceId, LeaseEpoch, NodeId, PartitionId};
 use engine::partition::command::{ActivityKey, Command};
 use platform::clock::Clock;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 use super::board::{Action, Assignment, Board, Fitness, GivenBack, Load, Standing};
 use super::filter::{Filter, Taker, Whose};
@@ -59,6 +59,17 @@ pub struct Measure {
     pub clock: Arc<dyn Clock>,
     /// Of the hub.
     pub metrics: HubMetrics,
+    /// Told whenever something is [due](Dispatch::due) at some time.
+    pub alarm: Arc<Notify>,
+}
+
+#[cfg(test)]
+impl Measure {
+    /// One that nobody looks at.
+    pub(crate) fn unseen() -> Self {
+        let metrics = crate::observe::metrics::Metrics::new("test", Duration::ZERO).hub("default");
+        Self { clock: Arc::new(platform::real::RealClock::new()), metrics, alarm: Arc::default() }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -396,6 +407,7 @@ impl Dispatch {
     }
 
     fn take_grants(&self, inner: &mut Inner) -> Vec<Do> {
+        inner.board.due().inspect(|_| self.0.measure.alarm.notify_one());
         let actions = inner.board.take_actions();
         let grant = |action| match action {
             Action::Assign(assignment) => {

@@ -497,7 +497,8 @@ impl Node {
         };
         let claims = Box::new(Claimed(Arc::clone(&routes)));
         let metrics = self.metrics.hub(&view.name);
-        let measure = dispatch::Measure { clock: Arc::clone(&self.platform.clock), metrics: metrics.clone() };
+        let (clock, alarm) = (Arc::clone(&self.platform.clock), self.gateway().alarm());
+        let measure = dispatch::Measure { clock, metrics: metrics.clone(), alarm };
         let elsewhere = Elsewhere::new(view.id, Arc::clone(&routes), Arc::clone(self.gateway()));
         let links = Arc::new(HubLinks {
             dispatch: Dispatch::new(view.id, signing, options, claims, measure),

@@ -147,8 +147,9 @@ impl Layout {
 impl Node {
     /// The whole layout.
     pub async fn layout(&self) -> Result<Layout, Unavailable> {
-        let ((charter, nodes), hubs) = (self.chartered().await?, self.hubs().await?);
-        let mut placements = self.placements(CATALOG).await?;
+        // Together, so that the catalog's leader asks its followers once.
+        let ((charter, nodes), hubs, mut placements) =
+            tokio::try_join!(biased; self.chartered(), self.hubs(), self.placements(CATALOG))?;
         for hub in &hubs {
             placements.extend(self.placements(hub.id).await?);
         }

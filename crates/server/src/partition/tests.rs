@@ -346,10 +346,7 @@ impl Claims for NoClaims {
 /// A worker's free slot, with the work that may take it.
 fn slot_for(work: &Work) -> (WorkerStream, Grant) {
     let key = TokenKey { id: 1, secret: [7; 32] };
-    let measure = Measure {
-        clock: Arc::new(platform::real::RealClock::new()),
-        metrics: Metrics::new("test", Duration::ZERO).hub("default"),
-    };
+    let measure = Measure::unseen();
     let dispatch = Dispatch::new(HubId(1), key, dispatch::Options::default(), Box::new(NoClaims), measure);
     let slots = PerKind { turns: 1, activities: 1, batches: 1 };
     let worker = dispatch.connect(Worker::of_all(slots, ""));

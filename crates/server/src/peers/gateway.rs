@@ -13,6 +13,7 @@ use engine::id::{HubId, InstanceId, NodeId, PartitionId};
 use engine::partition::effect::{Refusal, Reply};
 use platform::entropy::Entropy;
 use prometheus_client::metrics::gauge::Gauge;
+use tokio::sync::Notify;
 
 use super::asking::{Asking, Called};
 use super::calls::{self, Malformed};
@@ -217,7 +218,12 @@ impl Gateway {
         self.post.send(to, kind);
     }
 
-    /// Sends what has found no room. To be called now and then.
+    /// Told while frames wait for room, or work for a time.
+    pub fn alarm(&self) -> Arc<Notify> {
+        Arc::clone(&self.post.alarm)
+    }
+
+    /// Sends what has found no room. To be called a while after each [alarm](Self::alarm).
     pub fn catch_up(&self) {
         self.post.catch_up();
     }

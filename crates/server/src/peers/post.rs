@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use engine::id::NodeId;
+use tokio::sync::Notify;
 
 use super::frame::Kind;
 use super::links::{Lane, Links};
@@ -59,11 +60,13 @@ pub(super) struct Post {
     kept: Mutex<BTreeMap<NodeId, Kept>>,
     /// Something may be kept.
     keeps: AtomicBool,
+    /// Told while something is.
+    pub(super) alarm: Arc<Notify>,
 }
 
 impl Post {
     pub(super) fn new(links: Links) -> Self {
-        Self { links, kept: Mutex::default(), keeps: AtomicBool::new(false) }
+        Self { links, kept: Mutex::default(), keeps: AtomicBool::new(false), alarm: Arc::default() }
     }
 
     pub(super) fn links(&self) -> &Links {
@@ -109,6 +112,7 @@ impl Post {
             return self.links.cut(to);
         }
         self.keeps.store(true, Ordering::Relaxed);
+        self.alarm.notify_one();
     }
 
     /// Sends a frame now, behind all others; `false`: it is gone.
@@ -117,7 +121,7 @@ impl Post {
         kept.get(&to).is_some_and(Kept::is_empty) && self.links.send(to, Lane::Urgent, kind)
     }
 
-    /// Sends what was kept, as far as there is room. To be called now and then.
+    /// Sends what was kept, as far as there is room. To be called a while after each alarm.
     pub(super) fn catch_up(&self) {
         if !self.keeps.load(Ordering::Relaxed) {
             return;
@@ -126,14 +130,16 @@ impl Post {
         for (node, queue) in kept.iter_mut() {
             queue.send(&self.links, *node);
         }
-        self.keeps.store(kept.values().any(|queue| !queue.is_empty()), Ordering::Relaxed);
+        let keeps = kept.values().any(|queue| !queue.is_empty());
+        self.keeps.store(keeps, Ordering::Relaxed);
+        if keeps {
+            self.alarm.notify_one();
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use crate::peers::frame::{Frame, Work, WorkerGone};
     use crate::peers::links::Carrier;

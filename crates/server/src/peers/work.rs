@@ -409,7 +409,6 @@ mod tests {
 
     use super::*;
     use crate::dispatch::{self, Claims, Grant, Measure, TokenKey};
-    use crate::observe::metrics::Metrics;
     use crate::peers::frame::Frame;
     use crate::peers::links::{Carrier, Lane, Links};
 
@@ -442,13 +441,6 @@ mod tests {
         }
     }
 
-    fn measure() -> Measure {
-        Measure {
-            clock: Arc::new(platform::real::RealClock::new()),
-            metrics: Metrics::new("test", Duration::ZERO).hub("default"),
-        }
-    }
-
     #[test]
     fn slots_are_divided_among_those_who_lead_and_again_when_others_do() {
         let told = Arc::new(Told::default());
@@ -457,7 +449,7 @@ mod tests {
         [2, 3].into_iter().for_each(|node| post.connected(NodeId(node)));
         let key = TokenKey { id: 1, secret: [1; 32] };
         let dispatch =
-            Dispatch::new(HubId(1), key, dispatch::Options::default(), Box::new(NoClaims), measure());
+            Dispatch::new(HubId(1), key, dispatch::Options::default(), Box::new(NoClaims), Measure::unseen());
         let slots = PerKind { turns: 10, activities: 3, batches: 1 };
         let here = dispatch.connect(Worker::of_all(slots, ""));
         let slots = PerKind { turns: 10, activities: 3, batches: 1 };

@@ -45,15 +45,17 @@ pub(crate) async fn run_alone(node: Arc<Node>, stop: impl Future<Output = ()>) {
     }
 }
 
-/// How often the catalog is asked for leases although nobody said that one has changed.
+/// How often it is looked at leases although nobody said that one has changed.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// While one moves, on the node that carries it on; and on all while one has to.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 /// Keeps leases, and what depends on them, for as long as it is polled.
 pub(super) async fn run(node: Arc<Node>) {
     let (mut watch, mut pauses) = (Watch::default(), Pauses::new());
+    let mut is_news = true;
     loop {
-        let pause = match node.look_at_leases(&mut watch, &mut pauses).await {
+        let looked = node.look_at_leases(&mut watch, &mut pauses, is_news).await;
+        let pause = match &looked {
             Ok(()) if node.leads_catalog() && node.moves_any(watch.leases()) => LOOK_AGAIN,
             Ok(()) if watch.is_left(node.platform.clock.monotonic()) => LOOK_AGAIN,
             Ok(()) => LOOK_EVERY,
@@ -62,8 +64,8 @@ pub(super) async fn run(node: Arc<Node>) {
                 LOOK_EVERY
             }
         };
-        // Either way it is asked again.
-        drop(tokio::time::timeout(pause, node.hearing.leases_moved.notified()).await);
+        let told = tokio::time::timeout(pause, node.hearing.leases_moved.notified()).await;
+        is_news = told.is_ok() || looked.is_err();
     }
 }
 
@@ -86,7 +88,14 @@ fn alone(id: NodeId, site: &str) -> NodeView {
 }
 
 impl Node {
-    async fn look_at_leases(&self, watch: &mut Watch, pauses: &mut Pauses) -> Result<(), Unavailable> {
+    /// While all nodes are there and no lease moves, the catalog is asked only where there `is_news`. Who follows it
+    /// says so every two seconds in any case.
+    async fn look_at_leases(
+        &self,
+        watch: &mut Watch,
+        pauses: &mut Pauses,
+        is_news: bool,
+    ) -> Result<(), Unavailable> {
         let mut layout = Arc::clone(&self.known.borrow());
         if !self.is_one_of_several() {
             let alone = alone(self.gateway().me(), self.gateway().site());
@@ -94,10 +103,17 @@ impl Node {
         }
         self.tell_heard();
         let (connected, left) = self.hearing.there();
+        let is_there = |node: &NodeView| node.id == self.gateway().me() || connected.contains(&node.id);
+        let is_settled = |lease: &Lease| lease.moving.is_none() && lease.unowned_since.is_none();
+        let is_calm = self.is_one_of_several()
+            && left.is_empty()
+            && layout.nodes.iter().all(is_there)
+            && watch.leases().iter().all(is_settled);
         let seen = Seen::new(&layout.nodes, connected.into_iter().chain([self.gateway().me()]), &left);
         let now = self.platform.clock.monotonic();
         watch.look(&seen, now);
-        if watch.heard(self.leases().await?, now) {
+        let leases = if is_news || !is_calm { self.leases().await? } else { watch.leases().to_vec() };
+        if watch.heard(leases, now) {
             self.tell_owners(watch.leases());
             self.tell_unsettled().await;
         }
