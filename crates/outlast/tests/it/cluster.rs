@@ -337,22 +337,32 @@ pub(crate) struct Shop {
 }
 
 impl Shop {
-    pub(crate) fn open(cluster: &Cluster, (worker, client): (usize, usize)) -> Self {
+    pub(crate) fn open(cluster: &Cluster, nodes: (usize, usize)) -> Self {
+        Self::open_as(cluster, nodes, "order")
+    }
+
+    /// The same, with ids that begin so.
+    pub(crate) fn open_as(cluster: &Cluster, (worker, client): (usize, usize), prefix: &str) -> Self {
         let effects = cluster.scratch.join("effects");
         std::fs::write(&effects, "").expect("the scratch directory can be written to");
         let worker = Program::start(&mut orders(cluster, "worker", worker));
-        let client = Program::start(orders(cluster, "client", client).arg(ORDERS.to_string()));
+        let client = Program::start(orders(cluster, "client", client).args([&ORDERS.to_string(), prefix]));
         Self { worker, client }
     }
 
     /// Waits for the client's verdict, which must be a good one.
-    pub(crate) fn close(mut self) {
+    pub(crate) fn close(self) {
+        assert_eq!(self.judge(), Value::Array(Vec::new()), "the client's node lived");
+    }
+
+    /// The same, but calls may have failed and been made again: how they did.
+    pub(crate) fn judge(mut self) -> Value {
         let verdict = self.client.wait_for("the verdict", |line| serde_json::from_str::<Value>(line).ok());
         assert_eq!(verdict["wrong"], Value::Array(Vec::new()), "{verdict}");
-        assert_eq!(verdict["errors"], Value::Array(Vec::new()), "the client's node lived: {verdict}");
         assert_eq!(verdict["orders"], ORDERS, "{verdict}");
         assert_eq!(verdict["activities"], 5 * ORDERS, "{verdict}");
         self.worker.close_stdin();
+        verdict["errors"].clone()
     }
 }
 

@@ -5,6 +5,7 @@
 //! order that was acknowledged (`tests/sdk/python/orders.py`). Not here: the hosts and what is between them (`wires`).
 
 pub(crate) mod host;
+mod smoke;
 mod wires;
 
 use std::process::Command;
@@ -107,14 +108,19 @@ fn a_node_whose_clock_is_behind_runs_schedules_by_the_time_of_the_others() {
     cluster.ask_until(0, &["instance", "list", "--prefix", "beat:"], |page| page["instances"][0].is_object());
 }
 
+/// While this runs, the next sync of each thread of a node fails.
+fn fail_a_sync(cluster: &Cluster, node: usize) -> Program {
+    let mut fails = Command::new(given("OUTLAST_STRACE"));
+    fails.args(["-f", "-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO:when=1", "-p"]);
+    Program::start(fails.arg(cluster.nodes[node].server().id().to_string()))
+}
+
 #[test]
 fn orders_go_on_when_the_disk_of_one_node_fails_to_sync() {
     let (_wires, mut cluster) = cluster(bad_weather());
     let mut shop = Shop::open(&cluster, (1, 2));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
-    let mut fails = Command::new(given("OUTLAST_STRACE"));
-    fails.args(["-f", "-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO:when=1", "-p"]);
-    let mut fails = Program::start(fails.arg(cluster.nodes[0].server().id().to_string()));
+    let mut fails = fail_a_sync(&cluster, 0);
     fails.wait_for("a sync has failed", |line| line.contains("INJECTED").then_some(()));
     until_warned(&cluster, 0, "OL-S001");
     drop(fails);

@@ -2,6 +2,7 @@
 
     orders.py worker HOST:PORT EFFECTS          runs them until its stdin ends
     orders.py client HOST:PORT EFFECTS COUNT    starts them, pays them, waits for them, then judges
+                                   [PREFIX]     what their ids begin with
 
 Each run of an activity appends a line to the file EFFECTS, so side effects can be counted, and returns
 an id of that run, so the one result that counts can be told from the others. The client prints
@@ -104,12 +105,12 @@ def say(*words):
     os.write(1, (" ".join(map(str, words)) + "\n").encode())
 
 
-def client(address, effects, count):
+def client(address, effects, count, prefix="order"):
     calls = Client(address)
     paid = {}
 
     def start(number):
-        instance = f"order-{number}"
+        instance = f"{prefix}-{number}"
         calls.call(lambda client: client.schedule_new_orchestration("order", input=number, instance_id=instance))
         say("acknowledged", instance)
         _, paid[instance] = calls.call(lambda client: client.raise_orchestration_event(instance, "paid", data=number))
@@ -174,4 +175,4 @@ if __name__ == "__main__":
     if role == "worker":
         worker(address, effects)
     else:
-        client(address, effects, int(sys.argv[4]))
+        client(address, effects, int(sys.argv[4]), *sys.argv[5:])

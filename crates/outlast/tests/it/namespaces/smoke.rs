@@ -1,0 +1,129 @@
+//! One cluster for five minutes, under faults drawn from a seed: what one leaves behind, the next meets.
+//!
+//! Each round has orders of its own, one node that suffers, and a verdict on every order. `OUTLAST_SMOKE_SEED` draws
+//! other faults; when they strike is the machine's doing. Not here: each fault by itself (the parent).
+
+#![expect(clippy::print_stdout, reason = "a test that fails shows the rounds that led there")]
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::{Duration, Instant};
+
+use super::wires::Wires;
+use super::{bad_weather, cluster, fail_a_sync};
+use crate::cluster::{Cluster, ORDERS, Shop};
+
+/// No round begins after so long.
+const LASTS: Duration = Duration::from_secs(5 * 60);
+
+#[derive(Debug, Clone, Copy)]
+enum Fault {
+    Killed,
+    Stopped,
+    StandsStill,
+    SyncFails,
+    /// Nothing of it reaches anybody.
+    Mute,
+    /// Nothing reaches it.
+    Deaf,
+    /// It and one other do not reach each other.
+    Apart,
+}
+
+const FAULTS: [Fault; 7] = [
+    Fault::Killed,
+    Fault::Stopped,
+    Fault::StandsStill,
+    Fault::SyncFails,
+    Fault::Mute,
+    Fault::Deaf,
+    Fault::Apart,
+];
+
+#[derive(Debug)]
+struct Round {
+    number: usize,
+    fault: Fault,
+    victim: usize,
+    /// Of the victim meanwhile, in seconds after the right time.
+    clock: i64,
+    /// Where worker and client are.
+    shop: (usize, usize),
+    /// After how many acknowledged orders it begins, and after how many finished ones it ends.
+    span: (usize, usize),
+}
+
+impl Round {
+    fn draw(seed: &str, number: usize) -> Self {
+        let below = |bound: usize, what: &str| {
+            let mut hasher = DefaultHasher::new();
+            (seed, number, what).hash(&mut hasher);
+            usize::try_from(hasher.finish() % bound as u64).expect("it is below the bound")
+        };
+        let victim = below(3, "victim");
+        let other = |what| (victim + 1 + below(2, what)) % 3;
+        Self {
+            number,
+            fault: FAULTS[below(FAULTS.len(), "fault")],
+            victim,
+            clock: [0, 0, 300, -300][below(4, "clock")],
+            shop: (other("worker"), other("client")),
+            span: (1 + below(ORDERS / 2, "begins"), 1 + below(ORDERS / 2, "ends")),
+        }
+    }
+
+    fn play(&self, wires: &Wires, cluster: &mut Cluster) {
+        let mut shop = Shop::open_as(cluster, self.shop, &format!("round-{}", self.number));
+        shop.client.wait_for_lines(self.span.0, "acknowledged");
+        wires.set_clock(self.victim, self.clock);
+        self.around(wires, cluster, || shop.client.wait_for_lines(self.span.1, "finished"));
+        wires.set_clock(self.victim, 0);
+        println!("calls that were made again: {}", shop.judge());
+        cluster.has_leaders();
+    }
+
+    /// Lets the fault strike, and ends it when `meanwhile` is over.
+    fn around(&self, wires: &Wires, cluster: &mut Cluster, meanwhile: impl FnOnce()) {
+        let (victim, next, last) = (self.victim, (self.victim + 1) % 3, (self.victim + 2) % 3);
+        let cut = |links: [(usize, usize); 2], is_cut| links.map(|(from, to)| wires.cut(from, to, is_cut));
+        let links = match self.fault {
+            Fault::Mute => [(victim, next), (victim, last)],
+            Fault::Deaf => [(next, victim), (last, victim)],
+            Fault::Apart => [(victim, next), (next, victim)],
+            Fault::StandsStill => {
+                cluster.nodes[victim].signal("STOP");
+                meanwhile();
+                return cluster.nodes[victim].signal("CONT");
+            }
+            Fault::Killed | Fault::Stopped => {
+                if let Fault::Killed = self.fault {
+                    cluster.kill(victim)
+                } else {
+                    cluster.stop(victim)
+                }
+                meanwhile();
+                return cluster.start_again(victim);
+            }
+            Fault::SyncFails => {
+                let fails = fail_a_sync(cluster, victim);
+                meanwhile();
+                drop(fails);
+                cluster.kill(victim);
+                return cluster.start_again(victim);
+            }
+        };
+        cut(links, true);
+        meanwhile();
+        cut(links, false);
+    }
+}
+
+#[test]
+fn all_orders_end_once_through_five_minutes_of_faults() {
+    let seed = std::env::var("OUTLAST_SMOKE_SEED").unwrap_or_default();
+    let (began, (wires, mut cluster)) = (Instant::now(), cluster(bad_weather()));
+    for number in (0..).take_while(|_| began.elapsed() < LASTS) {
+        let round = Round::draw(&seed, number);
+        println!("after {:.0?}: {round:?}", began.elapsed());
+        round.play(&wires, &mut cluster);
+    }
+}
