@@ -69,6 +69,8 @@ const ELSEWHERE: &[&str] = &[
     "copy-left-at-start",
     "salvaged-without-its-end",
     "salvaged-without-its-state",
+    "replaced-record-carried-forward",
+    "explained-loss-clears-earlier-ones",
     "domains-ignored",
     "placed-where-it-is-barred",
     "drained-without-another",

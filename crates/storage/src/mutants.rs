@@ -17,6 +17,8 @@ pub const ALL: &[&str] = &[
     "copy-left-at-start",
     "salvaged-without-its-end",
     "salvaged-without-its-state",
+    "replaced-record-carried-forward",
+    "explained-loss-clears-earlier-ones",
 ];
 
 #[cfg(feature = "mutants")]

@@ -68,7 +68,12 @@ pub fn salvage(data: &Path) -> Result<bool, Error> {
     }
     let (mut log, mut found) = open(disk)?;
     log.salvage(&mut found)?;
-    log.close().map(|()| true)
+    log.close()?;
+    if found.salvageable.is_empty() {
+        Ok(true)
+    } else {
+        Err(Error::Full { path: data.join("log"), bytes: storage::log::Options::default().segment_bytes })
+    }
 }
 
 fn findings_of(recovered: &Recovered, dir: &Path) -> Vec<Finding> {

@@ -22,11 +22,24 @@ pub(super) struct Head {
     pub(super) sealed: bool,
 }
 
+/// Where an append lies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct At {
+    /// Its segment.
+    pub(super) ordinal: u64,
+    /// Of its first frame.
+    pub(super) sequence: u64,
+}
+
 /// Entries that follow each other in one segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) count: u64,
     pub(super) ordinal: u64,
+    /// The sequence of the append that began it: entries of these indexes that were written before are replaced.
+    pub(super) since: u64,
+    /// What followed it was cut off, so the next entries begin another.
+    is_closed: bool,
     /// About how many bytes, for deciding what is worth recycling.
     bytes: u64,
 }
@@ -35,8 +48,8 @@ pub(super) struct Run {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Group {
     pub(super) head: Head,
-    /// Segment of the newest state.
-    pub(super) state_at: Option<u64>,
+    /// Where the newest state is.
+    pub(super) state_at: Option<At>,
     state_bytes: u64,
     /// Segment that proves the group's existence, compaction, sealing and cut; 0 while none was seen.
     pub(super) facts_at: u64,
@@ -54,17 +67,18 @@ pub(super) struct Index {
 }
 
 impl Group {
-    /// Takes note of a record of this group that lies in segment `ordinal`.
-    pub(super) fn note(&mut self, record: &v1::Record, ordinal: u64) {
+    /// Takes note of a record of this group that lies there.
+    pub(super) fn note(&mut self, record: &v1::Record, at: At) {
+        let ordinal = at.ordinal;
         self.head.number = record.number;
         match &record.fact {
             Some(Fact::Opened(_)) => self.facts_at = ordinal,
             Some(Fact::Entries(entries)) => {
                 self.cut_from(entries.first);
-                self.put(entries.first, &entries.entries, ordinal);
+                self.put(entries.first, &entries.entries, at);
             }
             Some(Fact::State(state)) => {
-                self.state_at = Some(ordinal);
+                self.state_at = Some(at);
                 self.state_bytes = len_u64(state.len()) + 32;
                 self.tail = Tail::Whole;
             }
@@ -84,11 +98,11 @@ impl Group {
                 }
                 self.compact(carried.compacted);
                 if let Some(state) = &carried.state {
-                    self.state_at = Some(ordinal);
+                    self.state_at = Some(at);
                     self.state_bytes = len_u64(state.len()) + 32;
                 }
                 for run in &carried.runs {
-                    self.carry(run.first, &run.entries, ordinal);
+                    self.carry(run.first, &run.entries, at);
                 }
             }
             Some(Fact::Destroyed(_)) | None => {}
@@ -97,17 +111,18 @@ impl Group {
 
     fn cut_from(&mut self, first: u64) {
         drop(self.runs.split_off(&first));
-        if let Some((start, run)) = self.runs.range_mut(..first).next_back()
-            && start + run.count > first
-        {
-            let kept = first - start;
-            run.bytes = run.bytes / run.count * kept;
-            run.count = kept;
+        if let Some((start, run)) = self.runs.range_mut(..first).next_back() {
+            run.is_closed |= first <= self.head.last;
+            if start + run.count > first {
+                let kept = first - start;
+                run.bytes = run.bytes / run.count * kept;
+                run.count = kept;
+            }
         }
         self.head.last = self.head.last.min(first.saturating_sub(1)).max(self.head.compacted);
     }
 
-    fn put(&mut self, first: u64, entries: &[bytes::Bytes], ordinal: u64) {
+    fn put(&mut self, first: u64, entries: &[bytes::Bytes], at: At) {
         if entries.is_empty() {
             return;
         }
@@ -115,12 +130,16 @@ impl Group {
             (len_u64(entries.len()), entries.iter().map(|entry| len_u64(entry.len()) + 8).sum());
         if let Some((start, run)) = self.runs.range_mut(..first).next_back()
             && start + run.count == first
-            && run.ordinal == ordinal
+            && run.ordinal == at.ordinal
+            && !run.is_closed
         {
             run.count += count;
             run.bytes += bytes;
         } else {
-            self.runs.insert(first, Run { count, ordinal, bytes });
+            self.runs.insert(
+                first,
+                Run { count, ordinal: at.ordinal, since: at.sequence, is_closed: false, bytes },
+            );
         }
         self.head.last = self.head.last.max(first + count - 1);
     }
@@ -145,7 +164,7 @@ impl Group {
     }
 
     /// Moves entries that are carried forward to another segment.
-    fn carry(&mut self, first: u64, entries: &[bytes::Bytes], ordinal: u64) {
+    fn carry(&mut self, first: u64, entries: &[bytes::Bytes], at: At) {
         let next = first + len_u64(entries.len());
         let last = self.head.last;
         let mut later = self.runs.split_off(&next);
@@ -157,20 +176,24 @@ impl Group {
             later.insert(next, Run { count, bytes: run.bytes / run.count * count, ..run });
         }
         self.cut_from(first);
-        self.put(first, entries, ordinal);
+        self.put(first, entries, at);
         self.runs.append(&mut later);
         self.head.last = self.head.last.max(last);
     }
 
     /// Whether a segment holds anything of this group that is still needed.
     pub(super) fn needs(&self, ordinal: u64) -> bool {
-        self.state_at == Some(ordinal)
+        self.has_state_in(ordinal)
             || self.facts_at == ordinal
             || self.runs.values().any(|run| run.ordinal == ordinal)
     }
 
+    fn has_state_in(&self, ordinal: u64) -> bool {
+        self.state_at.is_some_and(|at| at.ordinal == ordinal)
+    }
+
     fn live_bytes(&self, ordinal: u64) -> u64 {
-        let state = if self.state_at == Some(ordinal) { self.state_bytes } else { 0 };
+        let state = if self.has_state_in(ordinal) { self.state_bytes } else { 0 };
         let facts = if self.facts_at == ordinal { 64 } else { 0 };
         let runs = self.runs.values().filter(|run| run.ordinal == ordinal).map(|run| run.bytes);
         state + facts + runs.sum::<u64>()
@@ -236,12 +259,12 @@ impl Index {
         Ok(numbers)
     }
 
-    /// Takes note of a record that lies in segment `ordinal`.
-    pub(super) fn note(&mut self, record: &v1::Record, ordinal: u64) {
+    /// Takes note of a record that lies there.
+    pub(super) fn note(&mut self, record: &v1::Record, at: At) {
         let key = GroupKey::from(record.group);
         match record.fact {
             Some(Fact::Destroyed(_)) => drop(self.groups.remove(&key)),
-            _ => self.groups.entry(key).or_default().note(record, ordinal),
+            _ => self.groups.entry(key).or_default().note(record, at),
         }
     }
 

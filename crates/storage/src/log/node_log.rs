@@ -12,7 +12,7 @@ use std::sync::Arc;
 use platform::{Disk, Lock};
 use prost::Message as _;
 
-use super::index::Index;
+use super::index::{At, Index};
 use super::open::{self, len_u64};
 use super::replay;
 use super::scan::APART;
@@ -378,7 +378,7 @@ impl NodeLog {
         let mut touched = BTreeMap::new();
         for record in &append.records {
             touched.insert(GroupKey::from(record.group), record.number);
-            self.index.note(record, ordinal);
+            self.index.note(record, At { ordinal, sequence: first });
         }
         self.previous = Some(replay::previous(first, &touched, &self.index));
         self.usage.frames += count;

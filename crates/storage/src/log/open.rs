@@ -16,7 +16,7 @@ use platform::{Disk, Lock, LockError, Mode};
 
 use super::node_log::NodeLog;
 use super::recovery::{Row, Step, Verdict};
-use super::replay::{Outcome, Replay};
+use super::replay::{Oldest, Outcome, Replay};
 use super::scan::{Found, scan};
 use super::segment::{self, Segment};
 use super::survey::{self, Pages, Survey};
@@ -34,7 +34,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     let found = survey::survey(&*disk, dir)?;
     check_presence(dir, &found, known)?;
     let (outcome, damage) = replay(&*disk, dir, &found)?;
-    check_oldest(dir, &found, (outcome.oldest, known), &damage)?;
+    check_oldest(dir, &found, outcome.oldest, known)?;
     for stray in &found.strays {
         segment::discard(&*disk, dir, *stray)?;
     }
@@ -49,8 +49,10 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     let damaged_end = found.reading.end.verdict() == Verdict::Quarantine;
     log.continue_in(current.filter(|_| !damaged_end), (oldest, newest), end)?;
     groups.iter_mut().for_each(|(key, group)| group.tail = log.index.tail(key));
-    let cut = salvageable.iter_mut().filter(|(key, _)| log.index.tail(key) == Tail::Cut);
-    cut.for_each(|(_, group)| group.tail = Tail::Cut);
+    salvageable.retain(|group, found| log.has_room_for(*group, found));
+    if end == Tail::Cut {
+        salvageable.values_mut().for_each(|group| group.tail = Tail::Cut);
+    }
     if !known {
         write_format(log.disk(), dir)?;
     }
@@ -88,14 +90,13 @@ fn check_presence(dir: &Path, found: &Survey, known: bool) -> Result<(), Error> 
 fn check_oldest(
     dir: &Path,
     found: &Survey,
-    (oldest, known): (u64, bool),
-    damage: &[Damage],
+    Oldest { ordinal: oldest, may_be_later }: Oldest,
+    known: bool,
 ) -> Result<(), Error> {
     let Some(first) = found.ordinals.first().copied() else { return Ok(()) };
     // A log that was being made when the process stopped has said nothing yet.
     let is_begun = known || oldest > 0;
-    // Where frames are lost, newer word on what is needed may be among them.
-    if first > oldest.max(1) && is_begun && damage.is_empty() {
+    if first > oldest.max(1) && is_begun && !may_be_later {
         let why = format!("segments from {} on are needed", oldest.max(1));
         return Err(Error::Missing { path: segment::path(dir, first - 1), why });
     }

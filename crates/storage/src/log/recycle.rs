@@ -22,11 +22,12 @@ use crate::error::Error;
 use crate::format::v1::{self, Append, Carried, Fact};
 use crate::mutants;
 
-/// What one segment holds of a group, later records over earlier ones.
+/// What one segment holds of a group, later records over earlier ones. Each with the sequence of its append: where a
+/// later one has rotted, this is what it had replaced.
 #[derive(Debug, Default)]
 struct Holding {
-    state: Option<Bytes>,
-    entries: BTreeMap<u64, Bytes>,
+    state: Option<(u64, Bytes)>,
+    entries: BTreeMap<u64, (u64, Bytes)>,
 }
 
 impl NodeLog {
@@ -95,10 +96,11 @@ impl NodeLog {
         let mut pages = Pages::new(&*self.disk, &self.dir);
         let mut holdings: BTreeMap<GroupKey, Holding> = BTreeMap::new();
         for whole in appends(&frames) {
+            let sequence = whole.first().map_or(0, |frame| frame.header.sequence);
             for record in pages.append(&whole)?.records {
                 let key = GroupKey::from(record.group);
                 if groups.contains(&key) {
-                    holdings.entry(key).or_default().take(record.fact);
+                    holdings.entry(key).or_default().take(record.fact, sequence);
                 }
             }
         }
@@ -126,17 +128,18 @@ fn appends(frames: &[Found]) -> Vec<Vec<Found>> {
 }
 
 impl Holding {
-    fn take(&mut self, fact: Option<Fact>) {
+    fn take(&mut self, fact: Option<Fact>, sequence: u64) {
+        let dated = |bytes| (sequence, bytes);
         match fact {
             Some(Fact::Entries(entries)) => {
                 drop(self.entries.split_off(&entries.first));
-                self.entries.extend((entries.first..).zip(entries.entries));
+                self.entries.extend((entries.first..).zip(entries.entries.into_iter().map(dated)));
             }
-            Some(Fact::State(state)) => self.state = Some(state),
+            Some(Fact::State(state)) => self.state = Some(dated(state)),
             Some(Fact::Carried(carried)) => {
-                self.state = carried.state.or(self.state.take());
+                self.state = carried.state.map(dated).or(self.state.take());
                 for run in carried.runs {
-                    self.entries.extend((run.first..).zip(run.entries));
+                    self.entries.extend((run.first..).zip(run.entries.into_iter().map(dated)));
                 }
             }
             Some(Fact::Opened(_) | Fact::Compacted(_) | Fact::Sealed(_) | Fact::Destroyed(_)) | None => {}
@@ -146,14 +149,20 @@ impl Holding {
 
 /// What is live of a group in segment `ordinal`; none if the segment does not hold it any more.
 fn carried(group: &Group, mut holding: Holding, ordinal: u64) -> Option<Carried> {
+    let written_since = |since: u64, (sequence, bytes): (u64, Bytes)| {
+        (sequence >= since || mutants::active("replaced-record-carried-forward")).then_some(bytes)
+    };
     let mut state = None;
-    if group.state_at == Some(ordinal) && !mutants::active("recycling-loses-a-vote") {
-        state = Some(holding.state?);
+    if let Some(at) = group.state_at.filter(|at| at.ordinal == ordinal)
+        && !mutants::active("recycling-loses-a-vote")
+    {
+        state = Some(written_since(at.sequence, holding.state?)?);
     }
     let mut runs = Vec::new();
     for (first, run) in group.runs.iter().filter(|(_, run)| run.ordinal == ordinal) {
         let wanted = *first..first + run.count;
-        let entries: Vec<Bytes> = wanted.map_while(|index| holding.entries.remove(&index)).collect();
+        let entries: Vec<Bytes> =
+            wanted.map_while(|index| written_since(run.since, holding.entries.remove(&index)?)).collect();
         if len_u64(entries.len()) != run.count {
             return None;
         }

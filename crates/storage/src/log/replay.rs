@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::index::{Group, Index};
-use super::types::{Damage, GroupKey, GroupLog, Remains, Roster};
+use super::index::{At, Group, Index};
+use super::types::{Damage, GroupKey, GroupLog, Remains, Roster, Tail};
 use crate::format::v1::{self, Append, Fact, Present};
 use crate::mutants;
 
@@ -34,6 +34,24 @@ struct Ending {
     knows_last: bool,
 }
 
+/// Appends that are gone, and what was open before them: whatever explains these says nothing about that.
+#[derive(Debug)]
+struct Loss {
+    /// The first lost sequence.
+    from: u64,
+    in_question: BTreeSet<GroupKey>,
+    unlisted: Option<Damage>,
+}
+
+/// Which segments are needed.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Oldest {
+    /// None below this; 0: nothing has said so.
+    pub(super) ordinal: u64,
+    /// Frames are lost since, and newer word may be among them.
+    pub(super) may_be_later: bool,
+}
+
 /// The state of a replay.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
@@ -44,10 +62,9 @@ pub(super) struct Replay {
     in_question: BTreeMap<GroupKey, Damage>,
     /// A loss after which no list of all groups was seen.
     unlisted: Option<Damage>,
-    /// First lost sequence of a loss that no append after it has explained yet.
-    unexplained: Option<u64>,
-    /// Segments below this ordinal are not needed.
-    pub(super) oldest: u64,
+    /// The newest loss, while no append after it has explained it yet.
+    unexplained: Option<Loss>,
+    oldest: Oldest,
     /// What the newest append touched, for the next one to say.
     pub(super) previous: Option<v1::Previous>,
     started: bool,
@@ -61,13 +78,16 @@ pub(super) struct Outcome {
     pub(super) remains: BTreeMap<GroupKey, Remains>,
     pub(super) salvageable: BTreeMap<GroupKey, GroupLog>,
     pub(super) roster: Roster,
-    pub(super) oldest: u64,
+    pub(super) oldest: Oldest,
     pub(super) previous: Option<v1::Previous>,
 }
 
 impl Replay {
     /// Records from sequence `from` on are gone.
     pub(super) fn lose(&mut self, from: u64, damage: &Damage) {
+        let (in_question, unlisted) = (self.in_question.keys().copied().collect(), self.unlisted.take());
+        self.unexplained = Some(Loss { from, in_question, unlisted });
+        self.oldest.may_be_later = true;
         for (key, group) in &self.index.groups {
             if group.damage.is_none() {
                 self.in_question.entry(*key).or_insert_with(|| damage.clone());
@@ -75,36 +95,37 @@ impl Replay {
         }
         self.endings.clear();
         self.unlisted = Some(damage.clone());
-        self.unexplained = Some(from);
         self.previous = None;
         self.started = true;
     }
 
     /// Replays one append that lies in segment `ordinal`.
     pub(super) fn take(&mut self, append: &Append, first_sequence: u64, ordinal: u64) {
-        self.oldest = self.oldest.max(append.oldest);
-        if let Some(previous) = &append.previous {
-            self.explain(previous);
+        if append.oldest > 0 {
+            self.oldest = Oldest { ordinal: self.oldest.ordinal.max(append.oldest), may_be_later: false };
         }
-        self.unexplained = None;
+        if let Some((loss, previous)) = self.unexplained.take().zip(append.previous.as_ref()) {
+            self.explain(loss, previous);
+        }
         if let Some(roll_call) = &append.roll_call {
             self.call(roll_call);
         }
         if append.cut {
             self.index.note_cut(ordinal);
+            self.endings.values_mut().for_each(|ending| ending.group.tail = Tail::Cut);
         }
         self.started = true;
         let mut touched = BTreeMap::new();
         for record in &append.records {
             touched.insert(GroupKey::from(record.group), record.number);
-            self.record(record, ordinal);
+            self.record(record, At { ordinal, sequence: first_sequence });
         }
         self.previous = Some(previous(first_sequence, &touched, &self.index));
     }
 
     /// The append before this one is lost, and this one says all that was in it.
-    fn explain(&mut self, previous: &v1::Previous) {
-        if self.unexplained.is_none_or(|from| previous.first_sequence > from) {
+    fn explain(&mut self, loss: Loss, previous: &v1::Previous) {
+        if previous.first_sequence > loss.from {
             return;
         }
         let touched: BTreeSet<GroupKey> =
@@ -112,8 +133,10 @@ impl Replay {
         for present in &previous.touched {
             self.present(present);
         }
-        self.in_question.retain(|key, _| touched.contains(key));
-        self.unlisted = None;
+        let is_apart = !mutants::active("explained-loss-clears-earlier-ones");
+        self.in_question
+            .retain(|key, _| touched.contains(key) || (is_apart && loss.in_question.contains(key)));
+        self.unlisted = loss.unlisted;
     }
 
     /// Compares a list of all groups with those known here.
@@ -155,7 +178,7 @@ impl Replay {
         group.damage.get_or_insert(damage);
     }
 
-    fn record(&mut self, record: &v1::Record, ordinal: u64) {
+    fn record(&mut self, record: &v1::Record, at: At) {
         let key = GroupKey::from(record.group);
         if let Some(Fact::Destroyed(_)) = &record.fact {
             self.in_question.remove(&key);
@@ -168,15 +191,15 @@ impl Replay {
         let opens = known.is_none() && matches!(&record.fact, Some(Fact::Opened(_)));
         let follows = known.map_or(0, |group| group.head.number) + 1 == record.number;
         if known.is_some_and(|group| group.damage.is_some()) {
-            return self.endings.entry(key).or_default().note(record, ordinal);
+            return self.endings.entry(key).or_default().note(record, at);
         }
         if !follows || (known.is_none() && !opens) {
             let suspicion = self.in_question.remove(&key).or_else(|| self.unlisted.clone());
             self.damage(key, suspicion.unwrap_or_else(|| unproven(key)));
-            return self.endings.entry(key).or_default().note(record, ordinal);
+            return self.endings.entry(key).or_default().note(record, at);
         }
         self.in_question.remove(&key);
-        self.index.note(record, ordinal);
+        self.index.note(record, at);
         self.contents.entry(key).or_default().note(record);
     }
 
@@ -209,12 +232,12 @@ impl Replay {
 }
 
 impl Ending {
-    fn note(&mut self, record: &v1::Record, ordinal: u64) {
+    fn note(&mut self, record: &v1::Record, at: At) {
         if self.group.head.number + 1 != record.number {
             *self = Self::default();
         }
-        self.group.note(record, ordinal);
-        self.group.facts_at = ordinal;
+        self.group.note(record, at);
+        self.group.facts_at = at.ordinal;
         self.content.note(record);
         match &record.fact {
             Some(Fact::State(state)) => self.state = Some(state.clone()),

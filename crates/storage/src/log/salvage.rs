@@ -5,21 +5,27 @@
 //!
 //! Not here: which groups those are (`replay`), and whether anybody has to be asked first (the caller).
 
+use prost::Message as _;
+
 use super::node_log::NodeLog;
+use super::open::len_u64;
 use super::types::{Damage, GroupKey, GroupLog, Record, Recovered, Tail};
 use crate::error::Error;
 use crate::format::v1::{self, Append, Carried, Fact};
 
 impl NodeLog {
     /// Writes the [salvageable](Recovered::salvageable) groups again, durably; from then on they are among the
-    /// [`Recovered::groups`]. Returns them with their damage. One for which there is no room stays in quarantine; any
+    /// [`Recovered::groups`]. Returns them with their damage. One for which the disk has no room stays as it is; any
     /// error ends the log's life.
     pub fn salvage(&mut self, found: &mut Recovered) -> Result<Vec<(GroupKey, Damage)>, Error> {
         let mut salvaged = Vec::new();
         for (group, log) in std::mem::take(&mut found.salvageable) {
             match self.append_as(group, true, |this| this.anew(group, &log)) {
                 Ok(()) => {}
-                Err(Error::Full { .. } | Error::Refused { .. }) => continue,
+                Err(Error::Full { .. }) => {
+                    found.salvageable.insert(group, log);
+                    continue;
+                }
                 Err(error) => return Err(error),
             }
             found.remains.remove(&group);
@@ -28,6 +34,13 @@ impl NodeLog {
         }
         self.sync()?;
         Ok(salvaged)
+    }
+
+    /// Whether one append can hold all of a group's log, and the list of all groups that it may have to repeat.
+    pub(super) fn has_room_for(&self, group: GroupKey, log: &GroupLog) -> bool {
+        let bytes = |append: Append| append.encoded_len() + self.index.roll_call().encoded_len();
+        let bytes_max = len_u64(self.options.append_bytes_max);
+        self.anew(group, log).is_ok_and(|append| self.framed_len(bytes(append)) <= bytes_max)
     }
 
     /// The append that ends a group, and begins it with all of `log`.

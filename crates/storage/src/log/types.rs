@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 
-/// Names one replica's log of one partition in one lineage. Never used again after `Destroyed`.
+/// Names one replica's log of one partition in one lineage. After `Destroyed` only that replica begins anew under it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupKey {
     /// Hub id in the upper, partition id in the lower 32 bits; the catalog is 0.

@@ -407,3 +407,72 @@ fn a_group_whose_only_append_is_lost_is_not_forgotten_in_silence() {
     assert_eq!(found.quarantined.keys().collect::<Vec<_>>(), [&group(1)]);
     assert_eq!(found.groups.keys().collect::<Vec<_>>(), [&group(2)]);
 }
+
+/// Appends each record by itself, durably; where each ends in the first segment.
+fn one_by_one(log: &mut NodeLog, records: impl IntoIterator<Item = Record>) -> Vec<u64> {
+    let append = |record| {
+        log.append(&[record]).unwrap();
+        log.sync().unwrap();
+        log.usage().bytes
+    };
+    records.into_iter().map(append).collect()
+}
+
+fn long(word: &str) -> Bytes {
+    Bytes::from(word.repeat(20))
+}
+
+/// Another group writes and lets go until several segments are dead.
+fn outgrow(log: &mut NodeLog) {
+    let group = group(9);
+    log.append(&[Record::Opened { group }]).unwrap();
+    for first in 1..100 {
+        let entries = Record::Entries { group, first, entries: vec![Bytes::from(vec![1; 900])] };
+        log.append(&[entries, Record::Compacted { group, upto: first }]).unwrap();
+    }
+}
+
+#[test]
+pub(crate) fn what_was_replaced_is_not_carried_forward_when_its_replacement_rots() {
+    let group = group(1);
+    let state = |word| Record::State { group, state: long(word) };
+    let entry = |word| Record::Entries { group, first: 1, entries: vec![long(word)] };
+    for replaced in [[state("old"), state("new")], [entry("old"), entry("new")]] {
+        let disk = SimDisk::new(1);
+        let (mut log, _) = open(&disk).unwrap();
+        let ends = one_by_one(&mut log, [Record::Opened { group }].into_iter().chain(replaced));
+        assert!(disk.flip_bit(&segment(1), ends[2] - 30, 0));
+        outgrow(&mut log);
+        log.close().unwrap();
+        let (_log, found) = open(&disk).unwrap();
+        assert!(found.quarantined.contains_key(&group), "{:?}", found.groups.get(&group));
+    }
+}
+
+#[test]
+pub(crate) fn a_loss_that_is_explained_says_nothing_of_one_before_it() {
+    let (disk, [quiet, busy]) = (SimDisk::new(1), [group(1), group(2)]);
+    let (mut log, _) = open(&disk).unwrap();
+    let state = |group| Record::State { group, state: long("vote") };
+    let opened = [quiet, busy].map(|group| Record::Opened { group });
+    let ends = one_by_one(&mut log, opened.into_iter().chain([quiet, busy, busy, busy, busy].map(state)));
+    log.close().unwrap();
+    assert!([2, 3, 5].iter().all(|append| disk.flip_bit(&segment(1), ends[*append] - 30, 0)));
+    let (_log, found) = open(&disk).unwrap();
+    assert!(found.quarantined.contains_key(&quiet), "{found:?}");
+    assert_eq!(found.roster, Roster::GroupsMayBeMissing);
+}
+
+#[test]
+fn a_missing_segment_is_refused_although_a_later_one_is_damaged() {
+    let (disk, group) = (SimDisk::new(1), group(1));
+    let (mut log, _) = open(&disk).unwrap();
+    let entry = |first| Record::Entries { group, first, entries: vec![Bytes::from(vec![1; 900])] };
+    one_by_one(&mut log, [Record::Opened { group }].into_iter().chain((1..45).map(entry)));
+    assert_eq!(log.usage().segments, 3);
+    log.close().unwrap();
+    assert!(disk.flip_bit(&segment(2), 5_000, 0));
+    disk.remove(&segment(1)).unwrap();
+    let refused = open(&disk).map(|_| ());
+    assert!(matches!(&refused, Err(Error::Missing { path, .. }) if *path == segment(1)), "{refused:?}");
+}

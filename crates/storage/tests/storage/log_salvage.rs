@@ -54,14 +54,21 @@ fn rot(disk: &SimDisk, random: &SimEntropy) {
     }
 }
 
-/// Lives of a log that rots between them, for as long as all groups go on; how many were salvaged.
+/// Lives of a log that rots in and between them, for as long as all groups go on; how many were salvaged.
 fn run(seed: u64) -> usize {
     let (disk, random, mut salvaged) = (SimDisk::new(seed), SimEntropy::new(seed), 0);
     let mut workload = Workload::new(seed, 4, [40, 400][usize::from(seed.is_multiple_of(2))]);
     let (mut log, _) = open(&disk);
     for life in 0..6 {
         work(&mut log, &mut workload, &random, 20 + random.below(100));
-        log.vouch().expect("a sync");
+        if random.chance(300) {
+            // While it runs: what is carried forward out of an old segment is read from there.
+            rot(&disk, &random);
+            work(&mut log, &mut workload, &random, random.below(200));
+        }
+        if random.chance(500) {
+            log.vouch().expect("a sync");
+        }
         log.close().expect("a sync");
         rot(&disk, &random);
         let mut found;
@@ -127,5 +134,6 @@ fn a_group_stays_in_quarantine_while_there_is_no_room_to_salvage_it() {
     let (mut log, mut found) = open(&disk);
     disk.set_capacity(Some(0));
     assert_eq!(log.salvage(&mut found).unwrap(), []);
+    assert!(found.salvageable.contains_key(&group(1)), "{found:?}");
     assert!(found.groups.is_empty() && found.quarantined.contains_key(&group(1)), "{found:?}");
 }

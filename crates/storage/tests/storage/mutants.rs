@@ -41,6 +41,12 @@ fn every_seeded_bug_is_found() {
             "salvaged-without-its-end" | "salvaged-without-its-state" => {
                 &[log_salvage::what_is_salvaged_is_what_was_written]
             }
+            "replaced-record-carried-forward" => {
+                &[log_rot::what_was_replaced_is_not_carried_forward_when_its_replacement_rots]
+            }
+            "explained-loss-clears-earlier-ones" => {
+                &[log_rot::a_loss_that_is_explained_says_nothing_of_one_before_it]
+            }
             unknown => panic!("no check is known to find {unknown}"),
         };
         assert!(is_found(name, checks), "{name} is found");
