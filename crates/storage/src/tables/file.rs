@@ -12,7 +12,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use platform::{Disk, Mode};
-use redb::{Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition};
+use redb::{
+    Database, ReadOnlyTable, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition,
+};
 
 use super::backend::Backend;
 use super::row::{self, Facts};
@@ -79,17 +81,25 @@ impl Tables {
         Ok(tables)
     }
 
-    /// The value of a key, its checksum verified.
+    /// The value of a key, its checksum verified. Where there is none, those of its two neighbours are: one of them
+    /// may be this row with a key that has rotted, or may have led the search astray.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         self.read(|transaction| {
             let rows = transaction.open_table(ROWS)?;
-            let Some(stored) = rows.get(key)? else { return Ok(None) };
+            let Some(stored) = rows.get(key)? else {
+                check_before(&rows, key)?;
+                if let Some((after, stored)) = rows.range::<&[u8]>(key..)?.next().transpose()? {
+                    in_order(Some(key), after.value())?;
+                    verified(after.value(), stored.value())?;
+                }
+                return Ok(None);
+            };
             let (_, value) = verified(key, stored.value())?;
             Ok(Some(Bytes::copy_from_slice(value)))
         })
     }
 
-    /// Up to `limit` rows from `from` up to but excluding `to`, in key order.
+    /// Up to `limit` rows from `from` up to but excluding `to`, in key order. The rows beside them are verified too.
     pub fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
         if from >= to {
             return Ok(Vec::new());
@@ -97,12 +107,19 @@ impl Tables {
         self.read(|transaction| {
             let rows = transaction.open_table(ROWS)?;
             let mut found: Vec<(Bytes, Bytes)> = Vec::new();
-            for row in rows.range::<&[u8]>(from..to)?.take(limit) {
+            check_before(&rows, from)?;
+            for row in rows.range::<&[u8]>(from..)?.take(limit) {
                 let (key, stored) = row?;
-                let key = Bytes::copy_from_slice(key.value());
-                in_order(found.last().map(|(last, _)| &last[..]), &key)?;
-                let (_, value) = verified(&key, stored.value())?;
-                found.push((key, Bytes::copy_from_slice(value)));
+                let key = key.value();
+                in_order(found.last().map(|(last, _)| &last[..]), key)?;
+                let (_, value) = verified(key, stored.value())?;
+                if key < from {
+                    return Err(Trouble::Rot(Some(key.to_vec()), "the key is out of its place".to_owned()));
+                }
+                if key >= to {
+                    break;
+                }
+                found.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
             }
             Ok(found)
         })
@@ -398,6 +415,13 @@ pub(super) fn facts_of(
 /// A stored value's checksum and bytes, or where the rot is.
 pub(super) fn verified<'a>(key: &[u8], stored: &'a [u8]) -> Result<(u32, &'a [u8]), Trouble> {
     row::unwrap(key, stored).map_err(|why| Trouble::Rot(Some(key.to_vec()), why))
+}
+
+/// The row before `key` is whole, and is before it. redb checks nothing that it reads on its way.
+fn check_before(rows: &ReadOnlyTable<&'static [u8], &'static [u8]>, key: &[u8]) -> Result<(), Trouble> {
+    let Some((before, stored)) = rows.range::<&[u8]>(..key)?.next_back().transpose()? else { return Ok(()) };
+    in_order(Some(before.value()), key)?;
+    verified(before.value(), stored.value()).map(drop)
 }
 
 pub(super) fn in_order(last: Option<&[u8]>, key: &[u8]) -> Result<(), Trouble> {

@@ -141,6 +141,40 @@ fn rot_behind_an_open_table_is_never_wrong_bytes() {
 }
 
 #[test]
+fn a_key_that_rots_behind_an_open_table_hides_no_row() {
+    const ROWS: usize = 300;
+    let (disk, path) = (SimDisk::new(3), Path::new(PATH));
+    let options = Options { cache_bytes: 0, ..Options::default() };
+    let tables = Tables::open(Arc::new(disk.clone()), path, options).unwrap();
+    let keys: Vec<String> = (0..ROWS).map(|number| format!("row{number:03}")).collect();
+    let value = "x".repeat(100);
+    let rows: Vec<_> = keys.iter().map(|key| (&key[..], Some(&value[..]))).collect();
+    tables.store(batch(1, &rows), Durability::Checkpoint).unwrap();
+    let bytes = disk.contents(path).unwrap();
+    let places = (0_u64..).zip(bytes.windows(3)).filter(|(_, there)| *there == b"row").map(|(at, _)| at);
+    let mut noticed = 0;
+    for (at, (byte, bit)) in
+        places.zip([(3, 0), (4, 1), (4, 2), (5, 0), (0, 1), (0, 2), (4, 0)].into_iter().cycle())
+    {
+        disk.flip_bit(path, at + byte, bit);
+        for key in keys.iter().map(String::as_bytes) {
+            let found = tables.get(key).inspect_err(|_| noticed += 1);
+            assert!(!matches!(found, Ok(None)), "byte {at} hides {}", key.escape_ascii());
+        }
+        for some in keys.chunks(30) {
+            let found = tables.scan(some[0].as_bytes(), format!("{}!", some[29]).as_bytes(), ROWS);
+            assert!(
+                found.is_err() || found.is_ok_and(|rows| rows.len() == 30),
+                "byte {at}, from {}",
+                some[0]
+            );
+        }
+        disk.flip_bit(path, at + byte, bit);
+    }
+    assert!(noticed >= ROWS, "{noticed}");
+}
+
+#[test]
 fn a_truncated_table_is_refused_by_name_and_position() {
     let disk = SimDisk::new(4);
     run(&disk, 11);
