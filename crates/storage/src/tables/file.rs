@@ -72,6 +72,8 @@ impl Tables {
         if !disk.exists(path).map_err(Error::io("look for", path))? {
             return create(&disk, path, options);
         }
+        // The process before may have ended between giving it this name and making that durable.
+        directory::sync(&*disk, dir)?;
         let tables = open(disk, path.to_owned(), options, Mode::ReadWrite)?;
         let facts = tables.facts()?;
         if facts.format != row::FORMAT {
