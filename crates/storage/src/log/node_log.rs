@@ -89,10 +89,15 @@ impl NodeLog {
         compose: impl Fn(&Self) -> Result<Append, Error>,
     ) -> Result<(), Error> {
         let mut append = compose(self)?;
-        if self.spare.is_none() && adds_entries {
-            // Without a spare the rest of this segment is the reserve in which groups can still
-            // vote, compact and be destroyed; entries wait until there is room again.
+        // Without a spare the rest of this segment is the reserve in which groups can still
+        // vote, compact and be destroyed; entries wait until there is room again.
+        if self.spare.is_none() && adds_entries && self.prepare_spare().is_err() {
+            // What they have let go meanwhile may be that room, and no roll would come to look.
+            self.check_alive()?;
+            let recycled = self.recycle(0);
+            self.fatal("recycle", recycled)?;
             self.prepare_spare()?;
+            append = compose(self)?;
         }
         let needed = self.framed_len(append.encoded_len());
         if needed > len_u64(self.options.append_bytes_max) {

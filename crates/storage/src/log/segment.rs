@@ -93,7 +93,12 @@ pub(super) fn spare(disk: &dyn Disk, dir: &Path, size: u64) -> Result<Spare, Err
     if found > size {
         file.set_len(size).map_err(Error::io("cut", &path))?;
     }
-    file.allocate(0, size).map_err(full("reserve", &path, size))?;
+    if let Err(error) = file.allocate(0, size) {
+        // ext4 has given the file all that was left, and no checkpoint would find room; and a segment that is retired
+        // takes its place only if there is none. The first error says more than these would.
+        let _stays = file.set_len(0).and_then(|()| disk.remove(&path));
+        return Err(full("reserve", &path, size)(error));
+    }
     file.sync_all().map_err(Error::io("sync", &path))?;
     Ok(Spare { file, size })
 }

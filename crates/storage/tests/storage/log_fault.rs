@@ -127,6 +127,20 @@ fn compacting_on_a_full_disk_makes_room_in_the_log() {
 }
 
 #[test]
+fn a_log_that_has_filled_its_disk_goes_on_once_it_may_let_go() {
+    let disk = SimDisk::new(4);
+    let (mut log, _) = open(&disk).unwrap();
+    log.append(&[Record::Opened { group: group(1) }]).unwrap();
+    disk.set_capacity(Some(100 << 10));
+    let last = (1..200).take_while(|index| log.append(&[entry(*index, 1000)]).is_ok()).last().unwrap();
+    assert!(matches!(log.append(&[entry(last + 1, 1000)]), Err(Error::Full { .. })));
+    log.append(&[Record::Compacted { group: group(1), upto: last }]).unwrap();
+    log.append(&[entry(last + 1, 1000)]).unwrap();
+    log.close().unwrap();
+    assert_eq!(open(&disk).unwrap().1.groups[&group(1)].entries.len(), 1);
+}
+
+#[test]
 pub(crate) fn the_vote_of_an_idle_group_outlives_every_segment() {
     let disk = SimDisk::new(5);
     let (mut log, _) = open(&disk).unwrap();
