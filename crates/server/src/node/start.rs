@@ -63,9 +63,16 @@ pub(super) fn meet_damage(
     found: &mut Recovered,
     has_others: bool,
 ) -> Result<(), StartError> {
-    let Some((group, damage)) = found.quarantined.first_key_value() else { return Ok(()) };
-    if !has_others || found.roster != Roster::Complete {
-        return Err(StartError::Damaged { group: group.to_string(), damage: damage.clone() });
+    let is_complete = found.roster == Roster::Complete;
+    if let Some((group, damage)) = found.quarantined.first_key_value().filter(|_| !has_others || !is_complete)
+    {
+        return Err(StartError::Damaged { group: format!("group {group}"), damage: damage.clone() });
+    }
+    if let Some(damage) = found.damage.last().filter(|_| !is_complete) {
+        return Err(StartError::Damaged {
+            group: "a group that is not listed".to_owned(),
+            damage: damage.clone(),
+        });
     }
     for (group, damage) in log.salvage(found)? {
         let code = codes::DAMAGE_HARMLESS.id;
@@ -82,7 +89,7 @@ pub enum StartError {
     Storage(#[from] storage::Error),
     /// Acknowledged records of a group are damaged.
     #[error(
-        "the node log is damaged: {} at {}: {}; records of group {group} may be lost; nothing was changed",
+        "the node log is damaged: {} at {}: {}; records of {group} may be lost; nothing was changed",
         damage.file.display(), damage.offset, damage.why
     )]
     Damaged {

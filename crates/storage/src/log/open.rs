@@ -158,6 +158,8 @@ fn settle(disk: &dyn Disk, dir: &Path, found: &Survey, first: u64) -> Result<Set
         }
         write(&segment, &remains, end)?;
     }
+    // Nothing in this one vouches for the end of the segment before it, where nobody has looked for a remnant.
+    cut |= end == 0 && found.ordinals.len() > 1 && reading.end.verdict() != Verdict::Quarantine;
     if unproven < end {
         write(&segment, &bytes[unproven..end], unproven)?;
     }

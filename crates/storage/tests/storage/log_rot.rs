@@ -476,3 +476,17 @@ fn a_missing_segment_is_refused_although_a_later_one_is_damaged() {
     let refused = open(&disk).map(|_| ());
     assert!(matches!(&refused, Err(Error::Missing { path, .. }) if *path == segment(1)), "{refused:?}");
 }
+
+#[test]
+fn a_flip_in_the_last_append_before_an_empty_segment_is_never_silent() {
+    let (disk, group) = (SimDisk::new(1), group(1));
+    let (mut log, _) = open(&disk).unwrap();
+    let ends = one_by_one(&mut log, [Record::Opened { group }, Record::State { group, state: long("vote") }]);
+    drop(log);
+    // The next one has got its name, and then the power was gone.
+    disk.open(&segment(2), platform::Mode::Create).unwrap().set_len(16 << 10).unwrap();
+    assert!(disk.flip_bit(&segment(1), ends[1] - 30, 0));
+    for life in 0..2 {
+        assert_eq!(open(&disk).unwrap().1.groups[&group].tail, Tail::Cut, "life {life}");
+    }
+}
