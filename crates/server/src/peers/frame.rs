@@ -313,6 +313,9 @@ pub struct Rows {
     /// part has, so older nodes pass over it.
     #[prost(uint32, optional, tag = "10")]
     pub asks_after: Option<u32>,
+    /// The sum of the checksums of all rows up to its last. Older nodes send none.
+    #[prost(fixed64, optional, tag = "11")]
+    pub digest: Option<u64>,
 }
 
 /// One row.

@@ -41,6 +41,8 @@ pub struct Rows {
     /// After them, so that the file does not rest before their transaction has ended.
     _open: Arc<Database>,
     facts: Facts,
+    /// Of those that were read.
+    read: Facts,
 }
 
 impl fmt::Debug for Rows {
@@ -58,7 +60,7 @@ impl Rows {
             let facts = facts_of(&transaction.open_table(FACTS)?)?;
             Ok((open, transaction.open_table(ROWS)?.range_owned::<&[u8]>(..)?, facts))
         })?;
-        Ok(Self { tables: Arc::clone(tables), rest: Some(rest), _open: open, facts })
+        Ok(Self { tables: Arc::clone(tables), rest: Some(rest), _open: open, facts, read: Facts::default() })
     }
 
     /// The position of these rows without the rows: for whoever keeps the log alone.
@@ -82,6 +84,11 @@ impl Rows {
         Totals { rows: self.facts.rows, digest: self.facts.digest }
     }
 
+    /// The sum of the checksums of the rows that were read so far: see [`Copy::check`].
+    pub fn digest_so_far(&self) -> u64 {
+        self.read.digest
+    }
+
     /// The next rows in key order, of about this many bytes and at least one; none at the end.
     pub fn page(&mut self, bytes_max: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
         let Some(rest) = &mut self.rest else { return Ok(Vec::new()) };
@@ -99,7 +106,8 @@ impl Rows {
                 let (key, stored) = row?;
                 let key = keep(key.value());
                 in_order(page.last().map(|(last, _): &(Bytes, Bytes)| &last[..]), &key)?;
-                let (_, value) = verified(&key, stored.value())?;
+                let (checksum, value) = verified(&key, stored.value())?;
+                self.read.add(checksum);
                 bytes += key.len() + value.len();
                 page.push((key, keep(value)));
                 if bytes >= bytes_max {
@@ -148,6 +156,16 @@ impl Copy {
         self.gathered_bytes += rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         self.gathered.extend(rows);
         if self.gathered_bytes < SYNC_BYTES { Ok(()) } else { self.write() }
+    }
+
+    /// Compares what was put with the sender's [`Rows::digest_so_far`], if all of it is written by now; else the next
+    /// digest covers it.
+    pub fn check(&self, sent: u64) -> Result<(), Error> {
+        if !self.gathered.is_empty() || self.tables.facts()?.digest == sent {
+            return Ok(());
+        }
+        let why = "a part of the copy is not what was sent".to_owned();
+        Err(Error::CorruptTable { file: self.tables.path.clone(), key: None, why })
     }
 
     fn write(&mut self) -> Result<(), Error> {

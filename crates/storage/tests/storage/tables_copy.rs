@@ -210,3 +210,21 @@ fn rows_that_are_put_aside_are_kept_under_one_name_or_the_other() {
         assert!(disk.contents(path).is_none() && disk.contents(aside) == Some(rows), "I/O {io}, seed {seed}");
     }
 }
+
+#[test]
+fn a_part_that_was_changed_on_its_way_is_noticed_before_the_copy_ends() {
+    let disk = SimDisk::new(1);
+    let tables = filled(&disk);
+    let writes = (0..3_u8).map(|key| (vec![0, key].into(), Some(vec![key; 1 << 20].into()))).collect();
+    tables.store(Batch { writes, applied: applied(11) }, Durability::Checkpoint).expect("room");
+    let mut rows = Rows::of(&tables).expect("they can be read");
+    let mut copy = Copy::begin(Arc::new(disk), Path::new(OTHER), Options::default()).expect("room");
+    for is_changed in [false, true] {
+        let mut part = rows.page(1 << 20).expect("they can be read");
+        if is_changed {
+            part[0].1 = vec![9; part[0].1.len()].into();
+        }
+        copy.put(part).expect("room");
+        assert_eq!(copy.check(rows.digest_so_far()).is_err(), is_changed);
+    }
+}

@@ -264,6 +264,7 @@ impl Copies {
         self.received.inc_by(u64::try_from(bytes).unwrap_or(u64::MAX));
         let rows = part.rows.into_iter().map(|row| (row.key, row.value)).collect();
         let put = receiving.file.put(rows);
+        let put = put.and_then(|()| part.digest.map_or(Ok(()), |sent| receiving.file.check(sent)));
         if let Err(error) = &put {
             tracing::warn!(code = error.code(), %error, "a copy of another replica's rows cannot be written");
             self.drop_received(place);
@@ -370,13 +371,13 @@ impl Sending {
             CopyBegin { index, term, meta, members: members.encode() }
         });
         let page = rows.page(PART_BYTES)?;
-        let totals = rows.totals();
+        let (totals, digest) = (rows.totals(), Some(rows.digest_so_far()));
         self.ended = page.is_empty();
         let end = self.ended.then_some(CopyEnd { rows: totals.rows, digest: totals.digest });
         let part = self.next;
         self.next += 1;
         let rows = page.into_iter().map(|(key, value)| Row { key, value }).collect();
-        Ok(frame::Rows { rows, begin, end, ..self.empty(copy, part) })
+        Ok(frame::Rows { rows, begin, end, digest, ..self.empty(copy, part) })
     }
 }
 
