@@ -9,6 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use engine::id::NodeId;
+use platform::entropy::Entropy;
 use tokio::sync::oneshot;
 
 use super::frame::{Call, Kind, Told};
@@ -36,6 +37,11 @@ pub(super) struct Called<'a> {
 }
 
 impl Asking {
+    /// Its numbers are not those of this node's process before, whose answers may still come.
+    pub(super) fn new(entropy: &dyn Entropy) -> Self {
+        Self { last: AtomicU64::new(entropy.next_u64() >> 8), open: Mutex::default() }
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Open>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -78,16 +78,16 @@ struct Target {
 impl Gateway {
     /// Of node `me` at `site`, which reaches others over `links`. `entropy` tells this process from others.
     pub fn new(me: NodeId, site: &str, links: Links, entropy: &dyn Entropy) -> Arc<Self> {
-        Self::with(me, site, links, Numbering::new(me, entropy))
+        Self::with(me, site, links, (Numbering::new(me, entropy), Asking::new(entropy)))
     }
 
-    fn with(me: NodeId, site: &str, links: Links, numbering: Numbering) -> Arc<Self> {
+    fn with(me: NodeId, site: &str, links: Links, (numbering, asking): (Numbering, Asking)) -> Arc<Self> {
         Arc::new(Self {
             me,
             site: site.to_owned(),
             post: Arc::new(Post::new(links)),
             routing: Routing::default(),
-            asking: Asking::default(),
+            asking,
             numbering,
             desk: Desk::default(),
             served: RwLock::default(),
@@ -101,7 +101,7 @@ impl Gateway {
 
     /// Of a node without others, at `site`.
     pub fn alone(site: &str) -> Arc<Self> {
-        Self::with(NodeId(1), site, Links::none(), Numbering::default())
+        Self::with(NodeId(1), site, Links::none(), (Numbering::default(), Asking::default()))
     }
 
     /// Which node this is.
