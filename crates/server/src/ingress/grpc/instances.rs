@@ -3,6 +3,8 @@
 //! Not here: what these do to an instance (`engine`). What comes in is checked here, once; what comes
 //! back is a reply that every replica computes alike, told in the codes that SDKs act on.
 
+use std::time::Duration;
+
 use engine::id::InstanceId;
 use engine::partition::StatusName;
 use engine::partition::command::{
@@ -26,6 +28,8 @@ use crate::partition::watch::Until;
 /// Instances in one batch.
 pub(super) const BATCH_MAX: usize = 500;
 
+/// After so long a wait reads its instance again that nobody has shown it.
+const READ_AGAIN: Duration = Duration::from_secs(1);
 /// What clients of 2023 say in a policy: to start nothing where an instance has one of its statuses.
 const LEAVE: i32 = 1;
 /// To replace such an instance, also a running one.
@@ -169,14 +173,17 @@ async fn wait(
     // Watched before it is read: a change in between is not lost.
     let watch = hub.watch(&instance, until);
     loop {
-        match hub.instance(&instance, with_values).await {
+        let is_unread = match hub.instance(&instance, with_values).await {
             Ok(Some(view)) if is_reached(view.status) => return Ok(shown(Some(view))),
-            Ok(_) | Err(Unavailable::NotLeading | Unavailable::Unknown) => {}
+            Ok(_) => false,
+            Err(Unavailable::NotLeading | Unavailable::Unknown) => true,
             Err(error) => return Err(status::unavailable(&error)),
-        }
+        };
         tokio::select! {
             biased;
             () = watch.changed() => {}
+            // Its leader may only have been slow, and an instance that has ended changes no more.
+            () = async { tokio::time::sleep(READ_AGAIN).await }, if is_unread => {}
             () = call.shared.reached(Phase::Stopped) => return Err(Shared::stopping()),
         }
     }
