@@ -66,6 +66,10 @@ pub(super) async fn start(
         trace: request.parent_trace_context.map(convert::trace),
     });
     match call.ask(&instance, command).await? {
+        // A start that is sent again is known by its execution id, and its caller has given that to another too.
+        Reply::Started { instance: other, .. } if other != instance => {
+            Err(status::unavailable(&Unavailable::Unknown))
+        }
         Reply::Started { .. } | Reply::Done | Reply::Unchanged => {
             Ok(proto::CreateInstanceResponse { instance_id: instance.as_str().to_owned() })
         }
