@@ -15,6 +15,7 @@ use std::task::Waker;
 use bytes::Bytes;
 use engine::id::{Epoch, HubId, NodeId, PartitionId};
 
+use super::routing::Rank;
 use crate::dispatch::{HandOutId, Kind, PerKind, Task, Token};
 use crate::partition::mutants;
 
@@ -61,6 +62,8 @@ struct Inside {
     /// With the worker, by whom they were handed out, in the order of hand-outs.
     out: BTreeMap<NodeId, PerKind<BTreeSet<Out>>>,
     waiting: VecDeque<Item>,
+    /// Who was heard last to lead a partition, and since when.
+    leaders: BTreeMap<PartitionId, (Rank, NodeId)>,
     stream: Option<Waker>,
 }
 
@@ -72,6 +75,7 @@ impl Gate {
             shares: BTreeMap::new(),
             out: BTreeMap::new(),
             waiting: VecDeque::new(),
+            leaders: BTreeMap::new(),
             stream: None,
         }))
     }
@@ -101,9 +105,13 @@ impl Gate {
 
     /// A node leads a partition: the boards of others have forgotten what they handed out for it.
     #[must_use = "nobody hears of their answers"]
-    pub(super) fn led_by(&self, partition: PartitionId, node: NodeId) -> Vec<Out> {
+    pub(super) fn led_by(&self, partition: PartitionId, (rank, node): (Rank, NodeId)) -> Vec<Out> {
         let mut inside = self.lock();
         let mut gone = Vec::new();
+        if inside.leaders.get(&partition).is_some_and(|(known, _)| *known > rank) {
+            return gone;
+        }
+        inside.leaders.insert(partition, (rank, node));
         inside.waiting.retain(|item| {
             let forgotten = item.out.filter(|out| item.from != node && out.partition == partition);
             gone.extend(forgotten);
@@ -124,10 +132,15 @@ impl Gate {
     #[must_use = "an item that is not taken must be given back"]
     pub(super) fn arrived(&self, from: NodeId, token: Option<&Token>, bytes: Bytes) -> (bool, Vec<Out>) {
         let mut inside = self.lock();
-        if inside.waiting.len() >= WAITING_MAX {
+        let out = token.map(Out::from);
+        // It was on its way when another began to lead, and nobody would hear of its answer.
+        let is_forgotten = |out: Out| {
+            let leader = inside.leaders.get(&out.partition);
+            leader.is_some_and(|(rank, node)| *node != from && *rank > Rank::from(out.epoch))
+        };
+        if inside.waiting.len() >= WAITING_MAX || out.is_some_and(is_forgotten) {
             return (false, Vec::new());
         }
-        let out = token.map(Out::from);
         let done = out.map_or_else(Vec::new, |out| inside.clip(from, out.kind));
         inside.waiting.push_back(Item { from, out, bytes });
         inside.wake();
@@ -274,10 +287,10 @@ mod tests {
         arrives(&gate, HERE, &token(1, 0));
         arrives(&gate, THERE, &token(2, 1));
         assert_eq!(next(&gate), Some(1));
-        assert_eq!(gate.led_by(PartitionId(1), THERE), []);
-        assert_eq!(gate.led_by(PartitionId(0), HERE), [], "it still does");
+        assert_eq!(gate.led_by(PartitionId(1), (Rank::default(), THERE)), []);
+        assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), HERE)), [], "it still does");
         assert_eq!(next(&gate), None);
-        assert_eq!(gate.led_by(PartitionId(0), THERE), [Out::from(&token(1, 0))]);
+        assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), THERE)), [Out::from(&token(1, 0))]);
         assert_eq!(next(&gate), Some(2));
     }
 
@@ -285,8 +298,18 @@ mod tests {
     fn what_waits_for_a_partition_goes_when_another_node_leads_it() {
         let gate = Gate::new(slots(1));
         arrives(&gate, THERE, &token(1, 0));
-        assert_eq!(gate.led_by(PartitionId(0), HERE), [Out::from(&token(1, 0))]);
+        assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), HERE)), [Out::from(&token(1, 0))]);
         arrives(&gate, HERE, &token(2, 0));
+        assert_eq!(next(&gate), Some(2));
+    }
+
+    #[test]
+    fn what_comes_late_of_a_former_leader_takes_no_slot_nor_does_his_late_word() {
+        let (gate, later) = (Gate::new(slots(1)), Epoch { term: 2, ..Epoch::default() });
+        assert_eq!(gate.led_by(PartitionId(0), (later.into(), THERE)), []);
+        assert!(!gate.arrived(HERE, Some(&token(1, 0)), Bytes::new()).0);
+        arrives(&gate, THERE, &Token { epoch: later, ..token(2, 0) });
+        assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), HERE)), []);
         assert_eq!(next(&gate), Some(2));
     }
 

@@ -277,7 +277,7 @@ impl Gateway {
 
     pub(super) fn begins(&self, key: Key, rank: Rank, address: &Address) {
         let told = self.routing.begins(key, rank, address.clone());
-        self.desk.led_by(key, self.me);
+        self.desk.led_by(key, (rank, self.me));
         self.tell_all(told, &leads(key, rank, false));
         self.divide(key.0);
     }
@@ -395,7 +395,7 @@ impl Gateway {
         if self.routing.heard(from, leads) {
             let key = (HubId(leads.hub), PartitionId(leads.partition));
             if !leads.ended {
-                self.desk.led_by(key, from);
+                self.desk.led_by(key, (Rank { lineage: leads.lineage, term: leads.term }, from));
                 self.with_hub(leads.hub, |hub| hub.dispatch().led_elsewhere(key.1));
             }
             self.moved(&[key]);

@@ -27,6 +27,8 @@ use crate::partition::messages::{Answer, Event, Outcome, Question, Request, Unav
 
 /// A lost leader is missed after two seconds at most, and then another is elected.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
+/// A session that ends within so long may not have carried what it was given.
+const SESSION_DOUBTED: Duration = Duration::from_secs(30);
 /// For so long an item that was given back waits until its leader is heard.
 const KEPT_BACK_MAX: Duration = Duration::from_secs(60 * 60);
 /// Before somebody is asked again who said that he does not lead.
@@ -390,9 +392,24 @@ impl Route {
             }
             return false;
         };
-        // It is gone with the session at the most, and with that the item is handed out again.
-        self.gateway.send(node, frame::Kind::GivenBack(back()));
+        let back = back();
+        // Without a token a repeat could hit the next hand-out; a turn is called back in the end.
+        if !back.token.is_empty() {
+            self.send_back_again(back.clone());
+        }
+        self.gateway.send(node, frame::Kind::GivenBack(back));
         true
+    }
+
+    /// The session may be dead already, and the worker's stream at another node: nothing else would free the item.
+    fn send_back_again(&self, back: frame::GivenBack) {
+        let (mut route, Ok(runtime)) = (self.clone(), tokio::runtime::Handle::try_current()) else { return };
+        route.leading.mark_unchanged();
+        runtime.spawn(async move {
+            if let Ok(Ok(())) = tokio::time::timeout(SESSION_DOUBTED, route.leading.changed()).await {
+                route.send_back_later(back);
+            }
+        });
     }
 
     /// Whoever handed the item out may lead all the same, unheard by this node, and still hear its worker by another.

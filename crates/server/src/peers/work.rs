@@ -21,7 +21,7 @@ use super::frame::{self, GivenBack, Kind, Work, WorkerGone};
 use super::gate::{Gate, Out};
 use super::gateway::Gateway;
 use super::post::Post;
-use super::routing::{Key, Leaders};
+use super::routing::{Key, Leaders, Rank};
 use crate::dispatch::{Dispatch, Past, PerKind, Slots, Token, Worker, WorkerStream};
 use crate::node::Hub;
 
@@ -131,9 +131,9 @@ impl Desk {
     }
 
     /// A node leads a partition: what others handed out for it holds no slot any more.
-    pub(super) fn led_by(&self, (hub, partition): Key, node: NodeId) {
+    pub(super) fn led_by(&self, (hub, partition): Key, leader: (Rank, NodeId)) {
         for near in self.near().values().filter(|near| near.hub == hub) {
-            self.dropped(&near.gate.led_by(partition, node));
+            self.dropped(&near.gate.led_by(partition, leader));
         }
     }
 
