@@ -58,6 +58,13 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.instance }} have stopped for safety"
           next: "outlast explain OL-4005"
+      - alert: OutlastReplicasDiffer
+        expr: outlast_partitions_disputed > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} replicas of {{ $labels.instance }} differ from another, and nobody knows which is right"
+          next: "outlast explain OL-4013"
       - alert: OutlastLogPoisoned
         expr: outlast_log_poisoned > 0
         labels: { severity: critical }

@@ -164,6 +164,11 @@ impl Group {
         self.driver.is_doubtful()
     }
 
+    /// Whether another voter has come to another [sum](Input::Applied), and no majority says which is right.
+    pub fn is_disputed(&self) -> bool {
+        self.driver.is_disputed()
+    }
+
     /// Whether this is a witness that holds as many entries as it may for voters that lack them, but for a reserve.
     pub fn is_full(&self) -> bool {
         self.driver.is_full()

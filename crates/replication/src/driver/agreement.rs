@@ -1,7 +1,8 @@
 //! Whether replicas that have applied the same entries have come to the same.
 //!
 //! Now and then the caller says what all entries up to some index have come to, as a number. Each replica
-//! tells the others, and judges only itself: one that differs from a majority of the voters is wrong.
+//! tells the others, and judges only itself: one that differs from a majority of the voters is wrong. Where no majority
+//! agrees, as of two beside a witness, nobody knows who is: the state is *disputed*.
 //! Not here: how the number is made. What gets lost is not asked for again: a state that is wrong stays so,
 //! and the next number tells as well.
 
@@ -28,6 +29,16 @@ impl Agreement {
         }
     }
 
+    /// Whether, where they have last compared, a voter differs from `own` and no majority agrees with it.
+    fn is_disputed(&self, own: ReplicaId, voters: &BTreeSet<ReplicaId>) -> bool {
+        let compared = self.0.values().rev().find_map(|all| {
+            let (mine, said) = (all.get(&own)?, all.iter().filter(|(from, _)| voters.contains(from)));
+            let agree = said.clone().filter(|(_, sum)| sum.value == mine.value).count();
+            Some((agree, said.count())).filter(|(_, said)| *said > 1)
+        });
+        compared.is_some_and(|(agree, said)| agree < said && agree * 2 <= voters.len())
+    }
+
     /// Whether a majority of the voters agree on something else than `own` says.
     fn contradicts(&self, own: ReplicaId, upto: u64, voters: &BTreeSet<ReplicaId>) -> bool {
         let Some(all) = self.0.get(&upto) else { return false };
@@ -42,6 +53,11 @@ impl Agreement {
 }
 
 impl Driver {
+    /// See [`crate::Group::is_disputed`].
+    pub(crate) fn is_disputed(&self) -> bool {
+        self.agreement.is_disputed(self.replica(), &self.members().voters)
+    }
+
     /// This replica's own sum: the others hear of it.
     pub(super) fn applied(&mut self, sum: Sum) {
         let (group, own) = (self.config.group, self.replica());
@@ -94,6 +110,18 @@ mod tests {
         assert!(!is_wrong([Some(sum(5)), Some(sum(6)), Some(sum(7))]), "nobody knows who is right");
         assert!(!is_wrong([Some(sum(5)), Some(sum(6)), None]), "one against one");
         assert!(!is_wrong([None, Some(sum(6)), Some(sum(6))]), "it has not come so far");
+    }
+
+    #[test]
+    fn a_difference_is_disputed_until_a_majority_agrees_or_the_other_is_gone() {
+        let mut agreement = Agreement::default();
+        agreement.put(VOTERS[0], sum(5));
+        agreement.put(VOTERS[1], sum(6));
+        agreement.put(VOTERS[0], Sum { upto: 16, value: 7 });
+        assert!(agreement.is_disputed(VOTERS[0], &VOTERS.into()));
+        assert!(!agreement.is_disputed(VOTERS[0], &[VOTERS[0], VOTERS[2]].into()));
+        agreement.put(VOTERS[2], sum(5));
+        assert!(!agreement.is_disputed(VOTERS[0], &VOTERS.into()));
     }
 
     #[test]

@@ -31,6 +31,13 @@ pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Standing> {
     if halted > 0 {
         add(&codes::PARTITION_HALTED, format!("{halted} partitions of this node have stopped"));
     }
+    let disputed = metrics.partitions.disputed.get();
+    if disputed > 0 {
+        add(
+            &codes::ROWS_DISPUTED,
+            format!("{disputed} replicas of this node differ from another; its log names them"),
+        );
+    }
     let full = metrics.partitions.witnesses_full.get();
     if full > 0 {
         add(&codes::WITNESS_FULL, format!("{full} partitions wait for a replica that lags, or soon will"));

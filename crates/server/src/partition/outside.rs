@@ -332,6 +332,20 @@ impl Outside {
         }
     }
 
+    pub(super) fn rows_are(&self, agreement: Agreement) {
+        let (hub, partition) = (self.seat.hub.0, self.partition.0);
+        match agreement {
+            Agreement::Disputed => {
+                self.metrics.partitions.disputed.inc();
+                let code = codes::ROWS_DISPUTED.id;
+                tracing::error!(code, hub, partition, "replicas differ, and no majority says which is right");
+            }
+            Agreement::Undisputed => {
+                self.metrics.partitions.disputed.dec();
+            }
+        }
+    }
+
     pub(super) fn halted(&self, why: &Halt) {
         if why.is_damage() {
             self.seat.damaged();
@@ -345,6 +359,14 @@ impl Outside {
         self.seat.halted();
         self.metrics.partitions.halted.inc();
     }
+}
+
+/// What comparing a replica's rows with those of the others has shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Agreement {
+    Undisputed,
+    /// See [`replication::Group::is_disputed`].
+    Disputed,
 }
 
 fn count_ended(metrics: &HubMetrics, status: Option<StatusName>) {

@@ -64,6 +64,11 @@ super::codes! { AVAILABILITY_CODES
         "Nothing is lost. This replica gives up what it has and gets everything from the next leader. Until then its vote counts only with more than a majority: of three replicas, all must be there."
         "Start the partition's other nodes if they are down, and look for the cause: disks, memory, power. The old rows are kept as `tables/*.damaged` in the data directory."
     }
+    Error ROWS_DISPUTED "OL-4013" "replicas differ, and nobody knows which is right" {
+        "Two replicas have come to different rows with the same entries, and no majority agrees with either: the third is a witness, is down, or differs too. The log line names the partition."
+        "The partition goes on with its leader's rows. If those are the wrong ones, so may its answers be."
+        "Start the third replica's node if it is down: it decides. Else look for the cause (memory, disk, different versions), have the replica that you trust lead (`outlast partition move-leader`), and make the other anew (`outlast partition rebuild`)."
+    }
     Warning LOCK_BROKEN "OL-4020" "the cluster's lock was broken" {
         "The cluster was changed only by plans, until somebody broke the lock in an emergency. Task hubs and nodes may be otherwise than the file says."
         "Everything goes on. Whoever may change task hubs and nodes does so without a plan."

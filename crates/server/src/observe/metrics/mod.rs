@@ -98,6 +98,8 @@ pub struct PartitionMetrics {
     pub halted: Gauge,
     /// Witnesses that take no more of their partition's log.
     pub witnesses_full: Gauge,
+    /// Replicas that differ from another, where no majority says which is right.
+    pub disputed: Gauge,
     /// Clients' writes that wait here for a leader.
     pub queued: Gauge,
     /// Those about which somebody has to decide.

@@ -260,6 +260,8 @@ impl Register {
         self.add("partitions_halted", "", "Partitions stopped for safety", partitions.halted.clone());
         let full = "Witnesses that hold as much of their partition's log as they may";
         self.add("partitions_witness_full", "", full, partitions.witnesses_full.clone());
+        let disputed = "Replicas that differ from another, where no majority says which is right";
+        self.add("partitions_disputed", "", disputed, partitions.disputed.clone());
         let queued = "Clients' writes that this node has queued until their partitions are led";
         self.add("writes_queued", "", queued, partitions.queued.clone());
         let undecided = "Queued writes that may have been carried out: somebody has to decide";

@@ -168,8 +168,8 @@ fn grow(replicas: &mut [Replica], entries: u64) {
 }
 
 /// Rows of a replica change although its log says nothing of it.
-fn spoil(replica: &mut Replica) {
-    let entry = replica.core.machine.entry(now(), Request::Partition(start(1_000_000)));
+fn spoil(replica: &mut Replica, how: usize) {
+    let entry = replica.core.machine.entry(now(), Request::Partition(start(1_000_000 + how)));
     replica.core.apply_at(replica.core.applied(), &entry).unwrap();
     drop(replica.core.rows.take_writes());
 }
@@ -188,13 +188,23 @@ fn a_replica_whose_rows_differ_halts_and_the_others_go_on() {
         grow(&mut replicas, 5);
         let leader = leader(&replicas).unwrap();
         let wrong = if leads { leader } else { (leader + 1) % 3 };
-        spoil(&mut replicas[wrong]);
+        spoil(&mut replicas[wrong], 0);
         grow(&mut replicas, 3 * COMPARED_EVERY);
         for (at, replica) in replicas.iter().enumerate() {
             let says = replica.halted.as_deref().unwrap_or_default();
             assert_eq!(says.contains("differ from those of most replicas"), at == wrong, "{at}: {says:?}");
         }
     }
+}
+
+#[test]
+fn replicas_that_all_differ_go_on_and_say_so() {
+    let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
+    grow(&mut replicas, 5);
+    spoil(&mut replicas[0], 0);
+    spoil(&mut replicas[1], 1);
+    grow(&mut replicas, 3 * COMPARED_EVERY);
+    assert!(replicas.iter().all(|replica| replica.halted.is_none() && replica.core.group().is_disputed()));
 }
 
 #[test]

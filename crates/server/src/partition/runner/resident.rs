@@ -9,7 +9,7 @@ use engine::time::Timestamp;
 use crate::partition::address::Waiting;
 use crate::partition::core::{Partition, Room};
 use crate::partition::messages::{Answer, Event, Outcome, Outputs, Settled, Ticket, Unavailable};
-use crate::partition::outside::Outside;
+use crate::partition::outside::{Agreement, Outside};
 use crate::partition::replica::Pace;
 
 /// Room for outputs that is kept between batches; a larger batch's is given back.
@@ -63,6 +63,8 @@ pub(super) struct Resident {
     pub(super) rows: Rows,
     /// What a witness has for more of the log.
     room: Room,
+    /// What is known of its rows, as it was told last.
+    agreement: Agreement,
     /// Somebody waits for records that were not given to the log yet.
     is_urgent: bool,
 }
@@ -78,6 +80,7 @@ impl Resident {
             waits: Waits { wake_at: None, pace: Pace::None },
             rows: Rows::Own,
             room: Room::Enough,
+            agreement: Agreement::Undisputed,
             is_urgent: false,
         }
     }
@@ -104,6 +107,11 @@ impl Resident {
         let room = if partition.group().is_full() { Room::None } else { Room::Enough };
         if std::mem::replace(&mut self.room, room) != room {
             outside.witness_has(room);
+        }
+        let agreement =
+            if partition.group().is_disputed() { Agreement::Disputed } else { Agreement::Undisputed };
+        if std::mem::replace(&mut self.agreement, agreement) != agreement {
+            outside.rows_are(agreement);
         }
         let urgent = outside.gather(outputs.log.drain(..), std::mem::take(&mut outputs.flush));
         let writes = urgent && company == Company::Idle && outside.may_write(partition.persisted());
@@ -161,6 +169,9 @@ impl Resident {
         }
         if self.room == Room::None {
             self.outside.witness_has(Room::Enough);
+        }
+        if self.agreement == Agreement::Disputed {
+            self.outside.rows_are(Agreement::Undisputed);
         }
         if let Some(store) = self.partition.last_store() {
             self.outside.store(&self.partition, store);
