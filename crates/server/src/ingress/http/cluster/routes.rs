@@ -339,5 +339,5 @@ fn of_hub(layout: &Layout, name: &str) -> Result<Vec<Partition>, Problem> {
 #[utoipa::path(get, path = "/api/v1/cluster/plan", tag = "cluster", operation_id = "showClusterPlan", responses((status = 200, body = ClusterPlan)))]
 pub(in super::super) async fn plan(State(app): State<App>) -> Result<JsonBody<ClusterPlan>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    Ok(JsonBody(shaped::plan(&app.backend.layout_with(VotersOf::Catalog).await?)))
+    Ok(JsonBody(shaped::plan(&app.backend.layout_with(VotersOf::All).await?)))
 }
