@@ -1,6 +1,6 @@
 //! The credentials of the cluster, as this node heard them last.
 //!
-//! A node that cannot ask the catalog goes on with what it knows: a lost control plane stops no work. Each
+//! A node that cannot ask the catalog goes on with what it knows, also after a restart: a lost control plane stops no work. Each
 //! node asks every two seconds and whenever somebody says that the catalog has changed, so a credential
 //! that is revoked is worth nothing a moment later. Not here: connections (`door`).
 
@@ -10,12 +10,14 @@ use std::time::Duration;
 
 use engine::catalog::{self, CredentialView};
 use engine::time::Timestamp;
+use futures_util::future::join;
 use platform::Clock;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 use tokio::sync::{Mutex, watch};
 
 use crate::node::Node;
+use crate::node::cluster::OnDisk;
 use crate::partition::messages::Unavailable;
 
 /// A token begins so, which tells people and programs that look for lost secrets what it is.
@@ -51,8 +53,8 @@ pub fn token_hash(token: &str) -> [u8; 32] {
 #[derive(Debug, Default)]
 pub struct Access {
     known: watch::Sender<Option<Arc<Credentials>>>,
-    /// Who asks the catalog: one after the other, so that no older answer comes last.
-    asks: Mutex<()>,
+    /// Who asks the catalog: one after the other, so that no older answer comes last, here or on disk.
+    asks: Mutex<OnDisk>,
     /// That of the node which told of them: they end by the cluster's time.
     pub(super) clock: OnceLock<Arc<dyn Clock>>,
 }
@@ -63,16 +65,23 @@ struct Credentials {
     by_certificate: Vec<Arc<CredentialView>>,
 }
 
-impl Access {
-    /// These are the credentials now.
-    pub fn learn(&self, credentials: Vec<CredentialView>) {
-        let mut new = Credentials { by_token: BTreeMap::new(), by_certificate: Vec::new() };
+impl Credentials {
+    fn of(credentials: Vec<CredentialView>) -> Self {
+        let mut new = Self { by_token: BTreeMap::new(), by_certificate: Vec::new() };
         for credential in credentials.into_iter().map(Arc::new) {
             match credential.secret_hash.first_chunk() {
                 Some(place) => drop(new.by_token.insert(*place, credential)),
                 None => new.by_certificate.push(credential),
             }
         }
+        new
+    }
+}
+
+impl Access {
+    /// These are the credentials now.
+    pub fn learn(&self, credentials: Vec<CredentialView>) {
+        let new = Credentials::of(credentials);
         // Streams wake up only when there is something to look at.
         self.known.send_if_modified(|known| {
             let is_new = known.as_deref() != Some(&new);
@@ -86,15 +95,18 @@ impl Access {
     /// Asks the catalog.
     pub async fn ask(&self, node: &Node) -> Result<(), Unavailable> {
         self.clock.get_or_init(|| node.clock());
-        self.learn_from(node.credentials()).await
+        self.learn_from(node.credentials(), |on_disk, now| node.keep_credentials(on_disk, now)).await
     }
 
     async fn learn_from(
         &self,
         asked: impl Future<Output = Result<Vec<CredentialView>, Unavailable>>,
+        keep: impl FnOnce(&mut OnDisk, &[CredentialView]),
     ) -> Result<(), Unavailable> {
-        let _others_wait = self.asks.lock().await;
-        self.learn(asked.await?);
+        let mut on_disk = self.asks.lock().await;
+        let credentials = asked.await?;
+        self.learn(credentials.clone());
+        keep(&mut on_disk, &credentials);
         Ok(())
     }
 
@@ -124,10 +136,18 @@ impl Access {
                 drop(tokio::time::timeout(ASK_EVERY, moved.changed()).await);
             }
         };
+        let remembering = async {
+            if let Some(kept) = node.credentials_as_kept().await {
+                // The catalog may have been heard meanwhile.
+                self.known.send_modify(|known| {
+                    known.get_or_insert_with(|| Arc::new(Credentials::of(kept)));
+                });
+            }
+        };
         tokio::select! {
             biased;
             () = stop => {}
-            () = following => {}
+            _never = join(following, remembering) => {}
         }
     }
 
@@ -196,8 +216,8 @@ mod tests {
             created: Timestamp::ZERO,
         };
         let (access, (answer, late)) = (Access::default(), oneshot::channel());
-        let before = access.learn_from(async { Ok(late.await.expect("it is answered")) });
-        let after = access.learn_from(async { Ok(Vec::new()) });
+        let before = access.learn_from(async { Ok(late.await.expect("it is answered")) }, |_, _| {});
+        let after = access.learn_from(async { Ok(Vec::new()) }, |_, _| {});
         let (before, after, ()) =
             tokio::join!(before, after, async { answer.send(vec![ann]).expect("it waits") });
         assert_eq!((before, after), (Ok(()), Ok(())));

@@ -33,6 +33,7 @@ mod twins;
 use std::sync::Arc;
 
 pub(crate) use self::hearing::{Broken, Hearing};
+pub(crate) use self::remembering::OnDisk;
 pub(crate) use self::seats::Seats;
 use crate::peers::gateway::Gateway;
 

@@ -3,7 +3,7 @@
 //! A node that starts while the catalog has no majority opens what it had, so that its hubs go on where they
 //! have one. All of it may be otherwise by now. So only replicas are opened that the node log holds, and
 //! nobody is told who should take part in a group: one that goes on without a replica does not listen to it.
-//! A hub that was deleted meanwhile is open here until the catalog is heard. Not here: following the catalog
+//! A hub that was deleted meanwhile is open here, and a credential that was revoked is good, until the catalog is heard. Not here: following the catalog
 //! (`following`).
 
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use engine::catalog::CredentialView;
 use platform::{Disk, Mode};
 use prost::Message as _;
 
@@ -23,7 +24,7 @@ use crate::peers::calls;
 /// A longer file is none of these.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// The file.
+/// A file: of the layout, or of who may come in.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Kept {
     /// Answers of the catalog: its nodes, its hubs, and each hub's placements.
@@ -52,16 +53,28 @@ impl Kept {
             Answer::Hubs(layout.hubs.clone()),
             Answer::Placements(layout.placements.clone()),
         ];
+        Self::of_answers(said, layout.heard_at)
+    }
+
+    fn of_answers(said: impl IntoIterator<Item = Answer>, heard_at: Duration) -> Self {
         let answers: Vec<Bytes> = said.into_iter().map(|answer| calls::answer(&Ok(answer))).collect();
-        let heard_at = u64::try_from(layout.heard_at.as_millis()).unwrap_or(u64::MAX);
+        let heard_at = u64::try_from(heard_at.as_millis()).unwrap_or(u64::MAX);
         Self { hash: hash(&answers), answers, heard_at }
     }
 
     /// `None`: it is not what was written.
-    fn layout(self) -> Option<Layout> {
-        if self.hash != hash(&self.answers) {
-            return None;
+    fn read(disk: &dyn Disk, path: &Path) -> std::io::Result<Option<Self>> {
+        let file = disk.open(path, Mode::Read)?;
+        let length = file.len()?;
+        if length > FILE_BYTES_MAX {
+            return Ok(None);
         }
+        let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
+        file.read_at(&mut bytes, 0)?;
+        Ok(Self::decode(&bytes[..]).ok().filter(|kept| kept.hash == hash(&kept.answers)))
+    }
+
+    fn layout(self) -> Option<Layout> {
         let heard_at = Duration::from_millis(self.heard_at);
         let mut layout = Layout { heard_at, is_kept: true, ..Layout::default() };
         for answer in self.answers {
@@ -102,8 +115,7 @@ pub(crate) struct OnDisk {
 }
 
 impl OnDisk {
-    fn keep(&mut self, disk: &dyn Disk, path: &Path, layout: &Layout) {
-        let now = Kept::of(layout);
+    fn keep(&mut self, disk: &dyn Disk, path: &Path, now: Kept) {
         if self.written.as_ref() == Some(&now.hash) {
             return;
         }
@@ -127,18 +139,41 @@ impl Node {
     /// Keeps what the catalog says, if it is something else than what is kept.
     pub(super) fn keep(&self, layout: &Layout) {
         let mut on_disk = self.hearing.on_disk.lock().unwrap_or_else(PoisonError::into_inner);
-        on_disk.keep(&*self.platform.disk, &self.kept_path(), layout);
+        on_disk.keep(&*self.platform.disk, &self.kept_path(), Kept::of(layout));
     }
 
     fn read_kept(&self) -> std::io::Result<Option<Layout>> {
-        let file = self.platform.disk.open(&self.kept_path(), Mode::Read)?;
-        let length = file.len()?;
-        if length > FILE_BYTES_MAX {
-            return Ok(None);
+        Ok(Kept::read(&*self.platform.disk, &self.kept_path())?.and_then(Kept::layout))
+    }
+
+    fn credentials_path(&self) -> PathBuf {
+        self.config.node.data_dir.join("cluster/credentials")
+    }
+
+    /// Keeps who may come in, as `on_disk` has it. Of secrets that is only hashes. A node alone has its catalog.
+    pub(crate) fn keep_credentials(&self, on_disk: &mut OnDisk, credentials: &[CredentialView]) {
+        if self.is_one_of_several() {
+            let now =
+                Kept::of_answers([Answer::Credentials(credentials.to_vec())], self.platform.clock.wall());
+            let (disk, path) = (&*self.platform.disk, self.credentials_path());
+            on_disk.keep(disk, &path, now);
+            if on_disk.written.is_none() {
+                // Better none than one that is known to be revoked. It has been told that this disk takes nothing.
+                let remove =
+                    || disk.remove(&path).and_then(|()| disk.sync_dir(path.parent().unwrap_or(&path)));
+                let _stays = tokio::task::block_in_place(remove);
+            }
         }
-        let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-        file.read_at(&mut bytes, 0)?;
-        Ok(Kept::decode(&bytes[..]).ok().and_then(Kept::layout))
+    }
+
+    /// Who might come in when the catalog was heard last, once this node has given up waiting for it.
+    pub(crate) async fn credentials_as_kept(&self) -> Option<Vec<CredentialView>> {
+        drop(self.known().wait_for(|layout| layout.is_kept).await.ok()?);
+        let kept = tokio::task::block_in_place(|| Kept::read(&*self.platform.disk, &self.credentials_path()));
+        match calls::read_answer(kept.ok()??.answers.pop()?).ok()?.ok()? {
+            Answer::Credentials(credentials) => Some(credentials),
+            _ => None,
+        }
     }
 
     /// Opens what was here when the catalog was heard last, unless it is heard by now.
@@ -189,12 +224,12 @@ mod tests {
         let (disk, path, layout) = (SimDisk::new(1), Path::new("/data/cluster/catalog"), Layout::default());
         let mut on_disk = OnDisk::default();
         disk.fail_writes(1);
-        on_disk.keep(&disk, path, &layout);
+        on_disk.keep(&disk, path, Kept::of(&layout));
         assert!(!disk.exists(path).expect("a disk that answers"));
-        on_disk.keep(&disk, path, &layout);
+        on_disk.keep(&disk, path, Kept::of(&layout));
         assert!(disk.exists(path).expect("a disk that answers"));
         let writes = disk.counters().writes;
-        on_disk.keep(&disk, path, &layout);
+        on_disk.keep(&disk, path, Kept::of(&layout));
         assert_eq!(disk.counters().writes, writes, "it is there already");
     }
 }

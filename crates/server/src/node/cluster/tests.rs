@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use engine::catalog::{self, Mode, NodeState, RegisterNode, RemoveNode, SetNodeState};
+use engine::catalog::{CreateCredential, Role};
 use engine::id::{InstanceId, NodeId, PartitionId};
 use engine::partition::command::{Command, RaiseEvent, StartOrchestration};
 use engine::partition::effect::Reply;
@@ -29,6 +30,7 @@ use tokio::task::JoinHandle;
 
 use super::{Place, following, placing};
 use crate::config::{Loader, Profile};
+use crate::ingress::auth::access::{Access, token_hash};
 use crate::node::{Hub, Node, Platform};
 use crate::observe::metrics::Metrics;
 use crate::peers::gateway::Gateway;
@@ -311,12 +313,27 @@ async fn a_node_that_starts_while_the_catalog_has_no_majority_opens_what_it_had(
     let second = first.with_another(&net, 2).await;
     let third = first.with_another(&net, 3).await;
     third.has_voters(3).await;
+    let (name, secret_hash) = ("ann".to_owned(), token_hash("her token").to_vec().into());
+    let ann = CreateCredential {
+        name,
+        secret_hash,
+        roles: vec![Role::Viewer.into()],
+        ..CreateCredential::default()
+    };
+    let let_in = Access::default().change(&third.node, catalog::Command::CreateCredential(ann)).await;
+    assert_eq!(let_in, Ok(catalog::Reply::Noted));
     let disk = first.end(&net).await;
     second.end(&net).await;
     let third = start(&net, 3, third.end(&net).await).await;
-    let mut known = third.node.known();
-    let opened = known.wait_for(|layout| layout.is_kept);
-    drop(tokio::time::timeout(PATIENCE, opened).await.expect("it remembers"));
+    let (mut known, access) = (third.node.known(), Access::default());
+    let knows_ann = async {
+        let mut often = tokio::time::interval(Duration::from_millis(20));
+        while access.by_token("her token", engine::time::Timestamp::ZERO).is_err() {
+            often.tick().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, access.follow(&third.node, knows_ann)).await.expect("it remembers");
+    assert!(known.borrow().is_kept);
     let hub = third.node.open_hub_named("orders").expect("the hub is open");
     assert!((0..2).all(|partition| third.node.seats.get(hub.id(), PartitionId(partition)).is_some()));
     assert!(third.node.is_ready());
