@@ -129,7 +129,7 @@ pub(super) async fn send(
     State(app): State<App>,
     NumberPath(number): NumberPath,
 ) -> Result<JsonBody<QueuedWrite>, Problem> {
-    decide(&app, number, Queued::send)
+    decide(&app, number, ("send-queued", "queued-sent"), Queued::send).await
 }
 
 /// Sends a write no more.
@@ -138,21 +138,34 @@ pub(super) async fn drop_write(
     State(app): State<App>,
     NumberPath(number): NumberPath,
 ) -> Result<JsonBody<QueuedWrite>, Problem> {
-    decide(&app, number, Queued::drop_write)
+    decide(&app, number, ("drop-queued", "queued-dropped"), Queued::drop_write).await
 }
 
-fn decide(
+/// How long the audit log may take to hear of a decision: writes wait when the catalog may be away too.
+const AUDIT_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
+
+async fn decide(
     app: &App,
     number: u64,
+    (intent, outcome): (&str, &str),
     how: fn(&Queued, u64) -> Result<bool, Trouble>,
 ) -> Result<JsonBody<QueuedWrite>, Problem> {
     let queued = app.backend.queued()?;
     let missing = || Problem::new(&codes::QUEUED_NOT_FOUND, format!("no queued write {number} waits here"));
     let found = || queued.list().into_iter().find(|known| known.0 == number).ok_or_else(missing);
-    app.allow(Action::Administer, Resource::Hub(&found()?.1.hub_name))?;
+    let Write { hub_name: hub, verb, instance, .. } = found()?.1;
+    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    let what = format!("write {number}: {verb} {instance}");
+    let note = async |deed| {
+        if !matches!(tokio::time::timeout(AUDIT_WAIT, app.note(deed, &hub, what.clone())).await, Ok(Ok(()))) {
+            tracing::warn!(code = codes::CATALOG_SILENT.id, deed, hub, what, "the audit log may lack this");
+        }
+    };
+    note(intent).await;
     if !how(queued, number).map_err(|trouble| problem(&trouble))? {
         return Err(missing());
     }
+    note(outcome).await;
     found().map(shaped).map(JsonBody)
 }
 
