@@ -96,6 +96,25 @@ fn a_voter_lost_while_the_other_lags_all_that_the_witness_holds_costs_nothing_ac
 }
 
 #[test]
+fn each_site_may_be_lost_while_either_voter_lags_all_that_the_witness_holds() {
+    for (lags, lost) in [1, 2].into_iter().flat_map(|lags| [1, 2, WITNESS.0].map(|lost| (lags, lost))) {
+        let (mut cluster, ..) = settled();
+        cluster.isolate(lags);
+        cluster.rest(200).expect("no violation");
+        committed(&mut cluster, 3 - lags, 60);
+        assert!(cluster.group(WITNESS.0).is_some_and(|group| group.is_full()), "{lags} lags");
+        let all = acknowledged(&cluster);
+        cluster.crash(lost).expect("no violation");
+        cluster.mend();
+        cluster.rest(200).expect("no violation");
+        let leader = cluster.leader().unwrap_or_else(|| panic!("nobody leads: {lags} lags, {lost} is lost"));
+        assert!(cluster.group(leader).is_some_and(|group| group.last().index >= all), "{lags}, {lost}");
+        cluster.converge().expect("the lost one is back");
+        assert_eq!(cluster.leader().map(|leader| committed(&mut cluster, leader, 5)), Some(5));
+    }
+}
+
+#[test]
 fn a_witness_never_takes_office() {
     let (mut cluster, leader, _) = settled();
     let refused = cluster.group(leader).expect("it is up").step(Input::TransferTo { replica: WITNESS });

@@ -330,6 +330,7 @@ impl World {
                 self.look_closely(life, partition)?;
                 self.look_at_rows(life, partition)?;
             }
+            self.look_at_rows(life, CATALOG)?;
         }
         Ok(())
     }
@@ -375,7 +376,10 @@ impl World {
                 return Err(Violation { invariant: "RowsAreSound", detail });
             }
         };
-        let unsound = engine::partition::invariants::check(&rows);
+        let unsound = match partition {
+            CATALOG => engine::catalog::invariants::check(&rows).map(|it| format!("{it:?}")),
+            _ => engine::partition::invariants::check(&rows).map(|it| format!("{it:?}")),
+        };
         require(unsound.is_none(), "RowsAreSound", || {
             format!("{partition:?} on node {}: {unsound:?}", life.node)
         })

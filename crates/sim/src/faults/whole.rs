@@ -157,6 +157,12 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
         // Late, so that it is often back before it is replaced for its silence.
         plan.push((end - ms * MS - random.below(end / 8), Any::Whole(Fault::LyingDisk { node, ms })));
     }
+    let random = SimEntropy::new(seed ^ 0x736c_6f77_0000);
+    if random.chance(300) {
+        let (node, ms) =
+            (usize::try_from(random.below(of.nodes as u64)).unwrap_or(0), 10 + random.below(300));
+        plan.push((20 * MS + random.below(end - 20 * MS), Any::SlowDisk { node, ms }));
+    }
     plan.sort_by_key(|(at, _)| *at);
     plan
 }
