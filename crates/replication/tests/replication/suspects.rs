@@ -37,16 +37,21 @@ fn nobody_leads(cluster: &mut Cluster) -> Result<(), Violation> {
     cluster.leader().map(leads).map_or(Ok(()), Err)
 }
 
-/// Two of five begin blank, and then the only one is lost that has what they had: the other four are enough votes.
-pub(crate) fn covered_by_one_that_is_lost() -> Result<(), Violation> {
-    let mut cluster = Cluster::new(1, 5, Faults::NONE)?;
-    acknowledge(&mut cluster, &[4, 5])?;
-    damage(&mut cluster, &[1, 2])?;
+/// The first two are damaged and begin blank for the third, which is lost before it has filled them: nobody leads.
+fn lose_the_one_that_covers(cluster: &mut Cluster) -> Result<(), Violation> {
+    damage(cluster, &[1, 2])?;
     cluster.input(3, Input::Campaign)?;
     cluster.rest(1)?;
     assert!(cluster.suspects().is_empty());
     cluster.crash(3)?;
-    nobody_leads(&mut cluster)?;
+    nobody_leads(cluster)
+}
+
+/// Two of five begin blank, and then the only one is lost that has what they had: the other four are enough votes.
+pub(crate) fn covered_by_one_that_is_lost() -> Result<(), Violation> {
+    let mut cluster = Cluster::new(1, 5, Faults::NONE)?;
+    acknowledge(&mut cluster, &[4, 5])?;
+    lose_the_one_that_covers(&mut cluster)?;
     cluster.converge()
 }
 
@@ -59,12 +64,7 @@ pub(crate) fn first_of_a_group_that_has_grown() -> Result<(), Violation> {
         cluster.rest(30)?;
     }
     acknowledge(&mut cluster, &[])?;
-    damage(&mut cluster, &[1, 2])?;
-    cluster.input(3, Input::Campaign)?;
-    cluster.rest(1)?;
-    assert!(cluster.suspects().is_empty());
-    cluster.crash(3)?;
-    nobody_leads(&mut cluster)?;
+    lose_the_one_that_covers(&mut cluster)?;
     cluster.power_cut()?;
     cluster.start_only(&[1, 2])?;
     nobody_leads(&mut cluster)?;
