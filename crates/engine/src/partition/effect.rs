@@ -163,8 +163,9 @@ pub enum Refusal {
     NotEnded,
     /// The instance has not failed, and only a failed one can be rewound.
     NotFailed,
-    /// The orchestration failed while it held locks on entities; they have been given to others.
-    HeldLocks,
+    /// The orchestration failed while it held locks on entities, which have been given to others, or waited for an
+    /// entity, which would do the operation twice.
+    UsedEntities,
     /// The history is larger than one entry may rewrite ([`crate::limits::REWIND_BYTES_MAX`]).
     HistoryTooLarge,
     /// The entity's mailbox is full ([`crate::limits::MAILBOX_LENGTH_MAX`]).

@@ -122,7 +122,7 @@ fn why(refusal: Refusal) -> &'static str {
         | Refusal::EpochOver
         | Refusal::NotEnded
         | Refusal::NotFailed
-        | Refusal::HeldLocks
+        | Refusal::UsedEntities
         | Refusal::HistoryTooLarge
         | Refusal::TooManySchedules => "its partition does not take it",
     }

@@ -61,7 +61,10 @@ fn consume(
 ) -> Loaded<Addition> {
     // The worker counts `OrchestratorStarted` as its first event; the inbox does not hold it.
     let processed = command.events_processed.map(|count| u32::try_from(count.saturating_sub(1)).unwrap_or(0));
-    let consumed = processed.unwrap_or(command.delivered).min(command.delivered);
+    let consumed = match processed {
+        Some(events) => state.inbox_items_of(instance, events, command.delivered)?,
+        None => command.delivered,
+    };
     let started_at = Timestamp::from(command.started_at);
     let started = EventKind::OrchestratorStarted(OrchestratorStarted {});
     let mut addition = Addition::default();
@@ -110,7 +113,8 @@ fn conclude(state: &mut State, mut instance: Instance, addition: Addition, outco
         (Outcome::ContinuesAsNew(complete), None) => continue_as_new::apply(state, instance, *complete),
         (Outcome::Ends(ending, complete), _) => {
             state.append_history(&mut instance, addition)?;
-            let recursive = ending == Ending::Terminated && terminating.unwrap_or(false);
+            // Whatever its own end is: who asked for that of its children was told that it is done.
+            let recursive = terminating.unwrap_or(false);
             lifecycle::end(state, &mut instance, ended(ending, *complete, recursive))
         }
     }

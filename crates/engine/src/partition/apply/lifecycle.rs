@@ -98,7 +98,7 @@ pub(super) struct End {
     pub(super) ending: Ending,
     pub(super) output: Option<String>,
     pub(super) failure: Option<FailureDetails>,
-    /// The open children are terminated too.
+    /// Its descendants are terminated too.
     pub(super) recursive: bool,
 }
 
@@ -177,25 +177,32 @@ pub(super) fn send_child_ended(
 fn leave_open_work(state: &mut State, instance: &mut Instance, recursive: bool) {
     let waiting = instance.row.inbox.take().is_some_and(|inbox| inbox.length() > 0);
     let row = &mut instance.row;
-    let terminate_children = recursive && (row.open_children > 0 || row.family != 0);
     let open = row.open_activities > 0 || row.open_timers > 0;
     row.open_activities = 0;
     row.open_timers = 0;
     row.open_children = 0;
     row.open_calls = 0;
     row.start_timer = false;
-    if open || waiting || terminate_children {
-        let mut sweep = SweepRow {
-            execution: row.number,
-            inbox: if waiting { row.life } else { 0 },
-            ..SweepRow::default()
-        };
-        if terminate_children {
-            sweep.family = row.family;
-            sweep.set_children(ChildrenFate::Terminated);
-        }
+    let (execution, inbox) = (row.number, if waiting { row.life } else { 0 });
+    let of_children = if recursive { sweep_of_children(instance) } else { None };
+    if open || waiting || of_children.is_some() {
+        state.leave_to_sweep(instance, SweepRow { execution, inbox, ..of_children.unwrap_or_default() });
+    }
+}
+
+/// Passes a recursive termination on, through an instance that has ended before it came.
+pub(super) fn terminate_children(state: &mut State, instance: &Instance) {
+    if let Some(sweep) = sweep_of_children(instance) {
         state.leave_to_sweep(instance, sweep);
     }
+}
+
+/// What terminates the children of an instance; `None`: it has none.
+fn sweep_of_children(instance: &Instance) -> Option<SweepRow> {
+    let row = &instance.row;
+    let mut sweep = SweepRow { execution: row.number, family: row.family, ..SweepRow::default() };
+    sweep.set_children(ChildrenFate::Terminated);
+    (row.children > 0 || row.family != 0).then_some(sweep)
 }
 
 /// Whether a removal reaches the children.

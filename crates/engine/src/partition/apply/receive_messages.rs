@@ -37,15 +37,16 @@ pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> 
         if !other_sender && sequence <= cursor.last {
             continue;
         }
-        if strange || message.body.is_none() {
+        if strange {
             park(state, command, sequence, message)?;
             upto = upto.max(sequence);
-        }
-        if strange {
             continue;
         }
         if sequence > cursor.last.saturating_add(1) {
             break;
+        }
+        if message.body.is_none() {
+            park(state, command, sequence, message)?;
         }
         receive(state, message)?;
         cursor.last = sequence;
@@ -161,6 +162,9 @@ fn terminate_instance(state: &mut State, message: &TerminateInstance) -> Loaded<
     let Some(mut instance) = state.instance_named(&message.instance)? else { return Ok(()) };
     if message.parent.is_some() && message.parent != instance.row.parent {
         return Ok(());
+    }
+    if instance.is_ended() && message.recursive {
+        lifecycle::terminate_children(state, &instance);
     }
     terminate::terminate(state, &mut instance, message.output.clone(), message.recursive).map(|_| ())
 }

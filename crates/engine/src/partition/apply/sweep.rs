@@ -121,7 +121,7 @@ fn purge_child(state: &mut State, row: &ChildRow) -> Loaded<()> {
     state.send(&child, MessageBody::PurgeInstance(message))
 }
 
-/// Tells the open children to end, a page at a time: first those of the execution, then those of the
+/// Tells the children to end, a page at a time: first those of the execution, then those of the
 /// executions before it. True when all are told.
 fn terminate_children(state: &mut State, sweep: &mut SweepRow, page: &mut Page) -> Loaded<bool> {
     let earlier = (sweep.family != 0).then_some((keys::EARLIER_CHILD, sweep.family));
@@ -149,8 +149,9 @@ fn terminate_children(state: &mut State, sweep: &mut SweepRow, page: &mut Page) 
 }
 
 fn terminate_child(state: &mut State, row: ChildRow) -> Loaded<()> {
-    let is_open = row.standing() == Standing::Open;
-    let Some(child) = InstanceId::parse(&row.child).ok().filter(|_| is_open) else { return Ok(()) };
+    // One that has ended may have children that have not.
+    let is_there = row.standing() != Standing::Removed;
+    let Some(child) = InstanceId::parse(&row.child).ok().filter(|_| is_there) else { return Ok(()) };
     let message = TerminateInstance {
         instance: row.child,
         parent: Some(row.parent),

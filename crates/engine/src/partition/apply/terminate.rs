@@ -31,6 +31,11 @@ pub(super) fn terminate(
     recursive: bool,
 ) -> Loaded<Reply> {
     match instance.status() {
+        Status::Terminating(asked) if recursive && !asked.recursive => {
+            instance.become_terminating(recursive);
+            state.store(instance)?;
+            Ok(Reply::Done)
+        }
         Status::Terminating(_) | Status::Completed(_) | Status::Failed(_) | Status::Terminated(_) => {
             Ok(Reply::Unchanged)
         }

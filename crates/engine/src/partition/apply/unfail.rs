@@ -3,15 +3,19 @@
 //! Not here: whose history (`rewind`). Taken out is what would make a replay fail as before: the
 //! failures that the orchestration met last or met in silence, the steps that they belong to, and
 //! what was still open. A failure after which it asked for something was handled (by a retry, by
-//! making good) and stays: its replay must ask for the same again.
+//! making good) and stays: its replay must ask for the same again. Where it asked only in a later turn,
+//! it may have caught the failure at a join, or another branch went on: what it failed of tells which.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::event::{EventKind, HistoryEvent, SubOrchestrationInstanceCreated};
+use crate::event::{EventKind, FailureDetails, HistoryEvent, SubOrchestrationInstanceCreated};
 use crate::mutants;
 use crate::partition::effect::Refusal;
 use crate::partition::state::children::ChildRow;
 use crate::partition::state::history::Audience;
+
+/// By so many characters a failure's text is known again in another's, which may be cut short.
+const QUOTED_CHARS: usize = 100;
 
 /// A history as people see it.
 pub(super) type History = Vec<(Audience, HistoryEvent)>;
@@ -167,18 +171,28 @@ pub(super) fn unfail(history: History, children: &[ChildRow]) -> Result<Kept, Re
     let last_at = reading.turns.last().copied().unwrap_or(0);
     let mut gone: BTreeSet<usize> = BTreeSet::new();
     let mut awaited = BTreeMap::new();
+    let went_on_until = if fails_of_an_earlier_failure(&history, &reading) {
+        0
+    } else {
+        reading.asking.range(..last).next_back().copied().unwrap_or(0)
+    };
     for step in &reading.steps {
+        let asked = history.get(step.asked).and_then(|(_, event)| event.kind.as_ref());
+        if matches!((step.standing, asked), (Standing::Open, Some(EventKind::EntityOperationCalled(_)))) {
+            // The entity does it all the same, and would do it twice.
+            return Err(Refusal::UsedEntities);
+        }
         let again = match step.standing {
             Standing::Open => !mutants::active(mutants::REWIND_KEEPS_OPEN_TASKS),
             Standing::Succeeded => false,
             Standing::Failed { at, turn } => {
-                let unhandled = turn == last || !reading.asking.contains(&turn);
+                let unhandled = turn == last || (turn >= went_on_until && !reading.asking.contains(&turn));
                 unhandled && gone.insert(at)
             }
         };
-        match (step.child, history.get(step.asked).map(|(_, event)| &event.kind)) {
+        match (step.child, asked) {
             _ if !again => {}
-            (Some(child), Some(Some(EventKind::SubOrchestrationInstanceCreated(created))))
+            (Some(child), Some(EventKind::SubOrchestrationInstanceCreated(created)))
                 if step.asked < last_at =>
             {
                 awaited.insert(child, created.clone());
@@ -196,11 +210,37 @@ pub(super) fn unfail(history: History, children: &[ChildRow]) -> Result<Kept, Re
     }
     let stays = |at: usize| !gone.contains(&at);
     if holds_locks(history.iter().enumerate().filter(|(at, _)| stays(*at)).map(|(_, (_, event))| event)) {
-        return Err(Refusal::HeldLocks);
+        return Err(Refusal::UsedEntities);
     }
     let empty = empty_turns(&history, &reading.turns, &gone);
     let kept = history.into_iter().enumerate().filter(|(at, _)| !gone.contains(at) && !empty.contains(at));
     Ok(Kept { history: kept.map(|(_, event)| event).collect(), awaited })
+}
+
+/// Whether the failure of the whole quotes one that it had met in silence before its last turn.
+fn fails_of_an_earlier_failure(history: &History, reading: &Reading) -> bool {
+    let own = history.last().and_then(|(_, event)| failure(event));
+    let texts = || std::iter::successors(own, |failure| failure.inner_failure.as_deref());
+    let in_silence = reading.steps.iter().filter_map(|step| match step.standing {
+        Standing::Failed { at, turn }
+            if turn + 1 < reading.turns.len() && !reading.asking.contains(&turn) =>
+        {
+            failure(&history.get(at)?.1)
+        }
+        Standing::Failed { .. } | Standing::Open | Standing::Succeeded => None,
+    });
+    let mut quotes = in_silence.map(|met| met.error_message.chars().take(QUOTED_CHARS).collect::<String>());
+    quotes.any(|quote| texts().any(|own| own.error_message.contains(&quote)))
+}
+
+fn failure(event: &HistoryEvent) -> Option<&FailureDetails> {
+    match event.kind.as_ref()? {
+        EventKind::TaskFailed(failed) => failed.failure_details.as_ref(),
+        EventKind::SubOrchestrationInstanceFailed(failed) => failed.failure_details.as_ref(),
+        EventKind::EntityOperationFailed(failed) => failed.failure_details.as_ref(),
+        EventKind::ExecutionCompleted(ended) => ended.failure_details.as_ref(),
+        _ => None,
+    }
 }
 
 /// Locks were given to others when the orchestration failed.

@@ -110,6 +110,22 @@ impl State<'_> {
         Ok(())
     }
 
+    /// How many of the first `delivered` items a worker has passed who has taken so many `events`: it was not shown
+    /// those that are meant for another execution, or for none.
+    pub(crate) fn inbox_items_of(&self, instance: &Instance, mut events: u32, delivered: u32) -> Loaded<u32> {
+        let mut items = 0;
+        instance.inbox_queue().look(&self.tx, instance.row.inbox, |item| {
+            let was_shown = InboxItem::read(item).is_for(instance.row.number);
+            if items == delivered || (was_shown && events == 0) {
+                return Look::Enough;
+            }
+            events -= u32::from(was_shown);
+            items += 1;
+            Look::Further
+        })?;
+        Ok(items)
+    }
+
     /// Takes the first `count` events out and gives back those meant for the present execution.
     pub(crate) fn take_inbox(&mut self, instance: &mut Instance, count: u32) -> Loaded<Vec<Bytes>> {
         let Some(mut head) = instance.row.inbox else { return Ok(Vec::new()) };

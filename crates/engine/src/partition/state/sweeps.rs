@@ -46,7 +46,7 @@ pub(crate) enum ChildrenFate {
     Left,
     /// Those that have ended are purged, when the list of them goes.
     Purged,
-    /// The open ones are terminated, before anything is removed.
+    /// They are terminated, before anything is removed.
     Terminated,
     /// They live on, and go to the earlier ones of their family.
     Kept,

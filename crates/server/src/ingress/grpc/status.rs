@@ -105,10 +105,10 @@ pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
             not_allowed(&codes::INSTANCE_RUNNING, instance, "is still running", "restart under its own id")
         }
         Refusal::NotFailed => not_allowed(&codes::INSTANCE_NOT_FAILED, instance, "has not failed", "rewind"),
-        Refusal::HeldLocks => not_allowed(
+        Refusal::UsedEntities => not_allowed(
             &codes::REWIND_IMPOSSIBLE,
             instance,
-            "failed while it held locks on entities",
+            "failed while it held locks on entities or waited for one",
             "rewind",
         ),
         Refusal::PayloadMissing => invalid(&codes::TEXT_RESERVED, text_reserved()),

@@ -19,7 +19,7 @@ numbered!(Refusal:
     EpochOver = 5,
     NotEnded = 6,
     NotFailed = 7,
-    HeldLocks = 8,
+    UsedEntities = 8,
     HistoryTooLarge = 9,
     MailboxFull = 10,
     TooManySchedules = 11,

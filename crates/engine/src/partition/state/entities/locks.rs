@@ -83,6 +83,7 @@ impl State<'_> {
             return Ok(false);
         }
         entity.row.lock = None;
+        entity.row.sifting = entity.row.stuck.is_some();
         self.tx.remove(keys::locked(&entity.id))?;
         Ok(true)
     }
@@ -101,6 +102,8 @@ impl State<'_> {
             passed += 1;
             if self.end_lock_request(entity, &request.section)? {
                 self.lock(entity, request)?;
+            } else {
+                entity.row.sifting = entity.row.stuck.is_some();
             }
         }
         Ok(())

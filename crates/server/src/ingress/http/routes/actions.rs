@@ -213,8 +213,8 @@ pub(in super::super) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
         Refusal::NotFailed => {
             Problem::new(&codes::INSTANCE_NOT_FAILED, format!("instance {id:?} has not failed"))
         }
-        Refusal::HeldLocks => {
-            let why = format!("instance {id:?} failed while it held locks on entities");
+        Refusal::UsedEntities => {
+            let why = format!("instance {id:?} failed while it held locks on entities or waited for one");
             Problem::new(&codes::REWIND_IMPOSSIBLE, why)
         }
         Refusal::PayloadMissing => Problem::new(

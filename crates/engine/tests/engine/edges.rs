@@ -1,0 +1,57 @@
+//! What no transcript has words for: messages of a later version, and histories as large as they may be.
+//!
+//! Not here: all that transcripts can tell (`scenarios`).
+
+use engine::event::{Action, ActionKind, CompleteOrchestration, ScheduleTask};
+use engine::id::{InstanceId, PartitionId};
+use engine::limits::REWIND_BYTES_MAX;
+use engine::partition::command::{Command, Message, ReceiveMessages, Rewind};
+use engine::partition::effect::{Effect, Refusal, Reply};
+use engine::partition::view;
+
+use crate::payloads::{answer, start, turn};
+use crate::support::{LINEAGE, Machine, Memory};
+
+#[test]
+fn a_message_of_an_unknown_kind_behind_a_gap_acknowledges_nothing() {
+    let mut machine = Machine::led(Memory::Keeps);
+    let mut acknowledged = |first| {
+        let messages = vec![Message::default()];
+        let command =
+            ReceiveMessages { from: 0, from_lineage: LINEAGE, to_lineage: LINEAGE, first, messages };
+        machine.apply(Command::ReceiveMessages(command)).0.into_iter().collect::<Vec<_>>()
+    };
+    for (first, upto) in [(2, 0), (1, 1), (2, 2)] {
+        assert_eq!(acknowledged(first), [Effect::Acknowledge { to: PartitionId(0), upto }]);
+    }
+}
+
+/// The bytes of the history of an instance that fails with an input of so many, and what a rewind is answered.
+fn rewound(input_bytes: u64) -> (u64, Option<Reply>) {
+    let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
+    machine.apply(start("a", "1"));
+    let input = Some("x".repeat(usize::try_from(input_bytes).unwrap()));
+    let asks = ActionKind::ScheduleTask(ScheduleTask { input, ..ScheduleTask::default() });
+    let fails = ActionKind::CompleteOrchestration(CompleteOrchestration {
+        orchestration_status: 3,
+        ..Default::default()
+    });
+    let first = turn(&mut machine, &id, 4 << 20);
+    answer(
+        &mut machine,
+        &first,
+        vec![Action { id: 1, kind: Some(asks) }, Action { id: 2, kind: Some(fails) }],
+    );
+    let bytes = machine.ask(|rows| view::instance(rows, &id, false)).unwrap().history_bytes;
+    let (effects, _) =
+        machine.apply(Command::Rewind(Rewind { instance: "a".to_owned(), ..Rewind::default() }));
+    (bytes, effects.into_iter().find_map(|it| if let Effect::Reply(reply) = it { Some(reply) } else { None }))
+}
+
+#[test]
+fn a_history_is_rewound_up_to_its_limit_and_not_a_byte_beyond() {
+    let (bytes, _) = rewound(REWIND_BYTES_MAX);
+    let fits = REWIND_BYTES_MAX - (bytes - REWIND_BYTES_MAX);
+    assert_eq!(rewound(fits), (REWIND_BYTES_MAX, Some(Reply::Done)));
+    assert_eq!(rewound(fits + 1), (REWIND_BYTES_MAX + 1, Some(Reply::Refused(Refusal::HistoryTooLarge))));
+}
