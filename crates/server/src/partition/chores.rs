@@ -133,11 +133,12 @@ impl Partition {
         let (Some(first), Some(last)) = (found.first().map(|m| m.0), found.last().map(|m| m.0)) else {
             return Ok(());
         };
-        let again_at = self.time.at(self.node_time).plus(self.tuning.resend_after);
+        let again_at = self.again_at();
         let Some(leader) = &mut self.leader else { return Ok(()) };
         let sent = leader.sent.entry(to).or_default();
         sent.upto = last;
-        sent.again_at = Some(again_at);
+        // It is the oldest that has been waited for long enough: those behind a gap are not taken.
+        sent.again_at.get_or_insert(again_at);
         let messages = ReceiveMessages {
             from: self.machine.partition().0,
             from_lineage: self.lineage.0,
@@ -147,6 +148,10 @@ impl Partition {
         };
         outputs.perform.push(Perform::Deliver { to, messages });
         Ok(())
+    }
+
+    fn again_at(&mut self) -> Timestamp {
+        self.time.at(self.node_time).plus(self.tuning.resend_after)
     }
 
     /// Gives a partition the large texts that messages for it name, so that they are there first; up to
@@ -192,9 +197,12 @@ impl Partition {
         upto: u64,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
+        let again_at = self.again_at();
         let Some(leader) = &mut self.leader else { return Ok(()) };
         let sent = leader.sent.entry(from).or_default();
-        sent.acknowledged = sent.acknowledged.max(upto);
+        if upto > sent.acknowledged {
+            (sent.acknowledged, sent.again_at) = (upto, Some(again_at));
+        }
         if sent.acknowledged >= sent.upto {
             sent.upto = sent.acknowledged;
             sent.again_at = None;

@@ -1,4 +1,4 @@
-//! Messages between partitions go in pages that the other one can take into its log.
+//! Messages between partitions go in pages that the other one can take into its log, and again where it does not.
 //!
 //! Not here: that each arrives once, whatever gets lost (`sim`).
 
@@ -39,4 +39,17 @@ fn a_partition_that_writes_nothing_pauses_before_it_sends_again() {
         solo.round(Vec::new());
     }
     assert_eq!(pages(&solo), [1; 4]);
+}
+
+#[test]
+fn a_message_that_is_lost_is_sent_again_although_others_keep_following_it() {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    solo.start_order();
+    for id in 1..=4 {
+        assert_eq!(solo.complete_turn(vec![ping(id, 1)]), Reply::Done);
+        solo.now = solo.now.plus(Tuning::default().resend_after / 3);
+        solo.ask(Command::RaiseEvent(RaiseEvent { instance: "order-1".to_owned(), ..Default::default() }));
+    }
+    let is_first = |it: &&Perform| matches!(it, Perform::Deliver { messages, .. } if messages.first == 1);
+    assert_eq!(solo.performed.iter().filter(is_first).count(), 2);
 }
