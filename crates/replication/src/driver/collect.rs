@@ -137,7 +137,10 @@ impl Driver {
     fn hold_messages(&mut self, ready: &mut Ready, reach: Extra) {
         let sent_early = mutants::active("persisted-messages-sent-before-persisting");
         let after = if sent_early { 0 } else { self.urgent };
-        for message in self.outgoing(&ready.take_persisted_messages(), reach) {
+        let mut messages = ready.take_persisted_messages();
+        // What it had ready as a leader is among them. Its log may be another by now, so they cannot be placed.
+        messages.retain(|message| message.entries.is_empty());
+        for message in self.outgoing(&messages, reach) {
             self.held_messages.hold(after, message);
         }
         if after > self.durable {

@@ -175,7 +175,7 @@ impl Driver {
         if raft.state != StateRole::Follower || raft.leader_id == 0 {
             return Err(Refusal::NoLeader);
         }
-        if self.keeps_for_others() && id.index > self.in_full_now() {
+        if self.keeps_for_others() && !self.is_in_full(id.index, membership) {
             return Err(Refusal::NotInFull);
         }
         let mut snapshot = Snapshot::default();

@@ -112,6 +112,8 @@ pub(crate) struct Driver {
     own_words: Vec<Outgoing>,
     /// Whether somebody waits for a read that the others have not been asked about.
     reads_wait: Haste,
+    /// How often others have asked this replica about a read.
+    reads_asked: u64,
 }
 
 impl Driver {

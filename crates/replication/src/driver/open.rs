@@ -98,6 +98,7 @@ impl Driver {
             own_empty: None,
             established: None,
             campaign_due: lone,
+            reads_asked: 0,
             all_matched: 0,
             carried: BTreeMap::new(),
             ends: VecDeque::new(),

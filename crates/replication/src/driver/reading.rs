@@ -11,7 +11,7 @@ use crate::error::Refusal;
 use crate::types::{Event, Outgoing, ReplicaId, Role};
 use crate::wire::{self, Haste};
 
-/// Bytes of a number: of a read of this replica's own, and of each half of another's.
+/// Bytes of a number: of a read of this replica's own, and of each third of another's.
 const NUMBER_BYTES: usize = 8;
 
 impl Driver {
@@ -34,7 +34,9 @@ impl Driver {
         if self.role() != Role::Established {
             return Err(Refusal::NotEstablished);
         }
-        self.ask_quorum([from.0.to_be_bytes(), read.to_be_bytes()].concat(), haste);
+        // The question may come twice: an answer to the first asking must not confirm what came between the two.
+        self.reads_asked += 1;
+        self.ask_quorum([from.0, read, self.reads_asked].map(u64::to_be_bytes).concat(), haste);
         Ok(())
     }
 
@@ -69,12 +71,12 @@ impl Driver {
         let (numbers, _) = read.request_ctx.as_chunks::<NUMBER_BYTES>();
         match numbers {
             [id] => self.events.push(Event::ReadReady { id: u64::from_be_bytes(*id), index: read.index }),
-            [from, id] => {
+            [from, id, _] => {
                 let (to, id) = (ReplicaId(u64::from_be_bytes(*from)), u64::from_be_bytes(*id));
                 let bytes = wire::encode_read_ready(self.config.group, to, id, read.index);
                 self.own_words.push(Outgoing { to, bytes });
             }
-            _ => debug_assert!(false, "reads have one number or two"),
+            _ => debug_assert!(false, "reads have one number or three"),
         }
     }
 }

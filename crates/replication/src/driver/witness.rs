@@ -11,12 +11,14 @@
 //!
 //! Not here: who is one (the replica's number says it), and how many there are (the caller's placement: one).
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft::eraftpb::{Entry, Message};
 
 use super::Driver;
 use crate::format::kind_of;
+use crate::membership::Membership;
 use crate::mutants;
 use crate::types::{EntryKind, ReplicaId};
 use crate::wire::Extra;
@@ -34,6 +36,8 @@ pub(super) struct Full {
     told: u64,
     /// The witness that told this leader last that it is full.
     witness: Option<ReplicaId>,
+    /// How often a witness that leads has asked each voter to take over.
+    asked: BTreeMap<u64, u32>,
 }
 
 impl Full {
@@ -41,6 +45,7 @@ impl Full {
     pub(super) fn begin_term(&mut self, last: u64) {
         self.told = last;
         self.witness = None;
+        self.asked.clear();
     }
 
     /// A member has answered this leader.
@@ -98,6 +103,18 @@ impl Driver {
         }
     }
 
+    /// Whether every voter with a state has the log up to a committed entry, at which these were the members. Nobody may
+    /// be left to say so; but what was committed without the witness' voice, both of two others have acknowledged.
+    pub(super) fn is_in_full(&self, index: u64, members: &Membership) -> bool {
+        // A learner may lack it, and be a voter soon.
+        let with_state = members.members().iter().filter(|member| !member.is_witness()).count();
+        let is_third = !members.is_joint()
+            && members.voters.contains(&self.replica())
+            && members.voters.iter().filter(|voter| !voter.is_witness()).count() == with_state
+            && (members.voters.len(), with_state) == (3, 2);
+        index <= self.in_full_now() || (is_third && index > self.last().index && !self.is_doubtful())
+    }
+
     /// Whether a replica that is to vote has all that a witness may have let go.
     pub(super) fn has_what_witnesses_lack(&self, replica: ReplicaId) -> bool {
         let has_witness = self.members().members().iter().any(|member| member.is_witness());
@@ -151,8 +168,11 @@ impl Driver {
         }
         let heirs = self.members().voters.iter().filter(|voter| !voter.is_witness());
         let answers = heirs.filter_map(|heir| Some((raft.prs().get(heir.0)?, heir.0)));
-        let best = answers.filter(|(progress, _)| progress.matched > 0).max_by_key(|(it, _)| it.matched);
+        // One that has answered may be gone by now: each has its turn.
+        let worth = |matched: u64, heir: u64| (Reverse(self.full.asked.get(&heir).copied()), matched);
+        let best = answers.filter(|(it, _)| it.matched > 0).max_by_key(|(it, heir)| worth(it.matched, *heir));
         if let Some((_, heir)) = best {
+            *self.full.asked.entry(heir).or_default() += 1;
             self.node.transfer_leader(heir);
         }
     }

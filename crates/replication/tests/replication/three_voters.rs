@@ -124,6 +124,47 @@ fn read_is_not_answered_by_a_leader_that_was_cut_off() {
     assert_eq!(cluster.reads(), []);
 }
 
+/// What a replica says to another after some inputs, while its disk answers at once.
+fn says(cluster: &mut Cluster, (from, to): (u64, u64), inputs: Vec<Input>) -> Vec<Input> {
+    let group = cluster.group(from).expect("it is up");
+    inputs.into_iter().for_each(|input| group.step(input).expect("it is taken"));
+    let mut said = Vec::new();
+    while let Some(output) = group.take_output() {
+        said.extend(output.messages.into_iter().filter(|message| message.to.0 == to));
+        if !output.records.is_empty() {
+            group.step(Input::Persisted { number: output.number }).expect("it waits for that");
+        }
+    }
+    said.into_iter().map(|it| Input::Message { from: ReplicaId(from), bytes: it.bytes }).collect()
+}
+
+#[test]
+fn a_question_that_comes_twice_lets_no_old_answer_confirm_a_new_read() {
+    let (mut cluster, leader) = settled();
+    let asks = leader % 3 + 1;
+    let question = says(&mut cluster, (asks, leader), vec![Input::ReadIndex { id: 1 }]);
+    let heartbeat = says(&mut cluster, (leader, asks), question.clone());
+    let follows = says(&mut cluster, (asks, leader), heartbeat);
+    assert_eq!(says(&mut cluster, (leader, asks), follows.clone()).len(), 1, "it is answered");
+    cluster.isolate(leader);
+    for input in [Input::ReadIndex { id: 7 }].into_iter().chain(question).chain(follows) {
+        cluster.input(leader, input).unwrap();
+    }
+    assert_eq!(cluster.reads(), []);
+}
+
+#[test]
+fn a_deposed_leader_sends_no_entries_that_it_had_ready() {
+    let (mut cluster, leader) = settled();
+    let (heir, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let go_ahead = says(&mut cluster, (leader, heir), vec![Input::TransferTo { replica: ReplicaId(heir) }]);
+    let candidacy = says(&mut cluster, (heir, leader), go_ahead);
+    // The transfer times out.
+    says(&mut cluster, (leader, other), vec![Input::Tick; 11]);
+    cluster.group(leader).unwrap().propose("late".into()).unwrap();
+    assert_eq!(says(&mut cluster, (leader, other), candidacy).len(), 0);
+}
+
 #[test]
 fn leadership_goes_where_it_is_transferred() {
     let (mut cluster, leader) = settled();

@@ -163,3 +163,48 @@ fn the_only_voter_with_a_state_waits_for_nobody() {
     }
     assert!(was_full);
 }
+
+#[test]
+fn a_witness_does_not_wait_for_an_heir_that_is_gone() {
+    for gone in [1, 2] {
+        let (mut cluster, ..) = settled();
+        // Both voters hear of the witness' last entry, and neither that it is to lead.
+        let has_both = |cluster: &mut Cluster| {
+            let witness = cluster.group(WITNESS.0).expect("it is up");
+            [1, 2].iter().all(|voter| witness.behind(ReplicaId(*voter)) == Some(0))
+        };
+        cluster.power_cut().expect("no violation");
+        cluster.start_only(&[1, 2, WITNESS.0]).expect("no violation");
+        cluster.input(WITNESS.0, Input::Campaign).expect("no violation");
+        let rests = (0..8).take_while(|_| !has_both(&mut cluster) && cluster.rest(1).is_ok()).count();
+        assert!(rests < 8, "the witness leads");
+        cluster.crash(gone).expect("no violation");
+        cluster.isolate(3 - gone);
+        cluster.rest(1).expect("no violation");
+        cluster.mend();
+        cluster.rest(200).expect("no violation");
+        assert_eq!(cluster.leader(), Some(3 - gone));
+    }
+}
+
+#[test]
+fn a_witness_that_was_away_for_long_lets_the_last_voter_go_on() {
+    let (mut cluster, left, lost) = settled();
+    cluster.isolate(WITNESS.0);
+    assert_eq!(committed(&mut cluster, left, 40), 40);
+    cluster.checkpoint(lost).expect("no violation");
+    compact(&mut cluster);
+    cluster.crash(lost).expect("no violation");
+    cluster.rest(100).expect("no violation");
+    assert_eq!(cluster.leader(), None);
+    cluster.mend();
+    cluster.rest(400).expect("no violation");
+    assert_eq!(cluster.leader(), Some(left));
+    assert_eq!(committed(&mut cluster, left, 3), 3);
+    // What the witness never had, the other has.
+    let all = acknowledged(&cluster);
+    cluster.crash(left).expect("no violation");
+    cluster.start_only(&[lost]).expect("no violation");
+    cluster.rest(400).expect("no violation");
+    assert!(cluster.group(lost).is_some_and(|group| group.commit() >= all));
+}
