@@ -115,7 +115,7 @@ impl World {
             if pace == Some(Pace::Slow) {
                 self.marks.reach("clock of an unused group went slowly");
             }
-            if is_slow || pace != Some(Pace::Slow) {
+            if pace == Some(Pace::Usual) || (is_slow && pace == Some(Pace::Slow)) {
                 self.feed(life, partition, Event::Ticked(at))?;
             }
             self.look_at_stamp(life, partition)?;

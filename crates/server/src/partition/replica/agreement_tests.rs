@@ -11,12 +11,14 @@ use engine::id::{Lineage, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
 use engine::time::Timestamp;
 use platform::fault::SimDisk;
+use replication::testing::MemoryLog;
 use replication::{Config, Group, ReplicaId, Role};
 use storage::{Durability, GroupKey, Tables};
 
 use crate::partition::core::{Partition, Parts, Tuning};
 use crate::partition::machine::Machine;
 use crate::partition::messages::{Event, Outputs, Perform, Request};
+use crate::partition::replica::{MembersWanted, Pace};
 
 const COMPARED_EVERY: u64 = 16;
 /// Rounds of messages within which anything that is to happen has.
@@ -31,6 +33,7 @@ fn now() -> Timestamp {
 struct Replica {
     core: Partition,
     tables: Arc<Tables>,
+    log: MemoryLog,
     events: VecDeque<Event>,
     halted: Option<String>,
     /// The last output that the disk has not been given yet.
@@ -51,6 +54,11 @@ enum Hearing {
 
 impl Replica {
     fn open(replica: u64) -> Self {
+        Self::with(replica, MemoryLog::default())
+    }
+
+    /// As after a kill that came before the first checkpoint.
+    fn with(replica: u64, log: MemoryLog) -> Self {
         let disk: Arc<dyn platform::Disk> = Arc::new(SimDisk::new(replica));
         disk.create_dir_all(Path::new("/data")).unwrap();
         let tables = Tables::open(disk, Path::new("/data/p.redb"), storage::tables::Options::default());
@@ -59,7 +67,7 @@ impl Replica {
         let config = Config { seed: 1, ..Config::new(key, (1..=3).map(ReplicaId).collect()) };
         let parts = Parts {
             machine: Machine::Partition { id: PartitionId(0), of: 1 },
-            group: Group::open(config, None, replication::LogId::default()).unwrap(),
+            group: Group::open(config, log.durable().cloned(), replication::LogId::default()).unwrap(),
             tables: Arc::clone(&tables),
             lineage: Lineage(1),
             tuning: Tuning { compared_every: COMPARED_EVERY, ..Tuning::default() },
@@ -68,6 +76,7 @@ impl Replica {
         Self {
             core,
             tables,
+            log,
             events: VecDeque::from([Event::Woke]),
             halted: None,
             riding: None,
@@ -88,6 +97,8 @@ impl Replica {
             self.core.step(event, now, &mut outputs);
         }
         self.core.settle(now, &mut outputs);
+        outputs.log.iter().for_each(|output| self.log.append(&output.records));
+        self.log.sync();
         self.riding = outputs.log.last().map(|output| output.number).or(self.riding);
         if outputs.flush || outputs.log.iter().any(|output| output.urgent) {
             self.events.extend(self.riding.take().map(|number| Event::Persisted { number }));
@@ -129,7 +140,8 @@ fn until(replicas: &mut [Replica], wanted: impl Fn(&[Replica]) -> bool) {
         if replicas.iter().all(|replica| replica.events.is_empty()) {
             for replica in &mut *replicas {
                 replica.later += TICK;
-                replica.events.push_back(Event::Ticked(Duration::ZERO));
+                let has_clock = replica.core.pace() != Pace::None;
+                replica.events.extend(has_clock.then_some(Event::Ticked(Duration::ZERO)));
             }
         }
     }
@@ -213,6 +225,17 @@ fn what_nobody_waits_for_is_durable_in_the_end() {
     grow(&mut replicas, 5);
     until(&mut replicas, |replicas| replicas.iter().all(|replica| replica.riding.is_some()));
     until(&mut replicas, |replicas| replicas.iter().all(|replica| replica.riding.is_none()));
+}
+
+#[test]
+fn one_that_hears_from_its_own_log_that_it_is_the_last_voter_elects_itself() {
+    let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
+    grow(&mut replicas, 5);
+    let wanted = MembersWanted { replicas: [ReplicaId(1)].into(), ..MembersWanted::default() };
+    replicas.iter_mut().for_each(|replica| replica.events.push_back(Event::Wanted(wanted.clone())));
+    until(&mut replicas, |replicas| replicas[0].core.pace() == Pace::None);
+    let mut alone = [Replica::with(1, replicas.swap_remove(0).log)];
+    until(&mut alone, |alone| leader(alone).is_some());
 }
 
 #[test]

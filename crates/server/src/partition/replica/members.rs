@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::catalog::PlacementView;
 use engine::id::NodeId;
-use replication::{Error, Input, MemberChange, Membership, ReplicaId};
+use replication::{Error, Input, MemberChange, Membership, ReplicaId, Role};
 
 use crate::partition::core::{Halt, Partition};
 use crate::partition::messages::Event;
@@ -94,7 +94,8 @@ impl Partition {
         if !is_wanted || (is_asked && !self.group.is_lone_voter()) {
             Pace::Usual
         } else if self.group.is_lone_voter() {
-            Pace::None
+            // It may have become the last voter while it followed.
+            if self.group.role() == Role::Established { Pace::None } else { Pace::Usual }
         } else if self.group.dozes() {
             Pace::Slow
         } else {
