@@ -150,6 +150,15 @@ impl WorkingSet {
         self.covered.clear();
     }
 
+    /// Forgets which ranges are whole, where that is known of many: only a change would, and rows may be read for days
+    /// without one. Not between `needs` and `apply`.
+    pub fn forget_many_ranges(&mut self) {
+        const RANGES_MAX: usize = 64;
+        if self.covered.len() > RANGES_MAX {
+            self.covered.clear();
+        }
+    }
+
     /// About how much memory it holds.
     pub fn bytes(&self) -> usize {
         self.bytes

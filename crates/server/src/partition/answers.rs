@@ -182,6 +182,7 @@ impl Partition {
 
     /// Loads until a view has all it needs.
     pub(super) fn see<T>(&mut self, view: impl Fn(&WorkingSet) -> Result<T, Needs>) -> Result<T, Halt> {
+        self.rows.forget_many_ranges();
         loop {
             match view(&self.rows) {
                 Ok(seen) => return Ok(seen),

@@ -563,12 +563,12 @@ impl Partition {
     }
 
     /// Where the group has others, one of them leads soon, and whoever asks is sent there.
+    pub(super) fn why_not(&self, halt: String) -> Unavailable {
+        if self.group.is_lone_voter() { Unavailable::Halted(halt) } else { Unavailable::NotLeading }
+    }
+
     fn refuse(&self, event: &Event, outputs: &mut Outputs) {
-        let why = if self.group.is_lone_voter() {
-            Unavailable::Halted(self.halted.clone().unwrap_or_default())
-        } else {
-            Unavailable::NotLeading
-        };
+        let why = self.why_not(self.halted.clone().unwrap_or_default());
         match event {
             Event::Asked { ticket, .. } => {
                 outputs.settled.extend(ticket.map(|ticket| (ticket, Settled::Reply(Err(why)))));

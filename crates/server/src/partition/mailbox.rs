@@ -147,8 +147,9 @@ impl<T> Mailbox<T> {
                 }
             };
         }
-        queue.receiver = Receiver::Works;
-        let woken = if queue.items.is_empty() { woken } else { Woken::Called };
+        // Somebody may have come between the end of the time and the lock.
+        let was_nudged = std::mem::replace(&mut queue.receiver, Receiver::Works) == Receiver::Nudged;
+        let woken = if queue.items.is_empty() && !was_nudged { woken } else { Woken::Called };
         (queue, woken)
     }
 

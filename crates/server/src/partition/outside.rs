@@ -192,8 +192,9 @@ impl Outside {
     }
 
     /// Rows that were brought take the place of this replica's, if the log says so.
-    pub(super) fn replace(&self, replaced: Option<u64>, is_pending: bool) {
+    pub(super) fn replace(&self, partition: &Partition, replaced: Option<u64>) {
         if let Some(index) = replaced {
+            self.stores.send(store_writer::Job::Opened(Arc::downgrade(&partition.tables())));
             match storage::tables::copy::adopt(self.seat.disk.as_ref(), &self.seat.path) {
                 Ok(()) => tracing::info!(
                     partition = self.partition.0,
@@ -203,7 +204,7 @@ impl Outside {
                 Err(error) => self.address.send(Event::Failed { why: error.to_string() }),
             }
         }
-        if !is_pending {
+        if !partition.is_replaced() {
             self.seat.end_bringing();
         }
     }

@@ -7,7 +7,7 @@
 
 use super::core::{Halt, Partition, Room};
 use super::leader::Held;
-use super::messages::{Outputs, Question, Settled, Ticket, Unavailable};
+use super::messages::{Answer, Outputs, Question, Settled, Ticket, Unavailable};
 use super::mutants;
 
 impl Partition {
@@ -19,7 +19,9 @@ impl Partition {
     ) -> Result<(), Halt> {
         if self.leader.is_none() {
             let answer = match question {
-                Question::Here(_) if self.keeps_rows() => Ok(self.answer(question)?),
+                Question::Here(_) if self.keeps_rows() => {
+                    Ok(self.answer_or_refuse(question, ticket, outputs)?)
+                }
                 _ => Err(Unavailable::NotLeading),
             };
             outputs.settled.push((ticket, Settled::Answer(answer)));
@@ -30,7 +32,7 @@ impl Partition {
             outputs.settled.push((ticket, Settled::Answer(Err(Unavailable::DiskFull))));
             return Ok(());
         }
-        let answer = self.answer(question)?;
+        let answer = self.answer_or_refuse(question, ticket, outputs)?;
         let alone = self.group.is_lone_voter() || mutants::active("read-without-quorum");
         let Some(leader) = &mut self.leader else { return Ok(()) };
         if alone {
@@ -39,6 +41,18 @@ impl Partition {
         }
         leader.reads.insert(ticket, answer);
         self.feed(replication::Input::ReadIndex { id: ticket.0 })
+    }
+
+    /// Nobody holds the ticket yet, so a halt would not tell it.
+    fn answer_or_refuse(
+        &mut self,
+        question: &Question,
+        ticket: Ticket,
+        outputs: &mut Outputs,
+    ) -> Result<Answer, Halt> {
+        self.answer(question).inspect_err(|halt| {
+            outputs.settled.push((ticket, Settled::Answer(Err(self.why_not(halt.to_string())))));
+        })
     }
 
     /// A majority follows the leader, or did after the question came; the log was committed up to `index`.

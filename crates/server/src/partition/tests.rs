@@ -2,6 +2,8 @@
 
 #[path = "replica/edition_tests.rs"]
 mod editions;
+#[path = "replica/halting_tests.rs"]
+mod halting;
 #[path = "replica/office_tests.rs"]
 mod offices;
 #[path = "owner/tests.rs"]
@@ -375,21 +377,6 @@ fn rot_history(disk: &SimDisk) {
     for (offset, _) in rot {
         assert!(disk.flip_bit(Path::new(TABLES), offset as u64, 1));
     }
-}
-
-#[test]
-fn who_asks_for_what_cannot_be_read_hears_that_the_partition_has_halted() {
-    let disk = Arc::new(SimDisk::new(7));
-    let mut solo = with_stored_history(&disk);
-    let request = Request::Partition(solo.answer_to_turn(vec![done()]));
-    rot_history(&disk);
-    solo.partition.rows = WorkingSet::new();
-    let mut outputs = Outputs::default();
-    solo.partition.step(Event::Asked { request, ticket: Some(Ticket(8)) }, solo.now, &mut outputs);
-    assert!(outputs.halted.is_some());
-    let told = outputs.settled.as_slice();
-    let halted = matches!(told, [(Ticket(8), Settled::Reply(Err(Unavailable::Halted(_))))]);
-    assert!(halted, "{told:?}");
 }
 
 #[test]

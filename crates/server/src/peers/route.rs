@@ -341,7 +341,9 @@ impl Route {
                 told => return told,
             }
             // It does not lead any more, or not yet, and may say so before it is known here.
-            drop(tokio::time::timeout(AGAIN, leading.changed()).await);
+            if let Ok(Err(_hub_is_gone)) = tokio::time::timeout(AGAIN, leading.changed()).await {
+                break;
+            }
         }
         Err(Unavailable::NotLeading)
     }

@@ -101,7 +101,7 @@ impl Resident {
         outside.metrics.partitions.rows_read.inc_by(partition.take_rows_read());
         self.waits = Waits { wake_at: outputs.wake_at.take(), pace: partition.pace() };
         if self.rows == Rows::Brought {
-            outside.replace(outputs.replaced.take(), partition.is_replaced());
+            outside.replace(partition, outputs.replaced.take());
             self.rows = if partition.is_replaced() { Rows::Brought } else { Rows::Own };
         }
         let room = if partition.group().is_full() { Room::None } else { Room::Enough };
