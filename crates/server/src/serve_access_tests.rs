@@ -355,6 +355,71 @@ async fn a_revoked_worker_loses_its_stream_and_its_next_call() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_that_were_begun_before_a_revocation_do_nothing_after_it() {
+    let guarded = Guarded::start().await;
+    guarded.let_in("ann", Role::Operator, &[]).await;
+    let channel = guarded.grpc().await;
+    let begun = |rpc: Rpc| {
+        let (say, said) = tokio::sync::mpsc::channel(1);
+        let mut request = tonic::Request::new(tokio_stream::wrappers::ReceiverStream::new(said));
+        request.metadata_mut().insert("authorization", "Bearer ann".parse().expect("a token"));
+        let path = format!("/TaskHubSidecarService/{}", rpc.name()).parse().expect("a path");
+        let codec = outlast_proto::codec::Codec::<proto::GetInstanceRequest, ()>::default();
+        let mut client = tonic::client::Grpc::new(channel.clone());
+        let answer = tokio::spawn(async move {
+            client.ready().await.expect("the connection lives");
+            client.client_streaming(request, path, codec).await
+        });
+        (say, answer)
+    };
+    let message = proto::GetInstanceRequest { instance_id: "a".to_owned(), get_inputs_and_outputs: false };
+    let ((late, purge), (soon, wait)) = (begun(Rpc::PurgeInstances), begun(Rpc::WaitForInstanceCompletion));
+    soon.send(message.clone()).await.expect("it is open");
+    drop(soon);
+    let hub = guarded.server.node.hub("default").await.expect("it is there");
+    while hub.watchers().count() == 0 {
+        tokio::task::yield_now().await;
+    }
+    let revoke = Command::RemoveCredential(RemoveCredential { name: "ann".to_owned() });
+    guarded.server.node.change_layout(revoke).await.expect("the catalog answers");
+    let refusal = async |call: tokio::task::JoinHandle<Result<_, Status>>| {
+        let ended = tokio::time::timeout(DEADLINE, call).await.expect("soon").expect("no panic");
+        ended.expect_err("it is refused").code()
+    };
+    assert_eq!(refusal(wait).await, Code::Unauthenticated);
+    late.send(message).await.expect("it is open");
+    drop(late);
+    assert_eq!(refusal(purge).await, Code::Unauthenticated);
+    guarded.server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn addresses_in_answers_are_as_secure_as_the_call_was() {
+    let guarded = Guarded::start().await;
+    guarded.let_in("ann", Role::Operator, &[]).await;
+    let start = ("POST", "/runtime/webhooks/durabletask/orchestrators/Order");
+    let answer = send(&mut guarded.http().await, start, Some("ann"), "1".to_owned()).await;
+    assert!(answer.headers()[header::LOCATION].as_bytes().starts_with(b"https://"), "{answer:?}");
+    guarded.server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nobody_fills_the_audit_log_with_what_is_refused() {
+    let guarded = Guarded::start().await;
+    guarded.let_in("ann", Role::SecurityAdmin, &[OWN]).await;
+    let mut http = guarded.http().await;
+    let long = "x".repeat(1 << 20);
+    for (name, app) in [(&long[..], "shop"), ("shop", &long)] {
+        let new = serde_json::json!({ "name": name, "app": app, "roles": ["viewer"], "hubs": [OWN] });
+        let answer = send(&mut http, ("POST", "/api/v1/credentials"), Some("ann"), new.to_string()).await;
+        assert!(answer.status().is_client_error(), "{}", answer.status());
+    }
+    let page = guarded.server.node.deeds(0, 100).await.expect("the catalog answers");
+    assert!(page.deeds.iter().all(|deed| deed.on.len() + deed.detail.len() < 1_000));
+    guarded.server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_certificate_is_shown_and_a_spoilt_one_is_not() {
     let guarded = Guarded::start().await;
     let files = crate::config::Tls {
@@ -420,9 +485,23 @@ async fn who_says_nothing_keeps_nobody_waiting() {
     assert!(Arc::clone(&hasty).receive(stream).await.is_none(), "it did not encrypt");
     let (encrypted, received) = tokio::join!(guarded.tls(address, b"h2", None), async {
         let (stream, _) = listener.accept().await.expect("somebody is there");
-        hasty.receive(stream).await
+        Arc::clone(&hasty).receive(stream).await
     });
     assert!(encrypted.is_ok() && received.is_none(), "it encrypted, and said nothing");
+    let speaks = async {
+        let mut stream = guarded.tls(address, b"h2", None).await.expect("a connection");
+        tokio::io::AsyncWriteExt::write_all(&mut stream, b"PRI").await.expect("it is open");
+        stream
+    };
+    let lenient = Arc::new(Porter {
+        patience: Duration::from_secs(1),
+        ..Arc::into_inner(hasty).expect("nobody is in")
+    });
+    let (_open, received) = tokio::join!(speaks, async {
+        lenient.receive(listener.accept().await.expect("somebody is there").0).await
+    });
+    let (_, visitor) = received.expect("it has said something");
+    tokio::time::timeout(DEADLINE, visitor.stay(std::future::pending())).await.expect("it proved nothing");
     drop(silent);
     guarded.server.stop().await.expect("an orderly stop");
 }

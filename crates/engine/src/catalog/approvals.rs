@@ -21,6 +21,8 @@ const GRAVE: [&str; 3] = ["purge", "force-lease", "let-every-site-work"];
 pub const APPROVAL_SECONDS: u64 = 15 * 60;
 /// Deeds that wait at once.
 const APPROVALS_MAX: usize = 100;
+/// So many of them may be one person's and not approved yet: nobody leaves others no room to ask.
+const APPROVALS_OF_ONE_MAX: usize = 10;
 
 /// Approves what another has asked for.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -78,7 +80,7 @@ impl State<'_> {
         if !self.charter().needs_approval || !is_grave(command) {
             return Ok(true);
         }
-        let (mut waiting, mut found) = (0, None);
+        let (mut waiting, mut his, mut found) = (0, 0, None);
         for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::APPROVAL), usize::MAX))? {
             let row: Approval = decode(&bytes);
             if Timestamp::from(row.expires) <= self.at {
@@ -86,6 +88,7 @@ impl State<'_> {
                 continue;
             }
             waiting += 1;
+            his += usize::from(row.by == by && row.approved_by.is_empty());
             if (&*row.by, &*row.verb, &*row.on, &*row.detail) == (by, verb, on, detail) {
                 found = Some((key, row));
             }
@@ -95,7 +98,7 @@ impl State<'_> {
                 self.tx.remove(key)?;
                 return Ok(true);
             }
-            None if waiting < APPROVALS_MAX => {
+            None if waiting < APPROVALS_MAX && his < APPROVALS_OF_ONE_MAX => {
                 self.meta.approvals += 1;
                 let row = Approval {
                     number: self.meta.approvals,

@@ -19,6 +19,8 @@ use crate::time::Timestamp;
 
 /// Bytes of what a deed is about, and of its details.
 const TEXT_BYTES_MAX: usize = 4_096;
+/// Bytes in which a command is told: twice what the longest list of task hubs takes.
+const DETAIL_BYTES_MAX: usize = 8 << 10;
 
 /// A command with the name of who gave it: it is written down.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -144,7 +146,11 @@ impl State<'_> {
     /// Carries a command out and writes down who gave it.
     pub(super) fn audited(&mut self, audited: &Audited) -> Loaded<Reply> {
         let Some(command) = &audited.command else { return Ok(Reply::Refused(Refusal::Invalid)) };
-        let Some((verb, on, mut detail)) = deed(command).filter(|_| is_node_name(&audited.by)) else {
+        // What is refused is written down too, for good.
+        let fits = |(_, on, detail): &(String, String, String)| {
+            is_node_name(&audited.by) && on.len() <= TEXT_BYTES_MAX && detail.len() <= DETAIL_BYTES_MAX
+        };
+        let Some((verb, on, mut detail)) = deed(command).filter(fits) else {
             return Ok(Reply::Refused(Refusal::Invalid));
         };
         let reply = if let Command::Approve(approve) = command {

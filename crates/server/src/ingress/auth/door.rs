@@ -5,6 +5,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use engine::catalog::CredentialView;
@@ -24,6 +25,9 @@ use crate::partition::clock::timestamp;
 
 /// How long a connection may take until it is encrypted and says something.
 pub const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+/// So many times as long it may stay without a proof, to ask for health: longer than one that makes no call
+/// takes to be closed in order.
+const UNPROVED_STAY: u32 = 7;
 
 /// See the file's header.
 #[derive(Debug, Clone)]
@@ -68,7 +72,10 @@ impl Porter {
         let stream = tokio::time::timeout(self.patience, encrypting).await.ok()?.ok()?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let certificate = certificate.map(|certificate| certificate.clone().into_owned());
-        Some((stream, Arc::new(Visitor { porter: self, address, certificate })))
+        Some((
+            stream,
+            Arc::new(Visitor { porter: self, address, certificate, has_proved: AtomicBool::new(false) }),
+        ))
     }
 
     fn now(&self) -> Timestamp {
@@ -82,6 +89,7 @@ pub struct Visitor {
     pub(super) porter: Arc<Porter>,
     pub(super) address: IpAddr,
     pub(super) certificate: Option<CertificateDer<'static>>,
+    has_proved: AtomicBool,
 }
 
 impl Visitor {
@@ -91,6 +99,7 @@ impl Visitor {
         headers: &HeaderMap,
     ) -> Result<Arc<CredentialView>, Unproved> {
         let found = self.look(headers);
+        self.has_proved.fetch_or(found.is_ok(), Ordering::Relaxed);
         if matches!(found, Err(Unproved::Missing | Unproved::Unknown | Unproved::Expired)) {
             let wait = self.porter.failures.note(self.address, self.porter.clock.monotonic());
             tokio::time::sleep(wait).await;
@@ -98,7 +107,8 @@ impl Visitor {
         found
     }
 
-    fn look(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, Unproved> {
+    /// The same at once, for who has been let in before.
+    pub(in crate::ingress) fn look(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, Unproved> {
         let Porter { access, .. } = &*self.porter;
         match (headers.get(header::AUTHORIZATION), &self.certificate) {
             (Some(said), _) => {
@@ -111,6 +121,16 @@ impl Visitor {
             }
             (None, Some(certificate)) => access.by_certificate(certificate, self.porter.now()),
             (None, None) => Err(Unproved::Missing),
+        }
+    }
+
+    /// Serves his connection, but not for long unless he proves who he is: it takes the place of another.
+    pub(crate) async fn stay(&self, connection: impl Future<Output = ()>) {
+        let mut connection = std::pin::pin!(connection);
+        let has_ended =
+            tokio::time::timeout(UNPROVED_STAY * self.porter.patience, &mut connection).await.is_ok();
+        if !has_ended && self.has_proved.load(Ordering::Relaxed) {
+            connection.await;
         }
     }
 

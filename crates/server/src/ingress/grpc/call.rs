@@ -9,14 +9,18 @@ use engine::catalog;
 use engine::id::{EntityId, InstanceId};
 use engine::partition::command::{Command, RequestId};
 use engine::partition::effect::Reply;
+use hyper::body::Incoming;
+use prost::Message;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::rpc::Rpc;
 use super::server::Shared;
+use super::unary;
 use super::workers::Latest;
 use super::{check, status};
 use crate::hex;
+use crate::ingress::auth::access::Unproved;
 use crate::ingress::auth::door::Visitor;
 use crate::ingress::auth::{Action, Principal, Resource, authorize};
 use crate::ingress::request_id;
@@ -63,14 +67,27 @@ impl Call {
         Ok(call)
     }
 
-    /// Returns once the caller may not be here any more: for what lasts longer than a call.
-    pub(super) fn until_over(&self) -> impl Future<Output = ()> + Send + 'static {
+    /// Its message. That may take as long as the caller likes, so he has to be known afterwards too.
+    pub(super) async fn read<In: Message + Default>(&self, body: Incoming) -> Result<In, Status> {
+        let message = unary::read(body, &self.shared.options).await?;
+        self.is_still_known().map(|()| message)
+    }
+
+    /// Whether the proof that the call began with lets its caller in even now.
+    pub(super) fn is_still_known(&self) -> Result<(), Status> {
+        let Some(visitor) = &self.visitor else { return Ok(()) };
+        visitor.look(self.metadata.as_ref()).map(drop).map_err(status::unproved)
+    }
+
+    /// Returns once the caller may not be here any more, with what he is told: for what may last long.
+    pub(super) fn until_over(&self) -> impl Future<Output = Status> + Send + 'static {
         let (visitor, principal) = (self.visitor.clone(), self.principal.clone());
         async move {
             match (visitor, principal) {
-                (Some(visitor), Principal::Known(credential)) => visitor.until_over(&credential).await,
+                (Some(visitor), Principal::Known(known)) => Box::pin(visitor.until_over(&known)).await,
                 _ => std::future::pending().await,
             }
+            status::unproved(Unproved::Unknown)
         }
     }
 

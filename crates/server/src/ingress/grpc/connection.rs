@@ -73,8 +73,8 @@ async fn admit(stream: TcpStream, _permit: OwnedSemaphorePermit, mut service: Ta
         Door::Proof(porter) => {
             Box::pin(async move {
                 let Some((stream, visitor)) = porter.receive(stream).await else { return };
-                service.visitor = Some(visitor);
-                connection(stream, service).await;
+                service.visitor = Some(Arc::clone(&visitor));
+                visitor.stay(connection(stream, service)).await;
             })
             .await;
         }

@@ -21,6 +21,7 @@ use super::call::Call;
 use super::server::{Phase, Shared};
 use super::{check, convert, status};
 use crate::config::IdReusePolicy;
+use crate::node::HubError;
 use crate::observe::codes;
 use crate::partition::messages::Unavailable;
 use crate::partition::watch::Until;
@@ -183,8 +184,12 @@ async fn wait(
             Err(Unavailable::NotLeading | Unavailable::Unknown) => true,
             Err(error) => return Err(status::unavailable(&error)),
         };
+        if call.shared.node.open_hub_of(hub.id()).is_none() {
+            return Err(status::hub(&HubError::NotFound(hub.name().to_owned())));
+        }
         tokio::select! {
             biased;
+            status = call.until_over() => return Err(status),
             () = watch.changed() => {}
             // Its leader may only have been slow, and an instance that has ended changes no more.
             () = async { tokio::time::sleep(READ_AGAIN).await }, if is_unread => {}

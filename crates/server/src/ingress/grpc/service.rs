@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Request as HttpRequest, header};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use prost::Message;
 use tokio_stream::Stream;
@@ -33,6 +34,7 @@ use crate::ingress::auth::door::Visitor;
 const PREFIX: &str = "/TaskHubSidecarService/";
 /// Balancers ask this, and prove nothing.
 const HEALTH: &str = "/grpc.health.v1.Health/";
+const HEALTH_BYTES_MAX: usize = 512;
 
 type Answer = Pin<Box<dyn Future<Output = Result<http::Response<AnswerBody>, Infallible>> + Send>>;
 
@@ -61,16 +63,33 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
         match path.strip_prefix(PREFIX).map(Rpc::parse) {
             Some(Some(rpc)) => route(self.caller(rpc, request)),
             Some(None) => Box::pin(ready(Ok(Status::unimplemented("there is no such call").into_http()))),
-            None if path.starts_with(HEALTH) || self.visitor.is_none() => {
-                let answer = tonic::codegen::Service::call(&mut self.others.clone(), request.map(Body::new));
-                Box::pin(async move { answer.await.map(|answer| answer.map(AnswerBody::Other)) })
-            }
+            None if path.starts_with(HEALTH) => Box::pin(self.clone().health(request)),
+            None if self.visitor.is_none() => Box::pin(self.clone().other(request.map(Body::new))),
             None => Box::pin(ready(Ok(Status::permission_denied("ask at a loopback address").into_http()))),
         }
     }
 }
 
 impl TaskHubService {
+    /// Anybody may ask, so nobody may leave more than a name lying here, nor that for long.
+    async fn health(self, request: HttpRequest<Incoming>) -> Result<http::Response<AnswerBody>, Infallible> {
+        let (head, body) = request.into_parts();
+        let whole =
+            unary::in_time(Limited::new(body, HEALTH_BYTES_MAX).collect(), &self.shared.options).await;
+        match whole {
+            Ok(Ok(whole)) => {
+                self.other(HttpRequest::from_parts(head, Body::new(Full::new(whole.to_bytes())))).await
+            }
+            Ok(Err(_)) => Ok(Status::out_of_range("that is no name of a service").into_http()),
+            Err(late) => Ok(late.into_http()),
+        }
+    }
+
+    async fn other(mut self, request: HttpRequest<Body>) -> Result<http::Response<AnswerBody>, Infallible> {
+        let answer = tonic::codegen::Service::call(&mut self.others, request).await;
+        answer.map(|answer| answer.map(AnswerBody::Other))
+    }
+
     fn caller(&self, rpc: Rpc, request: HttpRequest<Incoming>) -> Caller {
         let (shared, latest) = (Arc::clone(&self.shared), Arc::clone(&self.latest));
         let asker = Asker { shared, rpc, visitor: self.visitor.clone(), latest };
@@ -133,7 +152,7 @@ impl Caller {
             // Pinned, because each hand that a future goes through keeps room for a copy of it.
             let answered = pin!(async {
                 let call = Call::begin(asker, metadata).await?;
-                let message = unary::read(body, &call.shared.options).await?;
+                let message = call.read(body).await?;
                 // In boxes: most calls ask the leader, and do not carry these around.
                 if let Some(wish) = call.wish()? {
                     let answered = queued::answered(wish, handler(call, message));
@@ -175,7 +194,7 @@ impl Caller {
             // As for one answer: nothing is read of who may not ask, and nobody keeps half a message here.
             let begun = async {
                 let call = Call::begin(asker, metadata).await?;
-                let message = unary::read(body, &call.shared.options).await?;
+                let message = call.read(body).await?;
                 handler(call, message).await
             };
             let answer = begun.await.map_or_else(Status::into_http, |items| {

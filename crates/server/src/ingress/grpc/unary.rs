@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures_util::TryFutureExt as _;
 use http::{HeaderMap, HeaderValue, Response, header};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, Incoming};
@@ -24,9 +25,7 @@ const PREFIX_BYTES: usize = 5;
 /// The one message of a request.
 pub(super) async fn read<In: Message + Default>(mut body: Incoming, options: &Options) -> Result<In, Status> {
     let mut gathered = Gathered::default();
-    let late =
-        |_| status::coded(&codes::MESSAGE_MISSING, Code::DeadlineExceeded, "the call's message did not come");
-    while let Some(frame) = tokio::time::timeout(options.message_wait, body.frame()).await.map_err(late)? {
+    while let Some(frame) = in_time(body.frame(), options).await? {
         let frame = frame.map_err(|error| Status::unavailable(format!("the request broke off: {error}")))?;
         if let Ok(data) = frame.into_data() {
             gathered.add(data);
@@ -35,6 +34,16 @@ pub(super) async fn read<In: Message + Default>(mut body: Incoming, options: &Op
     }
     In::decode(gathered.message()?.as_ref())
         .map_err(|error| Status::internal(format!("decode the request: {error}")))
+}
+
+/// What is awaited of a caller, unless he stands still for too long.
+pub(super) fn in_time<T>(
+    awaited: impl Future<Output = T>,
+    options: &Options,
+) -> impl Future<Output = Result<T, Status>> {
+    let late =
+        |_| status::coded(&codes::MESSAGE_MISSING, Code::DeadlineExceeded, "the call's message did not come");
+    tokio::time::timeout(options.message_wait, awaited).map_err(late)
 }
 
 /// What has arrived of a body. Invariant: `rest` is empty or holds everything.

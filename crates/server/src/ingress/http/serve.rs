@@ -65,11 +65,11 @@ async fn admit(
         Door::Open => connection(stream, router, closed).await,
         Door::Proof(porter) => {
             if let Some((stream, visitor)) = porter.receive(stream).await {
-                let router = service_fn(move |mut request: http::Request<Incoming>| {
+                let router = service_fn(|mut request: http::Request<Incoming>| {
                     request.extensions_mut().insert(Arc::clone(&visitor));
                     router.call(request)
                 });
-                connection(stream, router, closed).await;
+                visitor.stay(connection(stream, router, closed)).await;
             }
         }
     }

@@ -310,10 +310,29 @@ async fn ten_thousand_calls_whose_message_never_comes_are_ended_and_hold_up_nobo
     for path in ["/TaskHubSidecarService/StartInstance", "/TaskHubSidecarService/GetWorkItems"] {
         (0..5_000).for_each(|_| drop(silent.spawn(half_open(bench.channel.clone(), path))));
     }
+    silent.spawn(half_open(bench.channel.clone(), "/grpc.health.v1.Health/Check"));
     bench.start("a", "n").await;
     while let Some(refused) = silent.join_next().await {
         let refused = refused.expect("no panic");
         assert_eq!((refused.code(), code_of(&refused)), (Code::DeadlineExceeded, "OL-2034"));
     }
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_ends_with_its_hub() {
+    let bench = Bench::new().await;
+    bench.start("a", "n").await;
+    let (mut client, mut waits) = (bench.client.clone(), bench.client.clone());
+    let get = proto::GetInstanceRequest { instance_id: "a".into(), get_inputs_and_outputs: false };
+    let waiting = tokio::spawn(async move { waits.wait_for_instance_completion(get).await });
+    let hub = bench.node.hub("default").await.expect("it is there");
+    while hub.watchers().count() == 0 {
+        tokio::task::yield_now().await;
+    }
+    client.delete_task_hub(proto::DeleteTaskHubRequest {}).await.expect("deleted");
+    let ended =
+        tokio::time::timeout(Duration::from_secs(30), waiting).await.expect("it ends").expect("no panic");
+    assert_eq!(ended.expect_err("there is no such hub").code(), Code::NotFound);
     bench.stop().await;
 }

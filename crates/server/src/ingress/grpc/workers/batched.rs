@@ -26,6 +26,7 @@ use super::{answers, batch};
 use crate::ingress::grpc::call::Call;
 use crate::ingress::grpc::server::Shared;
 use crate::ingress::grpc::status;
+use crate::ingress::grpc::unary;
 use crate::node::Hub;
 use crate::observe::codes;
 
@@ -43,7 +44,8 @@ pub(in crate::ingress::grpc) async fn work(
     call: Call,
     mut incoming: Streaming<FromWorker>,
 ) -> Result<Work, Status> {
-    let first = incoming.message().await?;
+    let first = unary::in_time(incoming.message(), &call.shared.options).await??;
+    call.is_still_known()?;
     let Some((opening, keeps)) = first.and_then(|first| Some((first.opening?, first.keeps))) else {
         return Err(status::invalid(&codes::METADATA_INVALID, "a worker's first message is its opening"));
     };

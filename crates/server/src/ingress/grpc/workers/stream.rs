@@ -19,7 +19,6 @@ use super::dotnet;
 use super::strangers::{self, Guest};
 use super::tokenless::Tokenless;
 use crate::dispatch::{Filter, Names, Past, PerKind, Worker};
-use crate::ingress::auth::access::Unproved;
 use crate::ingress::grpc::call::Call;
 use crate::ingress::grpc::server::{Phase, Shared};
 use crate::ingress::grpc::status;
@@ -82,7 +81,7 @@ pub(super) async fn open(
             tokio::select! {
                 biased;
                 () = shared.reached(Phase::Draining) => Shared::stopping(),
-                () = over => status::unproved(Unproved::Unknown),
+                status = over => status,
             }
         }),
         ended: false,

@@ -5,6 +5,7 @@
 //! mistyped date for none, a purge would remove too much.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
@@ -19,6 +20,7 @@ use super::super::extract::{is_json, parse_id, parse_name, path_values, read};
 use super::super::problem::Problem;
 use super::Refused;
 use super::payload::quoted;
+use crate::ingress::auth::door::Visitor;
 use crate::observe::{codes, rfc3339};
 
 /// The task hub of a call that names none, as in gRPC.
@@ -31,6 +33,8 @@ pub(super) struct Call {
     query: Vec<(String, String)>,
     pub(super) uri: Uri,
     pub(super) headers: HeaderMap,
+    /// It came to a listener that encrypts.
+    is_encrypted: bool,
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for Call {
@@ -40,7 +44,14 @@ impl<S: Send + Sync> FromRequestParts<S> for Call {
         let query = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri)
             .map_err(|error| Problem::new(&codes::PARAMETER_INVALID, error.body_text()))?;
         let path = path_values(parts, state).await?;
-        Ok(Self { path, query: query.0, uri: parts.uri.clone(), headers: parts.headers.clone() })
+        let is_encrypted = parts.extensions.get::<Arc<Visitor>>().is_some();
+        Ok(Self {
+            path,
+            query: query.0,
+            uri: parts.uri.clone(),
+            headers: parts.headers.clone(),
+            is_encrypted,
+        })
     }
 }
 
@@ -120,7 +131,7 @@ impl Call {
     pub(super) fn origin(&self) -> String {
         let header = |name: header::HeaderName| self.headers.get(name).and_then(|value| value.to_str().ok());
         let secure = header(header::HeaderName::from_static("x-forwarded-proto")) == Some("https");
-        let scheme = if secure { "https" } else { "http" };
+        let scheme = if secure || self.is_encrypted { "https" } else { "http" };
         format!("{scheme}://{}", header(header::HOST).unwrap_or("localhost"))
     }
 }

@@ -118,7 +118,18 @@ async fn create(
         detail += &format!(", lease {}", told(lease));
     }
     let alone = (hub.replicas_target == 1).then(|| "one replica: it stops with its node".to_owned());
-    Ok(step(("create-hub", name), detail, alone, Command::CreateHub(hub)))
+    let is_opened = hub.policy.as_ref().is_some_and(|policy| policy.ownership() == Ownership::EverySite);
+    let step = step(("create-hub", name), detail, alone, Command::CreateHub(hub));
+    Ok(if is_opened { to_every_site(name, step) } else { step })
+}
+
+/// A step that lets every site work is dangerous, and may need a second person.
+fn to_every_site(hub: &str, (mut change, mut commands): Step) -> Step {
+    let danger = "workers of every site get its work: nothing keeps them apart";
+    change.danger =
+        Some(change.danger.map_or_else(|| danger.to_owned(), |other| format!("{other}; {danger}")));
+    commands.insert(0, Command::NoteDeed(deed("let-every-site-work", hub, "")));
+    (change, commands)
 }
 
 /// A hub keeps for all its life what it was created with.
@@ -150,13 +161,9 @@ async fn plan_lease(
     }
     let is_opened =
         policy.ownership() == Ownership::EverySite && lease.policy.ownership() != Ownership::EverySite;
-    let danger = is_opened.then(|| "workers of every site get its work: nothing keeps them apart".to_owned());
     let set = Command::SetLeasePolicy(SetLeasePolicy { hub: lease.hub, version: lease.version, policy });
-    let (change, mut commands) = step(("set-lease-policy", hub), told(wanted), danger, set);
-    if is_opened {
-        commands.insert(0, Command::NoteDeed(deed("let-every-site-work", hub, "")));
-    }
-    Ok(Some((change, commands)))
+    let step = step(("set-lease-policy", hub), told(wanted), None, set);
+    Ok(Some(if is_opened { to_every_site(hub, step) } else { step }))
 }
 
 /// What is to hold of a lease. A file says lists as a whole and times as such: it is to mean the same tomorrow.
