@@ -104,7 +104,7 @@ impl Layout {
         self.lags.get(&group)?.get(&replica).copied()
     }
 
-    /// Where the partitions of a new hub begin, each chosen with those before in mind; empty: all on the only node.
+    /// Where the partitions of a new hub begin, each chosen with those before in mind; empty: all on the first node.
     pub(super) fn first_placements(
         &self,
         partitions: u32,
@@ -112,7 +112,10 @@ impl Layout {
     ) -> Result<Vec<Placed>, NotPlaced> {
         let (nodes, wish) = (&self.nodes, wanted.wish());
         if nodes.len() <= 1 && (wish.survive == Survive::Host || wish.one_domain_is_fine) {
-            return Ok(Vec::new());
+            let other = nodes.iter().filter(|only| only.id != NodeId(1));
+            return Ok(other
+                .flat_map(|only| (0..partitions).map(|_| Placed { nodes: vec![only.id.0] }))
+                .collect());
         }
         if nodes.is_empty() {
             let (level, like) = (Level::of(wish.survive), "this node".to_owned());
@@ -129,8 +132,17 @@ impl Layout {
             *loads.entry(NodeId(*node)).or_default() += 1;
         }
         let only = placement::place_beside_catalog(nodes, &self.placements, wish);
+        let is_heard = |node: NodeId| !self.absent.is_silent(node);
+        let heard: Vec<NodeView> = nodes.iter().filter(|node| is_heard(node.id)).cloned().collect();
+        // Only a leader changes a group, so one that begins without a majority stays so.
+        let has_majority = |on: &[NodeId]| on.iter().filter(|node| is_heard(**node)).count() > on.len() / 2;
         for _ in 0..partitions {
-            let chosen = placement::place(nodes, &loads, wish, &[])?.nodes;
+            let of_all = placement::place(nodes, &loads, wish, &[])?.nodes;
+            let chosen = match placement::place(&heard, &loads, wish, &[]) {
+                Ok(of_heard) => of_heard.nodes,
+                Err(_) if has_majority(only.as_ref().map_or(&of_all[..], std::slice::from_ref)) => of_all,
+                Err(why) => return Err(why),
+            };
             let chosen = only.map_or(chosen, |only| vec![only]);
             chosen.iter().for_each(|node| *loads.entry(*node).or_default() += 1);
             placed.push(Placed { nodes: chosen.into_iter().map(|node| node.0).collect() });
@@ -260,13 +272,13 @@ impl Node {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use engine::catalog::NodeState;
     use engine::time::Timestamp;
 
     use super::*;
 
-    fn node(id: u64) -> NodeView {
+    pub(in crate::node) fn node(id: u64) -> NodeView {
         NodeView {
             id: NodeId(id),
             name: format!("n{id}"),
@@ -295,6 +307,29 @@ mod tests {
             partition.nodes.iter().for_each(|id| *held.entry(*id).or_default() += 1);
         }
         assert_eq!(held.into_values().collect::<Vec<u32>>(), [2; 6]);
+    }
+
+    #[test]
+    fn a_new_hub_gets_nothing_on_silent_nodes_unless_it_needs_them_and_begins_without() {
+        let placed = |all: u64, silent: &[u64], min: Option<u32>| {
+            let absence = placement::Absence { since: Duration::ZERO, replaced_at: None };
+            let nodes = silent.iter().map(|id| (NodeId(*id), absence)).collect();
+            let absent = Absent { at: Duration::ZERO, nodes };
+            let layout = Layout { nodes: (1..=all).map(node).collect(), absent, ..Layout::default() };
+            let placed = layout.first_placements(1, &ReplicasWanted { min, ..ReplicasWanted::default() });
+            placed.ok().map(|mut placed| placed.remove(0).nodes)
+        };
+        assert_eq!(placed(5, &[1, 2], None), Some(vec![3, 4, 5]));
+        assert_eq!(placed(3, &[1], None), Some(vec![2, 3]));
+        assert_eq!(placed(3, &[1], Some(3)), Some(vec![1, 2, 3]));
+        assert_eq!(placed(3, &[1, 2], None), None, "nobody could lead it");
+    }
+
+    #[test]
+    fn the_last_node_takes_new_hubs_whatever_its_number() {
+        let layout = Layout { nodes: vec![node(2)], ..Layout::default() };
+        let placed = layout.first_placements(2, &ReplicasWanted::default()).unwrap();
+        assert_eq!(placed.into_iter().map(|partition| partition.nodes).collect::<Vec<_>>(), [[2], [2]]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use engine::catalog;
 use engine::catalog::placement::Move;
 use engine::id::{HubId, PartitionId};
 use replication::{Membership, ReplicaId};
-use server::node::cluster::placing::{has_settled, moves, place};
+use server::node::cluster::placing::{has_settled, is_given_up, moves, place};
 use server::partition::messages::{Question, Request};
 
 use super::{Asked, Call, group, partition_of};
@@ -64,7 +64,7 @@ impl World {
         let layout = &control.layout;
         let has_silent = |group: &(HubId, PartitionId)| {
             let replicas = || layout.placement(group.0, group.1).into_iter().flat_map(|it| &it.replicas);
-            replicas().any(|it| layout.absent.is_replaced(it.node))
+            replicas().any(|it| is_given_up(layout, it.node))
                 && replicas().any(|it| !voters.contains(&ReplicaId(it.replica)))
         };
         let turned: Vec<_> = moves.iter().map(|step| (step.hub, step.partition)).filter(has_silent).collect();

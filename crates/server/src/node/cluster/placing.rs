@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use engine::catalog::placement::{Move, next_moves};
-use engine::catalog::{self, PlaceReplicas};
-use engine::id::{HubId, PartitionId};
+use engine::catalog::{self, NodeState, PlaceReplicas};
+use engine::id::{HubId, NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
 
 use crate::node::Node;
@@ -78,11 +78,18 @@ pub fn moves(layout: &Layout, changing: &BTreeSet<(HubId, PartitionId)>) -> Vec<
 /// way to a node that is lost, and others that came with it wait for it.
 pub fn has_settled(layout: &Layout, group: (HubId, PartitionId), members: &Membership) -> bool {
     let Some(placement) = layout.placement(group.0, group.1) else { return false };
-    if placement.replicas.iter().any(|replica| layout.absent.is_replaced(replica.node)) {
+    if placement.replicas.iter().any(|placed| is_given_up(layout, placed.node)) {
         return !members.is_joint();
     }
     let wanted = placement.replicas.iter().map(|replica| ReplicaId(replica.replica));
     *members == Membership::of_voters(wanted)
+}
+
+/// Whether a node counts as lost: it is silent for too long, or silent and drained. Where half of all nodes are
+/// silent none is replaced, unless a person says so in this way.
+pub fn is_given_up(layout: &Layout, node: NodeId) -> bool {
+    let is_drained = layout.node(node).is_some_and(|node| node.state == NodeState::Draining);
+    layout.absent.is_replaced(node) || (is_drained && layout.absent.is_silent(node))
 }
 
 /// Whether a damaged replica of a group with these members can be given up. Another change comes to its end first, if
@@ -107,10 +114,10 @@ mod tests {
     use std::time::Duration;
 
     use engine::catalog::placement::{Absence, Absent};
-    use engine::catalog::{PlacementView, ReplicaView};
-    use engine::id::NodeId;
+    use engine::catalog::{NodeView, PlacementView, ReplicaView};
 
     use super::*;
+    use crate::node::layout::tests::node;
 
     const GROUP: (HubId, PartitionId) = (HubId(1), PartitionId(0));
 
@@ -145,6 +152,17 @@ mod tests {
         assert!(!can_go(&layout, GROUP, &members, 2), "the fourth is to become one first");
         let joint = Membership { outgoing: members.voters.clone(), ..members };
         assert!(!can_go(&layout, GROUP, &joint, 4), "a change is under way");
+    }
+
+    #[test]
+    fn a_move_to_a_silent_node_is_given_up_by_draining_that() {
+        let (mut layout, members) = group(&[1, 2, 3], &[4], &[]);
+        layout.nodes = vec![NodeView { state: NodeState::Draining, ..node(4) }];
+        assert!(!has_settled(&layout, GROUP, &members), "it gets there, and moves on then");
+        layout.absent.nodes.insert(NodeId(4), Absence { since: Duration::ZERO, replaced_at: None });
+        assert!(has_settled(&layout, GROUP, &members));
+        layout.nodes = vec![node(4)];
+        assert!(!has_settled(&layout, GROUP, &members), "it may come back");
     }
 
     #[test]

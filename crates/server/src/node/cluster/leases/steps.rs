@@ -53,7 +53,7 @@ pub struct Watch {
     leaders: Leaders,
     /// Moves that this node carries on, by their epoch, and since when.
     carried: BTreeMap<HubId, (u64, Duration)>,
-    /// Hubs whose site is gone while no other can or may have them, and since when.
+    /// Hubs whose site is gone, or that to which they go, while no other can or may have them, and since when.
     heirless: BTreeMap<HubId, Duration>,
 }
 
@@ -161,9 +161,11 @@ impl Watch {
         let led = if has_waited { Led::Some } else { Led::All };
         let heir = |from: &str| known.heir(from, &lease.policy, led);
         let step = next_step(lease, at, is_gone, heir);
-        if step != (Step::Note { is_gone: true }) {
+        let stays = step == Step::Note { is_gone: true };
+        let goes_nowhere = step == Step::Carry && lease.moving.as_ref().is_some_and(|it| is_gone(&it.to));
+        if !stays && !goes_nowhere {
             self.heirless.remove(&known.hub);
-        } else if *self.heirless.entry(known.hub).or_insert(now) + HEIR_WAIT > now {
+        } else if *self.heirless.entry(known.hub).or_insert(now) + HEIR_WAIT > now && stays {
             return Step::Rest;
         }
         match (&step, &lease.moving) {
@@ -375,6 +377,9 @@ mod tests {
         assert_eq!(step(second(5)), Step::Rest, "the other partition may still be led");
         assert_eq!(step(second(5) + HEIR_WAIT / 2), Step::Rest);
         assert_eq!(step(second(5) + HEIR_WAIT), to("east", LeaseCause::Failover));
+        let mut step = |now| next(&lease("east", Some(("west", 100))), now);
+        assert_eq!(step(second(9)), Step::Carry);
+        assert_eq!(step(second(9) + HEIR_WAIT), to("east", LeaseCause::Failover), "it was on its way there");
     }
 
     #[test]
