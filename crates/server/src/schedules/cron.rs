@@ -94,7 +94,8 @@ impl Cron {
 
     /// The first time that a clock would show what is named, were it never set.
     fn next_by_clock(&self, after: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
-        let mut at = zone.to_datetime(whole_minute_after(after)?);
+        // Not from the next minute on: clocks may jump just then.
+        let mut at = zone.to_datetime(after);
         at = at.with().second(0).subsec_nanosecond(0).build().ok()?;
         for _ in 0..STEPS_MAX {
             if !self.is_day(at.date()) {
@@ -169,7 +170,7 @@ fn field(name: &str, text: &str, min: u32, max: u32, names: &[&str]) -> Result<u
             (_, Some((from, to))) => (number(from).ok_or_else(wrong)?, number(to).ok_or_else(wrong)?),
             (one, None) => {
                 let one = number(one).ok_or_else(wrong)?;
-                (one, if step > 1 { max } else { one })
+                (one, if part.contains('/') { max } else { one })
             }
         };
         if from > to {
@@ -210,6 +211,22 @@ mod tests {
         assert_eq!(
             ticks("30 6 1,15 * 7", "UTC", "2026-11-01T06:30:00Z", 2),
             ["2026-11-08T06:30:00Z", "2026-11-15T06:30:00Z"]
+        );
+    }
+
+    #[test]
+    fn a_step_of_one_goes_on_as_any_other() {
+        assert_eq!(
+            ticks("0/1 * * * *", "UTC", "2026-11-20T10:30:00Z", 2),
+            ["2026-11-20T10:31:00Z", "2026-11-20T10:32:00Z"]
+        );
+    }
+
+    #[test]
+    fn a_tick_just_before_clocks_jump_hides_none_that_they_pass_over() {
+        assert_eq!(
+            ticks("59 1,2 * * *", "Europe/Berlin", "2026-03-29T00:00:00Z", 2),
+            ["2026-03-29T00:59:00Z", "2026-03-29T01:00:00Z"]
         );
     }
 

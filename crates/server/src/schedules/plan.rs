@@ -23,8 +23,8 @@ pub const MADE_UP_MAX: usize = 1_000;
 pub enum Previous {
     /// It does.
     Open,
-    /// It has ended, or there was none.
-    Over,
+    /// It has ended then; at [`Timestamp::ZERO`] where there was none, or nobody knows when.
+    Ended(Timestamp),
 }
 
 /// The first tick after a time; `None`: there is none any more.
@@ -65,10 +65,15 @@ fn every_after(start: Option<Timestamp>, every: u64, after: Timestamp) -> Option
 pub fn fire(view: &ScheduleView, previous: Previous, now: Timestamp) -> Option<FireSchedule> {
     let first = view.next.filter(|tick| *tick <= now)?;
     let overlap = Overlap::try_from(view.spec.overlap).unwrap_or(Overlap::Skip);
-    if (overlap, previous) == (Overlap::Wait, Previous::Open) {
-        return None;
-    }
-    let (run, mut skipped, next) = choose(&view.spec, first, now);
+    // What is made up for comes one after the other.
+    let is_made_up = view.spec.catch_up == i32::from(CatchUp::All) && view.behind_at >= Some(first);
+    let waits = overlap == Overlap::Wait || (overlap == Overlap::Skip && is_made_up);
+    let (run, mut skipped, next) = match previous {
+        _ if view.is_next_unknown() => (None, 0, next_after(&view.spec, first)),
+        Previous::Open if waits => return None,
+        Previous::Ended(at) if waits => choose(&view.spec, (first, at), now),
+        Previous::Open | Previous::Ended(_) => choose(&view.spec, (first, Timestamp::ZERO), now),
+    };
     let is_held = overlap == Overlap::Skip && previous == Previous::Open;
     skipped += u32::from(is_held && run.is_some());
     let run = run.filter(|_| !is_held).map(|tick| run_of(&view.name, tick));
@@ -107,8 +112,12 @@ fn next_due(spec: &Spec, after: Timestamp, now: Timestamp) -> Option<Timestamp> 
     next_after(spec, after).filter(|next| *next <= now)
 }
 
-/// Which tick to run, how many to pass over, and the next.
-fn choose(spec: &Spec, first: Timestamp, now: Timestamp) -> (Option<Timestamp>, u32, Option<Timestamp>) {
+/// Which tick to run, how many to pass over, and the next. The last one that waited for a run is due when that `ended`.
+fn choose(
+    spec: &Spec,
+    (first, ended): (Timestamp, Timestamp),
+    now: Timestamp,
+) -> (Option<Timestamp>, u32, Option<Timestamp>) {
     let is_missed = |tick: Timestamp| tick.plus(Duration::from_secs(spec.grace)) < now;
     let catch_up = CatchUp::try_from(spec.catch_up).unwrap_or(CatchUp::Skip);
     let mut ahead = if catch_up == CatchUp::All { too_far_ahead(spec, first, now) } else { None };
@@ -119,7 +128,7 @@ fn choose(spec: &Spec, first: Timestamp, now: Timestamp) -> (Option<Timestamp>, 
         let runs = match catch_up {
             CatchUp::All => ahead.is_none(),
             CatchUp::One => !later_is_due,
-            CatchUp::Skip => !is_missed(tick),
+            CatchUp::Skip => !is_missed(if later_is_due { tick } else { tick.max(ended) }),
         };
         match next {
             _ if runs => return (Some(tick), skipped, next),
@@ -150,6 +159,8 @@ pub fn instance_id(name: &str, tick: Timestamp) -> String {
 mod tests {
     use super::*;
 
+    const OVER: Previous = Previous::Ended(Timestamp::ZERO);
+
     fn view(catch_up: CatchUp, overlap: Overlap, next: i64) -> ScheduleView {
         let spec = Spec {
             every: Some(60),
@@ -166,6 +177,7 @@ mod tests {
             next: Some(at(next)),
             last: None,
             fired: None,
+            behind_at: None,
             last_instance: String::new(),
             started: 0,
             skipped: 0,
@@ -188,26 +200,26 @@ mod tests {
     #[test]
     fn a_tick_that_has_not_come_is_left_alone() {
         let view = view(CatchUp::All, Overlap::Allow, 120);
-        assert_eq!(planned(&view, Previous::Over, 119), None);
-        assert_eq!(planned(&view, Previous::Over, 120), Some((Some(120), 0, Some(180))));
+        assert_eq!(planned(&view, OVER, 119), None);
+        assert_eq!(planned(&view, OVER, 120), Some((Some(120), 0, Some(180))));
     }
 
     #[test]
     fn missed_ticks_are_passed_over_run_once_or_all_run() {
-        let missed = |catch_up| planned(&view(catch_up, Overlap::Allow, 60), Previous::Over, 300);
+        let missed = |catch_up| planned(&view(catch_up, Overlap::Allow, 60), OVER, 300);
         assert_eq!(missed(CatchUp::All), Some((Some(60), 0, Some(120))));
         assert_eq!(missed(CatchUp::One), Some((Some(300), 4, Some(360))));
         assert_eq!(missed(CatchUp::Skip), Some((Some(300), 4, Some(360))));
-        let late = planned(&view(CatchUp::Skip, Overlap::Allow, 60), Previous::Over, 350);
+        let late = planned(&view(CatchUp::Skip, Overlap::Allow, 60), OVER, 350);
         assert_eq!(late, Some((None, 5, Some(360))), "the last one is missed too");
-        let late = planned(&view(CatchUp::One, Overlap::Allow, 60), Previous::Over, 350);
+        let late = planned(&view(CatchUp::One, Overlap::Allow, 60), OVER, 350);
         assert_eq!(late, Some((Some(300), 4, Some(360))));
     }
 
     /// How many ticks are run and how many are given up, until none is due any more.
     fn made_up(mut view: ScheduleView, now: i64) -> (usize, u64) {
         let (mut runs, mut given_up) = (0, 0);
-        while let Some(command) = fire(&view, Previous::Over, at(now)) {
+        while let Some(command) = fire(&view, OVER, at(now)) {
             assert_eq!(gives_up(&view.spec, &command), command.skipped > 0);
             runs += usize::from(command.run.is_some());
             given_up += u64::from(command.skipped);
@@ -234,6 +246,31 @@ mod tests {
         assert_eq!(held(Overlap::Allow), Some((Some(60), 0, Some(120))));
         assert_eq!(held(Overlap::Skip), Some((None, 1, Some(120))));
         assert_eq!(held(Overlap::Wait), None);
+    }
+
+    #[test]
+    fn a_tick_that_waited_for_a_run_is_not_missed_by_that() {
+        let waited =
+            |ended, now| planned(&view(CatchUp::Skip, Overlap::Wait, 60), Previous::Ended(at(ended)), now);
+        assert_eq!(waited(110, 111), Some((Some(60), 0, Some(120))));
+        assert_eq!(waited(230, 231), Some((Some(180), 2, Some(240))), "the last one alone");
+        assert_eq!(waited(65, 111), Some((None, 1, Some(120))), "nobody was there when it ended");
+    }
+
+    #[test]
+    fn ticks_that_are_made_up_for_wait_for_each_other() {
+        let view = ScheduleView { behind_at: Some(at(300)), ..view(CatchUp::All, Overlap::Skip, 120) };
+        assert_eq!(planned(&view, Previous::Open, 300), None);
+        assert_eq!(planned(&view, OVER, 310), Some((Some(120), 0, Some(180))));
+        let later = ScheduleView { next: Some(at(360)), ..view };
+        assert_eq!(planned(&later, Previous::Open, 500), Some((None, 1, Some(420))), "it came while one ran");
+    }
+
+    #[test]
+    fn after_a_change_that_met_a_tick_the_next_one_is_found() {
+        let mut view = view(CatchUp::One, Overlap::Wait, 60);
+        (view.last, view.next) = (Some(at(60)), Some(Timestamp::new(60, 1)));
+        assert_eq!(planned(&view, Previous::Open, 61), Some((None, 0, Some(120))));
     }
 
     #[test]

@@ -104,6 +104,26 @@ async fn schedules_that_wait_for_their_last_run_hold_up_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_by_hand_does_not_hide_that_of_a_tick() {
+    let (server, client) = server(&SimDisk::new(1)).await;
+    let beat = format!("{SCHEDULES}/beat");
+    client.call("POST", &beat, Some(json!({"orchestration": "Tick", "every": "1s"}))).await;
+    runs(&client, "beat", 1).await;
+    let (_, triggered) = client.call("POST", &format!("{beat}/trigger"), None).await;
+    runs(&client, "beat", 2).await;
+    let id = triggered["id"].as_str().expect("an id").replace(':', "%3A");
+    let (status, _) =
+        client.call("POST", &format!("/api/v1/hubs/orders/instances/{id}/terminate"), None).await;
+    assert!(status < 300, "{status}");
+    let skipped = async || client.get(&beat).await.1["skipped"].as_u64().expect("a count");
+    let before = skipped().await;
+    let two_more = async { while skipped().await < before + 2 {} };
+    tokio::time::timeout(DEADLINE, two_more).await.expect("ticks are passed over");
+    assert_eq!(runs(&client, "beat", 2).await.len(), 2);
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_schedule_is_paused_triggered_changed_and_deleted() {
     let disk = SimDisk::new(2);
     let (server, client) = server(&disk).await;

@@ -123,16 +123,22 @@ impl Ticker {
         if reply == Ok(Reply::Done) { Duration::ZERO } else { AGAIN }
     }
 
+    /// How the run of the last tick stands, and one that was started by hand since.
     async fn previous(&self, view: &ScheduleView, now: Timestamp) -> Result<Previous, Unavailable> {
-        let matters = view.spec.overlap != i32::from(Overlap::Allow);
-        let Some(id) = InstanceId::parse(&view.last_instance).ok().filter(|_| matters) else {
-            return Ok(Previous::Over);
-        };
-        let is_over = match self.hub.instance(&id, false).await? {
-            Some(run) => run.status.is_terminal(),
-            // Since it was fired, which may be long after its tick.
-            None => view.fired.is_none_or(|fired| now.since(fired) > ON_ITS_WAY),
-        };
-        Ok(if is_over { Previous::Over } else { Previous::Open })
+        let mut ended = Timestamp::ZERO;
+        if view.spec.overlap == i32::from(Overlap::Allow) {
+            return Ok(Previous::Ended(ended));
+        }
+        let of_tick = view.last.map(|tick| plan::instance_id(&view.name, tick));
+        let runs: BTreeSet<&String> = of_tick.iter().chain([&view.last_instance]).collect();
+        for id in runs.into_iter().filter_map(|id| InstanceId::parse(id).ok()) {
+            match self.hub.instance(&id, false).await? {
+                Some(run) if run.status.is_terminal() => ended = ended.max(run.completed.unwrap_or(ended)),
+                // Since it was fired, which may be long after its tick.
+                None if view.fired.is_none_or(|fired| now.since(fired) > ON_ITS_WAY) => {}
+                Some(_) | None => return Ok(Previous::Open),
+            }
+        }
+        Ok(Previous::Ended(ended))
     }
 }

@@ -138,7 +138,7 @@ impl World {
         let Some(node) = self.nodes.get_mut(life.node) else { return Ok(()) };
         node.catch_up(now);
         let wall = node.time_of_day();
-        let Some(command) = plan::fire(view, Previous::Over, wall) else {
+        let Some(command) = plan::fire(view, Previous::Ended(Timestamp::ZERO), wall) else {
             self.wake_ticker(life, partition, 50 * MS);
             return Ok(());
         };

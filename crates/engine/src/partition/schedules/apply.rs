@@ -9,6 +9,7 @@ use crate::partition::command::{MessageBody, Moment, StartDetached};
 use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::schedules::command::{Change, ChangeSchedule, FireSchedule, PutSchedule, Run};
 use crate::partition::schedules::rows::{self, DueRow, ScheduleRow};
+use crate::partition::schedules::view::just_after;
 use crate::partition::state::State;
 use crate::rows::Loaded;
 use crate::time::Timestamp;
@@ -30,7 +31,7 @@ pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
     let row = ScheduleRow {
         spec: spec.clone(),
         generation: state.id.index,
-        next: command.next.filter(|next| !is_paused && is_later(Some(*next), before.last)),
+        next: command.next.filter(|_| !is_paused).map(|next| behind(next, before.last)),
         created: before.created.or(Some(state.at.into())),
         updated: Some(state.at.into()),
         ..before
@@ -51,7 +52,7 @@ pub(crate) fn change(state: &mut State, command: &ChangeSchedule) -> Loaded<Repl
             Some(ScheduleRow { paused: Some(pause.reason.clone()), next: None, ..row })
         }
         Some(Change::Resume(resume)) if row.paused.is_some() => {
-            let next = resume.next.filter(|next| is_later(Some(*next), row.last));
+            let next = resume.next.map(|next| behind(next, row.last));
             Some(ScheduleRow { paused: None, next, ..row })
         }
         Some(Change::Delete(_)) => {
@@ -80,6 +81,10 @@ pub(crate) fn fire(state: &mut State, command: &FireSchedule) -> Loaded<Reply> {
     if let Some(run) = &command.run {
         start(state, &mut row, run, Some(run.tick))?;
         (row.last, row.fired) = (Some(run.tick), Some(state.at.into()));
+        let is_behind = command.next.is_some_and(|next| Timestamp::from(next) <= state.at);
+        if is_behind && is_later(row.last, row.behind_at) {
+            row.behind_at = row.fired;
+        }
     }
     row.skipped += u64::from(command.skipped);
     row.next = command.next;
@@ -97,6 +102,12 @@ fn is_due(command: &FireSchedule, at: Timestamp) -> bool {
     let run_is_behind = run.is_none_or(|run| run == command.tick || is_later(Some(run), Some(command.tick)));
     let latest = run.unwrap_or(command.tick);
     run_is_behind && command.next.is_none_or(|next| is_later(Some(next), Some(latest)))
+}
+
+/// The next tick that somebody has computed, unless it has been run meanwhile. Which comes after it is not known here:
+/// see [`super::ScheduleView::is_next_unknown`].
+fn behind(next: Moment, last: Option<Moment>) -> Moment {
+    last.filter(|last| !is_later(Some(next), Some(*last))).map_or(next, |last| just_after(last.into()).into())
 }
 
 fn is_later(later: Option<Moment>, than: Option<Moment>) -> bool {

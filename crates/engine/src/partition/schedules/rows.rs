@@ -39,6 +39,8 @@ pub(crate) struct ScheduleRow {
     /// The entry's time when `last` was run. Invariant: not before `last`.
     #[prost(message, optional, tag = "11")]
     pub(crate) fired: Option<Moment>,
+    #[prost(message, optional, tag = "12")]
+    pub(crate) behind_at: Option<Moment>,
 }
 
 impl Row for ScheduleRow {}

@@ -26,6 +26,8 @@ pub struct ScheduleView {
     pub last: Option<Timestamp>,
     /// When that was run, by the log's time.
     pub fired: Option<Timestamp>,
+    /// When it last began to make up for ticks: those until then were missed, later ones come while runs go on.
+    pub behind_at: Option<Timestamp>,
     /// The last instance that was started; empty where there was none.
     pub last_instance: String,
     /// Runs so far.
@@ -48,6 +50,7 @@ fn shown(tx: &Transaction, name: &str, mut row: ScheduleRow) -> Loaded<ScheduleV
         next: time(row.next),
         last: time(row.last),
         fired: time(row.fired),
+        behind_at: time(row.behind_at),
         last_instance: row.last_instance,
         started: row.started,
         skipped: row.skipped,
@@ -86,4 +89,16 @@ pub fn due(rows: &WorkingSet, limit: usize) -> Result<Vec<ScheduleView>, Needs> 
         found.extend(row.map(|row| shown(&tx, &name, row)).transpose()?);
     }
     Ok(found)
+}
+
+impl ScheduleView {
+    /// Whether `next` is no tick, but the first moment after the last: a change came as that was run. Whoever proposes
+    /// ticks finds the next one.
+    pub fn is_next_unknown(&self) -> bool {
+        self.next.is_some() && self.next == self.last.map(just_after)
+    }
+}
+
+pub(super) fn just_after(last: Timestamp) -> Timestamp {
+    last.plus(std::time::Duration::from_nanos(1))
 }

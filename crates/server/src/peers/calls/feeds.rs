@@ -26,6 +26,8 @@ pub(super) struct WireSchedule {
     last: Option<Moment>,
     #[prost(message, optional, tag = "7")]
     fired: Option<Moment>,
+    #[prost(message, optional, tag = "13")]
+    behind_at: Option<Moment>,
     #[prost(string, tag = "8")]
     last_instance: String,
     #[prost(uint64, tag = "9")]
@@ -112,6 +114,7 @@ impl From<&ScheduleView> for WireSchedule {
             next: moment(view.next),
             last: moment(view.last),
             fired: moment(view.fired),
+            behind_at: moment(view.behind_at),
             last_instance: view.last_instance.clone(),
             started: view.started,
             skipped: view.skipped,
@@ -131,6 +134,7 @@ impl From<WireSchedule> for ScheduleView {
             next: time(wire.next),
             last: time(wire.last),
             fired: time(wire.fired),
+            behind_at: time(wire.behind_at),
             last_instance: wire.last_instance,
             started: wire.started,
             skipped: wire.skipped,

@@ -142,6 +142,7 @@ fn schedule() -> ScheduleView {
         next: Some(at(1)),
         last: None,
         fired: Some(at(2)),
+        behind_at: Some(at(1)),
         last_instance: "nightly-1".to_owned(),
         started: 3,
         skipped: 4,
