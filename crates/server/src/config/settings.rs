@@ -344,6 +344,12 @@ pub const SETTINGS: &[Setting] = &[
         "Task hubs that keep lifecycle events for `GET /api/v1/hubs/{hub}/events` although nobody is subscribed; `*`: all. Hubs with a subscription (`[events.NAME]`) always do.",
     ),
     setting(
+        "events.retired",
+        Kind::Texts,
+        "",
+        "Subscriptions that are over: what waits for them and their dead letters are forgotten. One that is only left out keeps both, for a node that knows it.",
+    ),
+    setting(
         "events.keep",
         Kind::Count { min: 100, max: 10_000_000 },
         "100000",

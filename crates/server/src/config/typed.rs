@@ -216,6 +216,8 @@ impl Peers {
 pub struct Events {
     /// `events.hubs`
     pub hubs: Vec<String>,
+    /// `events.retired`
+    pub retired: Vec<String>,
     /// `events.keep`
     pub keep: u64,
     /// `events.posts_max`
@@ -232,6 +234,15 @@ impl Events {
     /// Whether a hub keeps its events although nobody may be subscribed to them.
     pub fn keeps(&self, hub: &str) -> bool {
         self.hubs.iter().any(|kept| kept == hub || kept == "*")
+    }
+
+    /// Whether these settings say what is to become of a subscription.
+    pub fn names(&self, subscription: &str) -> bool {
+        self.subscriptions
+            .iter()
+            .map(|known| &known.name)
+            .chain(&self.retired)
+            .any(|name| name == subscription)
     }
 }
 
@@ -346,6 +357,7 @@ impl Config {
             storage: read_storage(&read),
             events: Events {
                 hubs: read.texts("events.hubs"),
+                retired: read.texts("events.retired"),
                 keep: u64::from(read.count("events.keep")),
                 posts_max: usize::try_from(read.count("events.posts_max")).unwrap_or(usize::MAX),
                 timeout: read.time("events.timeout"),

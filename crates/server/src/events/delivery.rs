@@ -3,6 +3,7 @@
 //! Whoever begins to lead a partition configures its feed as the settings say, then its couriers begin.
 //! They end with the leadership, the hub or the server; what they knew is in the log. Posts of a node at once are bounded.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,9 +79,7 @@ struct Serving {
 impl Serving {
     /// Configures the partition's feed and runs its couriers, for as long as somebody lets it.
     async fn serve(self: Arc<Self>, partition: PartitionId) {
-        let names = self.subscriptions.iter().map(|known| known.name.clone()).collect();
-        let wanted = ConfigureFeed { keep: self.keep, subscriptions: names };
-        let standing = configured(&self.hub, partition, wanted).await;
+        let standing = self.configured(partition).await;
         let mut couriers = JoinSet::new();
         for subscription in &self.subscriptions {
             let upto = standing.subscriptions.iter().find(|known| known.name == subscription.name);
@@ -94,45 +93,52 @@ impl Serving {
             };
             couriers.spawn(run.go(upto));
         }
-        if partition == lease::TOLD_IN && self.keep > 0 {
+        if partition == lease::TOLD_IN && standing.keep > 0 {
             lease::tell(&self.shared.node, &self.hub, standing.lease).await;
         }
         while couriers.join_next().await.is_some() {}
         // Nothing to do until another leadership.
         std::future::pending::<()>().await;
     }
-}
 
-/// The standing of a partition's feed once it is as it should be.
-async fn configured(hub: &Hub, partition: PartitionId, wanted: ConfigureFeed) -> Standing {
-    let mut failures = 0;
-    loop {
-        match configure(hub, partition, &wanted).await {
-            Ok(standing) => return standing,
-            Err(why) => {
-                let hub = hub.name();
-                tracing::warn!(code = codes::EVENTS_WAIT.id, hub, partition = partition.0, %why, "a feed is not configured yet");
-                failures += 1;
-                tokio::time::sleep(pause_after(failures)).await;
+    /// The standing of a partition's feed once it is as it should be.
+    async fn configured(&self, partition: PartitionId) -> Standing {
+        let mut failures = 0;
+        loop {
+            match self.configure(partition).await {
+                Ok(standing) => return standing,
+                Err(why) => {
+                    let hub = self.hub.name();
+                    tracing::warn!(code = codes::EVENTS_WAIT.id, hub, partition = partition.0, %why, "a feed is not configured yet");
+                    failures += 1;
+                    tokio::time::sleep(pause_after(failures)).await;
+                }
             }
         }
     }
-}
 
-async fn configure(
-    hub: &Hub,
-    partition: PartitionId,
-    wanted: &ConfigureFeed,
-) -> Result<Standing, Unavailable> {
-    let standing = hub.feed(partition).await?;
-    let names = standing.subscriptions.iter().map(|known| &known.name);
-    let mut sorted: Vec<&String> = wanted.subscriptions.iter().collect();
-    sorted.sort();
-    if standing.keep == wanted.keep && names.eq(sorted) {
-        return Ok(standing);
+    /// A subscription that this node's settings say nothing of stays: other nodes' may, and its events wait for them.
+    async fn configure(&self, partition: PartitionId) -> Result<Standing, Unavailable> {
+        let (standing, settings) = (self.hub.feed(partition).await?, &self.shared.node.config().events);
+        let names = standing.subscriptions.iter().map(|known| &known.name);
+        let unknown: Vec<&String> = names.clone().filter(|name| !settings.names(name)).collect();
+        let mut keep = self.keep;
+        if !unknown.is_empty() {
+            let (code, hub) = (codes::SUBSCRIPTION_UNKNOWN.id, self.hub.name());
+            tracing::warn!(code, hub, partition = partition.0, subscriptions = ?unknown, "events wait for a node that knows their receiver");
+            keep = keep.max(standing.keep);
+        }
+        let wanted: BTreeSet<&String> =
+            self.subscriptions.iter().map(|known| &known.name).chain(unknown).collect();
+        // A leader before this one may have stopped in the middle of forgetting.
+        let has_leftovers = keep == 0 && standing.last >= standing.first.max(1);
+        if standing.keep == keep && names.eq(wanted.iter().copied()) && !has_leftovers {
+            return Ok(standing);
+        }
+        let wanted = ConfigureFeed { keep, subscriptions: wanted.into_iter().cloned().collect() };
+        self.hub.ask_partition(partition, Command::ConfigureFeed(wanted)).await?;
+        self.hub.feed(partition).await
     }
-    hub.ask_partition(partition, Command::ConfigureFeed(wanted.clone())).await?;
-    hub.feed(partition).await
 }
 
 /// One courier at work.
@@ -223,7 +229,9 @@ impl Run {
         let origin = self.origin();
         let subscription = &self.subscription;
         let (kind, body) = envelope::body(subscription.format, &origin, events);
-        let id = events.first().map(|event| origin.id(event)).unwrap_or_default();
+        let mut id = events.first().map(|event| origin.id(event)).unwrap_or_default();
+        // Receivers pass over an id that they know, and a repeat may have more events than the post before it.
+        id.extend(events.iter().skip(1).map(|event| format!("-{}", event.number)).next_back());
         let seconds = i64::try_from(self.shared.node.clock().wall().as_secs()).unwrap_or(i64::MAX);
         let mut headers = vec![
             ("content-type", kind.to_owned()),

@@ -72,31 +72,51 @@ async fn take(State(receiver): State<Receiver>, request: Request) -> StatusCode 
     answer
 }
 
-async fn server(disk: &SimDisk, url: &str, format: &str) -> (Server, Client) {
+async fn start(disk: &SimDisk, settings: &[(&'static str, &str)]) -> (Server, Client) {
     let loader = Loader::new(Profile::Serve)
         .flag("test", "node.data_dir", "/data")
         .flag("test", "grpc.listen", "127.0.0.1:0")
         .flag("test", "http.listen", "127.0.0.1:0")
-        .flag("test", "hubs.partitions", "2")
-        .flag("test", "runner.threads", "1")
-        .flag("test", "events.mail.hub", "orders")
-        .flag("test", "events.mail.url", url)
-        .flag("test", "events.mail.format", format)
-        .flag("test", "events.mail.secret", SECRET);
+        .flag("test", "runner.threads", "1");
+    let loader = settings.iter().fold(loader, |loader, (key, value)| loader.flag("test", key, value));
     let config = loader.load().expect("the settings are allowed").config;
     let platform =
         Platform { disk: Arc::new(disk.clone()), entropy: Arc::new(SimEntropy::new(7)), ..Platform::real() };
     let server = Server::start(config, platform).await.expect("it starts");
     let client = Client(server.http()[0]);
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
-    // Events are kept from when on the feeds are configured.
-    let configured = async {
-        while client.get(&format!("{EVENTS}/subscriptions")).await.1["subscriptions"][0]["name"] != "mail" {
+    (server, client)
+}
+
+/// Waits until the subscriptions are as wanted.
+async fn until(client: &Client, wanted: impl Fn(&Value) -> bool) {
+    let so = async {
+        while !wanted(&client.get(&format!("{EVENTS}/subscriptions")).await.1["subscriptions"]) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(DEADLINE, configured).await.expect("the feeds are configured in time");
+    tokio::time::timeout(DEADLINE, so).await.expect("they are so in time");
+}
+
+async fn server(disk: &SimDisk, url: &str, format: &str) -> (Server, Client) {
+    let mail = [
+        ("hubs.partitions", "2"),
+        ("events.mail.hub", "orders"),
+        ("events.mail.url", url),
+        ("events.mail.format", format),
+        ("events.mail.secret", SECRET),
+    ];
+    let (server, client) = start(disk, &mail).await;
+    // Events are kept from when on the feeds are configured.
+    until(&client, |all| all[0]["name"] == "mail").await;
     (server, client)
+}
+
+/// A disk with the hub on it, all of whose events are in one feed.
+async fn one_partition() -> SimDisk {
+    let disk = SimDisk::new(3);
+    start(&disk, &[("hubs.partitions", "1")]).await.0.stop().await.expect("it stops");
+    disk
 }
 
 async fn start_and_end(client: &Client, id: &str) {
@@ -191,4 +211,40 @@ async fn what_a_receiver_refuses_is_kept_and_sent_again_when_somebody_asks() {
     let events = receiver.took(3).await;
     assert_eq!(events[2][0]["subject"], "durable/orchestrator/Running");
     server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_that_was_refused_is_sent_again_however_much_it_is() {
+    const MANY: usize = 300;
+    let (receiver, url) = Receiver::start(&[StatusCode::BAD_REQUEST; MANY]).await;
+    let (server, client) = server(&one_partition().await, &url, "cloudevents").await;
+    for _ in 0..MANY {
+        client.call("POST", INSTANCES, Some(json!({"name": "Order"}))).await;
+    }
+    until(&client, |all| all[0]["dead"] == MANY).await;
+    client.call("POST", &format!("{EVENTS}/resend"), Some(json!({"subscription": "mail"}))).await;
+    assert_eq!(receiver.took(MANY).await.len(), MANY);
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_does_not_know_a_subscription_keeps_its_events_until_it_is_retired() {
+    let disk = one_partition().await;
+    let (receiver, url) = Receiver::start(&[]).await;
+    server(&disk, &url, "cloudevents").await.0.stop().await.expect("it stops");
+    let another = [
+        ("events.post.hub", "orders"),
+        ("events.post.url", "http://127.0.0.1:1/"),
+        ("events.post.secret", SECRET),
+    ];
+    let (ignorant, client) = start(&disk, &another).await;
+    until(&client, |all| all.to_string().contains("post")).await;
+    start_and_end(&client, "a").await;
+    ignorant.stop().await.expect("it stops");
+    let (knowing, _) = server(&disk, &url, "cloudevents").await;
+    assert_eq!(told(&receiver.took(3).await)[0].0, "a");
+    knowing.stop().await.expect("it stops");
+    let (last, client) = start(&disk, &[("events.hubs", "orders"), ("events.retired", "mail,post")]).await;
+    until(&client, |all| *all == json!([])).await;
+    last.stop().await.expect("it stops");
 }

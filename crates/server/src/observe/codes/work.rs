@@ -83,4 +83,9 @@ super::codes! { WORK_CODES
         "Events wait, and are posted again and again for `events.retry_for`; none is sent to somebody who could not be recognised."
         "Install the system's certificates (`apt-get install ca-certificates`), or name a file with them in `SSL_CERT_FILE`, and start the node again."
     }
+    Warning SUBSCRIPTION_UNKNOWN "OL-3023" "this node does not know a subscription" {
+        "A partition keeps lifecycle events for a subscription, and the settings of the node that leads it have no `[events.NAME]` of that name."
+        "Nothing is sent to it and nothing is forgotten: its events wait, up to `events.keep`, for a leader that knows it."
+        "Give all nodes the same `[events]`. If the subscription is over, name it in `events.retired`."
+    }
 }

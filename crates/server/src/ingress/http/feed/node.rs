@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use engine::id::PartitionId;
+use engine::limits::CASCADE_ROWS_MAX;
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::partition::feed::command::ResendEvents;
@@ -153,24 +154,24 @@ pub(in super::super) async fn resend(hub: &Hub, resend: Resend) -> Result<bool, 
         let (partition, number) = read_id(id)?;
         by_partition.entry(partition).or_default().push(number);
     }
-    if resend.ids.is_empty() {
-        by_partition = partitions(hub).map(|partition| (partition.0, Vec::new())).collect();
-    }
+    let again = async |partition, numbers| {
+        let command = ResendEvents { subscription: resend.subscription.clone(), request: None, numbers };
+        let asked = hub.ask_partition(partition, Command::ResendEvents(command)).await;
+        Ok::<_, Problem>(asked.map_err(unavailable)? == Reply::Done)
+    };
     let mut changed = false;
     for (partition, numbers) in by_partition {
-        let all = numbers.is_empty();
+        changed |= again(PartitionId(partition), numbers).await?;
+    }
+    for partition in partitions(hub).filter(|_| resend.ids.is_empty()) {
+        let mut after = 0;
         loop {
-            let command = ResendEvents {
-                subscription: resend.subscription.clone(),
-                request: None,
-                numbers: numbers.clone(),
-            };
-            let asked = hub.ask_partition(PartitionId(partition), Command::ResendEvents(command)).await;
-            let done = asked.map_err(unavailable)? == Reply::Done;
-            changed |= done;
-            if !all || !done {
-                break;
-            }
+            let page =
+                hub.feed_letters(partition, resend.subscription.clone(), after, CASCADE_ROWS_MAX).await;
+            let numbers: Vec<u64> = page.map_err(unavailable)?.iter().map(|it| it.event.number).collect();
+            let Some(last) = numbers.last() else { break };
+            after = *last;
+            changed |= again(partition, numbers).await?;
         }
     }
     Ok(changed)
