@@ -113,10 +113,10 @@ impl ActivityContext {
 }
 
 /// A future whose panic is its output.
-pub(crate) struct Guarded<'a>(pub(crate) Pin<Box<dyn Future<Output = Result<String, Failure>> + Send + 'a>>);
+pub(crate) struct Guarded<'a, T>(pub(crate) Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>);
 
-impl Future for Guarded<'_> {
-    type Output = Result<String, Failure>;
+impl<T> Future for Guarded<'_, T> {
+    type Output = Result<T, Failure>;
 
     fn poll(mut self: Pin<&mut Self>, poller: &mut Poller<'_>) -> Poll<Self::Output> {
         catch_unwind(AssertUnwindSafe(|| self.0.as_mut().poll(poller)))

@@ -26,6 +26,8 @@ pub const SERIALIZATION: &str = "Serialization";
 
 /// Causes deeper than this are cut off: a peer may send any depth, our stack is finite.
 const DEPTH_MAX: usize = 32;
+/// Levels of a property that are sent. Each is three on the wire, and a message of more than 100 cannot be read.
+const PROPERTY_DEPTH_MAX: usize = 16;
 
 /// Why an activity or orchestration failed.
 ///
@@ -173,16 +175,21 @@ impl Failure {
     }
 
     pub(crate) fn into_wire(self) -> pb::TaskFailureDetails {
+        self.into_wire_depth(DEPTH_MAX)
+    }
+
+    fn into_wire_depth(self, depth: usize) -> pb::TaskFailureDetails {
+        let cause = self.cause.filter(|_| depth > 0);
         pb::TaskFailureDetails {
             error_type: self.kind,
             error_message: self.message,
             stack_trace: self.stack_trace,
-            inner_failure: self.cause.map(|cause| Box::new(cause.into_wire())),
+            inner_failure: cause.map(|cause| Box::new(cause.into_wire_depth(depth - 1))),
             is_non_retriable: self.non_retriable,
             properties: self
                 .properties
                 .into_iter()
-                .map(|(name, value)| (name, value_into_wire(value)))
+                .map(|(name, value)| (name, value_into_wire(value, PROPERTY_DEPTH_MAX)))
                 .collect(),
         }
     }
@@ -211,10 +218,12 @@ fn from_wire_depth(details: pb::TaskFailureDetails, depth: usize) -> Failure {
     }
 }
 
-fn value_into_wire(value: serde_json::Value) -> prost_types::Value {
+fn value_into_wire(value: serde_json::Value, depth: usize) -> prost_types::Value {
     use prost_types::value::Kind;
     use serde_json::Value;
+    let within = |value| value_into_wire(value, depth - 1);
     let kind = match value {
+        _ if depth == 0 => Kind::NullValue(0),
         Value::Null => Kind::NullValue(0),
         Value::Bool(value) => Kind::BoolValue(value),
         // The wire has doubles only; a number that is none is sent as its text rather than changed.
@@ -222,11 +231,11 @@ fn value_into_wire(value: serde_json::Value) -> prost_types::Value {
             exact(&value).map_or_else(|| Kind::StringValue(value.to_string()), Kind::NumberValue)
         }
         Value::String(value) => Kind::StringValue(value),
-        Value::Array(values) => Kind::ListValue(prost_types::ListValue {
-            values: values.into_iter().map(value_into_wire).collect(),
-        }),
+        Value::Array(values) => {
+            Kind::ListValue(prost_types::ListValue { values: values.into_iter().map(within).collect() })
+        }
         Value::Object(fields) => Kind::StructValue(prost_types::Struct {
-            fields: fields.into_iter().map(|(name, value)| (name, value_into_wire(value))).collect(),
+            fields: fields.into_iter().map(|(name, value)| (name, within(value))).collect(),
         }),
     };
     prost_types::Value { kind: Some(kind) }
@@ -330,6 +339,17 @@ mod tests {
         let mut failure = Failure::new("CardDeclined", "no funds").property("amount", 12.5).non_retriable();
         failure.cause = Some(Box::new(Failure::new("Bank", "said no")));
         assert_eq!(Failure::from_wire(Some(failure.clone().into_wire())), failure);
+    }
+
+    #[test]
+    fn a_failure_of_any_depth_can_be_read_by_the_server() {
+        use prost::Message as _;
+        let deep = (0..100).fold(serde_json::json!(1), |inner, _| serde_json::json!({ "in": inner }));
+        let link = |cause| Failure { cause, ..Failure::new("Deep", "").property("tree", deep.clone()) };
+        let failure = (0..200).fold(link(None), |cause, _| link(Some(Box::new(cause))));
+        let answer =
+            pb::ActivityResponse { failure_details: Some(failure.into_wire()), ..Default::default() };
+        assert_eq!(pb::ActivityResponse::decode(&answer.encode_to_vec()[..]), Ok(answer));
     }
 
     #[test]

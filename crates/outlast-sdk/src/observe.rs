@@ -83,8 +83,9 @@ impl Observer {
     }
 
     pub(crate) fn tell(&self, event: &WorkerEvent<'_>) {
-        if let Some(tell) = &self.0 {
-            tell(event);
+        let Some(tell) = &self.0 else { return };
+        if std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| tell(event))).is_err() {
+            tracing::warn!("who is told of the worker's events has panicked; the work goes on");
         }
     }
 
@@ -94,10 +95,12 @@ impl Observer {
         request: pb::OrchestratorRequest,
         run: impl FnOnce(pb::OrchestratorRequest) -> pb::OrchestratorResponse,
     ) -> pb::OrchestratorResponse {
-        let Some(tell) = &self.0 else { return run(request) };
+        if self.0.is_none() {
+            return run(request);
+        }
         let (begun, replayed) = (Instant::now(), request.past_events.len());
         let answer = run(request);
-        tell(&WorkerEvent::TurnDone {
+        self.tell(&WorkerEvent::TurnDone {
             instance_id: &answer.instance_id,
             replayed,
             actions: answer.actions.len(),

@@ -178,7 +178,7 @@ impl Client {
     }
 
     /// Deletes the instances that have ended among those of a query, with all they have called; says how
-    /// many instances that were. The query's prefix and limit are not looked at.
+    /// many instances that were.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error, Query, Status};
@@ -189,8 +189,12 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The server did not answer.
+    /// The query has a prefix or a limit, which a purge knows nothing of; or the server did not answer.
     pub async fn purge_all(&self, query: &Query) -> Result<u32, Error> {
+        if query.id_prefix.is_some() || query.limit != Query::new().limit {
+            let told = "nothing was purged: a purge goes by status and time alone. List them, and purge each";
+            return Err(Error::Invalid(told.to_owned()));
+        }
         let filter = pb::PurgeInstanceFilter {
             created_time_from: query.created_from.map(time::to_wire),
             created_time_to: query.created_to.map(time::to_wire),

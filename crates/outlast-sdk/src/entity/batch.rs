@@ -86,23 +86,29 @@ fn operation(event: pb::HistoryEvent) -> Option<Operation> {
 /// A batch for which this worker has no code.
 pub(crate) fn unknown(name: &str) -> pb::EntityBatchResult {
     let message = format!("no entity '{name}' is registered with this worker");
-    let failure_details = Some(Failure::new("EntityTaskNotFound", message).into_wire());
-    pb::EntityBatchResult { failure_details, ..Default::default() }
+    failed(Failure::new("EntityTaskNotFound", message))
 }
 
-/// Bytes of results after which a batch ends: an answer has to fit into one message.
+/// The answer to a batch of which nothing was done.
+pub(crate) fn failed(failure: Failure) -> pb::EntityBatchResult {
+    pb::EntityBatchResult { failure_details: Some(failure.into_wire()), ..Default::default() }
+}
+
+/// Bytes of results and of what is asked for after which a batch ends: an answer has to fit into one message.
 const ANSWER_BYTES: usize = 4 << 20;
 
 /// Performs the batch on the state.
 pub(crate) async fn run<N: Entity>(batch: Batch, resources: Resources) -> pb::EntityBatchResult {
+    // Making, reading and writing the state is the user's code too.
+    Guarded(Box::pin(perform_all::<N>(batch, resources))).await.unwrap_or_else(failed)
+}
+
+async fn perform_all<N: Entity>(
+    batch: Batch,
+    resources: Resources,
+) -> Result<pb::EntityBatchResult, Failure> {
     let id = EntityId::parse(&batch.id).unwrap_or_else(|| EntityId::of::<N>(batch.id.clone()));
-    let mut held = match Held::<N>::new(batch.state) {
-        Ok(held) => held,
-        Err(failure) => {
-            let failure_details = Some(failure.into_wire());
-            return pb::EntityBatchResult { failure_details, ..Default::default() };
-        }
-    };
+    let mut held = Held::<N>::new(batch.state)?;
     let (mut result, mut bytes) = (pb::EntityBatchResult::default(), 0);
     for operation in batch.operations {
         let begun = time::to_wire(SystemTime::now());
@@ -110,6 +116,7 @@ pub(crate) async fn run<N: Entity>(batch: Batch, resources: Resources) -> pb::En
         let performed = perform(&mut held.state, &mut ctx, &operation).await;
         let outcome = match performed.and_then(|output| held.keep(ctx).map(|actions| (output, actions))) {
             Ok((output, actions)) => {
+                bytes += actions.iter().map(|action| action.encoded_len()).sum::<usize>();
                 let numbered = actions.into_iter().zip(i32::try_from(result.actions.len()).unwrap_or(0)..);
                 result.actions.extend(
                     numbered
@@ -132,7 +139,7 @@ pub(crate) async fn run<N: Entity>(batch: Batch, resources: Resources) -> pb::En
         }
     }
     result.entity_state = held.written;
-    result
+    Ok(result)
 }
 
 async fn perform<N: Entity>(

@@ -297,6 +297,13 @@ impl Batched {
     }
 }
 
+/// A worker that is dropped does not get to end it, and the connection would keep it open.
+impl Drop for Batched {
+    fn drop(&mut self) {
+        self.outbox.end();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -17,7 +17,7 @@ use super::keeper::{Keeper, Turn};
 use super::session::Shared;
 use crate::activity::{ActivityContext, Guarded};
 use crate::client::history;
-use crate::entity::batch::Batch;
+use crate::entity::batch::{self, Batch};
 use crate::failure::Failure;
 
 /// Held by whoever still works for an item.
@@ -240,19 +240,26 @@ pub(super) async fn call_with_activity(shared: &Shared, answer: pb::ActivityResp
 
 /// The server does not take an activity's outcome.
 pub(super) async fn activity_refused(shared: &Shared, answer: pb::ActivityResponse, status: Status) {
-    let (instance, task) = (answer.instance_id.clone(), answer.task_id);
+    let (instance, task, token) =
+        (answer.instance_id.clone(), answer.task_id, answer.completion_token.clone());
     match status.code() {
-        Code::NotFound => tracing::debug!(instance, task, "somebody else has answered this activity"),
-        Code::ResourceExhausted | Code::OutOfRange | Code::InvalidArgument if answer.result.is_some() => {
+        Code::NotFound => return tracing::debug!(instance, task, "somebody else has answered this activity"),
+        code if is_too_much(code) => {
             tracing::warn!(instance, task, %status, "the server refuses a result, failing the activity");
             let failure = Failure::new("ResultRefused", status.message()).non_retriable().into_wire();
             let answer = pb::ActivityResponse { result: None, failure_details: Some(failure), ..answer };
-            if let Err(status) = Answer::Activity(answer).send(shared).await {
-                tracing::warn!(%status, "the server does not take the failure of an activity either");
-            }
+            let Err(status) = Answer::Activity(answer).offer(shared).await else { return };
+            tracing::warn!(%status, "the server does not take the failure of an activity either");
         }
         _ => tracing::warn!(instance, task, %status, "result of an activity is lost, it will run again"),
     }
+    // An activity may take any time, so the server waits for as long as this worker is there.
+    abandon(shared, Kind::Activity, token).await;
+}
+
+/// Whether it is the answer itself that the server does not take.
+fn is_too_much(code: Code) -> bool {
+    matches!(code, Code::ResourceExhausted | Code::OutOfRange | Code::InvalidArgument)
 }
 
 /// Runs a batch of an entity's operations as a task of its own and has its answer sent.
@@ -274,8 +281,14 @@ pub(super) fn entity(shared: &Arc<Shared>, batch: Batch, token: String, (in_hand
 }
 
 async fn call_with_batch(shared: &Shared, answer: pb::EntityBatchResult) {
-    if let Err(status) = Answer::Entity(answer).offer(shared).await {
-        batch_refused(&status);
+    let completion_token = answer.completion_token.clone();
+    let Err(status) = Answer::Entity(answer).offer(shared).await else { return };
+    batch_refused(&status);
+    if is_too_much(status.code()) {
+        // It may not have read whose answer that is, and would keep this worker's place for it.
+        let failed = batch::failed(Failure::new("ResultRefused", status.message()));
+        let told = Answer::Entity(pb::EntityBatchResult { completion_token, ..failed }).offer(shared).await;
+        told.unwrap_or_else(|status| batch_refused(&status));
     }
 }
 

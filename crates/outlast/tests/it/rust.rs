@@ -95,6 +95,19 @@ impl Counter {
     }
 }
 
+/// More than the server reads of a message.
+const TOO_MUCH: usize = 18 << 20;
+
+#[activity]
+async fn rants(_: ActivityContext, bytes: usize) -> Result<(), Failure> {
+    Err(Failure::new("Rant", "x".repeat(bytes)))
+}
+
+#[orchestration]
+async fn listens(ctx: Context, bytes: usize) -> Result<(), Failure> {
+    ctx.call(rants, bytes).await
+}
+
 /// Runs a worker and a client of a fresh server around the body.
 fn with<F: Future<Output = Result<(), outlast_sdk::Error>>>(
     body: impl FnOnce(Client) -> F,
@@ -119,7 +132,9 @@ pub(crate) async fn worker(server: &Server, hub: &str) -> Running {
         .orchestration(counts)
         .orchestration(steps)
         .activity(sell)
+        .orchestration(listens)
         .activity(step)
+        .activity(rants)
         .entity::<Counter>();
     let running = worker.start().expect("the address is one");
     running.connected().await;
@@ -197,6 +212,7 @@ fn instances_are_found_ended_and_purged() {
         assert_eq!(ended, Ended::Terminated(Some("enough".into())));
         let terminated = client.list(&many.clone().status(Status::Terminated)).await?;
         assert_eq!(terminated.iter().map(|it| it.id.as_str()).collect::<Vec<_>>(), ["many-3"]);
+        client.purge_all(&Query::new().id_prefix("other-")).await.expect_err("all would go");
         assert_eq!(client.purge_all(&Query::new().status(Status::Terminated)).await?, 1);
         assert_eq!(client.list(&many.limit(3)).await?.len(), 3);
         let again = client.start(counts, 0).id("many-0").await.expect_err("the id is in use");
@@ -265,14 +281,36 @@ fn a_worker_that_has_stopped_is_handed_nothing_while_its_process_lives() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
     runtime.block_on(async {
         let client = Client::new(&server.grpc()).expect("the address is one");
-        for _ in 0..3 {
+        for is_dropped in [false, true, false, true, false] {
             let worker = worker(&server, HUB).await;
             for _ in 0..4 {
                 let run = client.start(steps, 3).await.expect("it starts");
                 assert_eq!(run.wait(DEADLINE).await.expect("it ends"), Ended::Completed(6));
             }
-            worker.stop().await;
+            if is_dropped { drop(worker) } else { worker.stop().await }
         }
+    });
+}
+
+#[test]
+fn a_failure_that_is_too_large_to_be_told_fails_its_activity_all_the_same() {
+    with(async |client| {
+        let ended = client.start(listens, TOO_MUCH).await?.wait(DEADLINE).await?;
+        assert!(matches!(&ended, Ended::Failed(failure) if failure.kind == "ResultRefused"), "{ended:?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn an_observer_that_panics_stops_no_work() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    tokio::runtime::Runtime::new().expect("a runtime can be made").block_on(async {
+        let worker = Worker::new(server.grpc()).orchestration(steps).activity(step);
+        let _running = worker.on_event(|_| panic!("as it is told to")).start().expect("the address is one");
+        let client = Client::new(&server.grpc()).expect("the address is one");
+        let run = client.start(steps, 3).await.expect("it starts");
+        assert_eq!(run.wait(DEADLINE).await.expect("it ends"), Ended::Completed(6));
     });
 }
 
