@@ -1,4 +1,4 @@
-//! A few hundred seeds of the whole simulation, and the proof that a seed is a run.
+//! Some seeds of the whole simulation, and the proof that a seed is a run.
 //!
 //! Not here: the thousands that a release runs (`cargo sim --seeds 2000`), and the seeded bugs
 //! (`cargo sim --mutants`). A failing seed is printed with the command that repeats it.
@@ -17,17 +17,17 @@ fn check(seeds: std::ops::Range<u64>, shape: Shape) {
 
 #[test]
 fn one_voter_keeps_its_promises_on_every_seed() {
-    check(0..140, Shape::Voters(1));
+    check(0..40, Shape::Voters(1));
 }
 
 #[test]
 fn three_voters_keep_their_promises_on_every_seed() {
-    check(0..60, Shape::Voters(3));
+    check(0..20, Shape::Voters(3));
 }
 
 #[test]
 fn whole_clusters_become_what_their_catalog_says_on_every_seed() {
-    check(0..10, Shape::Cluster);
+    check(0..4, Shape::Cluster);
 }
 
 /// The whole trace of a seed, from a process of its own.

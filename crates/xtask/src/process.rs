@@ -32,6 +32,15 @@ pub(crate) fn cargo(arguments: &[&str]) -> Program {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut prepared = program(cargo);
     prepared.shown = "cargo".to_owned();
+    // What cargo has told us about ourselves. A build script that watches these would run again, and all above it be
+    // built again, each time somebody goes from `cargo` to `cargo xtask` or back.
+    let ours = std::env::vars_os().map(|(name, _)| name).filter(|name| {
+        name.to_str()
+            .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
+    });
+    for name in ours {
+        prepared.command.env_remove(name);
+    }
     prepared.args(arguments)
 }
 
