@@ -10,18 +10,46 @@ use std::fmt;
 use outlast_proto::durable_task as pb;
 
 /// The kind of a failure that the SDK raises when user code panics.
+///
+/// ```
+/// let is_a_bug = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::PANIC;
+/// ```
 pub const PANIC: &str = "Panic";
 /// The kind of a failure that the SDK raises when code and history disagree.
+///
+/// ```
+/// let needs_the_old_code = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::NON_DETERMINISM;
+/// ```
 pub const NON_DETERMINISM: &str = "NonDeterminism";
 /// The kind of a failure that the SDK raises when an orchestration waits for something of the outside.
+///
+/// ```
+/// let needs_an_activity = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::FOREIGN_AWAIT;
+/// ```
 pub const FOREIGN_AWAIT: &str = "ForeignAwait";
 /// The kind of a failure made of an instance that was ended from outside.
+///
+/// ```
+/// let was_ended = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::TERMINATED;
+/// ```
 pub const TERMINATED: &str = "Terminated";
 /// The kind of a failure made of [`Elapsed`](crate::Elapsed).
+///
+/// ```
+/// let took_too_long = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::ELAPSED;
+/// ```
 pub const ELAPSED: &str = "Elapsed";
 /// The kind of a failure that the SDK raises when a lock of entities is used in a way that could block.
+///
+/// ```
+/// let locks_wrongly = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::LOCK_RULES;
+/// ```
 pub const LOCK_RULES: &str = "LockRules";
 /// The kind of a failure that the SDK raises when a value cannot be read or written as JSON.
+///
+/// ```
+/// let has_other_types = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::SERIALIZATION;
+/// ```
 pub const SERIALIZATION: &str = "Serialization";
 
 /// Causes deeper than this are cut off: a peer may send any depth, our stack is finite.

@@ -156,6 +156,17 @@ impl Client {
 }
 
 /// Operations that a client sends an entity: [`Client::signal`].
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Stock { left: u32 }
+/// # #[entity]
+/// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
+/// # async fn example(client: Client) {
+/// let pens: <Stock as Entity>::Operations<FromClient> = client.signal::<Stock>("pens");
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct FromClient {
     client: Client,
@@ -164,6 +175,18 @@ pub struct FromClient {
 }
 
 /// A signal that is sent when it is awaited.
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Stock { left: u32 }
+/// # #[entity]
+/// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
+/// # async fn example(client: Client) {
+/// let sending: Sending = client.signal::<Stock>("pens").add(12);
+/// let sent = tokio::spawn(sending);
+/// # }
+/// ```
 pub type Sending = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
 
 impl sealed::Sealed for FromClient {}

@@ -316,16 +316,40 @@ pub struct Held {
 impl Held {
     /// Higher than that of every holder before. Give it along with whatever you write, and let the place that takes
     /// it refuse lower numbers than the highest it has seen: a program may sleep and not know that it has lost.
+    ///
+    /// ```
+    /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
+    /// let write = format!("UPDATE books SET fence = {0} WHERE fence <= {0}", held.number());
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn number(&self) -> u64 {
         self.number
     }
 
     /// Whether it is held, as far as this program knows.
+    ///
+    /// ```
+    /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
+    /// if !held.is_held() {
+    ///     return Ok(());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn is_held(&self) -> bool {
         !*self.lost.borrow()
     }
 
     /// Waits until another program may have it.
+    ///
+    /// ```
+    /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
+    /// held.lost().await;
+    /// println!("another program may go on now");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn lost(&self) {
         let mut lost = self.lost.clone();
         // Whoever keeps it says so before he ends.
@@ -333,6 +357,13 @@ impl Held {
     }
 
     /// Lets it go at once.
+    ///
+    /// ```
+    /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
+    /// held.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// The server did not answer: it is free when its time is over.

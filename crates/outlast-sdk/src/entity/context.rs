@@ -159,6 +159,18 @@ impl EntityContext {
 }
 
 /// Operations that one entity sends another: [`EntityContext::signal`].
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Stock { left: u32 }
+/// # #[entity]
+/// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
+/// # fn example(ctx: &mut EntityContext) {
+/// let pens: <Stock as Entity>::Operations<Sent> = ctx.signal::<Stock>("pens");
+/// pens.add(12);
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Sent {
     id: EntityId,

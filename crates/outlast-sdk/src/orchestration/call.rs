@@ -210,6 +210,17 @@ impl Attempts {
 }
 
 /// The result of a sub-orchestration: [`Context::sub_orchestration`](crate::Context::sub_orchestration).
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # use std::time::Duration;
+/// # #[orchestration]
+/// # async fn ship(_: Context, order: u32) -> Result<String, Failure> { Ok(order.to_string()) }
+/// # async fn example(ctx: Context) {
+/// let shipping: SubOrchestration<String> = ctx.sub_orchestration(ship, 7).id("shipping-7");
+/// let parcel = shipping.await;
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "the call has been made, but only awaiting it gives its result"]
 pub struct SubOrchestration<T, E = Failure> {

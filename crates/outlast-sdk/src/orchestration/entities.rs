@@ -120,6 +120,18 @@ impl Context {
 }
 
 /// Operations of an entity that are called, with an answer: [`Context::entity`].
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Stock { left: u32 }
+/// # #[entity]
+/// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
+/// # async fn example(ctx: Context) {
+/// let pens: <Stock as Entity>::Operations<Called> = ctx.entity::<Stock>("pens");
+/// let left = pens.add(12).await;
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Called {
     ctx: Context,
@@ -162,6 +174,18 @@ impl Via for Called {
 }
 
 /// The answer of an entity's operation.
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Stock { left: u32 }
+/// # #[entity]
+/// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
+/// # async fn example(ctx: Context) {
+/// let both: [EntityCall<u32>; 2] = ["pens", "ink"].map(|what| ctx.entity::<Stock>(what).add(1));
+/// let left = all(both).await;
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "the operation is called, but only awaiting it gives its answer"]
 pub struct EntityCall<O, E = Failure> {
@@ -177,6 +201,18 @@ impl<O: DeserializeOwned, E: From<Failure>> Future for EntityCall<O, E> {
 }
 
 /// Operations of an entity that are sent, without an answer: [`Context::signal`].
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Stock { left: u32 }
+/// # #[entity]
+/// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
+/// # async fn example(ctx: Context) {
+/// let pens: <Stock as Entity>::Operations<Signalled> = ctx.signal::<Stock>("pens");
+/// pens.add(12);
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Signalled {
     ctx: Context,
@@ -212,6 +248,18 @@ impl Via for Signalled {
 }
 
 /// Locks that are waited for: [`Context::lock`].
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Stock { left: u32 }
+/// # #[entity]
+/// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
+/// # async fn example(ctx: Context) {
+/// let asked: Lock = ctx.lock([EntityId::of::<Stock>("pens")]);
+/// let guard = asked.await;
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "the locks are asked for, and held from when they are granted"]
 pub struct Lock {
@@ -230,6 +278,19 @@ impl Future for Lock {
 }
 
 /// Locks that are held until this is dropped.
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Stock { left: u32 }
+/// # #[entity]
+/// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
+/// # async fn example(ctx: Context) {
+/// let guard: Guard = ctx.lock([EntityId::of::<Stock>("pens")]).await;
+/// let left = ctx.entity::<Stock>("pens").add(12).await;
+/// drop(guard);
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "dropping it releases the locks"]
 pub struct Guard {

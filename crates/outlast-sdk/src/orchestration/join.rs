@@ -128,6 +128,15 @@ impl Wake for Bell {
 }
 
 /// The future of [`all`].
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # use std::time::Duration;
+/// # async fn example(ctx: Context) {
+/// let both: All<Timer> = all([1, 2].map(|days| ctx.timer(Duration::from_secs(days * 86_400))));
+/// both.await;
+/// # }
+/// ```
 #[must_use = "futures do nothing unless awaited"]
 pub struct All<F: Future> {
     members: Vec<Member<F>>,
@@ -175,6 +184,15 @@ impl<F: Future> Future for All<F> {
 }
 
 /// The future of [`first`].
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # use std::time::Duration;
+/// # async fn example(ctx: Context) {
+/// let sooner: First<Timer> = first([60, 5].map(|seconds| ctx.timer(Duration::from_secs(seconds))));
+/// let (which, ()) = sooner.await;
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "futures do nothing unless awaited"]
 pub struct First<F> {
@@ -195,6 +213,15 @@ impl<F: Future> Future for First<F> {
 }
 
 /// The future of [`select2`].
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # use std::time::Duration;
+/// # async fn example(ctx: Context) {
+/// let race: Select2<_, Timer> = select2(ctx.wait_event::<u32>("bid"), ctx.timer(Duration::from_secs(60)));
+/// let was_bid = matches!(race.await, Either::First(_));
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "futures do nothing unless awaited"]
 pub struct Select2<A, B> {

@@ -12,6 +12,15 @@ use super::future::Timer;
 use crate::failure::Failure;
 
 /// The future of [`Context::timeout`](crate::Context::timeout).
+///
+/// ```
+/// # use outlast_sdk::*;
+/// # use std::time::Duration;
+/// # async fn example(ctx: Context) {
+/// let bid: Timeout<_> = ctx.timeout(Duration::from_secs(60), ctx.wait_event::<u32>("bid"));
+/// let was_bid = bid.await.is_ok();
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use = "the timer runs, but only awaiting it waits"]
 pub struct Timeout<F> {

@@ -176,6 +176,10 @@ impl Worker {
     ///
     /// Otherwise the worker uses Outlast's own stream where the server has it: the same work and answers,
     /// many in one message.
+    ///
+    /// ```
+    /// let as_others = outlast_sdk::Worker::new("http://localhost:4001").published_protocol();
+    /// ```
     #[must_use]
     pub fn published_protocol(mut self) -> Self {
         self.limits.protocol = Protocol::Published;

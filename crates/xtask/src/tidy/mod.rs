@@ -8,6 +8,7 @@ mod code;
 mod crates;
 mod decisions;
 mod dependencies;
+mod examples;
 mod headers;
 mod invariants;
 mod links;
@@ -99,6 +100,7 @@ const RULES: &[Rule] = &[
     ("invariants, their table and their checks agree", invariants::check),
     ("marks are reached, and those that the page on faults names are marks", marks::check_marks),
     ("seeded bugs break a line, and the page on faults names tests that exist", marks::check_seeded),
+    ("each public item of the SDK has an example", examples::check),
     ("a page has one title and its links resolve", links::check),
     ("few entries in the root, no big blobs, nothing generated", tree::check),
 ];
