@@ -6,12 +6,14 @@
 //! must be one that a run of the activity gave, and nothing may be recorded twice.
 
 use std::process::Command;
+use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::program::{Program, java, node, python};
+use crate::program::{DEADLINE, Program, java, node, python};
 use crate::scratch::Scratch;
 use crate::server::Server;
+use crate::sites::receiver::Receiver;
 
 const ORDERS: usize = 60;
 
@@ -27,6 +29,10 @@ impl Shop {
     fn open(worker: fn() -> Command) -> Self {
         let scratch = Scratch::new();
         let server = Server::start(&scratch.join("data"));
+        Self::at(scratch, server, worker)
+    }
+
+    fn at(scratch: Scratch, server: Server, worker: fn() -> Command) -> Self {
         let effects = scratch.join("effects");
         std::fs::write(&effects, "").expect("the scratch directory can be written to");
         let worker = Program::start(worker().arg(server.grpc()).arg(&effects));
@@ -37,7 +43,7 @@ impl Shop {
     }
 
     /// Waits for the client's verdict, which must be a good one.
-    fn close(mut self) {
+    fn close(&mut self) {
         let verdict = self.client.wait_for("the verdict", |line| serde_json::from_str::<Value>(line).ok());
         assert_eq!(verdict["wrong"], Value::Array(Vec::new()), "{verdict}");
         assert_eq!(verdict["orders"], ORDERS, "{verdict}");
@@ -95,6 +101,37 @@ fn orders_survive_kills_in_quick_succession() {
         shop.server.kill_and_restart();
     }
     shop.close();
+}
+
+#[test]
+fn the_start_and_the_end_of_each_order_are_told_in_order_across_kills() {
+    let mut receiver = Receiver::start();
+    let settings = vec![
+        ("OUTLAST_EVENTS__MAIL__HUB", "default"),
+        ("OUTLAST_EVENTS__MAIL__URL", &*receiver.url().to_owned().leak()),
+        ("OUTLAST_EVENTS__MAIL__SECRET", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"),
+    ];
+    let scratch = Scratch::new();
+    let server = Server::start_with(&scratch.join("data"), settings.leak());
+    // Events are kept from when on their partition knows of the subscription.
+    server.ask(&["hub", "create", "default", "--partitions", "1"]);
+    let began = Instant::now();
+    while !server.outlast(&["events", "subscriptions"]).ended().success() {
+        assert!(began.elapsed() < DEADLINE, "nobody is subscribed");
+    }
+    let mut shop = Shop::at(scratch, server, python_worker);
+    for what in ["acknowledged", "finished"] {
+        shop.client.wait_for_lines(ORDERS / 3, what);
+        shop.server.kill_and_restart();
+    }
+    shop.close();
+    for order in (0..ORDERS).map(|number| format!("order-{number}")) {
+        let [started, completed] = ["started", "completed"].map(|what| {
+            let kind = format!("outlast.instance.{what}");
+            receiver.wait_for(&format!("{order} {what}"), |it| it["subject"] == order && it["type"] == kind).0
+        });
+        assert!(started <= completed, "{order}");
+    }
 }
 
 #[test]

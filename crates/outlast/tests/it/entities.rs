@@ -10,7 +10,7 @@ use crate::scenarios::scenarios;
 use crate::scratch::Scratch;
 use crate::server::Server;
 
-scenarios!(python "entities.py", every_scenario_has_a_test:
+scenarios!(with_kills python "entities.py", every_scenario_has_a_test:
     signals_are_done_once_and_in_order,
     a_signal_sent_again_with_its_request_id_is_the_same_signal,
     calls_answer_and_failures_are_told_and_taken_back,

@@ -4,7 +4,7 @@
 
 use crate::scenarios::scenarios;
 
-scenarios!(node "scenarios.mjs", every_scenario_has_a_test:
+scenarios!(with_kills node "scenarios.mjs", every_scenario_has_a_test:
     sequence,
     a_start_without_a_time_means_now,
     fan_out_and_in,
@@ -20,6 +20,10 @@ scenarios!(node "scenarios.mjs", every_scenario_has_a_test:
     what_cannot_be_is_refused,
     history_has_exactly_these_twelve_events,
     restarted_and_rewound,
+    a_start_may_be_scheduled,
+    a_version_that_does_not_match_fails_where_the_worker_says_so,
+    a_version_that_is_rejected_waits_for_a_worker_of_that_version,
+    filters_send_each_version_to_its_worker,
     entities_are_signalled_and_called,
     an_entity_is_not_there_before_its_signal_and_after_its_state,
     a_critical_section_is_alone_and_ends_with_its_holder,

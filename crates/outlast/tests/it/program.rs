@@ -4,7 +4,7 @@
 //! running. Waiting for a line has a deadline, after which the test fails with all that was said.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, PipeReader, PipeWriter};
+use std::io::{BufRead, BufReader, PipeReader, PipeWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -126,6 +126,11 @@ impl Program {
         let status = self.ended();
         assert_eq!(status.code(), Some(code), "{}", self.transcript());
         self.said.join("\n")
+    }
+
+    /// Writes a line to its stdin.
+    pub(crate) fn tell(&mut self, line: &str) {
+        writeln!(self.stdin.as_mut().expect("it is open"), "{line}").expect("it reads");
     }
 
     /// Ends its stdin, which asks our own programs to stop.

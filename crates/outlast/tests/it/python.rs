@@ -5,7 +5,7 @@
 
 use crate::scenarios::scenarios;
 
-scenarios!(python "scenarios.py", every_scenario_has_a_test:
+scenarios!(with_kills python "scenarios.py", every_scenario_has_a_test:
     sequence,
     no_input_is_not_an_empty_one,
     fan_out_and_in,
@@ -56,7 +56,7 @@ scenarios!(python "tokens.py", every_wrong_answer_has_a_test:
     a_compressed_message_is_refused_before_it_is_unpacked,
 );
 
-scenarios!(python "lives.py", every_other_life_has_a_test:
+scenarios!(with_kills python "lives.py", every_other_life_has_a_test:
     restarted_under_its_own_id,
     restarted_under_a_new_id_even_while_it_runs,
     what_cannot_begin_again_is_refused,
@@ -68,7 +68,7 @@ scenarios!(python "lives.py", every_other_life_has_a_test:
     a_rewound_orchestration_hears_events_again,
 );
 
-scenarios!(python "versions.py", every_choice_of_a_worker_has_a_test:
+scenarios!(with_kills python "versions.py", every_choice_of_a_worker_has_a_test:
     a_version_that_does_not_match_fails_where_the_worker_says_so,
     a_version_that_is_rejected_waits_for_a_worker_of_that_version,
     an_older_version_runs_where_the_worker_takes_older_ones,

@@ -7,7 +7,7 @@
 mod apps;
 mod drained;
 mod outages;
-mod receiver;
+pub(crate) mod receiver;
 mod times;
 mod witness;
 

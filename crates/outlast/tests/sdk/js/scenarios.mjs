@@ -4,34 +4,71 @@
 //   scenarios.mjs --list             names them
 //
 // A scenario waits for states with deadlines and never for time to pass. It fails by an exception, and
-// so by its exit code. The SDK is in the folder OUTLAST_NPM names.
+// so by its exit code. With OUTLAST_KILLS it has the server killed on its way (`killing`).
+// The SDK is in the folder OUTLAST_NPM names.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { createRequire } from "node:module";
+import { createInterface } from "node:readline";
 import { setTimeout as pause } from "node:timers/promises";
 
 const require = createRequire(`${process.env.OUTLAST_NPM}/package.json`);
-const { EntityInstanceId, OrchestrationStatus, RetryPolicy, NoOpLogger, TaskHubGrpcClient, TaskHubGrpcWorker, terminateOptions, whenAll, whenAny } =
-  require("@microsoft/durabletask-js");
+const {
+  EntityInstanceId, OrchestrationStatus, RetryPolicy, NoOpLogger, TaskHubGrpcClient, TaskHubGrpcWorker,
+  VersionFailureStrategy, VersionMatchStrategy, terminateOptions, whenAll, whenAny,
+} = require("@microsoft/durabletask-js");
 
 const DEADLINE_SECONDS = 30;
 const scenarios = {};
+
+const counts = { calls: 0, kills: 0 };
+
+/**
+ * A client that has the server killed before some of its calls, in the middle of whatever workers do. OUTLAST_KILLS
+ * names them by number: `3,17`. It says `kill`, and reads a line when there is a server again.
+ */
+function killing(client) {
+  const before = (process.env.OUTLAST_KILLS ?? "").split(",").filter(Boolean).map(Number);
+  const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+  const kill = async () => {
+    console.log("kill");
+    await lines.next();
+    counts.kills++;
+    await eventually(() => client.getOrchestrationState("-").catch(() => "away"), undefined);
+  };
+  // One call after the other, so that none is cut off.
+  let last = Promise.resolve();
+  const call = (name, given) => {
+    const isDue = before.includes(counts.calls++);
+    const answer = last.then(() => isDue && kill()).then(() => client[name](...given));
+    last = answer.catch(() => {});
+    return answer;
+  };
+  return new Proxy(client, { get: (_, name) => (...given) => (name === "getAllInstances" ? client[name](...given) : call(name, given)) });
+}
+
+/** Whether something ran as often as it should: what a kill cuts off runs again. */
+function ran(found, times) {
+  assert.ok(times <= found && found <= times + counts.kills, `${found} times instead of ${times}`);
+}
 
 /** A client of the server under test, and workers for it. */
 class Server {
   constructor(hostAddress) {
     this.hostAddress = hostAddress;
-    this.client = new TaskHubGrpcClient({ hostAddress, logger: new NoOpLogger() });
+    this.client = killing(new TaskHubGrpcClient({ hostAddress, logger: new NoOpLogger() }));
   }
 
   /** Runs a worker with these orchestrations and activities around `body`. */
-  async working({ orchestrations = {}, activities = {}, entities = {} }, body) {
-    const worker = new TaskHubGrpcWorker({ hostAddress: this.hostAddress, logger: new NoOpLogger() });
+  async working({ orchestrations = {}, activities = {}, entities = {}, ...options }, body) {
+    const worker = new TaskHubGrpcWorker({ hostAddress: this.hostAddress, logger: new NoOpLogger(), ...options });
     for (const [name, run] of Object.entries(orchestrations)) worker.addNamedOrchestrator(name, run);
     for (const [name, run] of Object.entries(activities)) worker.addNamedActivity(name, run);
     for (const [name, run] of Object.entries(entities)) worker.addNamedEntity(name, () => ({ run }));
     await worker.start();
+    // It comes back from a lost connection, but gives up if its very first call finds nobody.
+    await eventually(() => Boolean(worker._responseStream), true);
     try {
       await body();
     } finally {
@@ -177,11 +214,11 @@ scenarios.failures_are_retried_and_then_told = async (server) => {
     },
   };
   await server.working({ orchestrations, activities }, async () => {
-    assert.equal(await server.output(await server.start("activity", 3)), 3);
-    assert.equal(await server.output(await server.start("parent", 3)), 3);
-    const state = await server.finished(await server.start("activity", 4));
+    ran(await server.output(await server.start("activity", 3)), 3);
+    ran(await server.output(await server.start("parent", 3)), 3);
+    const state = await server.finished(await server.start("activity", 100));
     assert.equal(state.runtimeStatus, OrchestrationStatus.FAILED);
-    assert.match(state.failureDetails.message, /attempt 3/);
+    ran(Number(state.failureDetails.message.match(/attempt (\d+)/)[1]), 3);
   });
 };
 
@@ -346,13 +383,58 @@ scenarios.restarted_and_rewound = async (server) => {
     broken = false;
     await server.client.rewindInstance(id, "money has come");
     assert.equal((await server.output(id))[1], "paid");
-    assert.equal(runs.pay, 2);
+    ran(runs.pay, 2);
     await assert.rejects(() => server.client.rewindInstance(id, "again"), /not allow|precondition|running/i);
     assert.equal(await server.client.restartOrchestration(id), id);
     assert.equal((await server.output(id))[1], "paid");
     assert.notEqual(await server.client.restartOrchestration(id, true), id);
   });
 };
+
+scenarios.a_start_may_be_scheduled = async (server) => {
+  const orchestrations = {
+    async *when(context) {
+      return context.currentUtcDateTime.toISOString();
+    },
+  };
+  await server.working({ orchestrations }, async () => {
+    const startAt = new Date(Date.now() + 1000);
+    const begun = new Date(await server.output(await server.start("when", null, { startAt })));
+    assert.ok(begun >= startAt, `${begun.toISOString()} is before ${startAt.toISOString()}`);
+  });
+};
+
+const versioned = {
+  async *which(context) {
+    return context.version;
+  },
+};
+const exactly = (version, failureStrategy) => ({ version, matchStrategy: VersionMatchStrategy.Strict, failureStrategy });
+
+scenarios.a_version_that_does_not_match_fails_where_the_worker_says_so = async (server) => {
+  await server.working({ orchestrations: versioned, versioning: exactly("2.0", VersionFailureStrategy.Fail) }, async () => {
+    assert.equal(await server.output(await server.start("which", null, { version: "2.0" })), "2.0");
+    const failed = await server.finished(await server.start("which", null, { version: "1.0" }));
+    assert.equal(failed.runtimeStatus, OrchestrationStatus.FAILED);
+    assert.match(failed.failureDetails.errorType, /Version/);
+  });
+};
+
+/** An instance of version 1.0 waits beside a worker that is `of` 2.0, until there is one of its own. */
+async function waitsForItsWorker(server, of) {
+  await server.working({ orchestrations: versioned, ...of("2.0") }, async () => {
+    const waits = await server.start("which", null, { version: "1.0" });
+    assert.equal(await server.output(await server.start("which", null, { version: "2.0" })), "2.0");
+    assert.equal(await server.status(waits), OrchestrationStatus.PENDING);
+    await server.working({ orchestrations: versioned, ...of("1.0") }, async () => assert.equal(await server.output(waits), "1.0"));
+  });
+}
+
+scenarios.a_version_that_is_rejected_waits_for_a_worker_of_that_version = (server) =>
+  waitsForItsWorker(server, (version) => ({ versioning: exactly(version, VersionFailureStrategy.Reject) }));
+
+scenarios.filters_send_each_version_to_its_worker = (server) =>
+  waitsForItsWorker(server, (version) => ({ workItemFilters: { orchestrations: [{ name: "which", versions: [version] }] } }));
 
 /** An entity that counts. */
 function counter(operation) {
@@ -416,7 +498,7 @@ scenarios.an_entity_is_not_there_before_its_signal_and_after_its_state = async (
   const signalTime = new Date(Date.now() + 1500);
   await server.client.signalEntity(counterNamed("a"), "add", 1, { signalTime });
   await server.working({ entities: { counter } }, async () => {
-    assert.equal(await server.client.getEntity(counterNamed("a")), undefined);
+    assert.ok((await server.client.getEntity(counterNamed("a"))) === undefined || Date.now() >= signalTime.getTime());
     await eventually(countOf(server, "a"), 1);
     assert.ok(Date.now() >= signalTime.getTime());
     await server.client.signalEntity(counterNamed("a"), "delete");
@@ -458,7 +540,7 @@ if (address === "--list") {
   console.log(Object.keys(scenarios).join("\n"));
 } else {
   await scenarios[name](new Server(address));
-  console.log(`ok ${name}`);
+  console.log(`ok after calls: ${counts.calls}`);
   // Calls the SDK has walked away from keep the process alive.
   process.exit(0);
 }

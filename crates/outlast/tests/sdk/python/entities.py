@@ -22,7 +22,7 @@ from durabletask.entities import EntityContext, EntityInstanceId
 from durabletask.internal import orchestrator_service_pb2 as pb
 from durabletask.worker import TaskHubGrpcWorker
 
-from scenarios import DEADLINE, Server, refused
+from scenarios import DEADLINE, Server, refused, run
 
 SCENARIOS = {}
 
@@ -164,7 +164,7 @@ def a_scheduled_signal_is_nowhere_before_its_time(server):
     at = datetime.now(timezone.utc) + timedelta(seconds=1.5)
     server.client.signal_entity(entity("counter"), "add", input=1, signal_time=at)
     with working(server):
-        assert server.client.get_entity(entity("counter")) is None
+        assert server.client.get_entity(entity("counter")) is None or datetime.now(timezone.utc) >= at
         eventually("the signal", lambda: state_of(server, entity("counter")), 1)
         assert datetime.now(timezone.utc) >= at
 
@@ -261,7 +261,7 @@ def entities_are_found(server):
 
         wanted = {f"k{key}": key for key in range(25)}
         eventually("all", lambda: found(instance_id_starts_with="@counter@", page_size=4), wanted)
-        assert len(found(last_modified_from=began)) == 26
+        eventually("the journal too", lambda: len(found(last_modified_from=began)), 26)
         assert found(last_modified_to=began) == {}
         assert found(instance_id_starts_with="@counter@k24") == {"k24": 24}
     server.client.signal_entity(entity("waiting"), "op")
@@ -349,8 +349,7 @@ def main(address, name="", count="0"):
     elif address == "bank":
         bank(name, int(count))
     else:
-        SCENARIOS[name](Server(address))
-        print(f"ok {name}")
+        run(SCENARIOS[name], address)
 
 
 if __name__ == "__main__":

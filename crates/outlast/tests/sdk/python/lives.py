@@ -119,7 +119,7 @@ def a_rewind_runs_only_what_had_failed(server):
         flaky.broken = set()
         server.client.rewind_orchestration(instance)
         assert server.output(instance) == ["reserve", "pay", "ship"]
-        assert flaky.runs == {"reserve": 1, "pay": 3, "ship": 2}, flaky.runs
+        assert server.all_ran(flaky.runs, {"reserve": 1, "pay": 3, "ship": 2}), flaky.runs
         refused(grpc.StatusCode.FAILED_PRECONDITION, lambda: server.client.rewind_orchestration(instance))
 
 
@@ -140,7 +140,7 @@ def a_rewind_of_a_fan_out_keeps_what_succeeded(server):
         server.client.rewind_orchestration(instance)
         assert server.output(instance) == [f"step {n}" for n in range(10)]
         # What had not been told when the orchestration failed may run again.
-        assert all(flaky.runs[f"step {n}"] in (1, 2) for n in range(10)), flaky.runs
+        assert all(any(server.ran(flaky.runs[f"step {n}"], once) for once in (1, 2)) for n in range(10)), flaky.runs
 
 
 @scenario
@@ -160,7 +160,7 @@ def a_rewind_after_retries_runs_the_last_one_again(server):
         flaky.broken = set()
         server.client.rewind_orchestration(instance)
         assert server.output(instance) == "ship"
-        assert flaky.runs == {"pay": 4, "ship": 1}, flaky.runs
+        assert server.all_ran(flaky.runs, {"pay": 4, "ship": 1}), flaky.runs
 
 
 @scenario
@@ -189,7 +189,7 @@ def a_rewind_reaches_the_children(server):
         server.client.rewind_orchestration(instance)
         assert server.output(instance) == ["left", "right"]
         assert server.output(f"{instance}-right-grand") == "right"
-        assert flaky.runs == {"left begins": 1, "left": 1, "right begins": 1, "right": 2}, flaky.runs
+        assert server.all_ran(flaky.runs, {"left begins": 1, "left": 1, "right begins": 1, "right": 2}), flaky.runs
 
 
 @scenario

@@ -5,10 +5,12 @@
     scenarios.py --list             names them
 
 A scenario waits for states with deadlines and never for time to pass. It fails by an exception, and
-so by its exit code. Not here: crashes of the server (orders.py) and wrong tokens (tokens.py).
+so by its exit code. With OUTLAST_KILLS it has the server killed on its way (`Killing`). Not here: calls
+that a kill cuts off (orders.py) and wrong tokens (tokens.py).
 """
 
 import json
+import os
 import socket
 import sys
 import threading
@@ -34,12 +36,53 @@ def scenario(function):
     return function
 
 
+def say(line):
+    """One write, on a line of its own whatever a worker logs meanwhile."""
+    os.write(1, f"\n{line}\n".encode())
+
+
+class Killing:
+    """A client that has the server killed before some of its calls, in the middle of whatever workers do.
+
+    OUTLAST_KILLS names them by number: `3,17`. It says `kill`, and reads a line when there is a server again.
+    """
+
+    def __init__(self, client):
+        self.client = client
+        self.before = {int(number) for number in os.environ.get("OUTLAST_KILLS", "").split(",") if number}
+        self.calls = self.kills = 0
+
+    def __getattr__(self, name):
+        if self.calls in self.before:
+            self.kill()
+        self.calls += 1
+        return getattr(self.client, name)
+
+    def kill(self):
+        say("kill")
+        sys.stdin.readline()
+        self.kills += 1
+        until = time.monotonic() + DEADLINE
+        while True:
+            try:
+                return self.client._stub.GetInstance(pb.GetInstanceRequest(instanceId="-"), timeout=1, wait_for_ready=True)
+            except grpc.RpcError:
+                assert time.monotonic() < until, "the server is not back"
+
+
 class Server:
     """A client of the server under test, and workers for it."""
 
     def __init__(self, address):
         self.address = address
-        self.client = TaskHubGrpcClient(host_address=address)
+        self.client = Killing(TaskHubGrpcClient(host_address=address))
+
+    def ran(self, found, once):
+        """Whether something ran as often as it should: what a kill cuts off runs again."""
+        return once <= found <= once + self.client.kills
+
+    def all_ran(self, found, once):
+        return found.keys() == once.keys() and all(self.ran(found[name], once[name]) for name in once)
 
     @contextmanager
     def worker(self, *functions):
@@ -241,12 +284,12 @@ def an_activity_is_retried_until_it_succeeds(server):
         return (yield ctx.call_activity(flaky_activity, input=succeeds_at, retry_policy=policy))
 
     with server.worker(stubborn, flaky_activity):
-        lucky, unlucky = server.start(stubborn, input=3), server.start(stubborn, input=4)
-        assert server.output(lucky) == 3
+        lucky, unlucky = server.start(stubborn, input=3), server.start(stubborn, input=100)
+        assert server.ran(server.output(lucky), 3)
         state = server.finished(unlucky)
         assert state.runtime_status == OrchestrationStatus.FAILED
-        assert "attempt 3" in state.failure_details.message, state.failure_details
-        assert attempts[unlucky] == 3
+        assert f"attempt {attempts[unlucky]}" in state.failure_details.message, state.failure_details
+        assert server.ran(attempts[unlucky], 3)
 
 
 @scenario
@@ -267,8 +310,8 @@ def a_child_is_retried_under_the_same_id(server):
         return (yield ctx.call_sub_orchestrator(child, retry_policy=policy))
 
     with server.worker(parent, child):
-        assert server.output(server.start(parent)) == 3
-        assert len(runs) == 3 and len(set(runs)) == 1, runs
+        assert server.ran(server.output(server.start(parent)), 3)
+        assert server.ran(len(runs), 3) and len(set(runs)) == 1, runs
 
 
 @scenario
@@ -416,18 +459,12 @@ def suspending_in_the_middle_runs_no_activity_twice(server):
             server.client.suspend_orchestration(instance)
             server.client.resume_orchestration(instance)
         assert [server.output(instance) for instance in instances] == ["done"] * 20
-        assert len(runs) == 200 and set(runs.values()) == {1}, runs.most_common(3)
+        assert len(runs) == 200 and all(server.ran(count, 1) for count in runs.values()), runs.most_common(3)
 
 
 @scenario
 def terminating_ends_the_children_too(server):
-    born = threading.Barrier(4)
-
-    def here_activity(_, __):
-        born.wait(DEADLINE)
-
     def grandchild(ctx: task.OrchestrationContext, _):
-        yield ctx.call_activity(here_activity)
         yield ctx.wait_for_external_event("never")
 
     def child(ctx: task.OrchestrationContext, number: int):
@@ -437,9 +474,10 @@ def terminating_ends_the_children_too(server):
         children = [ctx.call_sub_orchestrator(child, input=n, instance_id=f"{ctx.instance_id}-{n}") for n in range(3)]
         yield task.when_all(children)
 
-    with server.worker(parent, child, grandchild, here_activity):
+    with server.worker(parent, child, grandchild):
         instance = server.start(parent)
-        born.wait(DEADLINE)
+        for n in range(3):
+            server.client.wait_for_orchestration_start(f"{instance}-{n}-grandchild", timeout=DEADLINE)
         server.client.terminate_orchestration(instance, output={"why": "enough"}, recursive=True)
         state = server.finished(instance)
         assert state.runtime_status == OrchestrationStatus.TERMINATED
@@ -651,7 +689,7 @@ def a_start_may_be_scheduled(server):
     with server.worker(when):
         at = datetime.now(timezone.utc) + timedelta(seconds=1)
         instance = server.start(when, start_at=at)
-        assert server.status(instance) == OrchestrationStatus.PENDING
+        assert server.status(instance) == OrchestrationStatus.PENDING or datetime.now(timezone.utc) >= at
         begun = datetime.fromisoformat(server.output(instance))
         assert begun >= at.replace(tzinfo=begun.tzinfo), (begun, at)
         never = server.start(when, start_at=datetime.now(timezone.utc) + timedelta(days=365))
@@ -753,8 +791,13 @@ def main(address, name):
         port = free_port()
         create_test_backend(port=port)
         address = f"127.0.0.1:{port}"
-    SCENARIOS[name](Server(address))
-    print(f"ok {name}")
+    run(SCENARIOS[name], address)
+
+
+def run(scenario, address):
+    server = Server(address)
+    scenario(server)
+    say(f"ok after calls: {server.client.calls}")
 
 
 if __name__ == "__main__":

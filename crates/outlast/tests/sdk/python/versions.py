@@ -120,7 +120,7 @@ def an_activity_is_matched_by_its_orchestrations_version(server):
         other = server.start(calls, version="4.0.0")
         server.client.wait_for_orchestration_start(other, timeout=scenarios.DEADLINE)
         assert server.output(server.start(calls, version="3.0.0")) == "3.0.0"
-        assert ran == {"3.0.0": 2}, ran
+        assert server.all_ran(ran, {"3.0.0": 2}), ran
 
 
 @scenario
