@@ -46,6 +46,9 @@ pub(crate) struct Global {
     /// Absolute times instead of ages in tables
     #[arg(long, global = true)]
     pub(crate) utc: bool,
+    /// Print the calls of the API on standard error, and stop before the first that would change something
+    #[arg(long, global = true)]
+    pub(crate) explain: bool,
     /// No hints and no progress on standard error
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,

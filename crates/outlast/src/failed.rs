@@ -96,6 +96,11 @@ impl Failed {
         }
     }
 
+    /// No failure: the command was to say what it would do, and has.
+    pub(crate) fn explained() -> Self {
+        Self::told(Exit::Done, "", "", "")
+    }
+
     /// A value on the command line that cannot be used.
     pub(crate) fn usage(happened: impl Into<String>) -> Self {
         Self::new(Exit::Usage, &codes::PARAMETER_INVALID, happened)
@@ -140,7 +145,10 @@ impl Failed {
     }
 
     fn text(&self) -> String {
-        let Self { happened, not_happened, next, code, .. } = self;
+        let Self { exit, happened, not_happened, next, code } = self;
+        if *exit == Exit::Done {
+            return "not sent, nor anything after it: that is what --explain is for\n".to_owned();
+        }
         format!(
             "error: {happened}\n  effect: {not_happened}\n  next:   {next}\n  code:   {code} (outlast explain {code})\n"
         )

@@ -42,7 +42,16 @@ pub(crate) struct Api {
     pub(crate) queues: bool,
     /// Why nothing can be asked; the first request tells it.
     trouble: Option<Failed>,
-    is_verbose: bool,
+    telling: Telling,
+}
+
+/// What is told of each call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Telling {
+    Nothing,
+    Address,
+    /// Its body too; and one that would change something is not made.
+    InsteadOfChanging,
 }
 
 /// An answer that is no error.
@@ -68,14 +77,26 @@ impl Api {
             age_max: None,
             queues: false,
             trouble,
-            is_verbose: global.verbose > 0,
+            telling: match (global.explain, global.verbose) {
+                (true, _) => Telling::InsteadOfChanging,
+                (false, 0) => Telling::Nothing,
+                (false, _) => Telling::Address,
+            },
         }
     }
 
     /// The server at an address of this machine, `http://HOST:PORT`.
-    pub(crate) fn at(server: String, is_verbose: bool) -> Self {
+    pub(crate) fn at(server: String) -> Self {
         let http = connect::http(RootCertStore::empty());
-        Self { server, http, proof: None, age_max: None, queues: false, trouble: None, is_verbose }
+        Self {
+            server,
+            http,
+            proof: None,
+            age_max: None,
+            queues: false,
+            trouble: None,
+            telling: Telling::Nothing,
+        }
     }
 
     /// Reads.
@@ -124,8 +145,12 @@ impl Api {
             return Err(trouble.clone());
         }
         let changes = *method != Method::GET;
-        if self.is_verbose {
+        if self.telling != Telling::Nothing {
             note(&format!("{method} {}{path}", self.server));
+        }
+        if self.telling == Telling::InsteadOfChanging && changes {
+            body.inspect(|body| note(&body.to_string()));
+            return Err(Failed::explained());
         }
         let request = self.request(method, path, body)?;
         let exchange = async {
@@ -269,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_problem_keeps_its_code_and_gets_its_exit_code() {
-        let api = Api::at("http://h".to_owned(), false);
+        let api = Api::at("http://h".to_owned());
         let body =
             serde_json::json!({ "code": "OL-2010", "detail": "there is no instance \"x\"", "next": "look" });
         let failed = api.problem(StatusCode::NOT_FOUND, &body);
@@ -281,7 +306,7 @@ mod tests {
 
     #[test]
     fn only_a_change_has_an_unknown_outcome() {
-        let api = Api::at("http://h".to_owned(), false);
+        let api = Api::at("http://h".to_owned());
         assert_eq!(api.lost(true).exit(), Exit::OutcomeUnknown);
         assert_eq!(api.lost(false).exit(), Exit::Unavailable);
     }

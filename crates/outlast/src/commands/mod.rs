@@ -34,6 +34,9 @@ use crate::failed::{Exit, Failed};
 /// Does what was typed.
 pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
     let global = &cli.global;
+    if global.explain && works_here(&cli.command) {
+        return Err(Failed::usage("--explain: this command calls no API, it works on this machine"));
+    }
     match cli.command {
         Command::Dev(dev) => dev.run(global),
         Command::Serve(serve) => serve.run(global),
@@ -58,6 +61,19 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
         Command::Doctor(doctor) => doctor.run(global),
         Command::Completions(completions) => completions.run(),
     }
+}
+
+/// Whether a command may change something without asking a server.
+fn works_here(command: &Command) -> bool {
+    use cluster::Cluster::{Certificate, Init, Token};
+    matches!(
+        command,
+        Command::Dev(_)
+            | Command::Serve(_)
+            | Command::Demo(_)
+            | Command::Doctor(_)
+            | Command::Cluster(Init(_) | Token(_) | Certificate(_))
+    )
 }
 
 /// Runs a command that only waits for a server: one thread is enough.

@@ -115,7 +115,7 @@ impl Cluster {
 
     async fn create_hub(&self) -> Result<(), Failed> {
         let Some(http) = self.children[0].as_ref().and_then(Child::http) else { return Ok(()) };
-        let api = Api::at(format!("http://{http}"), false);
+        let api = Api::at(format!("http://{http}"));
         let count = self.places.len();
         let all_known = async {
             while api.get("/api/v1/nodes").await?["nodes"].as_array().map_or(0, Vec::len) < count {

@@ -93,7 +93,7 @@ pub(super) async fn hand_over(http: SocketAddr, to: &str) -> Result<String, Fail
 
 /// A client of its own each time: the connection of the last one may lead to a node that is gone.
 fn api(http: SocketAddr) -> Api {
-    Api::at(format!("http://{http}"), false)
+    Api::at(format!("http://{http}"))
 }
 
 /// Gives the hub back to the region that lost it, as soon as nothing speaks against it. Whether it came to that.

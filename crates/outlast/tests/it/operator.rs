@@ -33,6 +33,19 @@ fn two_servers_on_one_directory_are_refused() {
 }
 
 #[test]
+fn what_is_only_explained_is_not_done() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    let said = server.outlast(&["hub", "create", "orders", "--explain"]).succeeded();
+    contains(&said, &[&format!("POST {}/api/v1/hubs", server.http()), r#""name":"orders""#, "not sent"]);
+    let said = server.outlast(&["hub", "list", "--explain"]).succeeded();
+    assert!(said.contains("GET ") && !said.contains("orders"), "{said}");
+    let other = scratch.join("other");
+    Program::start(dev(&other, ANY_PORT, ANY_PORT).arg("--explain")).failed_with(USAGE);
+    assert!(!other.exists());
+}
+
+#[test]
 fn a_port_in_use_is_told_with_the_process_that_has_it() {
     let scratch = Scratch::new();
     let first = Server::start(&scratch.join("first"));
