@@ -193,6 +193,17 @@ fn a_turn_larger_than_workers_accept_is_not_sent() {
 }
 
 #[test]
+fn a_turn_is_sent_up_to_the_last_byte_that_workers_accept() {
+    let item = turn(vec![stored(&[raised("a", &"x".repeat(WORK_ITEM_BYTES_MAX))])], &[raised("b", "1")]);
+    let too_large = |bytes_max| match item.encode("t", (Past::Inline, bytes_max), &Counts::default()) {
+        Encoded::TooLarge { bytes } => Some(bytes),
+        Encoded::Bytes(_) => None,
+    };
+    let bytes = too_large(WORK_ITEM_BYTES_MAX).expect("it has more than its one value");
+    assert_eq!([bytes - 1, bytes].map(too_large), [Some(bytes), None]);
+}
+
+#[test]
 fn a_token_names_the_work_it_was_made_for() {
     let assignment = |work| Assignment {
         hand_out: super::super::board::HandOutId(8),

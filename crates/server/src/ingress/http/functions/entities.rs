@@ -79,7 +79,7 @@ async fn listed(app: &App, call: &Call, prefix: String) -> Result<Response, Refu
         kind: EntitiesKind::WithState,
     };
     let states = if call.flag("fetchState")?.unwrap_or(false) { States::Shown } else { States::Left };
-    let filter = EntityFilter { entities, states };
+    let filter = EntityFilter { entities, states, locked: false };
     let limit = page_size(call)?;
     let name = format!("functions entities of {hub}: {filter:?}");
     let token = call.headers.get(CONTINUATION).and_then(|token| token.to_str().ok()).unwrap_or("");

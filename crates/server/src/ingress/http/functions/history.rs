@@ -19,7 +19,7 @@ use super::payload::{quoted, runtime_status};
 use crate::observe::codes;
 
 /// Events that are told in one answer.
-const EVENTS_MAX: usize = 10_000;
+pub(super) const EVENTS_MAX: usize = 10_000;
 const PAGE: usize = 1_000;
 
 /// One event.

@@ -177,6 +177,16 @@ async fn the_description_and_the_routes_agree() {
 }
 
 #[tokio::test]
+async fn a_history_is_shown_whole_up_to_its_limit() {
+    for (count, status) in [(history::EVENTS_MAX, 200), (history::EVENTS_MAX + 1, 413)] {
+        let instances = [("a".to_owned(), instance("a", Status::Completed))].into();
+        let api = Api::new(Fake::natural(instances, vec![history().swap_remove(6); count]));
+        let shown = api.get("/runtime/webhooks/durabletask/instances/a?showHistory=true").await;
+        assert_eq!(shown.status, status, "{count} events");
+    }
+}
+
+#[tokio::test]
 async fn reading_a_mutating_path_changes_nothing() {
     let api = Api::new(node());
     for path in ["orchestrators/Order", "instances/running/terminate", "instances/running/raiseEvent/go"] {
