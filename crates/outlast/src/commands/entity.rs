@@ -64,6 +64,9 @@ pub(crate) struct List {
     /// Only those that no worker can run
     #[arg(long)]
     stuck: bool,
+    /// Only those that are locked, with who waits, and whether it is for ever
+    #[arg(long, conflicts_with_all = ["stuck", "values", "modified_from", "modified_before"])]
+    locked: bool,
     /// With their states
     #[arg(long)]
     values: bool,
@@ -101,6 +104,14 @@ const COLUMNS: &[Column] = &[
     wide("STATE", |it, _| cell::short(&it["state"], VALUE_LETTERS_MAX)),
     wide("BYTES", |it, _| cell::plain(&it["state_bytes"])),
     wide("PARTITION", |it, _| cell::plain(&it["partition"])),
+];
+
+const LOCKS: &[Column] = &[
+    column("ID", |it, _| cell::plain(&it["id"])),
+    column("LOCKED BY", |it, _| cell::plain(&it["locked_by"]["instance"])),
+    column("SINCE", |it, look| cell::time(&it["locked_by"]["since"], look)),
+    column("WANTED BY", |it, _| cell::short(&it["locked_by"]["waiting"], VALUE_LETTERS_MAX)),
+    column("TROUBLE", |it, _| cell::short(&it["locked_by"]["troubles"], VALUE_LETTERS_MAX)),
 ];
 
 const FIELDS: &[Column] = &[
@@ -174,10 +185,11 @@ impl List {
             ("modified_from", self.modified_from),
             ("modified_before", self.modified_before),
             ("stuck", flag(self.stuck)),
+            ("locked", flag(self.locked)),
             ("values", flag(self.values)),
         ];
         let pages = Pages { api, path: path::entities(&global.hub), name: "entities", query: &query };
-        pages.print(limit, COLUMNS, (&Look::of(global), global.quiet)).await
+        pages.print(limit, if self.locked { LOCKS } else { COLUMNS }, (&Look::of(global), global.quiet)).await
     }
 }
 

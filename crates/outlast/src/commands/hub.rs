@@ -47,7 +47,7 @@ pub(crate) enum Hub {
         /// With how few it can do: below that its health is in error, and it is not placed [default: 2, or 1 of 1]
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
         replicas_min: Option<u32>,
-        /// Create it although all nodes are in one domain of the level to survive
+        /// Create it although all nodes name one fault domain, or are in one of the level to survive
         #[arg(long)]
         accept_one_domain: bool,
         #[command(flatten)]

@@ -3,8 +3,9 @@
 //! A page is bounded by count, bytes and reads, so one that little passes is short rather than slow.
 //! Not here: how a place is written down for callers (`ingress`).
 
-use engine::id::{EntityId, PartitionId};
-use engine::partition::view::{EntitiesFilter, EntityView};
+use engine::id::{EntityId, InstanceId, PartitionId};
+use engine::partition::command::Section;
+use engine::partition::view::{EntitiesFilter, EntityView, LockedEntity};
 
 use super::Hub;
 use crate::partition::messages::Unavailable;
@@ -13,6 +14,8 @@ use crate::partition::messages::Unavailable;
 const PAGE_BYTES_MAX: usize = 3 << 20;
 /// Reads of partitions for one page.
 const READS_MAX: usize = 64;
+/// Locks of one partition that are looked at together.
+const LOCKS_MAX: usize = 1_000;
 
 /// Where a list of entities goes on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,6 +76,20 @@ impl Hub {
         }
         let more = place.partition.0 < self.partitions();
         Ok((found, more.then_some(place)))
+    }
+
+    /// The locked entities, in order of partition and id: of each partition the first thousand.
+    pub async fn all_locks(&self) -> Result<Vec<LockedEntity>, Unavailable> {
+        let asked =
+            (0..self.partitions()).map(|partition| self.locks(PartitionId(partition), None, LOCKS_MAX));
+        Ok(futures_util::future::try_join_all(asked).await?.into_iter().flatten().collect())
+    }
+
+    /// Whether the execution of a section is over. Executions are never used again, so it stays so.
+    pub async fn is_orphaned(&self, section: &Section) -> Result<bool, Unavailable> {
+        let Ok(holder) = InstanceId::parse(&section.instance) else { return Ok(false) };
+        let found = self.instance(&holder, false).await?;
+        Ok(found.is_none_or(|view| view.execution != section.execution || view.status.is_terminal()))
     }
 
     /// One that has gone since it was listed is shown as it was.

@@ -127,6 +127,11 @@ impl Layout {
                 passed: Vec::new(),
             });
         }
+        if let Some((level, domain)) = placement::only_named(nodes).filter(|_| !wish.one_domain_is_fine) {
+            let like = nodes.first().map(|node| node.name.clone()).unwrap_or_default();
+            let (domain, of) = (domain.to_owned(), nodes.len());
+            return Err(NotPlaced::OneDomain { level, domain, like, of, passed: Vec::new() });
+        }
         let (mut loads, mut placed) = (placement::loads(&self.placements), Vec::new());
         for node in self.planned.iter().flat_map(|planned| &planned.nodes) {
             *loads.entry(NodeId(*node)).or_default() += 1;
@@ -323,6 +328,15 @@ pub(super) mod tests {
         assert_eq!(placed(3, &[1], None), Some(vec![2, 3]));
         assert_eq!(placed(3, &[1], Some(3)), Some(vec![1, 2, 3]));
         assert_eq!(placed(3, &[1, 2], None), None, "nobody could lead it");
+    }
+
+    #[test]
+    fn nodes_that_all_name_one_fault_domain_get_a_hub_only_where_somebody_says_so() {
+        let layout = Layout { nodes: [3, 6, 9].map(node).into(), ..Layout::default() };
+        let refused = layout.first_placements(1, &ReplicasWanted::default()).unwrap_err().to_string();
+        assert!(refused.starts_with("of 3 nodes 3 are in one zone, /eu/0,"), "{refused}");
+        let said = ReplicasWanted { one_domain_is_fine: true, ..ReplicasWanted::default() };
+        assert_eq!(layout.first_placements(1, &said).unwrap()[0].nodes, [3, 6, 9]);
     }
 
     #[test]

@@ -72,3 +72,16 @@ pub(super) fn count(nodes: &[NodeView], level: Level) -> usize {
     let active = nodes.iter().filter(|node| node.state == NodeState::Active);
     active.map(|node| level.domain(node)).collect::<BTreeSet<&str>>().len()
 }
+
+/// The one fault domain that several nodes all say they are in, with its level. Nodes that say nothing may be anywhere.
+pub fn only_named(nodes: &[NodeView]) -> Option<(Level, &str)> {
+    let (first, others) = nodes.split_first()?;
+    let is_shared = !others.is_empty() && others.iter().all(|node| node.fault_domain == first.fault_domain);
+    (is_shared && !first.fault_domain.is_empty()).then(|| (Level::Domain(depth(nodes)), &*first.fault_domain))
+}
+
+/// The level of a fault domain that has all nodes, where they say so or a hub is to survive its loss.
+pub fn all_in_one(nodes: &[NodeView], survive: Survive) -> Option<Level> {
+    let wanted = Some(Level::of(survive)).filter(|level| *level != Level::Host && count(nodes, *level) <= 1);
+    wanted.or_else(|| Some(only_named(nodes)?.0))
+}

@@ -24,7 +24,7 @@ use crate::catalog::{HubView, NodeState, NodeView, PlacementPolicy, PlacementVie
 use crate::id::{HubId, NodeId, PartitionId};
 
 use choose::{Field, Order, Sought};
-pub use domains::Level;
+pub use domains::{Level, all_in_one, only_named};
 pub use leaders::{HandOver, Leadership};
 pub use moves::{Blocked, Cluster, Move, Plan, Why, blocked_by, next_moves, obstacle_to, weakened_by};
 pub use outlook::{DomainLoss, GroupOutlook, LevelOutlook, Outlook, outlook};

@@ -279,7 +279,7 @@ pub struct NewHub {
     #[schema(minimum = 1, maximum = 9)]
     #[serde(default, deserialize_with = "whole_number")]
     pub replicas_min: Option<u32>,
-    /// Create it although all nodes are in one domain of the level to survive.
+    /// Create it although all nodes name one fault domain, or are in one of the level to survive.
     #[serde(default)]
     pub one_domain_is_fine: bool,
     /// Where its replicas may be; anywhere where absent.

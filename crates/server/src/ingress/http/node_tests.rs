@@ -172,6 +172,9 @@ async fn a_node_alone_holds_everything_and_survives_no_zone() {
     assert_eq!((status, &refused["code"]), (409, &json!("OL-2063")), "{refused}");
     let fine = json!({"name": "zoned", "survive": "zone", "one_domain_is_fine": true});
     assert_eq!(client.call("POST", "/api/v1/hubs", Some(fine)).await.1["survive"], "zone");
+    let (_, status) = client.get("/api/v1/status").await;
+    let stands = status["warnings"].as_array().expect("a list").iter().find(|it| it["code"] == "OL-4014");
+    assert_eq!(stands.expect("it is told")["detail"], "hub zoned: all nodes are in one zone");
     let (_, plan) = client.get("/api/v1/cluster/plan").await;
     let losses: Vec<&Value> = plan["hubs"].as_array().expect("hubs").iter().map(|it| &it["losses"]).collect();
     assert_eq!(losses, [1, 1, 1], "{plan}");
@@ -303,3 +306,6 @@ async fn a_locked_cluster_drains_pauses_and_trusts_as_its_file_says() {
 
     server.stop().await.expect("everything is on disk");
 }
+
+#[path = "entities/locks_tests.rs"]
+mod locks;

@@ -14,8 +14,8 @@ use super::node::NodeApi;
 use super::queued::of_queue;
 use super::shapes;
 use super::warnings::{
-    catalog_silent, clock_wrong, degraded, ending, not_serving, of_work, owner_missed, removed, silent,
-    stuck, warning,
+    catalog_silent, clock_wrong, degraded, ending, not_serving, of_work, one_domain, owner_missed, removed,
+    silent, stuck, warning,
 };
 use crate::observe::{codes, health, rfc3339};
 use crate::partition::messages::Unavailable;
@@ -51,6 +51,7 @@ impl NodeApi {
         let nodes = Arc::clone(&node.known().borrow());
         let absent = node.absent(&nodes.nodes);
         warnings.extend(nodes.nodes.iter().filter_map(|node| silent(node, &absent)));
+        warnings.extend(views.iter().filter_map(|hub| one_domain(hub, &nodes.nodes)));
         for (hub, partitions) in node.leaderless() {
             let list = partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             let detail = format!("hub {hub}: nobody leads partitions {list}");

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use engine::catalog::placement::{Absence, Absent};
-use engine::catalog::{CredentialView, Lease, NodeView, Ownership, Party};
+use engine::catalog::placement::{Absence, Absent, all_in_one};
+use engine::catalog::{CredentialView, HubView, Lease, NodeView, Ownership, Party};
 use engine::time::Timestamp;
 
 use super::model::{self, Degraded, Warning};
@@ -122,6 +122,12 @@ pub(super) fn ending(credential: &CredentialView, now: Timestamp) -> Option<Warn
     let is_short = expires < credential.created.plus(2 * ENDS_SOON);
     let detail = format!("{} ends in {}", credential.name, span(left));
     (left < ENDS_SOON && !is_short).then(|| warning(&codes::CREDENTIAL_ENDS, detail))
+}
+
+/// That one fault domain has all of a hub, if that is known to be so.
+pub(super) fn one_domain(hub: &HubView, nodes: &[NodeView]) -> Option<Warning> {
+    let level = all_in_one(nodes, hub.survive).filter(|_| hub.deleted.is_none())?;
+    Some(warning(&codes::ONE_DOMAIN, format!("hub {}: all nodes are in one {level}", hub.name)))
 }
 
 /// That a node serves nobody, if that is so.

@@ -69,6 +69,11 @@ super::codes! { AVAILABILITY_CODES
         "The partition goes on with its leader's rows. If those are the wrong ones, so may its answers be."
         "Start the third replica's node if it is down: it decides. Else look for the cause (memory, disk, different versions), have the replica that you trust lead (`outlast partition move-leader`), and make the other anew (`outlast partition rebuild`)."
     }
+    Warning ONE_DOMAIN "OL-4014" "one fault domain has all of a task hub" {
+        "All nodes name the same fault domain, or are in one of those that the task hub is to survive the loss of. Somebody has accepted that, or it came about later."
+        "Everything goes on. With that domain the task hub stops, and its data may go."
+        "Add nodes in two other fault domains (`location.fault_domain`): replicas move there by themselves. `outlast cluster plan` says what is survived."
+    }
     Warning LOCK_BROKEN "OL-4020" "the cluster's lock was broken" {
         "The cluster was changed only by plans, until somebody broke the lock in an emergency. Task hubs and nodes may be otherwise than the file says."
         "Everything goes on. Whoever may change task hubs and nodes does so without a plan."

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent};
-use engine::id::{EntityId, InstanceId, PartitionId};
+use engine::id::{EntityId, PartitionId};
 use engine::limits::NAME_BYTES_MAX;
 use engine::partition::command::{Command, DeleteEntity, ReleaseLock, RequestId, SignalEntity};
 use engine::partition::effect::Reply;
@@ -155,13 +155,9 @@ pub(super) async fn clean_storage(
     })
 }
 
-/// Executions are never used again, so one that is over now was over when it was looked at.
 async fn release_if_orphaned(call: &Call, hub: &Hub, lock: &LockedEntity) -> Result<bool, Status> {
     let section = &lock.holder.section;
-    let Ok(holder) = InstanceId::parse(&section.instance) else { return Ok(false) };
-    let found = hub.instance(&holder, false).await.map_err(|error| status::unavailable(&error))?;
-    let lives = |execution: &str, ended: bool| execution == section.execution && !ended;
-    if found.is_some_and(|view| lives(&view.execution, view.status.is_terminal())) {
+    if !hub.is_orphaned(section).await.map_err(|error| status::unavailable(&error))? {
         return Ok(false);
     }
     let entity = call.entity(lock.entity.as_str())?;

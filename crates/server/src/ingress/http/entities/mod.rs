@@ -73,6 +73,24 @@ pub struct EntityLock {
     pub execution: String,
     /// Since when.
     pub since: String,
+    /// The orchestrations that wait for it; only in a list of locked entities.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub waiting: Vec<String>,
+    /// Why it would never be given back; only in a list of locked entities.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub troubles: Vec<LockTrouble>,
+}
+
+/// What is wrong with a lock. Neither can come about but by data that were lost or restored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LockTrouble {
+    /// Its holder has ended. For a moment that is so of every lock; `CleanEntityStorage` takes one that stays.
+    Orphaned,
+    /// Its holder waits, directly or through others, for orchestrations that wait for each other: terminate one.
+    Deadlock,
 }
 
 /// Which entities of a hub are asked for, and what of them.
@@ -82,12 +100,14 @@ pub struct EntityFilter {
     pub entities: EntitiesFilter,
     /// Whether their states are wanted.
     pub states: States,
+    /// Only those that are locked, with what is wrong with their locks; of the filter only the prefix counts then.
+    pub locked: bool,
 }
 
 /// Names a list in its cursors.
 impl fmt::Debug for EntityFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} {:?}", self.entities, self.states)
+        write!(f, "{:?} {:?} {}", self.entities, self.states, self.locked)
     }
 }
 

@@ -70,6 +70,10 @@ pub(in super::super) struct Listing {
     #[serde(default)]
     #[param(required = false)]
     stuck: bool,
+    /// Only those that are locked, with who waits and what is wrong; no other filter but `prefix` counts then.
+    #[serde(default)]
+    #[param(required = false)]
+    locked: bool,
     /// Whether their states are wanted.
     #[serde(default)]
     #[param(required = false)]
@@ -91,7 +95,11 @@ impl Listing {
             modified_to: time("modified_before", &self.modified_before)?,
             kind: if self.stuck { EntitiesKind::Stuck } else { EntitiesKind::All },
         };
-        Ok(EntityFilter { entities, states: if self.values { States::Shown } else { States::Left } })
+        Ok(EntityFilter {
+            entities,
+            states: if self.values { States::Shown } else { States::Left },
+            locked: self.locked,
+        })
     }
 }
 

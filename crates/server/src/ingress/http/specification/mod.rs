@@ -49,7 +49,7 @@ pub struct WantedHub {
     /// With how few it can do, for all its life.
     #[schema(minimum = 1, maximum = 9)]
     pub replicas_min: Option<u32>,
-    /// Create it although all nodes are in one domain of the level to survive.
+    /// Create it although all nodes name one fault domain, or are in one of the level to survive.
     pub one_domain_is_fine: bool,
     /// Where its replicas may be, as a whole.
     pub placement: Option<HubPlacement>,

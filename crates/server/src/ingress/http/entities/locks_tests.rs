@@ -1,0 +1,58 @@
+//! Locks that would never be given back, on a whole server: they are told of, and can be taken.
+//!
+//! Not here: locks as they come and go (`engine`). These come as from a partition that was restored.
+
+use std::time::Duration;
+
+use engine::id::PartitionId;
+use engine::partition::command::{Command, LockEntities, Message, MessageBody, ReceiveMessages, Section};
+use outlast_proto::durable_task as proto;
+use proto::task_hub_sidecar_service_client::TaskHubSidecarServiceClient;
+
+use super::*;
+
+const LOCKED: &str = "/api/v1/hubs/default/entities?locked=true";
+
+fn asks(instance: &str, entities: [&str; 2]) -> Message {
+    let section = Section { instance: instance.to_owned(), execution: "e".repeat(32), id: "s".to_owned() };
+    let request = LockEntities { section, entities: entities.map(str::to_owned).into(), position: 0 };
+    Message { body: Some(MessageBody::LockEntities(request)) }
+}
+
+async fn until_locked(client: &Client, wanted: &Value) {
+    let of_each = |it: &Value| json!([it["id"], it["locked_by"]["waiting"], it["locked_by"]["troubles"]]);
+    let told = async || -> Value {
+        client.get(LOCKED).await.1["entities"].as_array().into_iter().flatten().map(of_each).collect()
+    };
+    let so = tokio::time::timeout(Duration::from_secs(30), async { while told().await != *wanted {} }).await;
+    assert!(so.is_ok(), "{}", told().await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deadlock_and_locks_of_nobody_are_told_of_and_taken() {
+    let server = Server::start(config(), platform(&SimDisk::new(1))).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    client.call("POST", "/api/v1/hubs", Some(json!({"name": "default", "partitions": 1}))).await;
+    let hub = server.node().hub("default").await.expect("it is there");
+    let lineage = hub.feed(PartitionId(0)).await.expect("it is led").lineage;
+    let messages = vec![asks("x", ["@k@a", "@k@b"]), asks("y", ["@k@b", "@k@a"])];
+    let planted = ReceiveMessages { from: 9, from_lineage: lineage, to_lineage: lineage, first: 1, messages };
+    // Messages are acknowledged to their sender, not answered.
+    tokio::spawn(async move { hub.ask_partition(PartitionId(0), Command::ReceiveMessages(planted)).await });
+    let both = ["orphaned", "deadlock"];
+    until_locked(&client, &json!([["@k@a", ["y"], both], ["@k@b", ["x"], both]])).await;
+    let (_, first) = client.get(&format!("{LOCKED}&limit=1")).await;
+    let next = first["next"].as_str().expect("there is another");
+    assert_eq!(client.get(&format!("{LOCKED}&limit=1&cursor={next}")).await.1["entities"][0]["id"], "@k@b");
+
+    let grpc = TaskHubSidecarServiceClient::connect(format!("http://{}", server.grpc()[0])).await;
+    let mut grpc = grpc.expect("it listens");
+    let clean = proto::CleanEntityStorageRequest { release_orphaned_locks: true, ..Default::default() };
+    // Each goes on to the one that waited for it.
+    for released in [2, 2, 0] {
+        let cleaned = grpc.clean_entity_storage(clean.clone()).await.expect("it is answered").into_inner();
+        assert_eq!(cleaned.orphaned_locks_released, released);
+    }
+    until_locked(&client, &json!([])).await;
+    server.stop().await.expect("it stops");
+}
