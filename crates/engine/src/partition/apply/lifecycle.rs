@@ -133,7 +133,7 @@ pub(super) fn end(state: &mut State, instance: &mut Instance, end: End) -> Loade
     Ok(())
 }
 
-fn tell_parent(
+pub(super) fn tell_parent(
     state: &mut State,
     instance: &Instance,
     ending: Ending,
@@ -191,10 +191,11 @@ fn leave_open_work(state: &mut State, instance: &mut Instance, recursive: bool) 
 }
 
 /// Passes a recursive termination on, through an instance that has ended before it came.
-pub(super) fn terminate_children(state: &mut State, instance: &Instance) {
-    if let Some(sweep) = sweep_of_children(instance) {
-        state.leave_to_sweep(instance, sweep);
-    }
+pub(super) fn terminate_children(state: &mut State, instance: &mut Instance) -> Loaded<()> {
+    let Some(sweep) = sweep_of_children(instance).filter(|_| !instance.row.passed_on) else { return Ok(()) };
+    state.leave_to_sweep(instance, sweep);
+    instance.row.passed_on = true;
+    state.store(instance)
 }
 
 /// What terminates the children of an instance; `None`: it has none.

@@ -164,7 +164,7 @@ fn terminate_instance(state: &mut State, message: &TerminateInstance) -> Loaded<
         return Ok(());
     }
     if instance.is_ended() && message.recursive {
-        lifecycle::terminate_children(state, &instance);
+        lifecycle::terminate_children(state, &mut instance)?;
     }
     terminate::terminate(state, &mut instance, message.output.clone(), message.recursive).map(|_| ())
 }

@@ -18,7 +18,7 @@ use crate::partition::state::history::Addition;
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::keys::TaskKey;
-use crate::partition::state::status::Status;
+use crate::partition::state::status::{Ending, Status};
 use crate::partition::state::sweeps::SweepRow;
 use crate::partition::state::values::Value;
 use crate::rows::Loaded;
@@ -138,8 +138,14 @@ pub(super) fn receive(state: &mut State, message: &RewindChild) -> Loaded<()> {
     child.row.parent = Some(start.parent.clone());
     match child.status() {
         Status::Terminated(_) => receive_messages::start_child(state, start),
-        Status::Failed(_) => match rewind(state, child, message.reason.as_deref())? {
+        Status::Failed(_) => match rewind(state, child.clone(), message.reason.as_deref())? {
             Ok(()) => Ok(()),
+            // From its beginning it would ask entities for everything again.
+            Err(Refusal::UsedEntities) => {
+                let failure = state.failure(&child)?;
+                state.store(&mut child)?;
+                lifecycle::tell_parent(state, &child, Ending::Failed, None, failure)
+            }
             Err(_) => receive_messages::start_child(state, start),
         },
         Status::Completed(_) => {

@@ -42,10 +42,10 @@ enum Role<'a> {
     TurnBegins,
     Asks(Name<'a>),
     Succeeds(Name<'a>),
-    Fails(Name<'a>),
+    Fails(Name<'a>, Option<&'a FailureDetails>),
     /// Asks for something that has no outcome.
     Says,
-    Ends,
+    Ends(Option<&'a FailureDetails>),
     /// Comes from outside, or is for people.
     Other,
 }
@@ -56,22 +56,28 @@ fn role(event: &HistoryEvent) -> Role<'_> {
         EventKind::OrchestratorStarted(_) => Role::TurnBegins,
         EventKind::TaskScheduled(_) => Role::Asks(Name::Activity(event.event_id)),
         EventKind::TaskCompleted(done) => Role::Succeeds(Name::Activity(done.task_scheduled_id)),
-        EventKind::TaskFailed(done) => Role::Fails(Name::Activity(done.task_scheduled_id)),
+        EventKind::TaskFailed(done) => {
+            Role::Fails(Name::Activity(done.task_scheduled_id), done.failure_details.as_ref())
+        }
         EventKind::TimerCreated(_) => Role::Asks(Name::Timer(event.event_id)),
         EventKind::TimerFired(done) => Role::Succeeds(Name::Timer(done.timer_id)),
         EventKind::SubOrchestrationInstanceCreated(_) => Role::Asks(Name::Child(event.event_id)),
         EventKind::SubOrchestrationInstanceCompleted(done) => {
             Role::Succeeds(Name::Child(done.task_scheduled_id))
         }
-        EventKind::SubOrchestrationInstanceFailed(done) => Role::Fails(Name::Child(done.task_scheduled_id)),
+        EventKind::SubOrchestrationInstanceFailed(done) => {
+            Role::Fails(Name::Child(done.task_scheduled_id), done.failure_details.as_ref())
+        }
         EventKind::EntityOperationCalled(call) => Role::Asks(Name::Call(&call.request_id)),
         EventKind::EntityOperationCompleted(done) => Role::Succeeds(Name::Call(&done.request_id)),
-        EventKind::EntityOperationFailed(done) => Role::Fails(Name::Call(&done.request_id)),
+        EventKind::EntityOperationFailed(done) => {
+            Role::Fails(Name::Call(&done.request_id), done.failure_details.as_ref())
+        }
         EventKind::EventSent(_)
         | EventKind::EntityOperationSignaled(_)
         | EventKind::EntityLockRequested(_)
         | EventKind::EntityUnlockSent(_) => Role::Says,
-        EventKind::ExecutionCompleted(_) => Role::Ends,
+        EventKind::ExecutionCompleted(ended) => Role::Ends(ended.failure_details.as_ref()),
         EventKind::ExecutionStarted(_)
         | EventKind::ExecutionTerminated(_)
         | EventKind::OrchestratorCompleted(_)
@@ -136,14 +142,14 @@ fn read(history: &History, children: &[ChildRow]) -> Reading {
                 let step = open.get_mut(&name).and_then(VecDeque::pop_front);
                 close(&mut reading, step, Standing::Succeeded);
             }
-            Role::Fails(name) => {
+            Role::Fails(name, _) => {
                 let step = open.get_mut(&name).and_then(VecDeque::pop_front);
                 close(&mut reading, step, Standing::Failed { at, turn });
             }
             Role::Says => {
                 reading.asking.insert(turn);
             }
-            Role::Ends | Role::Other => {}
+            Role::Ends(_) | Role::Other => {}
         }
     }
     reading
@@ -171,11 +177,12 @@ pub(super) fn unfail(history: History, children: &[ChildRow]) -> Result<Kept, Re
     let last_at = reading.turns.last().copied().unwrap_or(0);
     let mut gone: BTreeSet<usize> = BTreeSet::new();
     let mut awaited = BTreeMap::new();
-    let went_on_until = if fails_of_an_earlier_failure(&history, &reading) {
-        0
-    } else {
-        reading.asking.range(..last).next_back().copied().unwrap_or(0)
-    };
+    let went_on_until =
+        if fails_of_an_earlier_failure(&history, &reading) || was_rewound_in_vain(&history, &reading) {
+            0
+        } else {
+            reading.asking.range(..last).next_back().copied().unwrap_or(0)
+        };
     for step in &reading.steps {
         let asked = history.get(step.asked).and_then(|(_, event)| event.kind.as_ref());
         if matches!((step.standing, asked), (Standing::Open, Some(EventKind::EntityOperationCalled(_)))) {
@@ -204,7 +211,7 @@ pub(super) fn unfail(history: History, children: &[ChildRow]) -> Result<Kept, Re
     }
     for (at, (_, event)) in history.iter().enumerate() {
         let of_the_end = at > last_at && matches!(role(event), Role::Asks(_) | Role::Says);
-        if of_the_end || matches!(role(event), Role::Ends) {
+        if of_the_end || matches!(role(event), Role::Ends(_)) {
             gone.insert(at);
         }
     }
@@ -233,13 +240,16 @@ fn fails_of_an_earlier_failure(history: &History, reading: &Reading) -> bool {
     quotes.any(|quote| texts().any(|own| own.error_message.contains(&quote)))
 }
 
+/// Whether it has failed in its first turn after a rewind: then it was of one that was left, though it does not say so.
+fn was_rewound_in_vain(history: &History, reading: &Reading) -> bool {
+    let before = reading.turns.last().and_then(|last| history.get(last.checked_sub(1)?));
+    before.is_some_and(|(_, event)| matches!(event.kind, Some(EventKind::ExecutionRewound(_))))
+}
+
 fn failure(event: &HistoryEvent) -> Option<&FailureDetails> {
-    match event.kind.as_ref()? {
-        EventKind::TaskFailed(failed) => failed.failure_details.as_ref(),
-        EventKind::SubOrchestrationInstanceFailed(failed) => failed.failure_details.as_ref(),
-        EventKind::EntityOperationFailed(failed) => failed.failure_details.as_ref(),
-        EventKind::ExecutionCompleted(ended) => ended.failure_details.as_ref(),
-        _ => None,
+    match role(event) {
+        Role::Fails(_, failure) | Role::Ends(failure) => failure,
+        Role::TurnBegins | Role::Asks(_) | Role::Succeeds(_) | Role::Says | Role::Other => None,
     }
 }
 

@@ -18,6 +18,7 @@ use crate::time::Timestamp;
 
 /// The stored row.
 #[derive(Clone, PartialEq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "fields of a stored row")]
 pub(crate) struct InstanceRow {
     #[prost(string, tag = "1")]
     pub(crate) name: String,
@@ -85,6 +86,9 @@ pub(crate) struct InstanceRow {
     /// Names the children of the executions before this one; 0: there were none. Never changes then.
     #[prost(uint64, tag = "27")]
     pub(crate) family: u64,
+    /// It has ended, and a termination has passed through it. Ids that are used again can make it its own descendant.
+    #[prost(bool, tag = "32")]
+    pub(crate) passed_on: bool,
     /// Calls of entities without an answer.
     #[prost(uint32, tag = "30")]
     pub(crate) open_calls: u32,
@@ -284,6 +288,7 @@ impl State<'_> {
         row.open_calls = 0;
         row.section = None;
         row.children = 0;
+        row.passed_on = false;
         row.begun_term = self.id.term;
         row.begun_index = self.id.index;
     }

@@ -97,6 +97,10 @@ impl State<'_> {
         }
     }
 
+    pub(crate) fn failure(&self, instance: &Instance) -> Loaded<Option<FailureDetails>> {
+        Ok(self.tx.get::<ValueRow>(&instance.row.value_key(Value::Failure))?.and_then(|row| row.failure))
+    }
+
     pub(crate) fn text(&self, instance: &Instance, value: Value) -> Loaded<Option<String>> {
         if !instance.row.has_value(value) {
             return Ok(None);
