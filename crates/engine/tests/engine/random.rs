@@ -69,12 +69,11 @@ impl World {
     }
 
     fn perform(&mut self, effects: &Effects) {
-        for effect in effects.iter() {
+        let epoch = Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(1), term: self.kept.id.term };
+        let now = self.kept.at;
+        for (at, effect) in effects.iter().enumerate() {
             match effect {
                 Effect::OfferTurn { instance, .. } => {
-                    let epoch =
-                        Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(1), term: self.kept.id.term };
-                    let now = self.kept.at;
                     let turn = self.kept.ask(|rows| view::turn(rows, instance, epoch, now, 4 << 20));
                     let again = self.forgotten.ask(|rows| view::turn(rows, instance, epoch, now, 4 << 20));
                     assert_eq!(turn, again);
@@ -84,11 +83,11 @@ impl World {
                 Effect::OfferBatch { entity } => self.build_batch(entity),
                 Effect::FollowUp(command) => self.follow_ups.push(command.clone()),
                 Effect::WithdrawTurn { instance } => {
-                    let epoch =
-                        Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(1), term: self.kept.id.term };
-                    let now = self.kept.at;
                     let turn = self.kept.ask(|rows| view::turn(rows, instance, epoch, now, 4 << 20));
-                    assert_eq!(turn, None, "{instance} has a turn that was withdrawn");
+                    let mut later = effects.iter().skip(at);
+                    let is_anew = later
+                        .any(|it| matches!(it, Effect::OfferTurn { instance: of, .. } if of == instance));
+                    assert!(is_anew || turn.is_none(), "{instance} has a turn that was withdrawn");
                 }
                 Effect::WithdrawActivity { activity } => {
                     let open = self.kept.ask(|rows| view::activity(rows, activity));

@@ -83,6 +83,8 @@ struct Class {
     /// Members with a free slot.
     free: PerKind<BTreeSet<StreamId>>,
     lane_turn: PerKind<LaneId>,
+    /// The last lane of this round. Lanes that come meanwhile have higher ids, and the round would never end.
+    round_end: PerKind<LaneId>,
     stream_turn: PerKind<StreamId>,
 }
 
@@ -273,7 +275,12 @@ impl Lanes {
     /// The next item for a worker of this class; lanes take turns.
     pub(super) fn item_for(&mut self, class: ClassId, kind: Kind) -> Option<ItemId> {
         let class = self.classes.get_mut(&class)?;
-        let id = next_around(class.ready.of(kind), class.lane_turn.of_mut(kind), None)?;
+        let (ready, turn, end) =
+            (class.ready.of(kind), class.lane_turn.of_mut(kind), class.round_end.of_mut(kind));
+        if next_around(ready, turn, None)? > *end {
+            (*turn, *end) = (*ready.first()?, *ready.last()?);
+        }
+        let id = *turn;
         let lane = self.lanes.get_mut(&id)?;
         let before = lane.waiting.len();
         let (_, item) = lane.waiting.pop_first()?;
@@ -296,6 +303,7 @@ impl Lanes {
             ready: PerKind::default(),
             free: PerKind::default(),
             lane_turn: PerKind::default(),
+            round_end: PerKind::default(),
             stream_turn: PerKind::default(),
         };
         for (lane_id, lane) in &mut self.lanes {

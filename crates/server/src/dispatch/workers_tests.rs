@@ -321,3 +321,22 @@ fn a_late_answer_that_is_refused_does_not_take_the_work_along_whose_own_answer_g
     table.board.unanswered(present.hand_out, &present.work);
     assert_eq!(table.one().attempt, 2);
 }
+
+#[test]
+fn names_that_come_and_go_keep_no_other_waiting() {
+    let mut table = Table::new();
+    for instance in ["a0", "a1", "b", "c"] {
+        table.board.offer(named(turn(instance), &instance[..1], ""));
+    }
+    table.worker(1, 0);
+    let mut done = Vec::new();
+    for _ in 0..8 {
+        let out = table.one();
+        table.answer(&out, Ended::Accepted);
+        for name in ["b", "c"].into_iter().filter(|name| *out.work == turn(name)) {
+            table.board.offer(named(turn(name), name, ""));
+        }
+        done.push(Work::clone(&out.work));
+    }
+    assert!(done.contains(&turn("a1")), "{done:?}");
+}

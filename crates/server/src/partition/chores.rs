@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use engine::id::PartitionId;
-use engine::partition::Cursor;
 use engine::partition::command::{Command, FireTimers, ForceTerminate, ReceiveMessages};
 use engine::partition::view;
 use engine::time::Timestamp;
@@ -43,7 +42,7 @@ impl Partition {
             leader.refused_until(now.plus(self.tuning.resend_after));
             return Ok(());
         }
-        leader.outstanding = Some(Cursor::default());
+        leader.offer_again();
         let own = Owner::from(&self.load_meta()?);
         self.raise_first(own, now, outputs)
     }

@@ -8,7 +8,7 @@ use crate::id::InstanceId;
 use crate::mutants;
 use crate::partition::apply::lifecycle::{self, End, Reach};
 use crate::partition::command::StartOrchestration;
-use crate::partition::effect::{Refusal, Reply};
+use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::state::State;
 use crate::partition::state::instances::{Birth, Instance};
 use crate::partition::state::status::Ending;
@@ -54,6 +54,8 @@ fn replace(state: &mut State, mut existing: Instance) -> Loaded<()> {
     if !existing.is_ended() {
         let end = End { ending: Ending::Terminated, output: None, failure: None, recursive: false };
         lifecycle::end(state, &mut existing, end)?;
+        // The next one may have another name, and be for other workers.
+        state.effect(Effect::WithdrawTurn { instance: existing.id.clone() });
     }
     state.remember_start(&existing)?;
     lifecycle::remove(state, &existing, Reach::Instance)
