@@ -117,6 +117,13 @@ impl Failed {
         self
     }
 
+    /// The same of the one with this id among so many, of which some were `done` before it.
+    pub(crate) fn after(self, done: usize, all: usize, id: &str) -> Self {
+        let (of_it, left) = (&self.not_happened, all - done - 1);
+        let told = format!("{done} of {all} were done; of {id:?} {of_it}; {left} after it were not tried");
+        self.not_happened(told)
+    }
+
     pub(crate) fn next(mut self, text: impl Into<String>) -> Self {
         self.next = text.into();
         self

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::consent::Consent;
 use super::instance::queue::{Queue, tell_queued};
-use super::instance::{ids, value};
+use super::instance::{each, ids, value};
 use super::pages::Pages;
 use crate::api::{Api, path};
 use crate::cli::Global;
@@ -153,22 +153,14 @@ impl Entity {
                 show(&done, DONE, &look)?;
             }
             Self::Resume { ids: named } => {
-                let mut done = Vec::new();
-                for id in ids(named)? {
-                    done.push(api.post(&(place(&id) + "/resume"), None).await?);
-                }
-                show(&done, DONE, &look)?;
+                let resume = async |id: &str| api.post(&(place(id) + "/resume"), None).await;
+                each(&ids(named)?, resume, |done| show(done, DONE, &look)).await?;
             }
             Self::Delete { ids: named, consent } => {
                 let named = ids(named)?;
                 consent.check(&format!("delete the states of {}", named.join(", ")))?;
-                let mut deleted = Vec::new();
-                for id in named {
-                    let mut answer = api.delete(&place(&id)).await?;
-                    answer["id"] = Value::from(id);
-                    deleted.push(answer);
-                }
-                show(&deleted, DELETED, &look)?;
+                each(&named, async |id| api.delete(&place(id)).await, |done| show(done, DELETED, &look))
+                    .await?;
             }
         }
         Ok(Exit::Done)
@@ -193,7 +185,8 @@ impl List {
     }
 }
 
-fn show(items: &[Value], columns: &[Column], look: &Look) -> Result<(), Failed> {
+fn show(items: &[Value], columns: &[Column], look: &Look) -> Result<Exit, Failed> {
     let document = json!({ "schema": 1, "entities": items });
-    output::print(&output::List { document: &document, items, columns, id: "id" }.text(look))
+    output::print(&output::List { document: &document, items, columns, id: "id" }.text(look))?;
+    Ok(Exit::Done)
 }

@@ -33,6 +33,22 @@ fn two_servers_on_one_directory_are_refused() {
 }
 
 #[test]
+fn a_batch_that_fails_half_way_says_what_was_done() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    for id in ["first", "last"] {
+        server.ask(&["instance", "start", "nobody-runs-this", "--id", id]);
+    }
+    let said =
+        server.outlast(&["instance", "terminate", "first", "none", "last", "-y"]).failed_with(NOT_FOUND);
+    contains(
+        &said,
+        &["first", "1 of 3 were done; of \"none\" nothing was changed; 1 after it were not tried"],
+    );
+    server.outlast(&["instance", "list", "--status", ""]).failed_with(USAGE);
+}
+
+#[test]
 fn what_is_only_explained_is_not_done() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));

@@ -107,17 +107,17 @@ impl Raise {
 impl Held {
     pub(super) async fn run(self, call: &Call<'_>, verb: &str) -> Result<Exit, Failed> {
         let body = self.reason.map(|reason| json!({ "reason": reason }));
-        let mut done = Vec::new();
-        for id in ids(self.ids)? {
-            let path = format!("{}/{verb}", path::instance(call.hub, &id));
+        let change = async |id: &str| {
+            let path = format!("{}/{verb}", path::instance(call.hub, id));
             let is_told = verb == "resume" && !call.is_quiet;
-            let stuck = if is_told { stuck(call, &id).await } else { None };
-            done.push(call.api.post(&path, body.as_ref()).await?);
+            let stuck = if is_told { stuck(call, id).await } else { None };
+            let done = call.api.post(&path, body.as_ref()).await?;
             if let Some(reason) = stuck {
                 note(&format!("{id} is tried again, and is stuck again unless this has changed: {reason}"));
             }
-        }
-        show(call, &done, DONE)
+            Ok(done)
+        };
+        each(&ids(self.ids)?, change, |done| show(call, done, DONE)).await
     }
 }
 
@@ -132,11 +132,9 @@ impl Restart {
     pub(super) async fn run(self, call: &Call<'_>) -> Result<Exit, Failed> {
         let ids = ids(self.ids)?;
         self.consent.check(&format!("restart {}, whose history and output go,", named(&ids)))?;
-        let mut done = Vec::new();
-        for id in ids {
-            done.push(call.api.post(&format!("{}/restart", path::instance(call.hub, &id)), None).await?);
-        }
-        show(call, &done, DONE)
+        let restart =
+            async |id: &str| call.api.post(&(path::instance(call.hub, id) + "/restart"), None).await;
+        each(&ids, restart, |done| show(call, done, DONE)).await
     }
 }
 
@@ -148,12 +146,9 @@ impl Terminate {
         }
         let ids = ids(self.ids)?;
         self.consent.check(&format!("terminate {}", named(&ids)))?;
-        let mut done = Vec::new();
-        for id in ids {
-            let path = format!("{}/terminate", path::instance(call.hub, &id));
-            done.push(call.api.post(&path, Some(&body)).await?);
-        }
-        show(call, &done, DONE)
+        let end =
+            async |id: &str| call.api.post(&(path::instance(call.hub, id) + "/terminate"), Some(&body)).await;
+        each(&ids, end, |done| show(call, done, DONE)).await
     }
 }
 
@@ -162,14 +157,29 @@ impl Purge {
         let query = path::query(&[("recursive", self.recursive.then(|| "true".to_owned()))]);
         let ids = ids(self.ids)?;
         self.consent.check(&format!("purge {}", named(&ids)))?;
-        let mut done = Vec::new();
-        for id in ids {
-            let mut purged = call.api.delete(&(path::instance(call.hub, &id) + &query)).await?;
-            purged["id"] = Value::from(id);
-            done.push(purged);
-        }
-        show(call, &done, PURGED)
+        let purge = async |id: &str| call.api.delete(&(path::instance(call.hub, id) + &query)).await;
+        each(&ids, purge, |done| show(call, done, PURGED)).await
     }
+}
+
+/// Changes one after the other until one fails, and shows those that were done in any case.
+pub(in crate::commands) async fn each(
+    ids: &[String],
+    change: impl AsyncFn(&str) -> Result<Value, Failed>,
+    show: impl Fn(&[Value]) -> Result<Exit, Failed>,
+) -> Result<Exit, Failed> {
+    let mut done = Vec::new();
+    for id in ids {
+        match change(id).await {
+            Ok(mut answer) => {
+                answer["id"] = id.as_str().into();
+                done.push(answer);
+            }
+            Err(failed) if done.is_empty() => return Err(failed),
+            Err(failed) => return show(&done).and(Err(failed.after(done.len(), ids.len(), id))),
+        }
+    }
+    show(&done)
 }
 
 fn show(call: &Call<'_>, items: &[Value], columns: &[Column]) -> Result<Exit, Failed> {

@@ -10,7 +10,7 @@ pub(super) mod queue;
 mod read;
 mod start;
 
-pub(super) use act::ids;
+pub(super) use act::{each, ids};
 use clap::Subcommand;
 
 use self::local::Local;

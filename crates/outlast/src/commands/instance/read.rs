@@ -5,6 +5,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use http::StatusCode;
 use serde_json::Value;
 use server::observe::codes;
@@ -86,10 +87,10 @@ fn failure(failure: &Value) -> String {
 #[derive(Debug, Args)]
 pub(crate) struct List {
     /// Only these: pending, running, suspended, completed, failed, terminated; stuck
-    #[arg(long, value_delimiter = ',', value_name = "STATUS")]
+    #[arg(long, value_delimiter = ',', value_name = "STATUS", value_parser = NonEmptyStringValueParser::new())]
     status: Vec<String>,
     /// Only ids that begin so
-    #[arg(long)]
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
     /// Only those created then or later (RFC 3339)
     #[arg(long, value_name = "TIME")]

@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::moving::{Moving, WAIT_MAX};
+use super::moving::{Moving, WAIT_MAX, is_on_its_way};
 use super::tables::{listed, party};
 use crate::api::{Api, path};
 use crate::cli::Global;
@@ -35,10 +35,15 @@ pub(super) async fn drain(global: &Global, site: &str, moving: Moving) -> Result
         let at = format!("{}/lease", path::hub(&hub));
         let closed = json!({ "drain": site, "dry_run": moving.dry_run });
         let mut item = api.post(&(at.clone() + "/policy"), Some(&closed)).await?;
-        if item["owner"] == site {
+        if item["moving"]["to"] == site {
+            item["stays_because"] = "it is on its way there; drain again when it has arrived".into();
+        } else if item["owner"] == site {
             match api.post_within(&(at + "/move"), &body, WAIT_MAX).await {
                 Ok(moved) if moving.dry_run && moved["go"] == false => {
                     item["stays_because"] = moved["against"].clone()
+                }
+                Ok(moved) if !moving.dry_run && is_on_its_way(&moved) => {
+                    item["stays_because"] = "it is on its way, and may come back".into();
                 }
                 Ok(moved) => {
                     if !moving.dry_run {

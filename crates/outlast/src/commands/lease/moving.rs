@@ -58,8 +58,17 @@ impl Moving {
         };
         output::print(&Single { item, columns, id: "to" }.text(&look))?;
         // A script that asks first can do without reading.
-        Ok(if self.dry_run && moved["go"] != true { Exit::NotPassed } else { Exit::Done })
+        Ok(match self.dry_run {
+            true if moved["go"] != true => Exit::NotPassed,
+            false if is_on_its_way(&moved) => Exit::OutcomeUnknown,
+            true | false => Exit::Done,
+        })
     }
+}
+
+/// Whether a move has outlasted the wait for it: it may still end, or go back.
+pub(super) fn is_on_its_way(moved: &Value) -> bool {
+    moved["receipt"].is_null() && moved["lease"]["moving"].is_object()
 }
 
 /// What people are told besides: what speaks against a move, and what will be different.
@@ -67,8 +76,8 @@ fn lines(moved: &Value) -> Vec<String> {
     let texts = |field: &str| moved[field].as_array().map_or(&[][..], Vec::as_slice).to_vec();
     let against = texts("against").into_iter().map(|why| format!("against it: {}", cell::plain(&why)));
     let notes = texts("notes").into_iter().map(|what| format!("note: {}", cell::plain(&what)));
-    let is_on_its_way = moved["receipt"].is_null() && moved["lease"]["moving"].is_object();
-    let on_its_way = is_on_its_way.then(|| "it is on its way; look with `outlast lease show`".to_owned());
+    let on_its_way =
+        is_on_its_way(moved).then(|| "it is on its way; look with `outlast lease show`".to_owned());
     against.chain(notes).chain(on_its_way).collect()
 }
 

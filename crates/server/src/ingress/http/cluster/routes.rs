@@ -60,7 +60,15 @@ impl<S: Send + Sync> FromRequestParts<S> for PartitionPath {
 pub(in super::super) fn find<'a>(layout: &'a Layout, text: &str) -> Result<&'a NodeView, Problem> {
     let number = text.parse().ok().map(NodeId);
     let by_number = layout.nodes.iter().find(|node| Some(node.id) == number);
-    let found = by_number.or_else(|| layout.nodes.iter().find(|node| node.name == text));
+    let by_name = layout.nodes.iter().find(|node| node.name == text);
+    if let Some((one, other)) = by_number.zip(by_name).filter(|(one, other)| one.id != other.id) {
+        let (name, number) = (&one.name, other.id.0);
+        let detail = format!(
+            "{text:?} is the number of node {name:?} and the name of number {number}: say 0{text} or 0{number}"
+        );
+        return Err(Problem::new(&codes::NODE_NOT_FOUND, detail));
+    }
+    let found = by_number.or(by_name);
     found.ok_or_else(|| Problem::new(&codes::NODE_NOT_FOUND, format!("there is no node {text:?}")))
 }
 

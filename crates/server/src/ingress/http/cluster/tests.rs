@@ -242,3 +242,11 @@ async fn the_plan_says_what_is_survived_and_how_near_the_end_is() {
         ])
     );
 }
+
+#[test]
+fn a_text_that_is_one_nodes_number_and_anothers_name_finds_neither() {
+    let mut layout = layout();
+    layout.nodes[2].name = "2".to_owned();
+    let found = |text| super::routes::find(&layout, text).ok().map(|node| node.id.0);
+    assert_eq!(["2", "02", "03", "n2"].map(found), [None, Some(2), Some(3), Some(2)]);
+}

@@ -82,6 +82,19 @@ impl Call {
         self.query.iter().find(wanted).map(|(_, value)| value.as_str())
     }
 
+    /// Refuses a parameter that is empty or none of these, for a call that would destroy more without it.
+    pub(super) fn has_only(&self, known: &[&str]) -> Result<(), Refused> {
+        for (name, value) in &self.query {
+            if !known.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+                return Err(unreadable("a parameter", name, &format!("one of {}", known.join(", "))));
+            }
+            if value.is_empty() && !["code", "connection"].contains(&name.as_str()) {
+                return Err(unreadable(name, value, "a value: leave it out if all are meant"));
+            }
+        }
+        Ok(())
+    }
+
     /// All values of a parameter.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let named = move |(key, _): &&(String, String)| key.eq_ignore_ascii_case(name);

@@ -51,11 +51,23 @@ pub(super) async fn one(State(app): State<App>, call: Call) -> Result<JsonBody<P
     }
 }
 
+/// Of a purge by filter.
+const PARAMETERS: [&str; 7] = [
+    "createdTimeFrom",
+    "createdTimeTo",
+    "runtimeStatus",
+    "instanceIdPrefix",
+    "taskHub",
+    "connection",
+    "code",
+];
+
 /// Removes the finished instances that pass a filter.
 #[utoipa::path(delete, path = "/runtime/webhooks/durabletask/instances", tag = "instances", operation_id = "purgeMany", params(super::openapi::Addressing, super::openapi::Purging), responses((status = 200, body = PurgeResult, description = "How many went; where there are more than could be removed in time, ask again")))]
 pub(super) async fn many(State(app): State<App>, call: Call) -> Result<JsonBody<PurgeResult>, Refused> {
     let hub = call.hub();
     app.allow(Action::Purge, Resource::Hub(&hub))?;
+    call.has_only(&PARAMETERS)?;
     if call.time("createdTimeFrom")?.is_none() {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "createdTimeFrom is missing").into());
     }

@@ -177,6 +177,16 @@ async fn the_description_and_the_routes_agree() {
 }
 
 #[tokio::test]
+async fn a_purge_with_a_filter_that_is_empty_or_misspelt_removes_nothing() {
+    for filter in ["createdTimeTo=", "createdTimeUntil=2001-01-01", "runtimeStatus=", "taskHub="] {
+        let api = Api::new(node());
+        let path = format!("/runtime/webhooks/durabletask/instances?createdTimeFrom=2000-01-01&{filter}");
+        assert_eq!(api.plain("DELETE", &path).await.status, 400, "{filter}");
+        assert!(api.asked().is_empty(), "{filter}");
+    }
+}
+
+#[tokio::test]
 async fn a_history_is_shown_whole_up_to_its_limit() {
     for (count, status) in [(history::EVENTS_MAX, 200), (history::EVENTS_MAX + 1, 413)] {
         let instances = [("a".to_owned(), instance("a", Status::Completed))].into();

@@ -147,7 +147,7 @@ pub(in super::super) fn merged(
         },
         elsewhere: before.elsewhere,
         activities,
-        grants: changed(before.grants, new.grant.map(Into::into), new.revoke.map(Into::into).as_ref()),
+        grants: changed(revoked(before.grants, new.revoke.map(Into::into))?, new.grant.map(Into::into), None),
         fail_back,
         other_apps: other_apps.unwrap_or(before.other_apps),
         drained: changed(before.drained, new.drain, new.resume.as_ref()),
@@ -166,6 +166,17 @@ pub(in super::super) fn check_site(layout: &Layout, site: &str) -> Result<(), Pr
     let known: Vec<String> = known.into_iter().map(|site| format!("{site:?}")).collect();
     let detail = format!("no node is at site {site:?}; there are {}", known.join(", "));
     Err(Problem::new(&codes::BODY_INVALID, detail))
+}
+
+/// Grants without those that are for these workers, or for some of them. One that is for others too cannot go.
+fn revoked(mut grants: Vec<WorkerGrant>, of: Option<WorkerGrant>) -> Result<Vec<WorkerGrant>, Problem> {
+    let Some(of) = of else { return Ok(grants) };
+    grants.retain(|grant| !of.includes(&grant.site, &grant.app));
+    if grants.iter().any(|grant| grant.includes(&of.site, &of.app)) {
+        let detail = "a wider grant includes these workers: revoke that, and grant the others anew";
+        return Err(Problem::new(&codes::BODY_INVALID, detail));
+    }
+    Ok(grants)
 }
 
 /// A list with one more and one less.

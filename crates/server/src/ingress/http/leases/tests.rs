@@ -294,6 +294,11 @@ async fn what_a_policy_says_of_workers_gates_and_silence_is_read_and_shown() {
     let (_, lease) = ask(&api, "POST", path, said).await;
     assert_eq!((&lease["grants"], &lease["silence_ms"]), (&json!([{ "site": "west" }]), &json!(5_000)));
     assert_eq!(lease["fail_back"], back);
+    ask(&api, "POST", path, json!({ "grant": { "site": "north", "app": "shop" } })).await;
+    let (_, lease) = ask(&api, "POST", path, json!({ "revoke": { "app": "shop" } })).await;
+    assert_eq!(lease["grants"], json!([{ "site": "west" }]));
+    let (status, _) = ask(&api, "POST", path, json!({ "revoke": { "site": "west", "app": "shop" } })).await;
+    assert_eq!(status, 422, "they would keep their work");
     let elsewhere = json!({ "stable_seconds": 60, "times_a_day": 1, "ask": "http://10.0.0.1/" });
     let (status, problem) = ask(&api, "POST", path, json!({ "fail_back": elsewhere })).await;
     assert_eq!((status, &problem["code"]), (422, &json!("OL-2021")), "{problem}");
