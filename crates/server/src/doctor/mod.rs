@@ -15,6 +15,7 @@ use platform::disk::Disk;
 use storage::{Error, NodeLog, Recovered, Roster};
 
 use crate::observe::codes::{self, Code};
+use crate::peers::identity::files::Files;
 
 /// One thing that was found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,7 +56,16 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
         Err(error) => (vec![finding_of(&error, &log)], tables::Left::unknown()),
     };
     findings.extend(tables::examine(&glass, &dir, left));
+    findings.extend(of_identity(glass, data));
     findings
+}
+
+/// What keeps a node of a cluster from proving who it is, if anything.
+fn of_identity(disk: Arc<dyn Disk>, data: &Path) -> Option<Finding> {
+    let files = Files::new(disk, data);
+    let usable = |kept| files.identity(&kept).and(files.authority(&kept)).map(drop);
+    let refusal = files.read().and_then(|kept| kept.map_or(Ok(()), usable)).err()?;
+    Some(Finding { place: data.display().to_string(), detail: refusal.text, code: Some(refusal.code) })
 }
 
 /// Lets those groups of a damaged log go on that have lost nothing that they need. The log is opened as a start does it,
@@ -190,6 +200,20 @@ mod tests {
         assert!(!damage.is_empty(), "{findings:?}");
         assert!(damage[0].place.contains("position"), "{findings:?}");
         assert_eq!(sim.contents(segment), before);
+    }
+
+    #[test]
+    fn a_certificate_that_cannot_be_read_is_told() {
+        let sim = SimDisk::new(1);
+        let disk: Arc<dyn Disk> = Arc::new(sim.clone());
+        let (data, entropy) = (data(&disk), platform::fault::SimEntropy::new(1));
+        let (files, now) =
+            (Files::new(Arc::clone(&disk), &data), std::time::Duration::from_secs(1_700_000_000));
+        crate::peers::identity::founding::found(&files, "a", "127.0.0.1:1", now, &entropy)
+            .expect("a cluster");
+        assert!(!examine_on(&disk, &data).iter().any(Finding::is_damage));
+        assert!(sim.flip_bit(&data.join("cluster/node.pem"), 0, 1));
+        assert!(examine_on(&disk, &data).iter().any(Finding::is_damage));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::admitting::Request;
 use super::files::{Files, Kept};
 use super::joining::{ANSWERED_WITHIN, ask, refusal};
-use super::validity::{end_of, has_key};
+use super::validity::{begins_after, end_of, has_key};
 use super::{Identity, certificate, is_for};
 use crate::observe::codes;
 use crate::observe::metrics::{Certificate, Metrics};
@@ -26,6 +26,8 @@ use crate::peers::net::wire::{PROTOCOL, PROTOCOL_OLDEST};
 
 /// So long before it ends, a certificate is signed anew.
 const EARLY: Duration = Duration::from_secs(365 * 86_400);
+/// More than clocks differ that are merely set badly.
+const FAR_AHEAD: Duration = Duration::from_secs(7 * 86_400);
 /// How often a node looks.
 const LOOK_EVERY: Duration = Duration::from_secs(3_600);
 /// How often it does so while nobody speaks with it.
@@ -98,7 +100,14 @@ impl Renewing {
     }
 
     fn is_good(&self) -> bool {
-        self.clock.wall() + EARLY < self.ends()
+        self.clock.wall() + EARLY < self.ends() && !self.is_of_the_future()
+    }
+
+    /// Whether it was signed by a clock that was far ahead. A clock that is before the authority's beginning is the one
+    /// that is wrong.
+    fn is_of_the_future(&self) -> bool {
+        let now = self.clock.wall();
+        begins_after(&self.identity.shown.now(), now + FAR_AHEAD) && !begins_after(&self.identity.ca, now)
     }
 
     /// Signs the certificate where the authority's key is, if it is time for that; whether it is good now.
@@ -140,7 +149,7 @@ impl Renewing {
         if !is_for(&new, self.kept.cluster, self.kept.node) || !has_key(&new, public_key) {
             return Err(nonsense("is not for this node"));
         }
-        if end_of(&new) <= Some(self.ends()) {
+        if end_of(&new) <= Some(self.ends()) && !self.is_of_the_future() {
             return Err(nonsense("ends no later than the old one"));
         }
         self.files.keep_certificate(pem)?;

@@ -127,3 +127,15 @@ async fn a_certificate_is_signed_anew_in_its_last_year_and_not_for_a_node_that_w
         node.sessions.stop().await;
     }
 }
+
+#[tokio::test]
+async fn a_certificate_that_was_signed_while_the_clock_was_years_ahead_is_signed_anew() {
+    let clock = Arc::new(SimClock::new(NOW));
+    let [(one, first), _] = two(&clock).await;
+    for (now, ends) in [(NOW + YEAR * 10, 20), (Duration::from_secs(7_200), 20), (NOW, 10)] {
+        clock.jump_wall(now);
+        let node = start(&one, &first, &clock).await;
+        assert_eq!(end_of(&node.identity.shown.now()), Some(NOW + YEAR * ends));
+        node.sessions.stop().await;
+    }
+}

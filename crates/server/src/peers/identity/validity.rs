@@ -20,6 +20,12 @@ pub(crate) fn end_of(certificate: &CertificateDer<'_>) -> Option<Duration> {
     }
 }
 
+/// Whether a certificate's time has not come at `at`, since 1970.
+pub(super) fn begins_after(certificate: &CertificateDer<'_>, at: Duration) -> bool {
+    let verdict = verify(certificate, &RootCertStore::empty(), at);
+    matches!(verdict, Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })))
+}
+
 /// Whether an authority has signed a certificate for the key of which this is the public half. The certificate may
 /// have ended.
 pub(super) fn is_signed(
