@@ -106,12 +106,12 @@ impl Driver {
     /// Whether every voter with a state has the log up to a committed entry, at which these were the members. Nobody may
     /// be left to say so; but what was committed without the witness' voice, both of two others have acknowledged.
     pub(super) fn is_in_full(&self, index: u64, members: &Membership) -> bool {
-        // A learner may lack it, and be a voter soon.
-        let with_state = members.members().iter().filter(|member| !member.is_witness()).count();
+        let with_state = members.voters.iter().filter(|voter| !voter.is_witness()).count();
+        // A learner with a state may lack it, and be a voter soon.
         let is_third = !members.is_joint()
             && members.voters.contains(&self.replica())
-            && members.voters.iter().filter(|voter| !voter.is_witness()).count() == with_state
-            && (members.voters.len(), with_state) == (3, 2);
+            && (members.voters.len(), with_state) == (3, 2)
+            && members.learners.iter().all(|learner| learner.is_witness());
         index <= self.in_full_now() || (is_third && index > self.last().index && !self.is_doubtful())
     }
 

@@ -6,12 +6,12 @@
 
 use crate::id::InstanceId;
 use crate::mutants;
-use crate::partition::apply::lifecycle::{self, End, Reach};
+use crate::partition::apply::lifecycle::{self, Reach};
+use crate::partition::apply::terminate;
 use crate::partition::command::StartOrchestration;
-use crate::partition::effect::{Effect, Refusal, Reply};
+use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
 use crate::partition::state::instances::{Birth, Instance};
-use crate::partition::state::status::Ending;
 use crate::rows::Loaded;
 
 pub(super) fn apply(state: &mut State, command: &StartOrchestration) -> Loaded<Reply> {
@@ -52,10 +52,8 @@ fn may_replace(command: &StartOrchestration, existing: &Instance) -> bool {
 
 fn replace(state: &mut State, mut existing: Instance) -> Loaded<()> {
     if !existing.is_ended() {
-        let end = End { ending: Ending::Terminated, output: None, failure: None, recursive: false };
-        lifecycle::end(state, &mut existing, end)?;
-        // The next one may have another name, and be for other workers.
-        state.effect(Effect::WithdrawTurn { instance: existing.id.clone() });
+        // Its turn goes too: the next one may have another name, and be for other workers.
+        terminate::end_now(state, &mut existing, None, false)?;
     }
     state.remember_start(&existing)?;
     lifecycle::remove(state, &existing, Reach::Instance)

@@ -45,7 +45,8 @@ pub(super) fn terminate(
     }
 }
 
-fn end_now(
+/// Ends an open instance without asking its worker.
+pub(super) fn end_now(
     state: &mut State,
     instance: &mut Instance,
     output: Option<String>,
