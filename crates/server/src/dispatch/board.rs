@@ -172,10 +172,10 @@ impl Board {
         let kind = offer.work.kind();
         let whose = self.whose(offer.partition, kind, &offer.name);
         let key = LaneKey { kind, name: offer.name, version: offer.version, whose };
-        if !self.make_room(&key, offer.partition) {
-            return;
-        }
         let lane = self.lanes.join_lane(key);
+        if !self.make_room(lane, offer.partition) {
+            return self.lanes.leave_lane(lane);
+        }
         let id = ItemId(self.id());
         let keeper = self.take_keeper(&offer.work);
         let work = Arc::new(offer.work);
@@ -314,13 +314,17 @@ impl Board {
         self.free(hand_out);
     }
 
-    /// An answer that arrived could not be brought to the partition.
+    /// An answer that arrived could not be brought to the partition. That is not the item's fault, and no attempt.
     pub(super) fn unanswered(&mut self, hand_out: HandOutId, work: &Work) {
-        let Some(id) = self.by_work.get(work).copied() else { return };
-        let state = self.items.get(&id).map(|item| item.state);
-        if state == Some(State::Answered { hand_out }) {
-            self.delay(id);
+        if let Some(item) = self.answer_is_void(hand_out, work) {
+            item.attempts = item.attempts.saturating_sub(1);
         }
+    }
+
+    fn answer_is_void(&mut self, hand_out: HandOutId, work: &Work) -> Option<&mut Item> {
+        let id = self.by_work.get(work).copied()?;
+        (self.items.get(&id)?.state == State::Answered { hand_out }).then(|| self.delay(id))?;
+        self.items.get_mut(&id)
     }
 
     /// A worker gives an item back: it is handed out again after a while, rather to another. This
@@ -338,7 +342,7 @@ impl Board {
     /// An answer cannot be used: the item is handed out again, and this counts as an attempt.
     pub(super) fn spoilt(&mut self, hand_out: HandOutId, work: &Work, epoch: Epoch) {
         self.back(hand_out, work, epoch);
-        self.unanswered(hand_out, work);
+        self.answer_is_void(hand_out, work);
     }
 
     /// A worker answered this without saying which hand-out it answers: whoever has it now does not

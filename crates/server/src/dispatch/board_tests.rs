@@ -260,7 +260,7 @@ fn an_answer_that_arrived_survives_its_worker() {
     assert_eq!(table.works(), []);
     table.board.unanswered(out.hand_out, &out.work);
     table.wait(200);
-    assert_eq!(table.one().attempt, 2);
+    assert_eq!(table.one().attempt, 1, "an answer that the server could not take is no attempt");
 }
 
 #[test]

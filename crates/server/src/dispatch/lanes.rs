@@ -236,10 +236,9 @@ impl Lanes {
         }
     }
 
-    /// How many items wait in the lane of this key, if there is one.
-    pub(super) fn length(&self, key: &LaneKey) -> Option<(usize, LaneId)> {
-        let id = self.lane_ids.get(key)?;
-        Some((self.lanes.get(id)?.waiting.len(), *id))
+    /// How many items wait in a lane.
+    pub(super) fn length(&self, id: LaneId) -> usize {
+        self.lanes.get(&id).map_or(0, |lane| lane.waiting.len())
     }
 
     /// The lane in which most items wait, how many, and the last of them.
@@ -256,6 +255,13 @@ impl Lanes {
             lane.short.insert(partition);
             lane.full = length;
         }
+    }
+
+    /// Whether older work waits for room in a lane. Then this partition's is offered again with it.
+    pub(super) fn miss_too(&mut self, id: LaneId, partition: PartitionId) -> bool {
+        let Some(lane) = self.lanes.get_mut(&id).filter(|lane| !lane.short.is_empty()) else { return false };
+        lane.short.insert(partition);
+        true
     }
 
     /// The partitions that are to offer again what found no room.

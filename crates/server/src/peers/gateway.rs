@@ -541,9 +541,13 @@ fn short(said: Bytes, or: impl Fn(Unavailable) -> Bytes) -> Bytes {
 
 impl Tells<Outcome> for Caller {
     fn tell(mut self: Box<Self>, outcome: Result<Outcome, Unavailable>) {
-        // Its large texts may be brought again, or its gateway may give up, and nobody would hear of that.
-        if matches!(outcome, Err(_) | Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing)))) {
+        if outcome.is_err() {
             self.unanswered();
+        } else if matches!(outcome, Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing))))
+            && let Some((dispatch, token)) = &self.answers
+        {
+            // Its large texts may be brought again, or its gateway may give up, and nobody would hear of that.
+            dispatch.spoilt(token);
         }
         self.say(short(calls::outcome(&outcome), |why| calls::outcome(&Err(why))));
     }

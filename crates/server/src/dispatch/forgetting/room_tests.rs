@@ -105,6 +105,21 @@ fn a_board_full_of_work_for_slow_workers_holds_up_no_other() {
 }
 
 #[test]
+fn what_found_no_room_is_not_overtaken_for_ever_by_what_comes_as_fast_as_it_is_done() {
+    let mut full = Full::new(20);
+    full.worker("steady", 1);
+    (0..24).for_each(|number| full.offer("steady", number));
+    (0..5).for_each(|_| drop(full.answer()));
+    for number in 100..200 {
+        full.answer();
+        full.offer("steady", number);
+    }
+    let is_left = |number| full.open.contains_key(&turn(&format!("steady-{number}")));
+    assert!(!(0..24).any(is_left), "{:?}", full.open.keys());
+    full.finish();
+}
+
+#[test]
 fn what_has_ended_meanwhile_makes_room() {
     let mut full = Full::new(20);
     (0..30).for_each(|number| full.offer("nobodys", number));
