@@ -21,6 +21,7 @@ pub const ALL: &[&str] = &[
     "a table file rested",
     "checkpoint survived a restart",
     "clock jumped",
+    "work keeps coming in peace",
     "leader isolated from its followers",
     "other members wanted",
     "lease moved",

@@ -234,7 +234,7 @@ fn damage(world: &mut World) -> Result<(), Violation> {
 }
 
 /// What a damaged node may say; everything else is a lie.
-const NOTICED: &[&str] = &["NodeOpens", "NothingHalts", "RowsAreSound"];
+const NOTICED: &[&str] = &["NodeOpens", "NothingHalts"];
 
 pub(crate) fn everything_ends(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;

@@ -373,7 +373,7 @@ impl World {
             Err(_) if self.nodes.get(life.node).is_some_and(Node::is_failing) => return Ok(()),
             Err(halt) => {
                 let detail = format!("{partition:?} on node {}: {halt}", life.node);
-                return Err(Violation { invariant: "RowsAreSound", detail });
+                return Err(Violation { invariant: "NothingHalts", detail });
             }
         };
         let unsound = match partition {

@@ -153,6 +153,7 @@ impl World {
         for client in 0..self.clients.len() {
             self.queue.push(self.now + pace * (1 + client as u64), Happening::Client(client));
         }
+        self.begin_bustle();
         for (number, (at, _)) in self.plan.iter().enumerate() {
             self.queue.push(self.now + *at, Happening::Fault(number));
         }
@@ -228,6 +229,10 @@ impl World {
             Happening::HandOut(hand_out) => self.hand_out(&hand_out),
             Happening::Overdue(hand_out) => self.overdue(hand_out),
             Happening::Client(client) => self.client(client),
+            Happening::Bustle => {
+                self.bustle();
+                Ok(())
+            }
             Happening::Impatient { call, tries } => self.impatient(call, tries),
             Happening::Fault(number) => self.fault(number),
             Happening::FaultEnds(number) => self.fault_ends(number),

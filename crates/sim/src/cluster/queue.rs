@@ -175,6 +175,8 @@ pub enum Happening {
     Overdue(HandOut),
     /// A client does its next thing.
     Client(usize),
+    /// More work comes, which nobody waits for.
+    Bustle,
     /// A client has waited long enough for an answer.
     Impatient {
         /// The call.
@@ -213,6 +215,7 @@ impl Happening {
             Self::Ask { to, .. } | Self::Question { to, .. } | Self::LeaseAsked { seed: to, .. } => Some(*to),
             Self::Start(_)
             | Self::Client(_)
+            | Self::Bustle
             | Self::Impatient { .. }
             | Self::Fault(_)
             | Self::FaultEnds(_) => None,

@@ -2,9 +2,11 @@
 //! repeats until they are answered.
 //!
 //! - `clients`: the state of each client and what it calls next; [`scripts`]: drawn from the seed.
+//! - `bustle`: work beside theirs that does not stop.
 //!
 //! Not here: delivering calls (`cluster`).
 
+mod bustle;
 pub mod clients;
 pub mod scripts;
 

@@ -1,0 +1,58 @@
+//! Work that does not stop: each partition keeps sending messages to all others, until every client has ended.
+//!
+//! Clients' scripts end, and then whatever waits for a quiet moment gets one. In a cluster that is used it never does.
+//! Not here: what becomes of these orchestrations. Nobody asks again for one, or looks at it.
+
+use engine::id::{InstanceId, PartitionId};
+use engine::partition::command::{Command, StartOrchestration};
+
+use crate::cluster::World;
+use crate::cluster::queue::{Asker, Happening, MS, Micros};
+use crate::program;
+
+/// Less than what is lost waits before it is sent again.
+const EVERY: Micros = 120 * MS;
+/// One of so many seeds has it.
+const SEEDS: u64 = 6;
+
+impl World {
+    /// Lets it begin, on some seeds.
+    pub(crate) fn begin_bustle(&mut self) {
+        if self.setup.seed % SEEDS == 2 {
+            self.queue.push(self.now + EVERY, Happening::Bustle);
+        }
+    }
+
+    /// One more orchestration on each partition, which tells somebody on every partition something.
+    pub(crate) fn bustle(&mut self) {
+        if self.healed && self.clients.all_ended() {
+            return;
+        }
+        let (now, count) = (self.now, self.setup.partitions);
+        let partitions = || (0..count).map(PartitionId);
+        let words: Vec<String> =
+            partitions().map(|to| format!("n{}:z", name_in("nobody", to, count))).collect();
+        for partition in partitions() {
+            let Some(leader) = self.leader(partition) else { continue };
+            let start = StartOrchestration {
+                instance: name_in(&format!("bustle-{now}"), partition, count),
+                execution: format!("{now:024x}{:08x}", partition.0),
+                name: "program".to_owned(),
+                input: Some(program::input(&words.join(" "))),
+                ..StartOrchestration::default()
+            };
+            self.bring(now, (leader, partition), Command::StartOrchestration(start), Asker::Peer);
+        }
+        if self.healed {
+            self.marks.reach("work keeps coming in peace");
+        }
+        self.queue.push(now + EVERY, Happening::Bustle);
+    }
+}
+
+/// An id that begins like this and belongs to a partition.
+fn name_in(beginning: &str, partition: PartitionId, of: u32) -> String {
+    let mut names = (0..u16::MAX).map(|number| format!("{beginning}-{number}"));
+    let is_there = |name: &String| InstanceId::parse(name).is_ok_and(|id| id.partition(of) == partition);
+    names.find(is_there).unwrap_or_default()
+}
