@@ -20,6 +20,8 @@ pub(super) struct Page {
     /// Orders that were promised and have not ended.
     pub(super) under_way: BTreeSet<u32>,
     pub(super) accepted: usize,
+    /// Orders that were seen to end.
+    pub(super) ended: Vec<u32>,
     pub(super) findings: Findings,
     pub(super) outages: Vec<Outage>,
     /// When an order was finished last.

@@ -84,9 +84,16 @@ impl Customer {
             page.under_way.remove(&order.number);
             if let Outcome::Ended(..) = outcome {
                 page.finished(Instant::now());
+                page.ended.push(order.number);
             }
             page.findings.add(order, &outcome);
         });
+    }
+
+    /// Looks once more at an order that has ended: no fault since may have taken it away, or back.
+    pub(super) async fn look_again(&self, order: &Order) {
+        let found = self.insist(|client| async move { client.get(&order.id()).await }).await;
+        self.market.book.write(|page| page.findings.add_again(order, found));
     }
 
     async fn start(&self, order: &Order) -> Result<(), Error> {

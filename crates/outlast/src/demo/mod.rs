@@ -34,6 +34,8 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use tokio::signal::unix::{SignalKind, signal};
+
 use crate::api::note;
 use crate::cli::Global;
 use crate::failed::{Exit, Failed};
@@ -56,10 +58,14 @@ pub(crate) fn run(plan: Plan, global: &Global) -> Result<Exit, Failed> {
     let runtime = runtime.map_err(|error| Failed::local(format!("start the runtime: {error}")))?;
     let dir = make_dir()?;
     let played = runtime.block_on(async {
+        let hear = |kind| signal(kind).map_err(|error| Failed::local(format!("listen to signals: {error}")));
+        let (mut terminate, mut hangup) = (hear(SignalKind::terminate())?, hear(SignalKind::hangup())?);
         tokio::select! {
             biased;
             played = play(plan, &dir, global) => played,
             _ = tokio::signal::ctrl_c() => Ok(None),
+            _ = terminate.recv() => Ok(None),
+            _ = hangup.recv() => Ok(None),
         }
     });
     // Dropping the runtime's tasks kills the server that is still there.

@@ -23,6 +23,9 @@ use super::trickle::{Pace, trickle};
 use super::verdict::{Homecomings, Verdict};
 use crate::failed::{Exit, Failed};
 
+/// Orders that are asked for together at the end.
+const LOOKED_AT_ONCE: usize = 64;
+
 /// See the file's header.
 #[derive(Debug)]
 pub(super) struct Scene {
@@ -197,6 +200,18 @@ impl Scene {
         self.came
     }
 
+    async fn look_at_all_again(&self) {
+        let ended = self.book.read(|page| page.ended.clone());
+        self.story.tell(&format!("looking whether all {} are still there", count(ended.len(), "order")));
+        for some in ended.chunks(LOOKED_AT_ONCE) {
+            let looks = some.iter().map(|&number| {
+                let customer = Customer::new(&self.market, number);
+                async move { customer.look_again(&order::Order::new(number)).await }
+            });
+            looks.collect::<JoinSet<()>>().join_all().await;
+        }
+    }
+
     /// Brings everything back, waits for all orders, and judges.
     pub(super) async fn end(mut self) -> Result<Verdict, Failed> {
         self.bring_back().await?;
@@ -209,6 +224,7 @@ impl Scene {
             ended.map_err(|error| Failed::local(format!("a customer: {error}")))?;
         }
         let took = self.story.took();
+        self.look_at_all_again().await;
         self.others.shutdown().await;
         self.cluster.end().await?;
         let world = self.world.lock().unwrap_or_else(PoisonError::into_inner);

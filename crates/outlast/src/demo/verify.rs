@@ -3,7 +3,7 @@
 //! The server's word is compared with the outside world's: what the bank has booked is counted where it
 //! was booked (`order::World`).
 
-use outlast_sdk::{Instance, Signature, Status, Step};
+use outlast_sdk::{Error, Instance, Signature, Status, Step};
 
 use super::order::{Order, Receipt, charge};
 
@@ -54,6 +54,18 @@ impl Findings {
         }
     }
 
+    /// Looks at an order that had ended, when all faults are over.
+    pub(super) fn add_again(&mut self, order: &Order, found: Result<Option<Instance>, Error>) {
+        let why = match found {
+            Ok(Some(instance)) if instance.status.is_final() => return,
+            Ok(Some(instance)) => format!("is {:?} again", instance.status),
+            Ok(None) => "is gone".to_owned(),
+            Err(error) => format!("cannot be read: {error}"),
+        };
+        self.finished -= 1;
+        self.lost.push(format!("{}: had ended, and {why}", order.id()));
+    }
+
     /// Everything that is not as it must be.
     pub(super) fn all(&self) -> impl Iterator<Item = &String> {
         self.lost.iter().chain(&self.not_accepted).chain(&self.wrong).chain(&self.charge_not_once)
@@ -79,4 +91,19 @@ fn completed(history: &[Step], name: &str) -> usize {
     let tasks: Vec<i32> = scheduled.filter_map(|step| step.task_id).collect();
     let results = history.iter().filter(|step| step.kind == "TaskCompleted");
     results.filter(|step| step.task_id.is_some_and(|task| tasks.contains(&task))).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_order_that_had_ended_and_is_gone_is_lost() {
+        let mut findings = Findings { orders: 1, finished: 1, ..Findings::default() };
+        findings.add_again(&Order::new(7), Ok(None));
+        assert_eq!(
+            (findings.finished, findings.lost),
+            (0, vec!["order-0007: had ended, and is gone".to_owned()])
+        );
+    }
 }

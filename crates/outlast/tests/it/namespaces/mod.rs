@@ -75,6 +75,13 @@ fn until_warned(cluster: &Cluster, node: usize, code: &str) {
     });
 }
 
+fn move_leaders(cluster: &Cluster, to: &str) {
+    let listed = cluster.ask(0, &["partition", "list", "default"]);
+    for partition in 0..listed["partitions"].as_array().expect("a list").len() {
+        cluster.ask(0, &["partition", "move-leader", "default", &partition.to_string(), "--to", to]);
+    }
+}
+
 #[test]
 fn a_node_whose_clock_is_an_hour_ahead_leads_by_the_time_of_the_others() {
     let (wires, mut cluster) = cluster(bad_weather());
@@ -85,9 +92,14 @@ fn a_node_whose_clock_is_an_hour_ahead_leads_by_the_time_of_the_others() {
     cluster.start_again(0);
     until_warned(&cluster, 0, "OL-1032");
     cluster.has_leaders();
-    for killed in [2, 0] {
+    move_leaders(&cluster, "n1");
+    cluster.ask(1, &["instance", "start", "unhosted", "--id", "stamped"]);
+    let stamped = cluster.ask(1, &["instance", "show", "stamped"])["created_at"].clone();
+    let soon = Program::start(Command::new("date").args(["-u", "-d", "+5 minutes", "+%FT%T"])).succeeded();
+    assert!(stamped.as_str().is_some_and(|at| at < soon.trim()), "{stamped} is not before {soon}");
+    for (killed, finished) in [(2, ORDERS / 4), (0, ORDERS / 2)] {
         cluster.kill(killed);
-        shop.client.wait_for_lines(ORDERS / 4, "finished");
+        shop.client.wait_for_lines(finished, "finished");
         cluster.start_again(killed);
         cluster.has_leaders();
     }
@@ -100,10 +112,7 @@ fn a_node_whose_clock_is_behind_runs_schedules_by_the_time_of_the_others() {
     cluster.has_leaders();
     wires.set_clock(2, -300);
     until_warned(&cluster, 2, "OL-1032");
-    let listed = cluster.ask(0, &["partition", "list", "default"]);
-    for partition in 0..listed["partitions"].as_array().expect("a list").len() {
-        cluster.ask(0, &["partition", "move-leader", "default", &partition.to_string(), "--to", "n3"]);
-    }
+    move_leaders(&cluster, "n3");
     cluster.ask(0, &["schedule", "create", "beat", "--orchestration", "tick", "--every", "1s"]);
     cluster.ask_until(0, &["instance", "list", "--prefix", "beat:"], |page| page["instances"][0].is_object());
 }
