@@ -8,7 +8,7 @@ use serde_json::Value;
 use server::ingress::http::{Deed, DeedMark};
 use server::observe::codes;
 
-use crate::api::{Api, path};
+use crate::api::{Api, note, path};
 use crate::cli::Global;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, Single, cell, column, wide};
@@ -58,6 +58,10 @@ impl Audit {
                 let items = document["deeds"].as_array().cloned().unwrap_or_default();
                 let list = List { document: &document, items: &items, columns: COLUMNS, id: "number" };
                 output::print(&list.text(&look))?;
+                let shown = items.last().map(|deed| &deed["number"]);
+                if let Some(shown) = shown.filter(|it| !global.quiet && **it != document["last"]["number"]) {
+                    note(&format!("there are more; see them with --after {shown}"));
+                }
             }
             Self::Verify { through } => {
                 let through = through.as_deref().map(parse_mark).transpose()?;

@@ -154,6 +154,9 @@ impl History {
         let path = path::instance(call.hub, &self.id) + "/history";
         let api = self.local.asks(call.api);
         let document = Pages { api: &api, path, name: "events", query: &[] }.read(self.limit).await?;
+        if !call.is_quiet && !document["next"].is_null() {
+            note(&format!("the history goes on after {} events; see more with --limit", self.limit));
+        }
         tell_age(&document["as_of"], (&call.look, call.is_quiet));
         let items = document["events"].as_array().map(Vec::as_slice).unwrap_or_default();
         let list = output::List { document: &document, items, columns: STEPS, id: "number" };
