@@ -138,7 +138,16 @@ impl Turn {
 
     /// Why the entity cannot be called now, if it cannot.
     pub(super) fn refuse_call(&self, entity: &str) -> Option<Failure> {
-        let (locked, _) = self.sections.asked.get(self.sections.held.as_ref()?)?;
+        let Sections { asked, held, abandoned, given_up, .. } = &self.sections;
+        let Some(held) = held else {
+            // The call would wait behind the lock, and the lock be held for the call.
+            let mut wanted =
+                asked.iter().filter(|(id, _)| !abandoned.contains(*id) && !given_up.contains(*id));
+            let is_wanted = wanted.any(|(_, (entities, _))| entities.iter().any(|wanted| wanted == entity));
+            return is_wanted
+                .then(|| Failure::new(LOCK_RULES, format!("{entity} is called while its lock is awaited")));
+        };
+        let (locked, _) = asked.get(held)?;
         let is_free = !locked.iter().any(|locked| locked == entity);
         let message = || format!("{entity} is called while other entities are locked, and is not among them");
         is_free.then(|| Failure::new(LOCK_RULES, message()))

@@ -32,6 +32,8 @@ struct Line {
     fire_at: Option<String>,
     #[serde(default)]
     instance: Option<String>,
+    #[serde(default)]
+    version: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -76,9 +78,13 @@ fn event(line: Line) -> Result<Option<Event>, Failure> {
     let instance_id = line.instance.unwrap_or_default();
     Ok(Some(match line.kind.as_str() {
         "OrchestratorStarted" => Event::OrchestratorStarted(pb::OrchestratorStartedEvent {}),
-        "ExecutionStarted" => {
-            Event::ExecutionStarted(pb::ExecutionStartedEvent { name, input: value, ..Default::default() })
-        }
+        "ExecutionStarted" => Event::ExecutionStarted(pb::ExecutionStartedEvent {
+            name,
+            version: line.version,
+            input: value,
+            orchestration_instance: Some(pb::OrchestrationInstance { instance_id, execution_id: None }),
+            ..Default::default()
+        }),
         "ExecutionCompleted" => Event::ExecutionCompleted(pb::ExecutionCompletedEvent {
             orchestration_status: if failure_details.is_some() {
                 pb::OrchestrationStatus::Failed.into()

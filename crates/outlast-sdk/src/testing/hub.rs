@@ -17,6 +17,9 @@ use crate::failure::Failure;
 use crate::registry::Registry;
 use crate::{time, value};
 
+/// Something eternal may go on for ever beside what is waited for.
+const TIMERS_MAX: u32 = 100_000;
+
 /// A task hub in memory, which runs orchestrations with the code they would have with a server.
 ///
 /// Activities are run, or replaced by closures; timers cost no time, because the clock jumps. Every turn
@@ -201,12 +204,12 @@ impl TestHub {
     /// # }
     /// ```
     pub async fn advance(&mut self, duration: Duration) {
-        let end = time::after(&self.server.now, duration);
         self.settle().await;
+        let end = time::after(&self.server.now, duration);
         while self.server.jump(Some(&end)) {
             self.settle().await;
         }
-        self.server.now = end;
+        self.server.reach(end);
     }
 
     /// Lets time pass until an instance has ended.
@@ -219,18 +222,20 @@ impl TestHub {
     /// ```
     ///
     /// # Panics
-    /// It waits for something that will not come, such as an event that nobody raises.
+    /// It waits for something that will not come, such as an event that nobody raises; or it has not ended after
+    /// 100,000 timers, its own and those of others.
     pub async fn finish<O: DeserializeOwned, E: From<Failure>>(
         &mut self,
         run: &TestRun<O, E>,
     ) -> Ended<O, E> {
-        loop {
+        for _ in 0..TIMERS_MAX {
             self.settle().await;
             if let Some(ended) = self.ended(run) {
                 return ended;
             }
             assert!(self.server.jump(None), "{} waits for ever{}", run.id, self.server.waits_for(&run.id));
         }
+        panic!("{} still waits after {TIMERS_MAX} timers{}", run.id, self.server.waits_for(&run.id));
     }
 
     /// How an instance has ended, if it has.

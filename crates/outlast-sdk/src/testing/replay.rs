@@ -1,9 +1,7 @@
 //! Code against a history that a real server has kept.
 //!
-//! The last turn of the history is played as new, everything before as past. The code fits if it asks for
+//! All of it is played as past, as a worker does that has been deployed since. The code fits if it asks for
 //! every step that history has, and ends where history does.
-
-use std::collections::BTreeMap;
 
 use outlast_proto::durable_task as pb;
 use pb::history_event::EventType as Event;
@@ -12,7 +10,7 @@ use pb::orchestrator_action::OrchestratorActionType as Action;
 use super::history;
 use crate::definition::OrchestrationCode;
 use crate::failure::{FOREIGN_AWAIT, Failure, NON_DETERMINISM};
-use crate::orchestration::{confirm, replay as code};
+use crate::orchestration::replay as code;
 use crate::registry::Registry;
 
 /// Runs an orchestration's code over a history and says whether it still fits.
@@ -42,61 +40,42 @@ use crate::registry::Registry;
 /// # Errors
 /// The first difference, or why the text is no history.
 pub fn replay<O: OrchestrationCode>(orchestration: O, history: &str) -> Result<(), Failure> {
-    let mut past = history::read(history)?;
-    let is_begin = |event: &pb::HistoryEvent| matches!(event.event_type, Some(Event::OrchestratorStarted(_)));
-    let Some(last) = past.iter().rposition(is_begin) else {
-        return Err(Failure::new("InvalidHistory", "there is no turn in this history"));
-    };
-    let (confirmed, new) =
-        past.split_off(last).into_iter().partition::<Vec<_>, _>(|event| event.event_id >= 0);
-    let (end, new) = new.into_iter().partition::<Vec<_>, _>(is_end);
+    let (end, past): (Vec<_>, Vec<_>) = history::read(history)?.into_iter().partition(is_end);
+    let started = past.iter().find_map(|event| match &event.event_type {
+        Some(Event::ExecutionStarted(started)) => Some(started.clone()),
+        _ => None,
+    });
+    let started = started.ok_or_else(|| Failure::new("InvalidHistory", "this history has no start"))?;
     // The name it was started under is not the code's business.
-    let name = started_name(past.iter().chain(&new)).unwrap_or_else(|| orchestration.name().to_owned());
+    let name = if started.name.is_empty() { orchestration.name().to_owned() } else { started.name };
     let mut registry = Registry::default();
     registry.add_orchestration(name, O::run);
-    let request = pb::OrchestratorRequest { past_events: past, new_events: new, ..Default::default() };
-    let answer = code::run(&registry.orchestrations, request, String::new());
-    compare(answer.actions, &confirmed, end.first())
+    let request = pb::OrchestratorRequest {
+        instance_id: started.orchestration_instance.unwrap_or_default().instance_id,
+        past_events: past,
+        // Of no kind. With nothing new at all the last turn would be run again, as after a rewind.
+        new_events: vec![pb::HistoryEvent::default()],
+        ..Default::default()
+    };
+    compare(code::run(&registry.orchestrations, request, String::new()).actions, end.first())
 }
 
 fn is_end(event: &pb::HistoryEvent) -> bool {
     matches!(event.event_type, Some(Event::ExecutionCompleted(_)))
 }
 
-fn started_name<'a>(mut events: impl Iterator<Item = &'a pb::HistoryEvent>) -> Option<String> {
-    events.find_map(|event| match &event.event_type {
-        Some(Event::ExecutionStarted(started)) => Some(started.name.clone()),
-        _ => None,
-    })
-}
-
-fn compare(
-    actions: Vec<pb::OrchestratorAction>,
-    confirmed: &[pb::HistoryEvent],
-    end: Option<&pb::HistoryEvent>,
-) -> Result<(), Failure> {
-    let mut asked: BTreeMap<i32, Action> = actions
-        .into_iter()
-        .filter_map(|action| Some((action.id, action.orchestrator_action_type?)))
-        .collect();
-    let last = asked.iter().find_map(|(id, action)| match action {
-        Action::CompleteOrchestration(end) => Some((*id, end.clone())),
+fn compare(actions: Vec<pb::OrchestratorAction>, end: Option<&pb::HistoryEvent>) -> Result<(), Failure> {
+    let last = actions.into_iter().find_map(|action| match action.orchestrator_action_type {
+        Some(Action::CompleteOrchestration(end)) => Some(end),
         _ => None,
     });
-    if let Some((id, own)) = &last {
-        let failure = own.failure_details.clone().map(|details| Failure::from_wire(Some(details)));
-        if let Some(failure) = failure.filter(|it| it.kind == NON_DETERMINISM || it.kind == FOREIGN_AWAIT) {
-            return Err(failure);
-        }
-        asked.remove(id);
-    }
-    for event in confirmed {
-        if let Some(kind) = &event.event_type {
-            confirm::compare(asked.remove(&event.event_id).as_ref(), event.event_id, kind, "")?;
-        }
+    let failure = last.as_ref().and_then(|own| own.failure_details.clone());
+    let failure = failure.map(|details| Failure::from_wire(Some(details)));
+    if let Some(failure) = failure.filter(|it| it.kind == NON_DETERMINISM || it.kind == FOREIGN_AWAIT) {
+        return Err(failure);
     }
     match (last, end) {
-        (Some((_, own)), Some(end)) => compare_ends(&own, end),
+        (Some(own), Some(end)) => compare_ends(&own, end),
         (None, None) => Ok(()),
         (Some(_), None) => {
             Err(Failure::new(NON_DETERMINISM, "the code comes to its end where history goes on"))

@@ -45,6 +45,12 @@ pub(super) struct Instance {
     pub(super) end: Option<pb::CompleteOrchestrationAction>,
 }
 
+impl Instance {
+    pub(super) fn parent(&self) -> Option<&str> {
+        Some(&self.started.parent_instance.as_ref()?.orchestration_instance.as_ref()?.instance_id)
+    }
+}
+
 /// An activity that has not been run.
 #[derive(Debug)]
 pub(super) struct Task {
@@ -134,6 +140,8 @@ impl Server {
 
     /// Lets one thing happen. Whether there was one.
     pub(super) async fn step(&mut self) -> bool {
+        let now = self.now;
+        while self.jump(Some(&now)) {}
         let mut next: Vec<Next> = Vec::new();
         let ready = self.instances.iter().filter(|(_, instance)| !instance.inbox.is_empty());
         next.extend(ready.map(|(id, _)| Next::Turn(id.clone())));
@@ -204,9 +212,7 @@ impl Server {
             return false;
         }
         let due = entry.remove();
-        if (seconds, nanos) > (self.now.seconds, self.now.nanos) {
-            self.now = Timestamp { seconds, nanos };
-        }
+        self.reach(Timestamp { seconds, nanos });
         match due {
             Due::Event { instance, execution, event } => {
                 if let Some(event) = event.event_type {
@@ -216,6 +222,13 @@ impl Server {
             Due::Operation { entity, event } => self.entities.send(&entity, event),
         }
         true
+    }
+
+    /// It is so late at least.
+    pub(super) fn reach(&mut self, time: Timestamp) {
+        if (time.seconds, time.nanos) > (self.now.seconds, self.now.nanos) {
+            self.now = time;
+        }
     }
 
     /// What a client would be told of an instance.

@@ -266,3 +266,78 @@ async fn a_mock_stands_for_an_activity_and_for_a_sub_orchestration() {
     let mut hub = hub.mock_orchestration(sum, |numbers| Ok(numbers.len().try_into().unwrap()));
     assert_eq!(hub.run(patient, ()).await, Ended::Completed((7, 3)));
 }
+
+#[orchestration]
+async fn changed(ctx: Context, number: u32) -> Result<u32, Failure> {
+    if ctx.patched("pause") || !ctx.version_at_least("2") {
+        ctx.timer(Duration::from_secs(1)).await;
+    }
+    ctx.call(double, number).await
+}
+
+#[test]
+fn a_kept_history_goes_the_old_way_of_a_patch_and_that_of_its_version() {
+    let first_turn = HISTORY.lines().take(4).collect::<String>().trim_end_matches(',').to_owned() + "] }";
+    let of_second = first_turn.replace(r#""name": "waits""#, r#""name": "waits", "version": "2""#);
+    replay(changed, &of_second).unwrap();
+    assert_eq!(replay(changed, &first_turn).unwrap_err().kind, crate::NON_DETERMINISM);
+}
+
+#[orchestration]
+async fn ships(ctx: Context) -> Result<u32, Failure> {
+    ctx.sub_orchestration(sum, vec![1]).id("ship-7").await
+}
+
+#[tokio::test]
+async fn the_id_of_anothers_child_is_taken_as_on_a_server() {
+    let mut hub = TestHub::new().orchestration(ships).orchestration(sum).activity(double);
+    assert_eq!(hub.run(ships, ()).await, Ended::Completed(2));
+    assert_eq!(hub.run(ships, ()).await.output().unwrap_err().kind, "SubOrchestrationExists");
+}
+
+#[orchestration]
+async fn sleeps(ctx: Context, seconds: u64) -> Result<(), Failure> {
+    ctx.timer(Duration::from_secs(seconds)).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_timer_fires_when_just_its_time_has_passed_and_time_never_goes_back() {
+    let mut hub = TestHub::new().orchestration(sleeps);
+    let (at_once, later) = (hub.start(sleeps, 0), hub.start(sleeps, 60));
+    hub.settle().await;
+    assert!(hub.ended(&at_once).is_some() && hub.ended(&later).is_none());
+    let (last, before) = (hub.start(sleeps, 60), hub.now());
+    hub.advance(Duration::from_secs(60)).await;
+    assert!(hub.ended(&last).is_some());
+    assert!(hub.now() > before + Duration::from_secs(60), "turns take a moment");
+}
+
+#[orchestration]
+async fn eternal(ctx: Context) -> Result<(), Failure> {
+    ctx.timer(Duration::from_secs(1)).await;
+    ctx.continue_as_new(()).await
+}
+
+#[tokio::test]
+#[should_panic(expected = "still waits after 100000 timers for the event 'go'")]
+async fn waiting_for_what_never_comes_is_told_beside_something_eternal() {
+    let mut hub = TestHub::new().orchestration(count).orchestration(eternal);
+    hub.start(eternal, ());
+    hub.run(count, 0).await;
+}
+
+#[orchestration]
+async fn hasty(ctx: Context) -> Result<i64, Failure> {
+    let wanted = ctx.lock([EntityId::of::<Account>("ann")]);
+    let called = ctx.entity::<Account>("ann").add(1);
+    let _guard = wanted.await;
+    called.await
+}
+
+#[tokio::test]
+async fn a_call_that_would_wait_behind_its_own_lock_is_refused() {
+    let mut hub = TestHub::new().orchestration(hasty).entity::<Account>();
+    let failure = hub.run(hasty, ()).await.output().unwrap_err();
+    assert!(failure.message.ends_with("is called while its lock is awaited"), "{failure}");
+}

@@ -14,6 +14,9 @@ use crate::failure::Failure;
 use crate::orchestration::replay;
 use crate::time;
 
+/// Of an instance's id, on every server of the protocol.
+const ID_CHARS_MAX: usize = 100;
+
 impl Server {
     pub(super) fn turn(&mut self, id: &str) {
         // Each turn has a time of its own, as on a real server.
@@ -88,11 +91,16 @@ impl Server {
         child: pb::CreateSubOrchestrationAction,
     ) {
         let id = match child.instance_id.as_str() {
-            "" => format!("{parent}:{task:04x}"),
+            "" => format!("{execution}:{task:04x}"),
             given => given.to_owned(),
         };
-        if self.instances.get(&id).is_some_and(|instance| instance.end.is_none()) {
-            let message = format!("an instance '{id}' is running");
+        assert!(
+            id.chars().count() <= ID_CHARS_MAX,
+            "a server would fail {parent}: the id '{id}' is too long"
+        );
+        if self.instances.get(&id).is_some_and(|known| known.end.is_none() || known.parent() != Some(parent))
+        {
+            let message = format!("an instance {id} exists and is not an ended child of {parent}");
             let failure_details = Some(Failure::new("SubOrchestrationExists", message).into_wire());
             let failed = pb::SubOrchestrationInstanceFailedEvent { task_scheduled_id: task, failure_details };
             self.tell(parent, Some(execution), Event::SubOrchestrationInstanceFailed(failed));

@@ -562,7 +562,10 @@ pub struct HistoryEvent {
     /// When a timer is due.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fire_at: Option<String>,
-    /// The instance of a sub-orchestration, or the target of an event.
+    /// The version that an orchestration was started with.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// The instance that is started, that of a sub-orchestration, or the target of an event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instance: Option<String>,
     /// Where an activity ran, if not at the site that owned the task hub.

@@ -228,6 +228,7 @@ pub(super) fn event(number: u64, event: Event) -> HistoryEvent {
         value: None,
         failure: None,
         fire_at: None,
+        version: None,
         instance: None,
         site: None,
     };
@@ -249,12 +250,21 @@ fn named(site: String) -> Option<String> {
     Some(site).filter(|site| !site.is_empty())
 }
 
+/// With all that code can ask about itself, so that it can be run over the history.
+fn started(blank: HistoryEvent, event: engine::event::ExecutionStarted) -> HistoryEvent {
+    HistoryEvent {
+        name: Some(event.name),
+        value: json(event.input),
+        version: event.version.filter(|version| !version.is_empty()),
+        instance: event.orchestration_instance.map(|started| started.instance_id),
+        ..blank
+    }
+}
+
 /// What people are told of each kind.
 fn told(kind: EventKind, blank: impl Fn(&'static str) -> HistoryEvent) -> HistoryEvent {
     match kind {
-        EventKind::ExecutionStarted(it) => {
-            HistoryEvent { name: Some(it.name), value: json(it.input), ..blank("ExecutionStarted") }
-        }
+        EventKind::ExecutionStarted(it) => started(blank("ExecutionStarted"), it),
         EventKind::ExecutionCompleted(it) => HistoryEvent {
             value: json(it.result),
             failure: it.failure_details.map(failure),

@@ -65,6 +65,7 @@ fn event(number: u64) -> HistoryEvent {
         value: None,
         failure: None,
         fire_at: None,
+        version: None,
         instance: None,
         site: None,
     }

@@ -47,6 +47,7 @@ fn history() -> Vec<HistoryEvent> {
         value: None,
         failure: None,
         fire_at: None,
+        version: None,
         instance: None,
         site: None,
     };
