@@ -89,10 +89,10 @@ pub(crate) fn hold(state: &mut State, command: &HoldSingleton) -> Loaded<Reply> 
     Ok(Reply::Done)
 }
 
-/// Who holds a singleton; nobody, once its time is over by the log's clock.
-pub fn singleton(rows: &WorkingSet, name: &str) -> Result<Option<Singleton>, Needs> {
+/// Who holds a singleton; nobody, once its time is over by the log's clock, which says `now`.
+pub fn singleton(rows: &WorkingSet, name: &str, now: Timestamp) -> Result<Option<Singleton>, Needs> {
     let tx = Transaction::new(rows);
     let meta: Kept<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
     let held: Option<Singleton> = tx.get(&key(name))?;
-    Ok(held.filter(|held| Timestamp::from(held.until) > meta.last_at()))
+    Ok(held.filter(|held| Timestamp::from(held.until) > meta.last_at().max(now)))
 }

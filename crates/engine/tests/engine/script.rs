@@ -88,7 +88,8 @@ impl Script {
             }
             "events" | "letters" | "standing" => self.feed(&words),
             "singleton" => {
-                let held = self.machine.ask(|rows| singletons::singleton(rows, words.id()));
+                let now = self.machine.at;
+                let held = self.machine.ask(|rows| singletons::singleton(rows, words.id(), now));
                 held.map_or_else(
                     || "nobody\n".to_owned(),
                     |held| format!("{} as {:x} until {}\n", held.holder, held.number, held.until.seconds),

@@ -104,7 +104,8 @@ impl Partition {
             }
             Question::Members => self.members(),
             Question::Singleton { name } => {
-                Answer::Singleton(self.see(|rows| singletons::singleton(rows, name))?)
+                let now = self.time.at(self.node_time);
+                Answer::Singleton(self.see(|rows| singletons::singleton(rows, name, now))?)
             }
             Question::Fitness(asked) => Answer::Fitness(self.fitness(asked)?),
             Question::Meta => Answer::Meta(self.see(view::meta)?),

@@ -320,6 +320,11 @@ pub(super) fn whole_number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<
     whole.map(Some).map_err(|_| serde::de::Error::custom(format!("{text} is not a whole number of 32 bits")))
 }
 
+/// The same where there has to be one.
+pub(super) fn required_whole_number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
+    whole_number(from)?.ok_or_else(|| serde::de::Error::custom("null is not a whole number"))
+}
+
 /// Starts an instance.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -12,7 +12,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::App;
 use super::extract::{InstancePath, Json, Params, Repeat};
-use super::model::SCHEMA;
+use super::model::{SCHEMA, required_whole_number};
 use super::problem::Problem;
 use super::routes::actions::Idempotency;
 use super::shapes::time;
@@ -22,7 +22,7 @@ use crate::observe::codes;
 /// Longer than this nobody holds one without saying so again: a day.
 const SECONDS_MAX: u32 = 24 * 60 * 60;
 /// Bytes of a holder's name.
-const HOLDER_BYTES_MAX: usize = 256;
+const HOLDER_CHARS_MAX: usize = 256;
 
 /// Who holds a singleton.
 #[derive(Debug, Clone, Serialize, ToSchema)]
@@ -50,6 +50,7 @@ pub struct NewHolder {
     pub holder: String,
     /// For how many seconds from now on.
     #[schema(minimum = 1, maximum = 86_400)]
+    #[serde(deserialize_with = "required_whole_number")]
     pub seconds: u32,
 }
 
@@ -64,8 +65,9 @@ pub(super) struct Holder {
 }
 
 fn checked(holder: String, code: &'static codes::Code) -> Result<String, Problem> {
-    let is_name = (1..=HOLDER_BYTES_MAX).contains(&holder.len()) && !holder.chars().any(char::is_control);
-    let invalid = || Problem::new(code, "`holder` has 1 to 256 bytes that can be printed");
+    let is_name =
+        (1..=HOLDER_CHARS_MAX).contains(&holder.chars().count()) && !holder.chars().any(char::is_control);
+    let invalid = || Problem::new(code, "`holder` has 1 to 256 characters that can be printed");
     is_name.then_some(holder).ok_or_else(invalid)
 }
 
@@ -162,6 +164,12 @@ mod tests {
         assert_eq!(ask("GET", "cron", Value::Null).await.1["holder"], "a");
         assert_eq!(ask("GET", "free", Value::Null).await.0, 404);
         assert_eq!(ask("DELETE", "cron?holder=a", Value::Null).await.0, 204);
+    }
+
+    #[tokio::test]
+    async fn a_whole_number_may_be_written_with_a_point() {
+        assert_eq!(ask("POST", "cron", json!({ "holder": "a", "seconds": 30.0 })).await.0, 200);
+        assert_eq!(ask("POST", "cron", json!({ "holder": "a", "seconds": 30.5 })).await.0, 422);
     }
 
     #[tokio::test]

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::model::whole_number;
 pub(super) use moving::take_over;
 pub use policy::{HubFailBack, HubWorkerGrant, NewLeasePolicy};
 pub(super) use policy::{PAUSE_MAX, check_site, merged};
@@ -237,6 +238,7 @@ pub struct NewLeaseMove {
     pub by: String,
     /// After so many seconds it goes back; 30 where absent.
     #[schema(minimum = 1, maximum = 3600)]
+    #[serde(default, deserialize_with = "whole_number")]
     pub seconds_max: Option<u32>,
     /// What to do about what speaks against it.
     pub mode: MoveMode,

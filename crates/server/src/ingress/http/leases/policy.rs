@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::super::extract::parse_span;
+use super::super::model::required_whole_number;
 use super::super::problem::Problem;
 use super::{HubOtherApps, HubOwnership};
 use crate::config::parse_receiver;
@@ -91,9 +92,11 @@ impl From<HubWorkerGrant> for WorkerGrant {
 pub struct HubFailBack {
     /// For so many seconds the site must have been there without a gap.
     #[schema(minimum = 0, maximum = 604_800)]
+    #[serde(deserialize_with = "required_whole_number")]
     pub stable_seconds: u32,
     /// How often a day at most; 0: it does not go back by itself.
     #[schema(minimum = 0, maximum = 24)]
+    #[serde(deserialize_with = "required_whole_number")]
     pub times_a_day: u32,
     /// Only in this part of a day, UTC, such as `22:00-04:00`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 use super::cluster::constraints::{HubPlacement, NodeCapacity};
 use super::leases::{HubFailBack, HubOtherApps, HubOwnership, HubWorkerGrant};
-use super::model::{HubMode, HubSurvive};
+use super::model::{HubMode, HubSurvive, whole_number};
 
 /// What is wanted of the cluster. What is not named stays as it is.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
@@ -38,6 +38,7 @@ pub struct WantedHub {
     pub deleted: bool,
     /// Into how many partitions it is divided, for all its life.
     #[schema(minimum = 1, maximum = 1024)]
+    #[serde(default, deserialize_with = "whole_number")]
     pub partitions: Option<u32>,
     /// When its activities may run, for all its life.
     pub mode: Option<HubMode>,
@@ -45,9 +46,11 @@ pub struct WantedHub {
     pub survive: Option<HubSurvive>,
     /// How many replicas each partition should have, for all its life.
     #[schema(minimum = 1, maximum = 9)]
+    #[serde(default, deserialize_with = "whole_number")]
     pub replicas: Option<u32>,
     /// With how few it can do, for all its life.
     #[schema(minimum = 1, maximum = 9)]
+    #[serde(default, deserialize_with = "whole_number")]
     pub replicas_min: Option<u32>,
     /// Create it although all nodes name one fault domain, or are in one of the level to survive.
     pub one_domain_is_fine: bool,
