@@ -215,12 +215,16 @@ pub(super) enum Reach {
 
 /// Removes an ended instance and tells its parent, which need not find it any more.
 pub(super) fn remove(state: &mut State, instance: &Instance, reach: Reach) -> Loaded<()> {
-    if let Some(parent) = instance.row.parent.clone()
-        && let Ok(to) = InstanceId::parse(&parent.instance)
-    {
-        state.send(&to, MessageBody::ForgetChild(ForgetChild { parent }))?;
+    if let Some(parent) = instance.row.parent.clone() {
+        send_forget_child(state, parent)?;
     }
     remove_for_parent(state, instance, reach)
+}
+
+/// Tells a parent that there is no child of this step to be found.
+pub(super) fn send_forget_child(state: &mut State, parent: Parent) -> Loaded<()> {
+    let Ok(to) = InstanceId::parse(&parent.instance) else { return Ok(()) };
+    state.send(&to, MessageBody::ForgetChild(ForgetChild { parent }))
 }
 
 /// Removes an ended instance; what it leaves behind goes with a sweep.

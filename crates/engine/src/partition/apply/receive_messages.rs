@@ -95,7 +95,8 @@ pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()>
             let text =
                 format!("an instance {id} exists and is not an ended child of {}", message.parent.instance);
             let failure = FailureDetails::new(EXISTS, text);
-            return lifecycle::send_child_ended(state, message.parent.clone(), None, Some(failure));
+            lifecycle::send_child_ended(state, message.parent.clone(), None, Some(failure))?;
+            return lifecycle::send_forget_child(state, message.parent.clone());
         }
         lifecycle::remove(state, &existing, Reach::Instance)?;
     }

@@ -132,7 +132,7 @@ pub(super) fn receive(state: &mut State, message: &RewindChild) -> Loaded<()> {
     let start = &message.start;
     let child = state.instance_named(&start.instance)?;
     // Nobody of this name: it is created. Somebody else's: its parent is told.
-    let Some(mut child) = child.filter(|child| receive_messages::is_child_of(child, &start.parent)) else {
+    let Some(mut child) = child.filter(|child| is_asked_for(child, &start.parent)) else {
         return receive_messages::start_child(state, start);
     };
     child.row.parent = Some(start.parent.clone());
@@ -140,13 +140,12 @@ pub(super) fn receive(state: &mut State, message: &RewindChild) -> Loaded<()> {
         Status::Terminated(_) => receive_messages::start_child(state, start),
         Status::Failed(_) => match rewind(state, child.clone(), message.reason.as_deref())? {
             Ok(()) => Ok(()),
-            // From its beginning it would ask entities for everything again.
-            Err(Refusal::UsedEntities) => {
+            // From its beginning it would do everything again that it has done.
+            Err(_) => {
                 let failure = state.failure(&child)?;
                 state.store(&mut child)?;
                 lifecycle::tell_parent(state, &child, Ending::Failed, None, failure)
             }
-            Err(_) => receive_messages::start_child(state, start),
         },
         Status::Completed(_) => {
             let output = state.text(&child, Value::Output)?;
@@ -159,4 +158,10 @@ pub(super) fn receive(state: &mut State, message: &RewindChild) -> Loaded<()> {
         | Status::Stuck(_)
         | Status::Terminating(_) => state.store(&mut child),
     }
+}
+
+/// Whether a child was begun by this step of its parent, or by a retry of it. An older one has only had the id.
+fn is_asked_for(child: &Instance, step: &Parent) -> bool {
+    let place = |parent: &Parent| (parent.index, parent.ordinal);
+    child.row.parent.as_ref().is_some_and(|own| own.instance == step.instance && place(own) >= place(step))
 }

@@ -51,6 +51,8 @@ fn may_replace(command: &StartOrchestration, existing: &Instance) -> bool {
 }
 
 fn replace(state: &mut State, mut existing: Instance) -> Loaded<()> {
+    // A termination that was asked for reaches as far as it was to.
+    terminate::finish(state, &mut existing)?;
     if !existing.is_ended() {
         // Its turn goes too: the next one may have another name, and be for other workers.
         terminate::end_now(state, &mut existing, None, false)?;

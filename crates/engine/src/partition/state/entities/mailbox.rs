@@ -208,14 +208,27 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Takes the first of what waits, if it is a lock request.
-    pub(crate) fn take_lock_request(&mut self, entity: &mut Entity) -> Loaded<Option<LockEntities>> {
+    fn first_lock_request(&self, entity: &Entity) -> Loaded<Option<LockEntities>> {
         let mut first = None;
         entity.waiting_queue().look(&self.tx, entity.row.waiting, |item| {
-            first = Some(MailKind::read(item));
+            if let MailKind::Lock(request) = MailKind::read(item) {
+                first = Some(request);
+            }
             Look::Enough
         })?;
-        let Some(MailKind::Lock(request)) = first else { return Ok(None) };
+        Ok(first)
+    }
+
+    /// Drops the first of what waits, if it is a lock request that nobody wants any more; whether it was.
+    pub(crate) fn drop_cancelled_request(&mut self, entity: &mut Entity) -> Loaded<bool> {
+        let Some(request) = self.first_lock_request(entity)? else { return Ok(false) };
+        let is_wanted = self.tx.bytes(&keys::lock_request(entity.row.number, &request.section))?.is_some();
+        Ok(!is_wanted && self.take_lock_request(entity)?.is_some())
+    }
+
+    /// Takes the first of what waits, if it is a lock request.
+    pub(crate) fn take_lock_request(&mut self, entity: &mut Entity) -> Loaded<Option<LockEntities>> {
+        let Some(request) = self.first_lock_request(entity)? else { return Ok(None) };
         let mut head = entity.row.waiting.unwrap_or_default();
         self.take_front(&entity.waiting_queue(), &mut head, 1)?;
         entity.row.waiting = Some(head);
