@@ -15,7 +15,7 @@ pub enum InvalidId {
     Empty,
     /// More than [`limits::INSTANCE_ID_CHARS_MAX`] characters or [`limits::INSTANCE_ID_BYTES_MAX`] bytes.
     TooLong,
-    /// A control character: ids are shown in terminals, logs and web pages.
+    /// A control character: ids are shown in terminals, logs and web pages. Or what begins a payload's reference.
     ControlCharacter,
     /// It should name an entity and is not of the form `@name@key`.
     NoEntity,
@@ -31,7 +31,7 @@ impl fmt::Display for InvalidId {
                 limits::INSTANCE_ID_CHARS_MAX,
                 limits::INSTANCE_ID_BYTES_MAX
             ),
-            Self::ControlCharacter => f.write_str("an id must not contain control characters"),
+            Self::ControlCharacter => f.write_str("an id must not contain control characters or U+10FFFF"),
             Self::NoEntity => f.write_str("the id of an entity has the form @name@key"),
         }
     }
@@ -53,7 +53,7 @@ impl InstanceId {
         if text.len() > limits::INSTANCE_ID_BYTES_MAX || chars > limits::INSTANCE_ID_CHARS_MAX {
             return Err(InvalidId::TooLong);
         }
-        if !is_plain && text.chars().any(char::is_control) {
+        if !is_plain && (text.chars().any(char::is_control) || crate::payload::has_mark(text)) {
             return Err(InvalidId::ControlCharacter);
         }
         Ok(Self(Arc::from(text)))

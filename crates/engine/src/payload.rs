@@ -155,9 +155,15 @@ pub fn without_references<M: Message + Default>(message: &mut M) {
     }
 }
 
+/// Whether a text holds what begins a reference. No name may: in some later row or message the bytes behind it could
+/// complete one, and what names a payload that is not there is refused, each time that it is sent.
+pub fn has_mark(text: &str) -> bool {
+    text.contains(MARK)
+}
+
 /// Whether a text from outside is held apart: it is large, or it could be taken for a reference.
 pub fn is_held_apart(text: &str, above_bytes: usize) -> bool {
-    text.len() > above_bytes || text.contains(MARK)
+    text.len() > above_bytes || has_mark(text)
 }
 
 /// Calls `visit` for each text of a command that may be large.

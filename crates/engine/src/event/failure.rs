@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::limits;
 use crate::partition::command::Moment;
+use crate::payload::has_mark;
 
 /// Why something failed, whole: SDKs decide on retries by type and properties.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -30,6 +31,9 @@ pub struct FailureDetails {
     pub properties: BTreeMap<String, Value>,
 }
 
+/// 32 members of a `tracestate`, each with a key and a value of 256 bytes.
+const TRACE_BYTES_MAX: usize = 32 * 514;
+
 /// W3C trace context, passed through.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TraceContext {
@@ -42,6 +46,14 @@ pub struct TraceContext {
     /// The `tracestate` header.
     #[prost(message, optional, tag = "3")]
     pub trace_state: Option<String>,
+}
+
+impl TraceContext {
+    /// Whether it may be kept with an instance. No header that W3C allows is longer.
+    pub fn is_sound(&self) -> bool {
+        let mut texts = [&self.trace_parent, &self.span_id].into_iter().chain(&self.trace_state);
+        texts.all(|text| text.len() <= TRACE_BYTES_MAX && !has_mark(text))
+    }
 }
 
 /// The span that all turns of an orchestration share.

@@ -6,6 +6,7 @@
 
 use crate::id::{EntityId, InstanceId, LogId, PartitionId, fmix64, fnv1a64};
 use crate::partition::command::{RequestId, Section};
+use crate::partition::feed::rows::{EVENT, LETTER};
 use crate::payload::PayloadHash;
 use crate::rows::{Key, KeyBuilder};
 use crate::time::Timestamp;
@@ -202,7 +203,8 @@ pub(crate) fn payload_idle(until: Timestamp, hash: PayloadHash) -> Key {
     KeyBuilder::room(PAYLOAD_IDLE).time(until).bytes(&hash.0).key()
 }
 
-/// Whether a row of this key may name large texts: neither those themselves nor the partition's own row.
+/// Whether a row of this key may name large texts: not those themselves, the partition's own row, or the feed's, where
+/// the end of a name and the tag behind it could pass for one.
 pub(crate) fn holds_references(key: &Key) -> bool {
-    !matches!(key.room(), META | PAYLOAD | PAYLOAD_PART | PAYLOAD_IDLE)
+    !matches!(key.room(), META | PAYLOAD | PAYLOAD_PART | PAYLOAD_IDLE | EVENT | LETTER)
 }

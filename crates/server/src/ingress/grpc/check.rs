@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use engine::id::{EntityId, InstanceId};
 use engine::limits;
 use engine::partition::command::Moment;
+use engine::payload::has_mark;
 use engine::time::Timestamp;
 use tonic::Status;
 
@@ -44,6 +45,9 @@ pub(super) fn name(what: &str, text: String) -> Result<String, Status> {
     if text.is_empty() || text.len() > limits::NAME_BYTES_MAX {
         let told = format!("{what} has 1 to {} bytes, not {}", limits::NAME_BYTES_MAX, text.len());
         return Err(invalid(&codes::NAME_INVALID, told));
+    }
+    if has_mark(&text) {
+        return Err(invalid(&codes::TEXT_RESERVED, format!("{what} must not contain U+10FFFF")));
     }
     if text.chars().any(char::is_control) {
         return Err(invalid(&codes::NAME_INVALID, format!("{what} must not contain control characters")));
@@ -87,11 +91,14 @@ pub(super) fn tags(tags: HashMap<String, String>) -> Result<BTreeMap<String, Str
         return Err(invalid(&codes::TAGS_INVALID, told));
     }
     let tags: BTreeMap<String, String> = tags.into_iter().collect();
-    match tags.iter().find(|(key, value)| key.len().max(value.len()) > limits::NAME_BYTES_MAX) {
+    let is_unfit = |text: &str| text.len() > limits::NAME_BYTES_MAX || has_mark(text);
+    match tags.iter().find(|(key, value)| is_unfit(key) || is_unfit(value)) {
         Some((key, _)) => {
             let key = key.chars().take(100).collect::<String>();
-            let told =
-                format!("tag {key:?}: key and value have at most {} bytes each", limits::NAME_BYTES_MAX);
+            let told = format!(
+                "tag {key:?}: key and value have at most {} bytes each, and no U+10FFFF",
+                limits::NAME_BYTES_MAX
+            );
             Err(invalid(&codes::TAGS_INVALID, told))
         }
         None => Ok(tags),

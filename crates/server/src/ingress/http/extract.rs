@@ -12,6 +12,7 @@ use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use engine::id::{EntityId, InstanceId};
 use engine::limits;
 use engine::partition::command::RequestId;
+use engine::payload::has_mark;
 use engine::time::Timestamp;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, header};
@@ -263,6 +264,9 @@ pub(super) fn parse_name(field: &str, text: &str) -> Result<String, Problem> {
             format!("{field} is not 1 to {} bytes without control characters", limits::NAME_BYTES_MAX);
         return Err(Problem::new(&codes::NAME_INVALID, detail));
     }
+    if has_mark(text) {
+        return Err(Problem::new(&codes::TEXT_RESERVED, format!("{field} must not contain U+10FFFF")));
+    }
     Ok(text.to_owned())
 }
 
@@ -284,12 +288,15 @@ pub(super) fn parse_tags(tags: BTreeMap<String, String>) -> Result<BTreeMap<Stri
         let detail = format!("{} tags; an instance has at most {}", tags.len(), limits::TAGS_MAX);
         return Err(Problem::new(&codes::TAGS_INVALID, detail));
     }
-    let too_long = |text: &String| text.len() > limits::NAME_BYTES_MAX;
+    let is_unfit = |text: &str| text.len() > limits::NAME_BYTES_MAX || has_mark(text);
     if let Some((key, _)) =
-        tags.iter().find(|(key, value)| key.is_empty() || too_long(key) || too_long(value))
+        tags.iter().find(|(key, value)| key.is_empty() || is_unfit(key) || is_unfit(value))
     {
         let shown: String = key.chars().take(32).collect();
-        return Err(Problem::new(&codes::TAGS_INVALID, format!("tag {shown:?} is empty or too long")));
+        return Err(Problem::new(
+            &codes::TAGS_INVALID,
+            format!("tag {shown:?} is empty, too long, or holds U+10FFFF"),
+        ));
     }
     Ok(tags)
 }

@@ -64,7 +64,7 @@ super::codes! { REQUEST_CODES
         "Send fewer or shorter tags; large data belongs into the input."
     }
     Error TEXT_RESERVED "OL-2016" "a text has a form that is kept for the server" {
-        "A name, a reason, a status or a failure holds the character U+10FFFF and behind it 72 digits: this is how the server names large values that it holds apart."
+        "A name holds the character U+10FFFF, or a reason, a status or a failure holds it and behind it 72 digits: this is how the server names large values that it holds apart."
         "Nothing was changed."
         "Leave the character out. In inputs, results and event data it is allowed."
     }

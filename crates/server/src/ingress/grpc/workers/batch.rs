@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use engine::event::{EntityOperationSignaled, EventKind, FailureDetails, HistoryEvent};
 use engine::id::{EntityId, InstanceId};
-use engine::limits::{NAME_BYTES_MAX, TURN_ACTIONS_MAX, TURN_BYTES_MAX};
+use engine::limits::{TURN_ACTIONS_MAX, TURN_BYTES_MAX};
 use engine::partition::command::{
     Command, CompleteEntityBatch, EntityOperation, OperationAction, OperationActionKind, OperationResult,
     StartDetached,
@@ -133,7 +133,7 @@ fn send_signal(
     request_id: String,
 ) -> Result<EntityOperation, FailureDetails> {
     let entity = EntityId::parse(&signal.instance_id).map_err(|problem| invalid(problem.to_string()))?;
-    name("an operation's name", &signal.name)?;
+    turn::name("an operation's name", &signal.name)?;
     turn::value("an operation's input", signal.input.as_deref())?;
     let signaled = EntityOperationSignaled {
         request_id,
@@ -154,11 +154,9 @@ fn start_detached(start: &proto::StartNewOrchestrationAction) -> Result<StartDet
     if EntityId::is_meant(&start.instance_id) {
         return Err(invalid(format!("{:?} is an entity's id, not an orchestration's", start.instance_id)));
     }
-    name("an orchestration's name", &start.name)?;
+    turn::name("an orchestration's name", &start.name)?;
     turn::value("an orchestration's input", start.input.as_deref())?;
-    if start.version.as_ref().is_some_and(|version| version.len() > NAME_BYTES_MAX) {
-        return Err(invalid(format!("a version has at most {NAME_BYTES_MAX} bytes")));
-    }
+    turn::version(start.version.as_deref())?;
     Ok(StartDetached {
         instance: start.instance_id.clone(),
         execution: String::new(),
@@ -166,7 +164,11 @@ fn start_detached(start: &proto::StartNewOrchestrationAction) -> Result<StartDet
         version: start.version.clone(),
         input: start.input.clone(),
         scheduled_start: check::scheduled_start(start.scheduled_time),
-        trace: start.parent_trace_context.clone().map(convert::trace),
+        trace: start
+            .parent_trace_context
+            .clone()
+            .map(convert::trace)
+            .filter(engine::event::TraceContext::is_sound),
         tags: BTreeMap::new(),
     })
 }
@@ -196,13 +198,6 @@ fn result(result: proto::OperationResult) -> OperationResult {
 
 fn invalid(message: String) -> FailureDetails {
     FailureDetails { is_non_retriable: true, ..FailureDetails::new("InvalidAction", message) }
-}
-
-fn name(what: &str, text: &str) -> Result<(), FailureDetails> {
-    if text.is_empty() || text.len() > NAME_BYTES_MAX {
-        return Err(invalid(format!("{what} has 1 to {NAME_BYTES_MAX} bytes, not {}", text.len())));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use engine::event::{Action, OrchestrationTraceContext};
+use engine::event::OrchestrationTraceContext;
 use engine::id::{Epoch, HubId};
 use engine::limits::TURN_BYTES_MAX;
+use prost::Message as _;
 
 use super::wire::TurnAnswer;
 use crate::dispatch::{HandOutId, Work};
@@ -35,7 +36,8 @@ struct Pending {
     /// The index of the part that comes next.
     next: u32,
     bytes: usize,
-    actions: Vec<Action>,
+    /// As an answer that has nothing else: decoded they may take a hundred times what is counted.
+    actions: Vec<u8>,
     custom_status: Option<String>,
     events_processed: Option<i32>,
     trace: Option<OrchestrationTraceContext>,
@@ -75,6 +77,10 @@ impl Parts {
         let mut pending = match inside.take(&key) {
             // Parts of an earlier delivery are void.
             Some(pending) if pending.hand_out == hand_out => pending,
+            Some(later) if later.hand_out > hand_out => {
+                inside.put(key, later);
+                return Joined::Broken("the turn has been handed out again".to_owned());
+            }
             Some(_) | None => Pending::new(hand_out),
         };
         if index < pending.next && part.is_partial {
@@ -152,14 +158,14 @@ impl Pending {
             self.trace = part.trace;
         }
         self.custom_status = part.custom_status.or(self.custom_status.take());
-        self.actions.extend(part.actions);
+        self.actions.extend(TurnAnswer { actions: part.actions, ..TurnAnswer::default() }.encode_to_vec());
         self.bytes += bytes;
         self.next += 1;
     }
 
     fn whole(self) -> TurnAnswer {
         TurnAnswer {
-            actions: self.actions,
+            actions: TurnAnswer::decode(&self.actions[..]).expect("they were encoded here").actions,
             custom_status: self.custom_status,
             events_processed: self.events_processed,
             trace: self.trace,
@@ -171,6 +177,7 @@ impl Pending {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use engine::event::Action;
     use engine::id::InstanceId;
 
     fn of(hand_out: u64) -> PartOf {
@@ -246,5 +253,13 @@ mod tests {
         let inside = parts.0.lock().expect("no panic");
         assert_eq!((inside.bytes, inside.pending.len()), (BYTES_MAX, 4));
         assert!(inside.pending.values().any(|pending| pending.hand_out.1 == HandOutId(9)));
+    }
+
+    #[test]
+    fn a_late_part_of_an_earlier_delivery_leaves_those_of_the_present_one() {
+        let parts = Parts::default();
+        assert_eq!(parts.join(of(2), part(0, true), 1), Joined::Waiting);
+        assert!(matches!(parts.join(of(1), part(1, false), 1), Joined::Broken(_)));
+        assert_eq!(ids(parts.join(of(2), part(1, false), 1)), [0, 1]);
     }
 }

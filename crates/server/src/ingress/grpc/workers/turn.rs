@@ -5,14 +5,17 @@
 //! names that are none, things this version does not have) fails the orchestration: doing the turn
 //! again would not change it.
 
+use std::collections::BTreeMap;
+
 use engine::event::{
-    Action, ActionKind, CompleteOrchestration, EntityMessage, EventKind, FailureDetails, Value, ValueKind,
+    Action, ActionKind, CompleteOrchestration, CreateSubOrchestration, EntityMessage, EventKind,
+    FailureDetails, ScheduleTask, Value, ValueKind,
 };
 use engine::id::{EntityId, InstanceId};
 use engine::limits::{
     NAME_BYTES_MAX, NOTE_BYTES_MAX, TAGS_MAX, TURN_ACTIONS_MAX, TURN_BYTES_MAX, VALUE_BYTES_MAX,
 };
-use engine::payload::without_references;
+use engine::payload::{has_mark, without_references};
 use outlast_proto::durable_task::OrchestrationStatus;
 use prost::Message;
 
@@ -45,7 +48,10 @@ pub(in crate::ingress::grpc) fn check(mut answer: TurnAnswer, bytes: usize) -> R
         // It had asked for the rest before it came to its termination, which was acknowledged long ago.
         answer.actions.retain(is_terminated);
     }
-    if let Some(failure) = failure {
+    answer.trace.take_if(|trace| trace.span_id.as_deref().is_some_and(|id| short("a span", id).is_err()));
+    if let Some(mut failure) = failure {
+        // It may quote what was too long.
+        fit(&mut failure);
         answer.actions = vec![failed(failure)];
         answer.custom_status = answer.custom_status.filter(|status| status.len() <= NOTE_BYTES_MAX);
     }
@@ -142,15 +148,22 @@ fn check_action(action: &mut Action) -> Result<Option<FailureDetails>, String> {
     {
         *kind = message;
     }
+    if let ActionKind::ScheduleTask(ScheduleTask { parent_trace_context: trace, .. })
+    | ActionKind::CreateSubOrchestration(CreateSubOrchestration {
+        parent_trace_context: trace, ..
+    }) = kind
+    {
+        trace.take_if(|trace| !trace.is_sound());
+    }
     let verdict = match kind {
         ActionKind::ScheduleTask(task) => name("an activity's name", &task.name)
             .and_then(|()| version(task.version.as_deref()))
             .and_then(|()| value("an activity's input", task.input.as_deref()))
-            .and_then(|()| tags(task.tags.len())),
+            .and_then(|()| tags(&task.tags)),
         ActionKind::CreateSubOrchestration(child) => name("a sub-orchestration's name", &child.name)
             .and_then(|()| version(child.version.as_deref()))
             .and_then(|()| value("a sub-orchestration's input", child.input.as_deref()))
-            .and_then(|()| tags(child.tags.len()))
+            .and_then(|()| tags(&child.tags))
             .and_then(|()| if child.instance_id.is_empty() { Ok(()) } else { instance(&child.instance_id) }),
         ActionKind::CreateTimer(timer) if timer.fire_at.is_none() => {
             return Err(format!("timer {} has no time", action.id));
@@ -181,22 +194,34 @@ fn entity_message(message: Option<&EntityMessage>) -> Verdict {
         Some(EntityMessage::EntityOperationSignaled(signal)) => {
             name("an operation's name", &signal.operation)
                 .and_then(|()| short("a request id", &signal.request_id))
+                .and_then(|()| target(signal.target_instance_id.as_deref()))
                 .and_then(|()| value("an operation's input", signal.input.as_deref()))
         }
         Some(EntityMessage::EntityOperationCalled(call)) => name("an operation's name", &call.operation)
             .and_then(|()| short("a request id", &call.request_id))
+            .and_then(|()| target(call.target_instance_id.as_deref()))
             .and_then(|()| value("an operation's input", call.input.as_deref())),
         Some(EntityMessage::EntityLockRequested(lock)) => {
             short("the id of a critical section", &lock.critical_section_id)
+                .and_then(|()| lock.lock_set.iter().try_for_each(|entity| target(Some(entity))))
         }
         Some(EntityMessage::EntityUnlockSent(unlock)) => {
             short("the id of a critical section", &unlock.critical_section_id)
+                .and_then(|()| target(unlock.target_instance_id.as_deref()))
         }
         None => Ok(()),
     }
 }
 
+/// The engine quotes it where it is no entity's id.
+fn target(id: Option<&str>) -> Verdict {
+    id.map_or(Ok(()), |id| short("an entity's id", id))
+}
+
 fn short(what: &str, text: &str) -> Verdict {
+    if has_mark(text) {
+        return Err(invalid(format!("{what} must not contain U+10FFFF")));
+    }
     if text.len() > NAME_BYTES_MAX {
         return Err(invalid(format!("{what} has at most {NAME_BYTES_MAX} bytes, not {}", text.len())));
     }
@@ -220,7 +245,7 @@ fn check_completion(completion: &mut CompleteOrchestration) -> Result<Option<Fai
     let verdict = value("the orchestration's result", completion.result.as_deref())
         .and_then(|()| note("the orchestration's details", completion.details.as_deref()))
         .and_then(|()| version(completion.new_version.as_deref()))
-        .and_then(|()| tags(completion.tags.len()));
+        .and_then(|()| tags(&completion.tags));
     Ok(verdict.err())
 }
 
@@ -232,20 +257,15 @@ fn invalid(message: String) -> FailureDetails {
     FailureDetails { is_non_retriable: true, ..FailureDetails::new(INVALID, message) }
 }
 
-fn name(what: &str, text: &str) -> Verdict {
+pub(super) fn name(what: &str, text: &str) -> Verdict {
     if text.is_empty() || text.len() > NAME_BYTES_MAX {
         return Err(invalid(format!("{what} has 1 to {NAME_BYTES_MAX} bytes, not {}", text.len())));
     }
-    Ok(())
+    short(what, text)
 }
 
-fn version(text: Option<&str>) -> Verdict {
-    match text {
-        Some(text) if text.len() > NAME_BYTES_MAX => {
-            Err(invalid(format!("a version has at most {NAME_BYTES_MAX} bytes, not {}", text.len())))
-        }
-        Some(_) | None => Ok(()),
-    }
+pub(super) fn version(text: Option<&str>) -> Verdict {
+    text.map_or(Ok(()), |text| short("a version", text))
 }
 
 /// What users fill, as large as values may be.
@@ -267,7 +287,10 @@ fn bounded(what: &str, text: Option<&str>, max: usize) -> Verdict {
     }
 }
 
-fn tags(count: usize) -> Verdict {
+fn tags(tags: &BTreeMap<String, String>) -> Verdict {
+    tags.iter()
+        .try_for_each(|(key, value)| short("a tag's key", key).and_then(|()| short("a tag", value)))?;
+    let count = tags.len();
     if count > TAGS_MAX { Err(invalid(format!("{count} tags, more than {TAGS_MAX}"))) } else { Ok(()) }
 }
 

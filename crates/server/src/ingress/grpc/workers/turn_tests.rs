@@ -119,6 +119,28 @@ fn who_was_terminated_does_nothing_more() {
 }
 
 #[test]
+fn nothing_is_taken_that_could_keep_a_later_message_from_arriving() {
+    assert_eq!(failure_of(task("ends like a reference \u{10FFFF}0", "1")), INVALID);
+    let huge = "\x1f".repeat(6 << 20);
+    let call = EntityOperationCalled {
+        operation: "add".into(),
+        target_instance_id: Some(huge.clone()),
+        ..EntityOperationCalled::default()
+    };
+    let kind = Some(EntityMessage::EntityOperationCalled(call));
+    assert_eq!(failure_of(action(ActionKind::SendEntityMessage(SendEntityMessage { kind }))), INVALID);
+    let child = |child| vec![action(ActionKind::CreateSubOrchestration(child))];
+    let plain = CreateSubOrchestration { name: "child".into(), ..CreateSubOrchestration::default() };
+    let tags = [("a".to_owned(), "x".repeat(NAME_BYTES_MAX + 1))].into();
+    assert_eq!(failure_of(child(CreateSubOrchestration { tags, ..plain.clone() }).remove(0)), INVALID);
+    let quoted = checked(child(CreateSubOrchestration { instance_id: huge.clone(), ..plain.clone() }), 10);
+    assert!(quoted.expect("usable")[0].encoded_len() <= NOTE_BYTES_MAX);
+    let parent_trace_context = Some(engine::event::TraceContext { span_id: huge, ..Default::default() });
+    let traced = checked(child(CreateSubOrchestration { parent_trace_context, ..plain.clone() }), 10);
+    assert_eq!(traced, Ok(child(plain)));
+}
+
+#[test]
 fn a_quoted_reference_is_none_any_more() {
     let quoted = format!("no such order: \u{10FFFF}{}", "0".repeat(72));
     let mut failure = FailureDetails::new("ValueError", quoted.clone());
