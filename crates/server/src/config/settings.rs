@@ -123,7 +123,7 @@ pub const SETTINGS: &[Setting] = &[
     ),
     setting(
         "grpc.message_bytes_max",
-        Kind::Bytes { min: MIB, max: 32 * MIB },
+        Kind::Bytes { min: 17 * MIB, max: 32 * MIB },
         "17MiB",
         "The largest message that is read from a client or worker. It must hold one turn's answer, which is at most 16 MiB.",
     ),
@@ -323,7 +323,7 @@ pub const SETTINGS: &[Setting] = &[
         "work.item_bytes_max",
         Kind::Bytes { min: 4 * MIB, max: 256 * MIB },
         "4MiB",
-        "The largest work item that workers are sent: history and values together. The published SDKs accept 4 MiB in one message unless they are told otherwise; raise it together with that.",
+        "The largest work item that workers are sent: history and values together. The published SDKs accept 4 MiB in one message unless they are told otherwise; raise it together with that. A worker that is connected to another node than the leader's is sent at most 39 MiB.",
     ),
     setting(
         "work.redeliveries_max",

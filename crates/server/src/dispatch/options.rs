@@ -5,6 +5,10 @@
 
 use std::time::Duration;
 
+use engine::id::NodeId;
+
+use crate::peers::work::WORK_BYTES_MAX;
+
 /// What an operator may set (`work.*` in the configuration).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
@@ -53,6 +57,11 @@ impl Options {
     pub(super) fn backoff(&self, setbacks: u32) -> Duration {
         let factor = 2u32.saturating_pow(setbacks.min(16));
         self.backoff_min.saturating_mul(factor).min(self.backoff_max)
+    }
+
+    /// Bytes of a work item for a worker that is connected to another node, or to this one.
+    pub(super) fn item_bytes_for(&self, node: Option<NodeId>) -> usize {
+        self.item_bytes_max.min(node.map_or(usize::MAX, |_| WORK_BYTES_MAX))
     }
 
     /// The slots a worker gets that asked for `asked`.

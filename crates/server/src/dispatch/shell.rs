@@ -482,7 +482,7 @@ impl Grant {
             Past::Kept if self.assignment.goes_on && item.is_kept(Past::Kept) => Past::Known,
             past => past,
         };
-        let bytes_max = shell.options.item_bytes_max;
+        let bytes_max = shell.options.item_bytes_for(self.route.as_ref().and_then(|route| route.node));
         let bytes = match item.encode(&token.sign(&shell.key), (past, bytes_max), &shell.counts) {
             Encoded::Bytes(bytes) => bytes,
             Encoded::TooLarge { bytes } => {

@@ -15,6 +15,7 @@ use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::registry::LookupSpan;
@@ -41,7 +42,9 @@ pub type WallClock = Box<dyn Fn() -> Duration + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// `log.level` is not a filter.
-    #[error("log.level: `{0}` is no level and no filter")]
+    #[error(
+        "log.level: `{0}` is no level (`error`, `warn`, `info`, `debug`, `trace`) and no filter such as `info,server=debug`"
+    )]
     Level(String),
     /// Lines already go somewhere.
     #[error("the log is set up already")]
@@ -50,10 +53,16 @@ pub enum Error {
 
 /// Sets up the lines of the whole process; once.
 pub fn install(config: &Log, output: Output, clock: WallClock) -> Result<(), Error> {
-    let filter = EnvFilter::try_new(&config.level).map_err(|_| Error::Level(config.level.clone()))?;
+    let filter = filter(&config.level).ok_or_else(|| Error::Level(config.level.clone()))?;
     let lines = Lines { style: style(config, output), clock, output: std::io::stderr };
     let subscriber = Registry::default().with(filter).with(lines);
     tracing::subscriber::set_global_default(subscriber).map_err(|_| Error::Twice)
+}
+
+/// A word by itself has to be a level. It would be taken for the name of a module, and nothing else be written.
+fn filter(text: &str) -> Option<EnvFilter> {
+    let is_meant = |part: &str| part.contains('=') || part.trim().parse::<LevelFilter>().is_ok();
+    EnvFilter::try_new(text).ok().filter(|_| text.split(',').all(is_meant))
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -321,5 +330,11 @@ mod tests {
         assert_eq!(style(&config, Output::Piped), Style::Json);
         let human = Log { format: Format::Human, ..config.clone() };
         assert_eq!(style(&human, Output::Piped), Style::Plain);
+    }
+
+    #[test]
+    fn a_misspelt_level_is_refused_rather_than_nothing_written() {
+        assert!(["info", "WARN", "info,server::peers=debug"].into_iter().all(|text| filter(text).is_some()));
+        assert!(["warning", "info,verbose", "server=loud"].into_iter().all(|text| filter(text).is_none()));
     }
 }

@@ -20,10 +20,14 @@ use super::calls;
 use super::frame::{self, GivenBack, Kind, Work, WorkerGone};
 use super::gate::{Gate, Out};
 use super::gateway::Gateway;
+use super::net::wire::FRAME_BYTES_MAX;
 use super::post::Post;
 use super::routing::{Key, Leaders, Rank};
 use crate::dispatch::{Dispatch, Past, PerKind, Slots, Token, Worker, WorkerStream};
 use crate::node::Hub;
+
+/// Of an item for another node's worker: it has to fit into one frame.
+pub(crate) const WORK_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
 
 /// Before an item is sent again that found no room.
 const ROOM_AFTER: Duration = Duration::from_millis(20);

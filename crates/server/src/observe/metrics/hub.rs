@@ -219,7 +219,14 @@ impl HubFamilies {
             &self.deliveries,
             &self.posts_failed,
         ];
-        let gauges = [&self.waiting, &self.without_worker, &self.in_flight, &self.workers];
+        let gauges = [
+            &self.waiting,
+            &self.without_worker,
+            &self.in_flight,
+            &self.workers,
+            &self.stuck,
+            &self.instances,
+        ];
         let histograms = [
             &self.turn_seconds,
             &self.activity_seconds,
@@ -230,7 +237,7 @@ impl HubFamilies {
         let of =
             |name, values: &[&'static str]| values.iter().map(|value| (name, *value)).collect::<Vec<_>>();
         let more = [
-            of("status", &["completed", "failed", "terminated"]),
+            of("status", &["pending", "running", "suspended", "completed", "failed", "terminated"]),
             of("result", &["completed", "failed", "taken", "refused"]),
             of("kind", &["turn", "activity", "entity"]),
         ];

@@ -258,6 +258,8 @@ mod tests {
     fn nothing_stays_of_a_hub_that_is_no_more() {
         let metrics = Metrics::new("0.1.0", Duration::ZERO);
         drop((metrics.hub("old"), metrics.hub("new")));
+        metrics.set_stuck("old", Some(1));
+        metrics.set_instances("old", "running", 1);
         metrics.forget_hub("old");
         let text = metrics.open_metrics();
         assert!(!text.contains("hub=\"old\"") && text.contains("hub=\"new\""), "{text}");
