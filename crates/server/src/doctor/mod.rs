@@ -14,6 +14,7 @@ use std::sync::Arc;
 use platform::disk::Disk;
 use storage::{Error, NodeLog, Recovered, Roster};
 
+use crate::node::cluster::histories;
 use crate::observe::codes::{self, Code};
 use crate::peers::identity::files::Files;
 
@@ -56,6 +57,12 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
         Err(error) => (vec![finding_of(&error, &log)], tables::Left::unknown()),
     };
     findings.extend(tables::examine(&glass, &dir, left));
+    findings.extend(tables::examine_alone(&glass, &data.join(crate::queued::FILE)));
+    findings.extend(histories::read(&*glass, data).err().map(|error| Finding {
+        place: histories::path(data).display().to_string(),
+        detail: error.to_string(),
+        code: Some(&codes::DATA_DIR_UNUSABLE),
+    }));
     findings.extend(of_identity(glass, data));
     findings
 }
@@ -214,6 +221,18 @@ mod tests {
         assert!(!examine_on(&disk, &data).iter().any(Finding::is_damage));
         assert!(sim.flip_bit(&data.join("cluster/node.pem"), 0, 1));
         assert!(examine_on(&disk, &data).iter().any(Finding::is_damage));
+    }
+
+    #[test]
+    fn queued_writes_and_histories_that_cannot_be_read_are_told() {
+        for file in ["queued.redb", "cluster/histories"] {
+            let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+            let data = data(&disk);
+            disk.create_dir_all(&data.join("cluster")).expect("room");
+            let file = disk.open(&data.join(file), platform::Mode::CreateNew).expect("room");
+            file.write_at(&[0xff; 512], 0).expect("room");
+            assert!(examine_on(&disk, &data).iter().any(Finding::is_damage), "{file:?}");
+        }
     }
 
     #[test]

@@ -75,6 +75,11 @@ pub(super) fn examine(glass: &Arc<dyn Disk>, dir: &Path, left: Left) -> Vec<Find
     }
 }
 
+/// Reads a table file that no log belongs to, if it is there.
+pub(super) fn examine_alone(glass: &Arc<dyn Disk>, path: &Path) -> Vec<Finding> {
+    if glass.exists(path).unwrap_or(true) { examine_one(glass, path, Entries::UNKNOWN) } else { Vec::new() }
+}
+
 fn files(glass: &Arc<dyn Disk>, dir: &Path, left: Left) -> io::Result<BTreeMap<PathBuf, Entries>> {
     let there = if glass.exists(dir)? { glass.list(dir)? } else { Vec::new() };
     let there = there.into_iter().filter(|file| file.extension().is_some_and(|kind| kind == "redb"));

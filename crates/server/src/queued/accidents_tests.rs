@@ -160,7 +160,7 @@ impl World {
             let decided = if self.arrived(&write.instance).contains(&self.queued[&number]) {
                 self.store.end(number, Ended::Dropped, String::new())
             } else {
-                self.store.retry(number)
+                self.store.decide(number)
             };
             assert_eq!(decided, Ok(true));
         }

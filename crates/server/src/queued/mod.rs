@@ -20,6 +20,7 @@ use engine::partition::effect::Reply;
 use platform::{Clock, Disk};
 
 pub use self::sending::run;
+pub(crate) use self::store::FILE;
 pub use self::store::{Ended, Standing, Trouble, Write};
 use self::store::{LIMITS, Store};
 use crate::node::Hub;
@@ -58,10 +59,11 @@ impl Queued {
         self.store().list()
     }
 
-    /// How many are to be sent yet, or need a person to decide.
+    /// How many are to be sent yet, or need a person to decide. A file that cannot be read may hold one at least.
     pub fn waiting(&self) -> u32 {
-        let waiting = self.store().count(|standing| !matches!(standing, Standing::Ended(_)));
-        u32::try_from(waiting).unwrap_or(u32::MAX)
+        let store = self.store();
+        let waiting = store.count(|standing| !matches!(standing, Standing::Ended(_)));
+        u32::try_from(waiting).unwrap_or(u32::MAX).max(store.trouble().is_some().into())
     }
 
     /// Sets the gauges.
@@ -80,7 +82,7 @@ impl Queued {
 
     /// Somebody has found out that a write was not carried out: it is sent. `false`: none waits of that number.
     pub fn send(&self, number: u64) -> Result<bool, Trouble> {
-        self.change(|store| store.retry(number))
+        self.change(|store| store.decide(number))
     }
 
     /// Sends a write no more. `false`: none waits of that number.
@@ -117,13 +119,22 @@ impl Wish {
     pub async fn around<T>(self, does: impl Future<Output = T>) -> Result<(T, Option<Receipt>), Trouble> {
         let wish = Arc::new(self);
         let done = WISH.scope(Arc::clone(&wish), does).await;
-        let came_to = wish.came_to.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let came_to = wish.came_to().take();
         Ok((done, came_to.transpose()?))
     }
 
     /// Whoever has one in this task.
     pub(crate) fn now() -> Option<Arc<Self>> {
         WISH.try_with(Arc::clone).ok()
+    }
+
+    /// Whether what this task has asked for was queued: there is nothing to read or wait for yet.
+    pub(crate) fn is_queued() -> bool {
+        Self::now().is_some_and(|wish| matches!(*wish.came_to(), Some(Ok(_))))
+    }
+
+    fn came_to(&self) -> MutexGuard<'_, Option<Result<Receipt, Trouble>>> {
+        self.came_to.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Asks the instance's partition, and queues what surely or maybe was not carried out.
@@ -171,12 +182,20 @@ impl Wish {
         } else {
             Reply::Started { instance: instance.clone(), by: LogId { term: 0, index: 0 } }
         };
-        let queued = self.queued.change(|store| store.push(write, command));
+        let queued = self.queued.change(|store| {
+            let was_sound = store.trouble().is_none();
+            let queued = store.push(write, command);
+            // The disk has failed at this very write: the next start may find it, and send it.
+            if was_sound && store.trouble().is_some() {
+                why = Unavailable::Unknown;
+            }
+            queued
+        });
         let is_queued = queued.is_ok();
         // That something may have happened is more than that it is not queued.
         if is_queued || why != Unavailable::Unknown {
             let receipt = queued.map(|number| Receipt { number, instance: instance.as_str().to_owned() });
-            *self.came_to.lock().unwrap_or_else(PoisonError::into_inner) = Some(receipt);
+            *self.came_to() = Some(receipt);
         }
         if is_queued { Ok(reply) } else { Err(why) }
     }

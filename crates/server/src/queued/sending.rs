@@ -20,6 +20,8 @@ use crate::partition::mutants;
 const EVERY: Duration = Duration::from_millis(500);
 /// The same, after the disk did not work.
 const EVERY_BROKEN: Duration = Duration::from_secs(30);
+/// Writes of one partition in a round. More may keep coming, and the others wait for the round's end.
+const ROUND_MAX: usize = 256;
 
 /// Sends what is queued on a node until `stop`.
 pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
@@ -29,7 +31,7 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
             tokio::time::sleep(pause).await;
             let places = node.queued().store().places();
             let sent = join_all(places.into_iter().map(|place| send(&node, place))).await;
-            pause = EVERY;
+            pause = if sent.contains(&Ok(true)) { Duration::ZERO } else { EVERY };
             if let Some(trouble) = sent.into_iter().find_map(Result::err) {
                 tracing::error!(code = codes::QUEUE_BROKEN.id, %trouble, "queued writes are not sent");
                 pause = EVERY_BROKEN;
@@ -43,18 +45,30 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
     }
 }
 
-async fn send(node: &Node, place: (u32, u32)) -> Result<(), Trouble> {
+/// Whether more could be sent at once.
+async fn send(node: &Node, place: (u32, u32)) -> Result<bool, Trouble> {
+    node.queued().change(Store::keep_doubts)?;
     let (id, partition) = (HubId(place.0), PartitionId(place.1));
-    let Some(hub) = node.open_hub_of(id) else { return Ok(()) };
+    let Some(hub) = node.open_hub_of(id) else { return refuse_if_removed(node, place).await.map(|()| false) };
     let (queued, is_led) = (node.queued(), || hub.route(partition).is_some_and(|route| route.is_led()));
     if is_led() {
         settle_starts(queued, &hub, place).await?;
     }
-    while is_led() {
-        let Some(attempt) = queued.change(|store| store.begin(place))? else { break };
+    for _ in 0..ROUND_MAX {
+        let next = if is_led() { queued.change(|store| store.begin(place))? } else { None };
+        let Some(attempt) = next else { return Ok(false) };
         if !send_one(queued, &hub, attempt).await? {
-            break;
+            return Ok(false);
         }
+    }
+    Ok(true)
+}
+
+/// A hub that is not open may be deleted and come back, or not be heard of yet: only the catalog knows.
+async fn refuse_if_removed(node: &Node, place: (u32, u32)) -> Result<(), Trouble> {
+    let known = tokio::time::timeout(EVERY, node.hubs()).await;
+    if known.is_ok_and(|known| known.is_ok_and(|known| known.iter().all(|hub| hub.id.0 != place.0))) {
+        node.queued().change(|store| store.refuse_all(place, "its task hub was removed"))?;
     }
     Ok(())
 }
@@ -64,8 +78,9 @@ async fn settle_starts(queued: &Queued, hub: &Hub, place: (u32, u32)) -> Result<
     let undecided = queued.store().undecided_starts(place);
     for (number, write) in undecided {
         let Ok(instance) = InstanceId::parse(&write.instance) else { continue };
-        let found = hub.instance(&instance, false).await;
-        if found.is_ok_and(|found| found.is_some_and(|found| found.execution == write.execution)) {
+        // Each of the others would wait as long for a leader, and all partitions with them.
+        let Ok(found) = hub.instance(&instance, false).await else { break };
+        if found.is_some_and(|found| found.execution == write.execution) {
             queued.change(|store| store.end(number, Ended::Done, String::new()))?;
         }
     }

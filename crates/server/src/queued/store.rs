@@ -20,6 +20,8 @@ use storage::{Applied, Batch, Durability, Tables};
 
 use crate::partition::mutants;
 
+/// In the data directory.
+pub(crate) const FILE: &str = "queued.redb";
 /// How long after its first attempt a write is sure to be known again.
 const KNOWN_MS: u64 = REQUEST_WINDOW_SECONDS * 1_000 / 2;
 /// How many ended writes are remembered, so that their callers can look what came of them.
@@ -59,6 +61,7 @@ pub struct Write {
     #[prost(uint64, tag = "7")]
     pub queued_ms: u64,
     /// When the first attempt began that may have succeeded; absent: it was surely not carried out.
+    /// 0: too long ago, or nobody knows when.
     #[prost(uint64, optional, tag = "8")]
     pub unsure_ms: Option<u64>,
     /// What came of it.
@@ -155,7 +158,7 @@ pub(super) struct Store {
 impl Store {
     /// Reads what is there. A file that cannot be read is left as it is, and nothing is queued.
     pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path, clock: Arc<dyn Clock>, limits: Limits) -> Self {
-        let (path, opened) = (data_dir.join("queued.redb"), (clock.wall(), clock.monotonic()));
+        let (path, opened) = (data_dir.join(FILE), (clock.wall(), clock.monotonic()));
         let (tables, trouble, writes) = (None, None, BTreeMap::new());
         let mut store = Self { disk, path, clock, opened, limits, tables, trouble, last: 0, writes };
         // Whoever cannot tell whether there is a file finds out by opening it.
@@ -180,7 +183,17 @@ impl Store {
         Ok(())
     }
 
-    /// The time of day, which does not go back while the node runs.
+    /// What is undecided now stays so, whatever the clock does: it may catch up with an attempt that was ahead of it.
+    pub(super) fn keep_doubts(&mut self) -> Result<(), Trouble> {
+        let now = self.now_ms();
+        let is_new = |write: &Write| write.unsure_ms != Some(0) && write.standing(now) == Standing::Undecided;
+        let new: Vec<u64> =
+            self.open_writes().filter(|(_, it)| is_new(it)).map(|(number, _)| number).collect();
+        new.into_iter()
+            .try_for_each(|number| self.change(number, |write| write.unsure_ms = Some(0)).map(drop))
+    }
+
+    /// The time of day, which is never behind what it would be had the clock not been set since the node started.
     pub(super) fn now_ms(&self) -> u64 {
         let (wall, monotonic) = self.opened;
         let steady = wall + self.clock.monotonic().saturating_sub(monotonic);
@@ -284,12 +297,28 @@ impl Store {
         self.change(number, |write| write.unsure_ms = None)
     }
 
+    /// A person has found that out. It is not said of an attempt that may still be under way.
+    pub(super) fn decide(&mut self, number: u64) -> Result<bool, Trouble> {
+        match self.writes.get(&number).map(|write| write.standing(self.now_ms())) {
+            Some(Standing::Undecided) => self.retry(number),
+            Some(Standing::Waiting) => Ok(true),
+            Some(Standing::Ended(_)) | None => Ok(false),
+        }
+    }
+
     /// A write waits no more. `false`: there is none that does.
     pub(super) fn end(&mut self, number: u64, ended: Ended, refused: String) -> Result<bool, Trouble> {
         self.change(number, |write| {
             write.set_ended(ended);
             write.refused = refused;
         })
+    }
+
+    /// No write of a partition waits any more.
+    pub(super) fn refuse_all(&mut self, place: (u32, u32), why: &str) -> Result<(), Trouble> {
+        let of_place = self.open_writes().filter(|(_, write)| (write.hub, write.partition) == place);
+        let numbers: Vec<u64> = of_place.map(|(number, _)| number).collect();
+        numbers.into_iter().try_for_each(|number| self.end(number, Ended::Refused, why.to_owned()).map(drop))
     }
 
     fn change(&mut self, number: u64, how: impl FnOnce(&mut Write)) -> Result<bool, Trouble> {
@@ -299,8 +328,10 @@ impl Store {
         let (mut more, mut oldest) = (Vec::new(), None);
         if write.ended.is_some() {
             more.push((key(b'c', number), None));
-            let mut ended = self.writes.iter().filter(|(_, write)| write.ended.is_some());
-            oldest = ended.next().map(|(number, _)| *number).filter(|_| ended.count() + 1 >= ENDED_MAX);
+            let ended = || self.writes.iter().filter(|(_, write)| write.ended.is_some());
+            // Refusals last: their callers were told that the write is queued, and have yet to hear of it.
+            let first = ended().min_by_key(|(_, write)| write.ended() == Ended::Refused);
+            oldest = first.map(|(number, _)| *number).filter(|_| ended().count() >= ENDED_MAX);
             more.extend(oldest.map(|number| (key(b'w', number), None)));
         }
         self.put(number, write, more)?;
@@ -465,7 +496,36 @@ mod tests {
         world.clock.jump_wall(Duration::from_secs(900_000));
         world.clock.advance(Duration::from_millis(KNOWN_MS));
         assert_eq!(standings(&store), [Standing::Undecided]);
-        assert_eq!(standings(&world.reopen(store)), [Standing::Undecided]);
+        let mut store = world.reopen(store);
+        assert_eq!(standings(&store), [Standing::Undecided]);
+        store.keep_doubts().expect("the disk works");
+        world.clock.jump_wall(Duration::from_secs(1_000_001));
+        assert_eq!(standings(&store), [Standing::Undecided], "the clock has reached the attempt");
+    }
+
+    #[test]
+    fn nobody_can_say_of_an_attempt_under_way_that_it_was_in_vain() {
+        let world = World::new();
+        let mut store = world.open(9);
+        store.push(write("a"), event("one")).expect("there is room");
+        assert!(next(&mut store).is_some());
+        assert_eq!(store.decide(1), Ok(true));
+        world.clock.advance(Duration::from_millis(KNOWN_MS));
+        assert_eq!(standings(&store), [Standing::Undecided]);
+        assert_eq!(store.decide(1), Ok(true));
+        assert_eq!(standings(&store), [Standing::Waiting]);
+    }
+
+    #[test]
+    fn a_refusal_is_remembered_however_many_writes_are_done_before_and_after() {
+        let mut store = World::new().open(9);
+        let done = Write { ended: Some(Ended::Done.into()), ..write("b") };
+        store.push(write("a"), event("one")).expect("there is room");
+        store.push(write("b"), event("two")).expect("there is room");
+        store.writes.extend((3..).zip(vec![done; ENDED_MAX]));
+        assert_eq!(store.end(1, Ended::Refused, String::new()), Ok(true));
+        assert_eq!(store.end(2, Ended::Done, String::new()), Ok(true));
+        assert_eq!((standings(&store)[0], store.list().len()), (Standing::Ended(Ended::Refused), ENDED_MAX));
     }
 
     #[test]

@@ -62,7 +62,7 @@ impl From<Begun> for (Group, Lineage) {
     }
 }
 
-fn path(data_dir: &Path) -> PathBuf {
+pub(crate) fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("cluster/histories")
 }
 

@@ -10,9 +10,10 @@ use engine::catalog::health::{About, Finding, Health, Kind, Report};
 
 use crate::node::Node;
 use crate::node::hub::mismatch;
-use crate::observe::codes::Weight;
+use crate::observe::codes::{self, Weight};
 use crate::observe::health::{self, Standing};
 use crate::partition::messages::{Answer, Question, Unavailable};
+use crate::queued::Trouble;
 
 /// The edition from which on the catalog keeps reports.
 const REPORTS_SINCE: u32 = 3;
@@ -44,7 +45,9 @@ impl Node {
             let health = if code.weight == Weight::Error { Health::Error } else { Health::Warning };
             Finding::own(code.id, health, detail)
         };
-        health::standing(&self.config, &self.metrics).into_iter().chain(ending).map(finding).collect()
+        let broken = |trouble: Trouble| Standing { code: &codes::QUEUE_BROKEN, detail: trouble.to_string() };
+        let standing = health::standing(&self.config, &self.metrics).into_iter();
+        standing.chain(ending).chain(self.queued().trouble().map(broken)).map(finding).collect()
     }
 
     /// Reports that, for as long as the node runs.

@@ -122,6 +122,8 @@ async fn purge(app: &App, hub: String, id: InstanceId) -> Result<u32, Problem> {
     let command = Purge { instance: id.as_str().to_owned(), request: None, recursive: false };
     match Arc::clone(&app.backend).ask(hub, id.clone(), Command::Purge(command)).await? {
         Reply::Purged { count } => Ok(count),
+        // It is queued.
+        Reply::Done => Ok(1),
         Reply::Refused(Refusal::InstanceNotFound) => Ok(0),
         Reply::Refused(refusal) => Err(refused(refusal, &id)),
         _ => Ok(0),

@@ -22,6 +22,7 @@ use super::Refused;
 use super::call::{Call, Content, unreadable};
 use super::payload::{CheckStatus, InstanceStatus, started};
 use crate::ingress::auth::{Action, Resource};
+use crate::queued::Wish;
 
 /// Starts an instance under an id of the server's choice. The body is its input: JSON, or nothing.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/orchestrators/{name}", tag = "orchestrators", operation_id = "start", params(("name" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing, super::openapi::Starting), request_body(content = Option<serde_json::Value>), responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
@@ -60,7 +61,7 @@ async fn begin(app: App, call: Call, id: InstanceId, content: Content) -> Result
     if let Reply::Refused(refusal) = app.backend.ask(hub.clone(), id.clone(), command).await? {
         return Err(refused(refusal, &id).into());
     }
-    match timeout {
+    match timeout.filter(|_| !Wish::is_queued()) {
         Some(timeout) => waited(&app, &call, id, timeout).await,
         None => Ok(started(&call, &id)),
     }
