@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use engine::catalog::is_address;
+use engine::partition::feed::command::ConfigureFeed;
 
 use super::hubs::Hubs;
 use super::load::Origin;
@@ -234,6 +235,14 @@ impl Events {
     /// Whether a hub keeps its events although nobody may be subscribed to them.
     pub fn keeps(&self, hub: &str) -> bool {
         self.hubs.iter().any(|kept| kept == hub || kept == "*")
+    }
+
+    /// The feed that a hub is to have, if any.
+    pub fn feed_of(&self, hub: &str) -> Option<ConfigureFeed> {
+        let of_hub = self.subscriptions.iter().filter(|known| known.hub == hub);
+        let subscriptions: Vec<String> = of_hub.map(|known| known.name.clone()).collect();
+        (!subscriptions.is_empty() || self.keeps(hub))
+            .then_some(ConfigureFeed { keep: self.keep, subscriptions })
     }
 
     /// Whether these settings say what is to become of a subscription.

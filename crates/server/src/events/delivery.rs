@@ -51,9 +51,8 @@ async fn serve_hub(shared: Arc<Shared>, hub: Arc<Hub>) {
     let settings = &shared.node.config().events;
     let subscriptions: Vec<Subscription> =
         settings.subscriptions.iter().filter(|known| known.hub == hub.name()).cloned().collect();
-    let is_kept = !subscriptions.is_empty() || settings.keeps(hub.name());
     let serving = Arc::new(Serving {
-        keep: if is_kept { settings.keep } else { 0 },
+        keep: settings.feed_of(hub.name()).map_or(0, |feed| feed.keep),
         subscriptions,
         shared: Arc::clone(&shared),
         hub: Arc::clone(&hub),

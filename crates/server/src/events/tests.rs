@@ -107,9 +107,26 @@ async fn server(disk: &SimDisk, url: &str, format: &str) -> (Server, Client) {
         ("events.mail.secret", SECRET),
     ];
     let (server, client) = start(disk, &mail).await;
-    // Events are kept from when on the feeds are configured.
+    // A subscription that is new to an old feed begins a moment later.
     until(&client, |all| all[0]["name"] == "mail").await;
     (server, client)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_start_that_creates_its_hub_is_told() {
+    let (receiver, url) = Receiver::start(&[]).await;
+    let settings = [
+        ("hubs.create_on_use", "true"),
+        ("events.mail.hub", "fresh"),
+        ("events.mail.url", &url),
+        ("events.mail.secret", SECRET),
+    ];
+    let (server, client) = start(&SimDisk::new(1), &settings).await;
+    client.call("POST", "/api/v1/hubs/fresh/instances", Some(json!({"name": "Order", "id": "a"}))).await;
+    client.call("POST", "/api/v1/hubs/fresh/instances/a/suspend", None).await;
+    let first = told(&receiver.took(1).await).remove(0);
+    assert!(first.1.contains("started"), "{first:?}");
+    server.stop().await.expect("it stops");
 }
 
 /// A disk with the hub on it, all of whose events are in one feed.

@@ -505,6 +505,7 @@ impl Node {
             routes,
             watchers: Watchers::new(elsewhere),
             metrics,
+            feed: self.config.events.feed_of(&view.name),
             feeds: watched(view.partitions),
             schedules: watched(view.partitions),
             lease: watch::Sender::default(),

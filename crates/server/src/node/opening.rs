@@ -154,7 +154,10 @@ impl Node {
             group,
             tables,
             lineage: FIRST_LINEAGE,
-            tuning: self.tuning(machine, mode),
+            tuning: Tuning {
+                feed: links.as_ref().and_then(|hub| hub.feed.clone()),
+                ..self.tuning(machine, mode)
+            },
         })?;
         let seat = Seat::new((hub, partition), key, path, (disk, self.gateway().links().clone()));
         let seat = Arc::new(seat);

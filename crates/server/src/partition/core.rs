@@ -201,6 +201,8 @@ pub struct Tuning {
     pub serving: Serving,
     /// What all nodes of the cluster know.
     pub agreed: Agreed,
+    /// The feed of a partition that has never had one, from before its first request.
+    pub feed: Option<engine::partition::feed::command::ConfigureFeed>,
 }
 
 impl Default for Tuning {
@@ -221,6 +223,7 @@ impl Default for Tuning {
             is_checked: false,
             serving: Serving::default(),
             agreed: Agreed::default(),
+            feed: None,
         }
     }
 }

@@ -9,6 +9,7 @@ use engine::catalog::Lease;
 use engine::id::PartitionId;
 use engine::partition::StatusName;
 use engine::partition::command::{AcknowledgeMessages, Command};
+use engine::partition::feed::command::ConfigureFeed;
 use engine::time::Timestamp;
 use tokio::sync::watch;
 
@@ -64,6 +65,8 @@ pub struct HubLinks {
     pub watchers: Watchers,
     /// What is counted.
     pub metrics: HubMetrics,
+    /// What this node's settings want of the hub's feed, if they want one.
+    pub feed: Option<ConfigureFeed>,
     /// Those who deliver lifecycle events, by partition.
     pub feeds: Vec<watch::Sender<u64>>,
     /// Those who wait for the ticks of schedules, by partition.

@@ -12,9 +12,6 @@ use crate::partition::state::meta::MetaRow;
 use crate::rows::{Kept, Key, KeyBuilder, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
-/// Subscriptions that are shown.
-const SUBSCRIPTIONS_MAX: usize = 64;
-
 /// What became of an instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LifecycleEvent {
@@ -114,7 +111,8 @@ pub fn standing(rows: &WorkingSet) -> Result<Standing, Needs> {
     if !head.is_on() {
         return Ok(standing);
     }
-    for (key, bytes) in tx.range(&Range::all(KeyBuilder::room(CURSOR), SUBSCRIPTIONS_MAX))? {
+    // All of them: a leader ends those that it does not name again.
+    for (key, bytes) in tx.range(&Range::all(KeyBuilder::room(CURSOR), usize::MAX))? {
         let Some(name) = rows::name_of(&key) else { continue };
         let CursorRow { upto, missed, letters } = decode(&bytes);
         standing.subscriptions.push(Subscription { name: name.to_owned(), upto, missed, letters });

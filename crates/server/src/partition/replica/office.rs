@@ -10,7 +10,8 @@
 //! (`node::cluster::serving`).
 
 use engine::id::{Epoch, LeaseEpoch};
-use engine::partition::Cursor;
+use engine::partition::command::Command;
+use engine::partition::{Cursor, feed};
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 use replication::Role;
@@ -19,7 +20,7 @@ use super::freshness::Whole;
 use crate::dispatch::Work;
 use crate::partition::core::{Halt, Partition, Room};
 use crate::partition::leader::Leader;
-use crate::partition::messages::{Answer, Event, Outputs, Perform, Settled, Unavailable};
+use crate::partition::messages::{Answer, Event, Outputs, Perform, Request, Settled, Unavailable};
 use crate::partition::mutants;
 use crate::partition::owner::Owner;
 
@@ -114,7 +115,17 @@ impl Partition {
         // What it heard before may be older than what the last leader has done, and would undo that.
         self.wanted_members = None;
         outputs.perform.push(Perform::Leading(epoch));
-        self.raise_first(Owner { epoch: epoch.lease, ..Owner::from(&meta) }, now, outputs)
+        self.raise_first(Owner { epoch: epoch.lease, ..Owner::from(&meta) }, now, outputs)?;
+        self.begin_feed(now, outputs)
+    }
+
+    /// Couriers come later than the first start of a new hub may, which would never be told.
+    fn begin_feed(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+        let Some(wanted) = self.tuning.feed.clone() else { return Ok(()) };
+        if self.see(feed::standing)?.first > 0 {
+            return Ok(());
+        }
+        self.propose(Request::Partition(Command::ConfigureFeed(wanted)), None, now, outputs)
     }
 
     /// Nothing is done any more for which one has to lead. What was not committed may never be.

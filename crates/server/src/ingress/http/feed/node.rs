@@ -45,17 +45,21 @@ pub(in super::super) async fn page(
     limit: usize,
 ) -> Result<(Vec<Value>, String), Problem> {
     let standings = standings(hub).await?;
+    // Numbers begin anew in another hub of the name, and in another history of a partition.
+    let of = standings.iter().fold(hub.id().0.to_string(), |of, it| format!("{of}.{}", it.lineage));
     let mut places = match &after {
-        Some(text) => read_places(text, standings.len())?,
+        Some(text) => read_places(text, &of, standings.len())?,
         None => standings.iter().map(|standing| standing.first.saturating_sub(1)).collect(),
     };
     let mut found: Vec<(Timestamp, PartitionId, LifecycleEvent)> = Vec::new();
     for (partition, (standing, place)) in partitions(hub).zip(standings.iter().zip(&places)) {
-        if place.saturating_add(1) < standing.first {
-            let detail = format!("events up to {} of partition {partition} are gone", standing.first - 1);
+        let events = hub.feed_events(partition, *place, limit).await.map_err(unavailable)?;
+        // Some may have gone since the standing was read.
+        let first = events.first().filter(|_| after.is_some()).map_or(standing.first, |event| event.number);
+        if place.saturating_add(1) < first {
+            let detail = format!("events up to {} of partition {partition} are gone", first - 1);
             return Err(Problem::new(&codes::EVENTS_GONE, detail));
         }
-        let events = hub.feed_events(partition, *place, limit).await.map_err(unavailable)?;
         // What is told of a lease has the catalog's time. A place is behind all events before it.
         let mut latest = Timestamp::ZERO;
         found.extend(events.into_iter().map(|event| {
@@ -75,11 +79,15 @@ pub(in super::super) async fn page(
         events.push(cloud_event(&hub.event_origin(partition, lineage), &event));
     }
     let next: Vec<String> = places.iter().map(ToString::to_string).collect();
-    Ok((events, next.join(" ")))
+    Ok((events, format!("{of} {}", next.join(" "))))
 }
 
-fn read_places(text: &str, count: usize) -> Result<Vec<u64>, Problem> {
-    let places: Option<Vec<u64>> = text.split(' ').map(|place| place.parse().ok()).collect();
+fn read_places(text: &str, of: &str, count: usize) -> Result<Vec<u64>, Problem> {
+    let mut words = text.split(' ');
+    if words.next().is_some_and(|its| its.contains('.') && its != of) {
+        return Err(Problem::new(&codes::EVENTS_GONE, "the feed has begun anew since that cursor"));
+    }
+    let places: Option<Vec<u64>> = words.map(|place| place.parse().ok()).collect();
     places
         .filter(|places| places.len() == count)
         .ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this feed"))
@@ -151,7 +159,7 @@ pub(in super::super) async fn resend(hub: &Hub, resend: Resend) -> Result<bool, 
     must_be_known(&standings(hub).await?, &resend.subscription)?;
     let mut by_partition: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
     for id in &resend.ids {
-        let (partition, number) = read_id(id)?;
+        let (partition, number) = read_id(hub, id)?;
         by_partition.entry(partition).or_default().push(number);
     }
     let again = async |partition, numbers| {
@@ -177,14 +185,15 @@ pub(in super::super) async fn resend(hub: &Hub, resend: Resend) -> Result<bool, 
     Ok(changed)
 }
 
-/// Partition and number in the id of an event.
-fn read_id(id: &str) -> Result<(u32, u64), Problem> {
-    let mut parts = id.split('.').skip(1);
+/// Partition and number in the id of one of the hub's events.
+fn read_id(hub: &Hub, id: &str) -> Result<(u32, u64), Problem> {
+    let mut parts = id.split('.');
+    let is_ours = parts.next().and_then(|text| text.parse().ok()) == Some(hub.id().0);
     let partition = parts.next().and_then(|text| text.parse().ok());
+    let partition = partition.filter(|partition| is_ours && *partition < hub.partitions());
     let number = parts.nth(1).and_then(|text| text.parse().ok());
     let shown: String = id.chars().take(64).collect();
-    partition
-        .zip(number)
-        .filter(|_| parts.next().is_none())
-        .ok_or_else(|| Problem::new(&codes::BODY_INVALID, format!("{shown:?} is no event's id")))
+    partition.zip(number).filter(|_| parts.next().is_none()).ok_or_else(|| {
+        Problem::new(&codes::BODY_INVALID, format!("{shown:?} is no id of this task hub's events"))
+    })
 }
