@@ -13,7 +13,8 @@ use crate::partition::view::{InstanceView, InstancesFilter, InstancesPage, bare}
 use crate::rows::{KeyBuilder, Loaded, Range, Transaction};
 
 impl InstancesFilter {
-    pub(super) fn accepts(&self, view: &InstanceView) -> bool {
+    /// Whether an instance has the status and the time of creation that are wanted. Its id is not looked at.
+    pub fn accepts(&self, view: &InstanceView) -> bool {
         (self.statuses.is_empty() || self.statuses.contains(&view.status))
             && self.created_from.is_none_or(|from| view.created >= from)
             && self.created_to.is_none_or(|to| view.created < to)

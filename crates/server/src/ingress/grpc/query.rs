@@ -80,7 +80,8 @@ pub(super) async fn query(
         }
         let found = read_all(&hub, some, query.fetch_inputs_and_outputs).await?;
         for view in found {
-            // Purged since it was listed: not there, and no reason to stop.
+            // Purged or changed since it was listed: not there, and no reason to stop.
+            let view = view.filter(|view| listing.filter.accepts(view));
             if !view.is_none_or(|view| page.add(convert::state(view))) {
                 break 'pages;
             }
