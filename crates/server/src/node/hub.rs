@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 use super::Member;
 use super::budget::DiskRoom;
-use super::cluster::leases::unsettled::Unsettled;
+use super::cluster::leases::unsettled::{Begun, Unsettled};
 use super::counting::Counted;
 use super::payloads;
 use crate::dispatch::{Dispatch, Kind, Strangers, Worker};
@@ -48,6 +48,21 @@ pub struct Hub {
     pub(super) admission: Admission,
     pub(super) gateway: Arc<Gateway>,
     pub(super) disk_room: Arc<DiskRoom>,
+}
+
+/// A write whose outcome nobody knows if this is dropped as it is: also when its caller's deadline ends the call.
+struct Open<'a> {
+    hub: &'a Hub,
+    instance: &'a InstanceId,
+    begun: Option<Begun>,
+}
+
+impl Drop for Open<'_> {
+    fn drop(&mut self) {
+        if let Some(begun) = self.begun.take() {
+            self.hub.unsettled().note(begun, self.instance);
+        }
+    }
 }
 
 impl Hub {
@@ -144,14 +159,12 @@ impl Hub {
     /// Asks the instance's partition; answers once the outcome is committed, or the command is queued where
     /// the caller has a [`Wish`].
     pub async fn ask(&self, instance: &InstanceId, command: Command) -> Result<Reply, Unavailable> {
-        let begun = self.begun(&command);
+        let mut open = Open { hub: self, instance, begun: self.begun(&command) };
         let told = match Wish::now() {
             None => self.ask_now(instance, command).await,
             Some(wish) => Box::pin(wish.ask(self, instance, command)).await,
         };
-        if let (Err(Unavailable::Unknown), Some(begun)) = (&told, begun) {
-            self.unsettled().note(begun, instance);
-        }
+        open.begun.take_if(|_| told != Err(Unavailable::Unknown));
         told
     }
 

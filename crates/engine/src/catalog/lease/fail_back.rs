@@ -146,10 +146,13 @@ pub(super) fn waits_for_approval(lease: &Lease) -> bool {
         && fail_back.as_ref().is_some_and(|wanted| wanted.is_approved_first)
 }
 
-/// How often a hub went back by itself within the last day.
-pub fn returns_of_lease(changes: &[LeaseChange], at: Timestamp) -> u32 {
+/// How often a hub went back to the site that it prefers by itself within the last day, or may have begun to: the
+/// receipt of a move that was given up or has expired does not say where it was to go.
+pub fn returns_of_lease(changes: &[LeaseChange], preferred: &str, at: Timestamp) -> u32 {
     let is_one = |change: &&LeaseChange| {
-        change.cause() == LeaseCause::FailBack && Timestamp::from(change.ended).plus(DAY) > at
+        let is_undone = matches!(change.cause(), LeaseCause::GivenUp | LeaseCause::Expired);
+        (change.cause() == LeaseCause::FailBack || is_undone && change.to != preferred)
+            && Timestamp::from(change.ended).plus(DAY) > at
     };
     u32::try_from(changes.iter().filter(is_one).count()).unwrap_or(u32::MAX)
 }
@@ -237,9 +240,11 @@ mod tests {
             change(LeaseCause::FailBack, 0),
             change(LeaseCause::FailBack, 10),
             change(LeaseCause::HandOver, 10),
+            change(LeaseCause::Expired, 0),
+            LeaseChange { to: "west".to_owned(), ..change(LeaseCause::GivenUp, 10) },
         ];
-        assert_eq!(returns_of_lease(&changes, minute(9)), 2);
-        assert_eq!(returns_of_lease(&changes, minute(24 * 60)), 1);
+        assert_eq!(returns_of_lease(&changes, "west", minute(9)), 3);
+        assert_eq!(returns_of_lease(&changes, "west", minute(24 * 60)), 1);
     }
 
     #[test]

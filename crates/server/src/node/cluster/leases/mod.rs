@@ -109,10 +109,11 @@ impl Node {
             && left.is_empty()
             && layout.nodes.iter().all(is_there)
             && watch.leases().iter().all(is_settled);
-        let seen = Seen::new(&layout.nodes, connected.into_iter().chain([self.gateway().me()]), &left);
-        let now = self.platform.clock.monotonic();
-        watch.look(&seen, now);
+        watch.look(&self.seen(&layout), self.platform.clock.monotonic());
         let leases = if is_news || !is_calm { self.leases().await? } else { watch.leases().to_vec() };
+        // That may have taken until the catalog had a majority again: who was silent before is part of it.
+        let (seen, now) = (self.seen(&layout), self.platform.clock.monotonic());
+        watch.look(&seen, now);
         if watch.heard(leases, now) {
             self.tell_owners(watch.leases());
             self.tell_unsettled().await;
@@ -125,6 +126,12 @@ impl Node {
             pauses.clear();
         }
         Ok(())
+    }
+
+    /// The sites as this node hears them now.
+    fn seen<'a>(&self, layout: &'a Layout) -> Seen<'a> {
+        let (connected, left) = self.hearing.there();
+        Seen::new(&layout.nodes, connected.into_iter().chain([self.gateway().me()]), &left)
     }
 
     /// Whether a lease is on its way that can get there: that of a deleted hub waits until it is brought back.

@@ -30,6 +30,8 @@ use crate::partition::messages::{Answer, Question, Unavailable};
 
 /// After so long without an answer of every partition it is looked again whether the move is still wanted.
 const RAISE_WAIT: Duration = Duration::from_secs(2);
+/// The same where nobody leads one of them. That may last, and the next steps of all other leases wait as long.
+const RAISE_WAIT_UNLED: Duration = Duration::from_millis(400);
 
 /// Open activities and timers of a partition that are counted: it has other things to do.
 const OPEN_MAX: u32 = 1_000;
@@ -138,12 +140,15 @@ impl Node {
     ) {
         // The grant too.
         self.metrics.leases.messages.inc_by(u64::from(hub.partitions()) + 1);
-        let raised = tokio::time::timeout(RAISE_WAIT, raise(hub, (lease, moving))).await;
+        let is_led = (0..hub.partitions()).all(|at| self.leader_of((hub.id(), PartitionId(at))).is_some());
+        let patience = if is_led { RAISE_WAIT } else { RAISE_WAIT_UNLED };
+        let raised = tokio::time::timeout(patience, raise(hub, (lease, moving))).await;
         match raised.unwrap_or(Raised::Some) {
             Raised::All => {}
             Raised::Some => return tracing::debug!(hub = lease.hub, "some partitions have an older lease"),
             Raised::Over => {
-                let known = self.highest_epoch(hub).await.unwrap_or(0);
+                let known = tokio::time::timeout(patience, self.highest_epoch(hub)).await;
+                let known = known.ok().and_then(Result::ok).unwrap_or(0);
                 return self.send_lease(lease, moving.to.clone(), (LeaseCause::Renewed, known)).await;
             }
         }
@@ -171,8 +176,10 @@ impl Node {
     /// The highest lease epoch that a partition of a hub has.
     async fn highest_epoch(&self, hub: &Hub) -> Result<u64, Unavailable> {
         let mut highest = 0;
-        for partition in (0..hub.partitions()).map(PartitionId) {
-            if let Answer::Meta(meta) = hub.question(partition, Question::Meta).await? {
+        let asked =
+            (0..hub.partitions()).map(|partition| hub.question(PartitionId(partition), Question::Meta));
+        for answer in join_all(asked).await {
+            if let Answer::Meta(meta) = answer? {
                 highest = highest.max(meta.epoch.lease.0);
             }
         }

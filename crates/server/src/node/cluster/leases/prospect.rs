@@ -88,7 +88,7 @@ async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Prospect {
     prospect
 }
 
-fn replicas_at(layout: &Layout, (hub, partition): (&Hub, PartitionId), site: &str) -> Vec<u64> {
+pub(super) fn replicas_at(layout: &Layout, (hub, partition): (&Hub, PartitionId), site: &str) -> Vec<u64> {
     let placement = layout.placement(hub.id(), partition);
     let replicas = placement.map(|placement| &placement.replicas[..]).unwrap_or_default();
     let is_there = |node| layout.node(node).is_some_and(|node| node.site == site);

@@ -11,10 +11,11 @@ use std::time::Duration;
 use engine::catalog::{
     self, Gate, Lease, LeaseCause, MoveLease, NoteReturn, Party, ReturnFacts, may_return, returns_of_lease,
 };
-use engine::id::HubId;
+use engine::id::{HubId, PartitionId};
 use serde_json::json;
+use tokio::sync::watch;
 
-use super::sites::Seen;
+use super::prospect::replicas_at;
 use super::steps;
 use crate::events::courier::Outcome;
 use crate::events::post::{self, Post};
@@ -33,19 +34,31 @@ const SECONDS_MAX: u32 = 30;
 
 /// Sends hubs back for as long as it is polled.
 pub(in crate::node::cluster) async fn run(node: Arc<Node>) {
-    let mut there: BTreeMap<String, Duration> = BTreeMap::new();
-    let mut asked: BTreeMap<HubId, Duration> = BTreeMap::new();
-    let mut closed: BTreeMap<HubId, Gate> = BTreeMap::new();
+    let (there, seen) = watch::channel(BTreeMap::new());
+    // Apart, since asking takes seconds in which a site may go and come.
+    tokio::join!(watch_sites(&node, there), send_hubs_back(&node, seen));
+}
+
+/// Says of each site that is there since when it has been.
+async fn watch_sites(node: &Node, there: watch::Sender<BTreeMap<String, Duration>>) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        let now = node.platform.clock.monotonic();
-        let layout = Arc::clone(&node.known.borrow());
-        let (heard, left) = node.hearing.there();
-        let seen = Seen::new(&layout.nodes, heard.into_iter().chain([node.gateway().me()]), &left);
-        there.retain(|site, _| seen.sites().any(|known| known == site));
-        for site in seen.sites() {
-            there.entry(site.to_owned()).or_insert(now);
-        }
+        let (layout, now) = (Arc::clone(&node.known.borrow()), node.platform.clock.monotonic());
+        let seen = node.seen(&layout);
+        there.send_modify(|there| {
+            there.retain(|site, _| seen.sites().any(|known| known == site));
+            for site in seen.sites() {
+                there.entry(site.to_owned()).or_insert(now);
+            }
+        });
+    }
+}
+
+async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, Duration>>) {
+    let mut asked: BTreeMap<HubId, Duration> = BTreeMap::new();
+    let mut closed: BTreeMap<HubId, Gate> = BTreeMap::new();
+    while seen.changed().await.is_ok() {
+        let (there, now) = (seen.borrow_and_update().clone(), node.platform.clock.monotonic());
         if !node.leads_catalog() {
             closed.clear();
             continue;
@@ -97,11 +110,13 @@ impl Node {
     async fn send_back(&self, hub: &Arc<Hub>, lease: &Lease, facts: ReturnFacts) -> Option<Gate> {
         let at = timestamp(self.clock().wall());
         let (_, changes) = self.lease_and_changes(hub.id()).await.ok()?;
-        let mut facts = ReturnFacts { returns: returns_of_lease(&changes, at), ..facts };
         let site = lease.policy.preferred.as_deref()?;
+        let mut facts = ReturnFacts { returns: returns_of_lease(&changes, site, at), ..facts };
         let layout = Arc::clone(&self.known.borrow());
         let prospect = self.prospect(hub, &layout, Party { site, app: &lease.app }).await;
-        facts.behind = prospect.behind;
+        // Its replicas there may have been replaced elsewhere while it was gone: then it lacks everything.
+        let has_rows = |at| !replicas_at(&layout, (hub, PartitionId(at)), site).is_empty();
+        facts.behind = if (0..hub.partitions()).any(has_rows) { prospect.behind } else { u64::MAX };
         let is_served = prospect.has_workers && prospect.untaken.is_empty() && prospect.silent.is_empty();
         facts.objection = (!is_served).then_some(Gate::Workers);
         // Whoever says whether the site is fine is asked last, and only if it matters.
