@@ -111,6 +111,9 @@ impl Own {
             agreed(&incoming.hear(&mut stream).await.map_err(tls::trouble)?)?;
             take(table, &peer, is_detour).await?
         };
+        // Whoever is put out while he greets has no place yet that could be cut.
+        self.check(&hello, certificate.as_ref(), dialled.map(|it| it.node), table)
+            .map_err(Trouble::Refused)?;
         let name = hello.name.chars().filter(|letter| !letter.is_control()).take(100).collect();
         Ok(Greeted { stream, incoming, place, name })
     }
