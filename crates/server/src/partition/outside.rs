@@ -196,20 +196,20 @@ impl Outside {
 
     /// Rows that were brought take the place of this replica's, if the log says so.
     pub(super) fn replace(&self, partition: &Partition, replaced: Option<u64>) {
-        if let Some(index) = replaced {
-            self.stores.send(store_writer::Job::Opened(Arc::downgrade(&partition.tables())));
-            match storage::tables::copy::adopt(self.seat.disk.as_ref(), &self.seat.path) {
-                Ok(()) => tracing::info!(
-                    partition = self.partition.0,
-                    index,
-                    "another replica's rows have taken the place of this one's"
-                ),
-                Err(error) => self.address.send(Event::Failed { why: error.to_string() }),
+        let Some(index) = replaced else {
+            // The log of one that has halted may rely on them at the next start.
+            if !partition.is_replaced() && partition.halted.is_none() {
+                self.seat.discard_brought();
             }
+            return;
+        };
+        self.stores.send(store_writer::Job::Opened(Arc::downgrade(&partition.tables())));
+        if let Err(error) = storage::tables::copy::adopt(self.seat.disk.as_ref(), &self.seat.path) {
+            return self.address.send(Event::Failed { why: error.to_string() });
         }
-        if !partition.is_replaced() {
-            self.seat.end_bringing();
-        }
+        let partition = self.partition.0;
+        tracing::info!(partition, index, "another replica's rows have taken the place of this one's");
+        self.seat.end_bringing();
     }
 
     pub(super) fn perform(&self, partition: &mut Partition, perform: Perform, now: Timestamp) {

@@ -114,6 +114,12 @@ impl Rows {
                     break;
                 }
             }
+            // The receiver would find that too, but could only ask for the same again.
+            if page.is_empty() && (self.read.rows, self.read.digest) != (self.facts.rows, self.facts.digest) {
+                let why =
+                    format!("{} rows should be there, {} are, or others", self.facts.rows, self.read.rows);
+                return Err(Trouble::Rot(None, why));
+            }
             Ok(page)
         })
     }
@@ -139,12 +145,9 @@ const CACHE_BYTES: usize = 8 * SYNC_BYTES;
 impl Copy {
     /// Begins a copy for the place of `path`; an earlier one is thrown away.
     pub fn begin(disk: Arc<dyn Disk>, path: &Path, options: Options) -> Result<Self, Error> {
-        let beside = beside(path);
-        if disk.exists(&beside).map_err(Error::io("look for", &beside))? {
-            disk.remove(&beside).map_err(Error::io("remove", &beside))?;
-        }
+        discard(&*disk, path)?;
         let mut tables =
-            Tables::open(disk, &beside, Options { cache_bytes: CACHE_BYTES, ..options.clone() })?;
+            Tables::open(disk, &beside(path), Options { cache_bytes: CACHE_BYTES, ..options.clone() })?;
         let file = Arc::clone(&tables.backend.file);
         tables.backend.file = Arc::new(Gathering::new(Arc::clone(&file)));
         tables.give_up();
@@ -226,13 +229,21 @@ pub fn adopt(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     directory::sync(disk, path.parent().unwrap_or(Path::new("")))
 }
 
+/// Throws the copy for the place of `path` away, if there is one. The log must know nothing of it.
+pub fn discard(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
+    let beside = beside(path);
+    if disk.exists(&beside).map_err(Error::io("look for", &beside))? {
+        disk.remove(&beside).map_err(Error::io("remove", &beside))?;
+    }
+    Ok(())
+}
+
 /// Removes the file at `path`, and what is beside it, for good: one that a power cut brought back would be in
 /// the way of the next replica. To come before the log forgets the replica, which would not be asked again.
 pub fn remove(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
-    for file in [beside(path), path.to_owned()] {
-        if disk.exists(&file).map_err(Error::io("look for", &file))? {
-            disk.remove(&file).map_err(Error::io("remove", &file))?;
-        }
+    discard(disk, path)?;
+    if disk.exists(path).map_err(Error::io("look for", path))? {
+        disk.remove(path).map_err(Error::io("remove", path))?;
     }
     directory::sync(disk, path.parent().unwrap_or(Path::new("")))
 }

@@ -228,3 +228,21 @@ fn a_part_that_was_changed_on_its_way_is_noticed_before_the_copy_ends() {
         assert_eq!(copy.check(rows.digest_so_far()).is_err(), is_changed);
     }
 }
+
+#[test]
+fn rows_that_a_page_has_stopped_counting_are_missed_by_whoever_reads_all() {
+    let disk = SimDisk::new(1);
+    drop(filled(&disk));
+    let bytes = disk.contents(Path::new(PATH)).expect("it is there");
+    // A leaf of redb begins with 1, and has the number of its rows in its third byte.
+    let mut pages = (0..).step_by(4096).zip(bytes.chunks(4096));
+    let (at, leaf) = pages.find(|(_, page)| page[0] == 1 && page[2] > 8).expect("a leaf with rows");
+    let file = disk.open(Path::new(PATH), platform::Mode::ReadWrite).expect("it is there");
+    file.write_at(&[0], at + 2).expect("it can be written");
+    let options = Options { verify_bytes_max: 0, ..Options::default() };
+    let tables = Tables::open(Arc::new(disk.clone()), Path::new(PATH), options).expect("nothing is verified");
+    let mut rows = Rows::of(&Arc::new(tables)).expect("its facts are whole");
+    let end =
+        (0..100).map(|_| rows.page(2000)).find(|page| !page.as_ref().is_ok_and(|page| !page.is_empty()));
+    assert!(matches!(&end, Some(Err(error)) if error.is_damage()), "{} rows are missing: {end:?}", leaf[2]);
+}

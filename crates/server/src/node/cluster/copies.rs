@@ -292,14 +292,14 @@ impl Copies {
             }
             Err(error) => {
                 tracing::warn!(code = error.code(), %error, "a copy of another replica's rows is not whole");
-                seat.end_bringing();
+                seat.discard_brought();
             }
         }
     }
 
     fn drop_received(&mut self, place: (HubId, PartitionId)) {
         if let Some(receiving) = self.receiving.remove(&place) {
-            receiving.seat.end_bringing();
+            receiving.seat.discard_brought();
         }
     }
 
@@ -382,7 +382,7 @@ impl Sending {
 }
 
 impl Receiving {
-    /// `None`: other rows are about to take the place of this replica's, or there is no room.
+    /// `None`: other rows are about to take the place of this replica's, it has halted, or there is no room.
     fn begin(
         from: NodeId,
         copy: u64,
@@ -402,7 +402,7 @@ impl Receiving {
             }
             Err(error) => {
                 tracing::warn!(code = error.code(), %error, "a copy of another replica's rows cannot be begun");
-                seat.end_bringing();
+                seat.discard_brought();
                 None
             }
         }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use engine::id::{HubId, NodeId, PartitionId};
 use platform::disk::Disk;
 use storage::GroupKey;
+use storage::tables::copy;
 
 use super::MembersWanted;
 use crate::peers::frame::{Kind, Raft};
@@ -159,14 +160,22 @@ impl Seat {
         self.damaged.load(Ordering::Acquire)
     }
 
-    /// Rows lie beside this replica's from now on; `false`: others do already.
+    /// Rows lie beside this replica's from now on; `false`: others do already, or it has halted and would not take them.
     pub fn begin_bringing(&self) -> bool {
-        !self.brought.swap(true, Ordering::AcqRel)
+        !self.has_halted() && !self.brought.swap(true, Ordering::AcqRel)
     }
 
-    /// The log has decided about them, or they never came whole.
+    /// They have taken the place of this replica's.
     pub fn end_bringing(&self) {
         self.brought.store(false, Ordering::Release);
+    }
+
+    /// They never came whole, or the log has no use for them. Their room may be the last of the disk.
+    pub fn discard_brought(&self) {
+        if let Err(error) = copy::discard(&*self.disk, &self.path) {
+            tracing::warn!(code = error.code(), %error, "a copy that is of no use stays until the next start");
+        }
+        self.end_bringing();
     }
 }
 
@@ -176,11 +185,26 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_replica_that_was_made_anew_on_its_node_is_the_one_that_is_there() {
+    fn seat() -> Seat {
         let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
         let (disk, links): (Arc<dyn Disk>, _) = (Arc::new(SimDisk::new(1)), Links::none());
-        let seat = Seat::new((HubId(1), PartitionId(0)), key, "/data/p.redb".into(), (disk, links));
+        Seat::new((HubId(1), PartitionId(0)), key, "/data/p.redb".into(), (disk, links))
+    }
+
+    #[test]
+    fn a_copy_that_is_given_up_leaves_no_file_and_none_is_begun_for_a_replica_that_has_halted() {
+        let seat = seat();
+        assert!(seat.begin_bringing());
+        drop(copy::Copy::begin(Arc::clone(&seat.disk), &seat.path, Default::default()).expect("room"));
+        seat.discard_brought();
+        assert_eq!(seat.disk.list("/data".as_ref()).expect("a directory").len(), 0);
+        seat.halted();
+        assert!(!seat.begin_bringing());
+    }
+
+    #[test]
+    fn a_replica_that_was_made_anew_on_its_node_is_the_one_that_is_there() {
+        let seat = seat();
         [(5, 2), (6, 3), (7, 2)].into_iter().for_each(|(replica, node)| seat.learn(replica, NodeId(node)));
         assert_eq!([2, 3, 4].map(|node| seat.replica_on(NodeId(node))), [Some(7), Some(6), None]);
     }
