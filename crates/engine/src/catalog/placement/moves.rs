@@ -295,7 +295,7 @@ fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Optio
             }
             // Where a replica was lost on its way here, the node that it was to leave has one yet, and no room for
             // another of the same partition.
-            let left = if cluster.absent.is_replaced(leaves) { &placement.left[..] } else { &[] };
+            let left = if cluster.absent.is_silent(leaves) { &placement.left[..] } else { &[] };
             // A witness that is to leave later is one still, and a hub's partition has no two.
             let witnessed = placement.replicas.iter().any(|it| it.is_witness() && it.node != leaves);
             let second: Vec<NodeId> =

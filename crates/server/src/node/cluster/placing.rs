@@ -31,7 +31,7 @@ impl Node {
             for step in &moves {
                 let group = (step.hub, step.partition);
                 let members = self.members_soon(group).await;
-                if !members.is_some_and(|members| has_settled(layout, group, &members)) {
+                if leads_nowhere(layout, step) || !members.is_some_and(|it| has_settled(layout, group, &it)) {
                     still_changing.push((step.hub, step.partition));
                 }
             }
@@ -85,6 +85,14 @@ pub fn has_settled(layout: &Layout, group: (HubId, PartitionId), members: &Membe
     *members == Membership::of_voters(wanted)
 }
 
+/// Whether a partition's only replica would go back to where its predecessor still leads. That one could not make room
+/// before the new one votes, and the new one not open before.
+fn leads_nowhere(layout: &Layout, step: &Move) -> bool {
+    let [only] = step.nodes[..] else { return false };
+    let mut placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
+    layout.leaders.get(&(step.hub, step.partition)) == Some(&only) && placed.all(|it| it.node != only)
+}
+
 /// Whether a node counts as lost: it is silent for too long, or silent and drained. Where half of all nodes are
 /// silent none is replaced, unless a person says so in this way.
 pub fn is_given_up(layout: &Layout, node: NodeId) -> bool {
@@ -113,7 +121,7 @@ pub fn place(step: &Move) -> PlaceReplicas {
 mod tests {
     use std::time::Duration;
 
-    use engine::catalog::placement::{Absence, Absent};
+    use engine::catalog::placement::{Absence, Absent, Why};
     use engine::catalog::{NodeView, PlacementView, ReplicaView};
 
     use super::*;
@@ -163,6 +171,17 @@ mod tests {
         assert!(has_settled(&layout, GROUP, &members));
         layout.nodes = vec![node(4)];
         assert!(!has_settled(&layout, GROUP, &members), "it may come back");
+    }
+
+    #[test]
+    fn an_only_replica_is_not_sent_back_to_where_the_one_before_it_leads() {
+        let (mut layout, _) = group(&[3], &[], &[]);
+        let (hub, partition) = GROUP;
+        let to = |node| Move { hub, partition, version: 1, nodes: vec![NodeId(node)], why: Why::Leaves };
+        layout.leaders.insert(GROUP, NodeId(3));
+        assert!(leads_nowhere(&layout, &to(3)) && !leads_nowhere(&layout, &to(5)));
+        layout.leaders.insert(GROUP, NodeId(1));
+        assert!(!leads_nowhere(&layout, &to(1)), "that replica stays what it is");
     }
 
     #[test]
