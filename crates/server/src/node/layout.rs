@@ -15,6 +15,9 @@ use super::hub::{Hub, mismatch};
 use super::opening::CATALOG;
 use crate::partition::messages::{Answer, Outcome, Question, Request, Unavailable};
 
+/// Hubs whose placements are asked for together: each question waits for a majority, which may be far away.
+const HUBS_AT_ONCE: usize = 256;
+
 /// What somebody wants of a new hub's replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicasWanted {
@@ -167,8 +170,9 @@ impl Node {
         // Together, so that the catalog's leader asks its followers once.
         let ((charter, nodes), hubs, mut placements) =
             tokio::try_join!(biased; self.chartered(), self.hubs(), self.placements(CATALOG))?;
-        for hub in &hubs {
-            placements.extend(self.placements(hub.id).await?);
+        for some in hubs.chunks(HUBS_AT_ONCE) {
+            let asked = some.iter().map(|hub| self.placements(hub.id));
+            placements.extend(futures_util::future::try_join_all(asked).await?.into_iter().flatten());
         }
         let leaders = self.leaders(&placements);
         let heard_at = self.platform.clock.wall();

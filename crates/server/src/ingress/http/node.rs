@@ -50,6 +50,8 @@ const PAGE_BYTES: usize = 3 << 20;
 
 /// How long the catalog may take to say what nodes and partitions there are, until what is known is shown.
 const LAYOUT_WITHIN: Duration = Duration::from_secs(2);
+/// Longer than an election; a hub that is not counted by then is shown without.
+const COUNTS_WITHIN: Duration = Duration::from_secs(3);
 
 /// Where a server listens.
 #[derive(Debug, Clone, Default)]
@@ -125,7 +127,7 @@ impl NodeApi {
             None => self.hub(&view.name).await.ok(),
         };
         let counts = match &open {
-            Some(hub) => counts(hub).await.ok(),
+            Some(hub) => tokio::time::timeout(COUNTS_WITHIN, counts(hub)).await.ok().and_then(Result::ok),
             None => None,
         };
         let (instances, stuck) = counts.unzip();
@@ -152,12 +154,9 @@ impl NodeApi {
     }
 
     async fn all_hubs(&self) -> Result<Vec<model::Hub>, Problem> {
-        let (node, mut hubs) = (self.node()?, Vec::new());
-        let leases = node.leases().await.map_err(unavailable)?;
-        for view in node.hubs().await.map_err(unavailable)? {
-            hubs.push(self.with_counts(&view, &leases).await);
-        }
-        Ok(hubs)
+        let node = self.node()?;
+        let (leases, views) = tokio::try_join!(biased; node.leases(), node.hubs()).map_err(unavailable)?;
+        Ok(futures_util::future::join_all(views.iter().map(|view| self.with_counts(view, &leases))).await)
     }
 
     async fn wait_until_ended(
@@ -273,8 +272,8 @@ fn read_place(place: Option<&str>) -> Result<(u32, Option<InstanceId>), Problem>
 async fn counts(hub: &Hub) -> Result<(BTreeMap<Status, u64>, u64), Unavailable> {
     let mut sums: BTreeMap<Status, u64> = Status::ALL.into_iter().map(|status| (status, 0)).collect();
     let mut stuck = 0;
-    for partition in hub.partitions_shown() {
-        let counts = hub.counts(partition).await?;
+    let asked = hub.partitions_shown().into_iter().map(|partition| hub.counts(partition));
+    for counts in futures_util::future::try_join_all(asked).await? {
         stuck += counts.stuck;
         for (name, count) in counts.by_status {
             *sums.entry(shapes::status(name)).or_default() += count;
