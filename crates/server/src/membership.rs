@@ -141,7 +141,7 @@ impl Membership {
             // What it founds is durable before anybody relies on it that it has run.
             node.has_founded().await?;
         }
-        self.files.has_run()?;
+        self.files.has_run(&self.kept)?;
         let Some(listener) = self.listener.take() else { return Ok(()) };
         let mut incarnation = [0; 8];
         self.platform.entropy.fill(&mut incarnation);

@@ -93,6 +93,8 @@ impl Server {
         } else {
             let stopped = reached(phase.subscribe(), Phase::Stopped);
             listeners.spawn(leases::run_alone(Arc::clone(&node), stopped));
+            let stopped = reached(phase.subscribe(), Phase::Stopped);
+            listeners.spawn(crate::node::follow_late_changes(Arc::clone(&node), stopped));
         }
         api.serve_node(Arc::clone(&node));
         for listener in listening.grpc {

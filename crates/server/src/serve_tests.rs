@@ -464,3 +464,26 @@ async fn a_damaged_table_file_closes_its_partition_alone() {
     drop(hub);
     server.stop().await.expect("it stops");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hub_whose_deletion_has_met_a_full_disk_is_closed_when_there_is_room() {
+    let disk = platform::fault::SimDisk::new(1);
+    let server = start_on(disk.clone(), &[]).await;
+    let node = server.node();
+    node.hub("default").await.expect("it is open");
+    disk.set_capacity(Some(0));
+    // Past what admits clients' calls, until the log itself has no more room.
+    let hub = node.hub("default").await.expect("it is open");
+    let id = InstanceId::parse("nobody").expect("an id");
+    let filler =
+        Terminate { instance: id.to_string(), output: Some("x".repeat(100_000)), ..Terminate::default() };
+    while hub.ask(&id, Command::Terminate(filler.clone())).await.is_ok() {}
+    let deleted = node.delete_hub("default", "ann").await;
+    assert!(matches!(deleted, Err(crate::node::HubError::Unavailable(Unavailable::Unknown))), "{deleted:?}");
+    let mut changes = node.hub_changes();
+    disk.set_capacity(None);
+    let closed = changes.wait_for(|_| node.open_hub_list().is_empty());
+    drop(tokio::time::timeout(Duration::from_secs(60), closed).await.expect("it is closed"));
+    drop(hub);
+    server.stop().await.expect("it stops");
+}

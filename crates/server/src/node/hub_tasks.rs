@@ -1,15 +1,19 @@
 //! One task for each hub that is open here, and for each partition that is led here, for as long.
 //!
-//! Not here: what such a task does (`events`, `schedules`).
+//! A node alone also has one that opens and closes hubs where nobody else has. Not here: what such a task does (`events`, `schedules`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::id::HubId;
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::{Hub, Node};
+use super::{Hub, HubError, Node};
 use crate::peers::route::Route;
+
+/// Before what has ended or failed is tried again.
+const AGAIN: Duration = Duration::from_millis(250);
 
 /// Runs `task` while this node leads a partition: it is begun with each leadership and dropped with its
 /// end. Returns when it does.
@@ -25,8 +29,8 @@ pub(crate) async fn while_led_here<T: Future<Output = ()>>(route: Route, mut tas
     }
 }
 
-/// Runs `task` for each open hub until `stop`. One that ends is begun again with the next hub that
-/// opens, closes or whose task ends; the task of a hub that is closed is aborted.
+/// Runs `task` for each open hub until `stop`. One that ends, as where none of its partitions is open, is begun again
+/// after a pause; the task of a hub that is closed is aborted.
 pub(crate) async fn for_each_open_hub<T>(
     node: &Node,
     stop: impl Future<Output = ()>,
@@ -48,7 +52,13 @@ pub(crate) async fn for_each_open_hub<T>(
             stays
         });
         for hub in open {
-            hubs.entry(hub.id()).or_insert_with(|| tasks.spawn(task(hub)));
+            hubs.entry(hub.id()).or_insert_with(|| {
+                let task = task(hub);
+                tasks.spawn(async {
+                    task.await;
+                    tokio::time::sleep(AGAIN).await;
+                })
+            });
         }
         tokio::select! {
             biased;
@@ -56,6 +66,44 @@ pub(crate) async fn for_each_open_hub<T>(
             _ended = tasks.join_next(), if !tasks.is_empty() => {}
             _changed = changes.changed() => {}
         }
+    }
+}
+
+/// Until `stop`, on a node alone: a change of the catalog that has met a full disk counts once there is room, when
+/// whoever asked for it has long been told that nobody knows.
+pub(crate) async fn follow_late_changes(node: Arc<Node>, stop: impl Future<Output = ()>) {
+    let following = async {
+        loop {
+            node.hubs_in_doubt.notified().await;
+            while matches!(node.follow_hubs().await, Err(HubError::Unavailable(_))) {
+                tokio::time::sleep(AGAIN).await;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = stop => {}
+        () = following => {}
+    }
+}
+
+impl Node {
+    /// Drops, closes and opens hubs as the catalog has them. One that does not open keeps no other from it.
+    pub(super) async fn follow_hubs(&self) -> Result<(), HubError> {
+        // What is here already was created before the catalog is read: what that lacks is gone.
+        let (here, known) = (self.hubs_here(), self.hubs().await?);
+        for gone in here.into_iter().filter(|here| known.iter().all(|hub| hub.id != *here)) {
+            self.drop_hub(gone).await;
+        }
+        let mut opened = Ok(());
+        for hub in &known {
+            match (hub.deleted, self.open_hub_of(hub.id)) {
+                (Some(_), Some(_)) => self.close_hub(&hub.name).await,
+                (None, None) => opened = opened.and(self.open_hub(hub).await.map(drop)),
+                (Some(_), None) | (None, Some(_)) => {}
+            }
+        }
+        opened
     }
 }
 

@@ -216,15 +216,10 @@ impl Node {
             return Ok(reply);
         }
         self.catalog_moved();
-        for hub in self.hubs().await? {
-            let is_open = self.open_hub_named(&hub.name).is_some();
-            if hub.deleted.is_some() && is_open {
-                self.close_hub(&hub.name).await;
-            } else if hub.deleted.is_none() && !is_open {
-                self.open_hub(&hub).await?;
-            }
-        }
-        Ok(reply)
+        let followed = self.follow_hubs().await;
+        // Opening takes its time, in which somebody may have deleted another one.
+        self.hubs_in_doubt.notify_one();
+        followed.map(|()| reply)
     }
 
     /// The site that owns a new hub: this node's, or where that is a witness or its site is drained, one that has the
@@ -244,6 +239,8 @@ impl Node {
         to_its_end(async move {
             node.change_catalog(&name, command).await?;
             node.close_hub(&name).await;
+            // Whoever has read the catalog before may be about to open it.
+            node.hubs_in_doubt.notify_one();
             Ok(())
         })
         .await
@@ -421,19 +418,24 @@ impl Node {
     /// Removes the tables and the log of partitions that are not to come back. Where the tables stay, the
     /// log does too, so that the next start tries again.
     pub(super) fn forget(&self, groups: &[GroupKey]) {
-        let mut records = Vec::new();
+        let mut gone = Vec::new();
         for group in groups {
             self.recovered.lock().unwrap_or_else(PoisonError::into_inner).remove(group);
             let (hub, partition) = place_of(*group);
             let path = self.tables_path(hub, partition);
             match copy::remove(&*self.platform.disk, &path) {
-                Ok(()) => records.push(Record::Destroyed { group: *group }),
+                Ok(()) => gone.push(*group),
                 Err(error) => {
                     tracing::warn!(code = "OL-1004", path = %path.display(), %error, "a removed hub's table stays");
                 }
             }
         }
-        if !records.is_empty() {
+        self.note_destroyed(gone);
+    }
+
+    pub(super) fn note_destroyed(&self, groups: Vec<GroupKey>) {
+        if !groups.is_empty() {
+            let records = groups.into_iter().map(|group| Record::Destroyed { group }).collect();
             let (owner, number, vouch) = (self.next_address(), 0, false);
             self.log.send(log_writer::Job::Append { owner, number, records, vouch });
         }

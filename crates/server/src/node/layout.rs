@@ -273,7 +273,8 @@ impl Node {
             return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
         }
         let request = Request::Catalog(command);
-        match self.catalog.route.ask(&self.catalog_admission, request, None).await? {
+        let outcome = self.catalog.route.ask(&self.catalog_admission, request, None).await;
+        match outcome.inspect_err(|_| self.hubs_in_doubt.notify_one())? {
             Outcome::Catalog(reply) => Ok(reply),
             Outcome::Partition(_) => Err(mismatch()),
         }

@@ -44,7 +44,7 @@ use self::cluster::serving::Leasing;
 use self::cluster::{Hearing, Place, Seats};
 pub use self::entities::{EntityPlace, States};
 pub use self::hub::Hub;
-pub(crate) use self::hub_tasks::{for_each_open_hub, while_led_here};
+pub(crate) use self::hub_tasks::{follow_late_changes, for_each_open_hub, while_led_here};
 pub use self::hubs::{HUB_DEFAULT, HubError};
 use self::layout::Layout;
 use self::log_writer::SharedLog;
@@ -103,6 +103,8 @@ pub struct Node {
     ready: watch::Sender<bool>,
     /// Counts openings and closings of hubs.
     hub_changes: watch::Sender<u64>,
+    /// Told when nobody knows what has come of a change of the catalog.
+    hubs_in_doubt: tokio::sync::Notify,
 }
 
 impl Node {
@@ -232,6 +234,7 @@ impl Node {
             NodeLog::open(Arc::clone(&platform.disk), &directory.join("log"), options)?;
         start::close_to_others(&*platform.disk, &directory);
         start::meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
+        let ended = start::take_replaced(&mut recovered);
         let cache_bytes = config.storage.cache_bytes;
         let uploads = uploads::Room::default();
         let (seats, copies) = (Seats::default(), Mailbox::default());
@@ -262,6 +265,7 @@ impl Node {
             changing_hubs: tokio::sync::Mutex::new(()),
             ready: watch::channel(false).0,
             hub_changes: watch::channel(0).0,
+            hubs_in_doubt: tokio::sync::Notify::new(),
             hearing: Arc::new(Hearing::new(seats.clone(), copies.clone(), leasing)),
             seats,
             copies,
@@ -275,6 +279,7 @@ impl Node {
         node.leave_closed(&recovered.quarantined);
         node.hearing.suspects.found(&recovered.remains);
         node.start_threads(log).map_err(system("start a thread"))?;
+        node.note_destroyed(ended);
         node.catalog = node.open_catalog()?;
         node.gateway().serve_catalog(node.catalog.route.clone(), node.catalog_admission.clone());
         Ok(node)

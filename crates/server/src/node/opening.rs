@@ -50,7 +50,12 @@ impl Node {
     pub(super) fn open_catalog(&self) -> Result<Member, StartError> {
         let route = self.gateway().route((CATALOG, PartitionId(0)));
         let member = Member::new(route, self.uploads.clone());
+        let has_catalog = !self.recovered_of(|(hub, _)| hub == CATALOG).is_empty();
         if let Some(seated) = self.catalog_seat() {
+            // A new catalog knows none of them, and what the catalog does not know is removed.
+            if !has_catalog && !self.hubs_here().is_empty() {
+                return Err(StartError::IdentityGone);
+            }
             match self.open_partition(CATALOG, Machine::Catalog, &seated, (None, Mode::Conservative)) {
                 Ok(address) => member.opened(address),
                 // Other nodes have it too, and will replace this one.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use platform::clock::Clock;
 use platform::disk::Disk;
 use platform::entropy::Entropy;
-use storage::{NodeLog, Recovered, Roster};
+use storage::{GroupKey, NodeLog, Recovered, Roster};
 
 use super::HubError;
 use crate::observe::codes::{self, Code};
@@ -81,6 +81,20 @@ pub(super) fn meet_damage(
     Ok(())
 }
 
+/// Takes out the damaged groups that have a successor here. Damage has hidden their end, and the table file is the
+/// successor's.
+pub(super) fn take_replaced(found: &mut Recovered) -> Vec<GroupKey> {
+    let is_replaced = |old: &GroupKey| {
+        found.groups.keys().any(|new| new.partition == old.partition && new.replica > old.replica)
+    };
+    let replaced: Vec<GroupKey> = found.quarantined.keys().copied().filter(is_replaced).collect();
+    for group in &replaced {
+        found.quarantined.remove(group);
+        found.remains.remove(group);
+    }
+    replaced
+}
+
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -119,6 +133,12 @@ pub enum StartError {
         /// What the system said.
         error: std::io::Error,
     },
+    /// The node log is that of a cluster's node, and nothing says of which.
+    #[error(
+        "the node log has replicas of a cluster's task hubs, and `cluster/identity.json` is missing or another node's; \
+         nothing was changed"
+    )]
+    IdentityGone,
     /// The catalog did not answer.
     #[error("read the catalog: {0}")]
     Catalog(Unavailable),
@@ -132,6 +152,7 @@ impl StartError {
             Self::Storage(error) => of_storage(error),
             Self::Damaged { .. } => &codes::LOG_CORRUPT,
             Self::Partition { halt, .. } | Self::Hub(HubError::Open(_, halt)) => halted(halt),
+            Self::IdentityGone => &codes::IDENTITY_UNUSABLE,
             Self::System { .. } => &codes::DATA_DIR_UNUSABLE,
             Self::Hub(_) | Self::Catalog(_) => &codes::NOT_READY,
         }

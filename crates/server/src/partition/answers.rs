@@ -21,8 +21,6 @@ use super::machine::Machine;
 use super::messages::{Answer, Question};
 use crate::dispatch::{Fitness, Item, Work};
 
-/// Hubs of one catalog that are listed: more than a node can run.
-const HUBS_MAX: usize = 4_096;
 /// Nodes of one catalog that are listed: all that there may be.
 const NODES_MAX: usize = catalog::NODES_MAX as usize;
 
@@ -109,7 +107,8 @@ impl Partition {
             }
             Question::Fitness(asked) => Answer::Fitness(self.fitness(asked)?),
             Question::Meta => Answer::Meta(self.see(view::meta)?),
-            Question::Hubs => Answer::Hubs(self.see(|rows| catalog::list(rows, None, HUBS_MAX))?),
+            // All of them: a node removes the data of a hub that is not listed.
+            Question::Hubs => Answer::Hubs(self.see(|rows| catalog::list(rows, None, usize::MAX))?),
             Question::Nodes => {
                 let nodes = self.see(|rows| catalog::nodes(rows, None, NODES_MAX))?;
                 Answer::Nodes(self.see(catalog::charter)?, nodes)

@@ -33,6 +33,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     let known = survey::check_format(&*disk, dir)?;
     let found = survey::survey(&*disk, dir)?;
     check_presence(dir, &found, known)?;
+    check_one_log(dir, &found)?;
     let (outcome, damage) = replay(&*disk, dir, &found)?;
     check_oldest(dir, &found, outcome.oldest, known)?;
     for stray in &found.strays {
@@ -61,6 +62,18 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
         && (found.closed.sequence, found.closed.crc) == (whole.last_sequence, whole.last_crc)
         && whole.last_sequence > 0;
     Ok((log, Recovered { groups, quarantined, remains, salvageable, damage, roster, tail, was_clean }))
+}
+
+/// Segments were put back beside a log that was begun while they were away. Those with the lower ordinals would pass
+/// for leftovers of the others, and go. Logs begin at random ordinals, and none has so many.
+fn check_one_log(dir: &Path, found: &Survey) -> Result<(), Error> {
+    match found.strays.first().zip(found.ordinals.first()) {
+        Some((stray, first)) if first - stray > u64::from(u32::MAX) => {
+            let why = format!("it is of another log than segment {first}; take those of one of the two away");
+            Err(Error::CorruptLog { file: segment::path(dir, *stray), offset: 0, why })
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn Lock>, Error> {

@@ -490,3 +490,20 @@ fn a_flip_in_the_last_append_before_an_empty_segment_is_never_silent() {
         assert_eq!(open(&disk).unwrap().1.groups[&group].tail, Tail::Cut, "life {life}");
     }
 }
+
+#[test]
+fn segments_that_are_put_back_beside_a_new_log_are_not_taken_for_its_leftovers() {
+    let disk = SimDisk::new(1);
+    let (mut log, _) = open(&disk).unwrap();
+    one_by_one(&mut log, [Record::Opened { group: group(1) }]);
+    log.close().unwrap();
+    let (other, options) = (Path::new("/other"), Options::small());
+    let options = Options { first_ordinal: 1 << 40, ..options };
+    NodeLog::open(Arc::new(disk.clone()), other, options).unwrap().0.close().unwrap();
+    for file in disk.list(other).unwrap() {
+        disk.rename(&file, &Path::new(DIR).join(file.file_name().unwrap())).unwrap();
+    }
+    let refused = open(&disk).map(|_| ());
+    assert!(matches!(&refused, Err(Error::CorruptLog { file, .. }) if *file == segment(1)), "{refused:?}");
+    assert!(disk.exists(&segment(1)).unwrap());
+}

@@ -84,6 +84,16 @@ impl Node {
         // What is here already was created before the catalog is read: what that lacks is gone.
         let here = self.hubs_here();
         let layout = self.layout().await?;
+        if self.has_heard_later_than(&layout) {
+            let (code, node) = (codes::CATALOG_OLDER.id, layout.leaders.get(&(CATALOG, PartitionId(0))));
+            tracing::error!(
+                code,
+                ?node,
+                "the catalog that answers is older than what this node has heard before"
+            );
+            tokio::time::sleep(FOLLOW_EVERY).await;
+            return Ok(());
+        }
         self.hearing.leasing.know(&layout);
         self.gateway().agreed().hear(layout.charter.edition());
         if let Some(about) = about {
@@ -109,6 +119,17 @@ impl Node {
         self.place_replicas(&layout).await;
         self.raise_edition(&layout).await;
         Ok(())
+    }
+
+    /// A node that is put back from a copy made while it was the catalog's only voter leads by itself, and knows of no
+    /// hub and no replica that came since. To follow it would be to remove them all.
+    fn has_heard_later_than(&self, layout: &Layout) -> bool {
+        let versions = |layout: &Layout| {
+            Some((layout.charter.version, layout.placement(CATALOG, PartitionId(0))?.version))
+        };
+        let known = versions(&self.known.borrow());
+        let heard = known.or_else(|| versions(&tokio::task::block_in_place(|| self.read_kept()).ok()??));
+        heard.zip(versions(layout)).is_some_and(|(heard, now)| heard.0 > now.0 || heard.1 > now.1)
     }
 
     /// Says to the catalog where this node is reached, if it knows something else.
@@ -168,25 +189,29 @@ impl Node {
         }
         for partition in (0..hub.partitions).map(PartitionId) {
             let machine = Machine::Partition { id: partition, of: hub.partitions };
-            self.seat(layout, hub.id, machine, Some(hub));
+            if self.seat(layout, hub.id, machine, Some(hub)) {
+                // That takes some syncs, and the node's lease is renewed by this very task.
+                tokio::task::yield_now().await;
+            }
         }
         Ok(())
     }
 
-    /// Opens this node's replica of a partition, if it is not open.
-    fn seat(&self, layout: &Layout, id: HubId, machine: Machine, hub: Option<&HubView>) {
+    /// Opens this node's replica of a partition, if it is not open. Whether it has tried to.
+    fn seat(&self, layout: &Layout, id: HubId, machine: Machine, hub: Option<&HubView>) -> bool {
         let partition = machine.partition();
         let here = self.gateway().me();
         let kept = self.recovered_of(|group| group == (id, partition));
         let kept = kept.iter().map(|key| key.replica).collect::<Vec<u64>>();
         if layout.is_kept && kept.is_empty() {
-            return;
+            return false;
         }
-        let Some(seated) = kept_or_placed(layout, (id, partition), here, &kept) else { return };
+        let Some(seated) = kept_or_placed(layout, (id, partition), here, &kept) else { return false };
         if self.seats.get(id, partition).is_some() || self.hearing.is_broken(id, partition) {
-            return;
+            return false;
         }
         self.take_seat(id, machine, &seated, hub);
+        true
     }
 
     /// Opens a replica, and lets its hub know.

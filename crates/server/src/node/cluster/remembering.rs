@@ -142,7 +142,7 @@ impl Node {
         on_disk.keep(&*self.platform.disk, &self.kept_path(), Kept::of(layout));
     }
 
-    fn read_kept(&self) -> std::io::Result<Option<Layout>> {
+    pub(super) fn read_kept(&self) -> std::io::Result<Option<Layout>> {
         Ok(Kept::read(&*self.platform.disk, &self.kept_path())?.and_then(Kept::layout))
     }
 

@@ -31,7 +31,7 @@ use tokio::task::JoinHandle;
 use super::{Place, following, placing};
 use crate::config::{Loader, Profile};
 use crate::ingress::auth::access::{Access, token_hash};
-use crate::node::{Hub, Node, Platform};
+use crate::node::{Hub, Node, Platform, StartError};
 use crate::observe::metrics::Metrics;
 use crate::peers::gateway::Gateway;
 use crate::testing::cable::Cable;
@@ -86,7 +86,15 @@ async fn start(net: &Net, id: u64, disk: platform::fault::SimDisk) -> Member {
 }
 
 /// A node that does not follow the catalog yet.
-async fn open(net: &Net, (id, site): (u64, &str), disk: &platform::fault::SimDisk) -> Arc<Node> {
+async fn open(net: &Net, at: (u64, &str), disk: &platform::fault::SimDisk) -> Arc<Node> {
+    try_open(net, at, disk).await.expect("the node starts")
+}
+
+async fn try_open(
+    net: &Net,
+    (id, site): (u64, &str),
+    disk: &platform::fault::SimDisk,
+) -> Result<Arc<Node>, StartError> {
     let config = Loader::new(Profile::Dev)
         .flag("--site", "location.site", site)
         .flag("--silence", "lease.silence_max", "1s")
@@ -111,7 +119,7 @@ async fn open(net: &Net, (id, site): (u64, &str), disk: &platform::fault::SimDis
     let (id, site) = (NodeId(id), config.location.site.clone());
     let gateway = Gateway::new(id, &site, net.cable.links(id), &platform::real::RealEntropy);
     let metrics = Arc::new(Metrics::new("test", Duration::ZERO));
-    Node::start(config, platform, metrics, Place::of(gateway)).await.expect("the node starts")
+    Node::start(config, platform, metrics, Place::of(gateway)).await
 }
 
 async fn start_at(net: &Net, (id, site): (u64, &str), disk: platform::fault::SimDisk) -> Member {

@@ -32,6 +32,8 @@ const CA_KEY: &str = "ca.key";
 const NODE: &str = "node.pem";
 const NODE_KEY: &str = "node.key";
 const HAS_RUN: &str = "has-run";
+/// Beside the node log's segments, and says what `has-run` does.
+const OWNER: &str = "owner";
 /// A longer file is none of these.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const SCHEMA: u32 = 1;
@@ -87,9 +89,18 @@ impl Files {
         Self { disk, dir: data_dir.join("cluster"), data_dir: data_dir.to_owned() }
     }
 
-    /// Whose they are; `None`: there is no identity.
+    fn of_log(&self) -> Self {
+        Self { dir: self.data_dir.join("log"), ..self.clone() }
+    }
+
+    /// Whose they are; `None`: there is no identity, and never was one that a node has run with.
     pub fn read(&self) -> Result<Option<Kept>, Refusal> {
-        let Some(text) = self.read_file(IDENTITY)? else { return Ok(None) };
+        let Some(text) = self.read_file(IDENTITY)? else {
+            // Alone it would make anew what is elsewhere; a new cluster would take the place of the authority's key.
+            let has_run = self.ran_before()? || self.of_log().read_file(OWNER)?.is_some();
+            let gone = || self.spoilt(IDENTITY, "it is not there, and the node has run in a cluster");
+            return if has_run { Err(gone()) } else { Ok(None) };
+        };
         let written: Written =
             serde_json::from_str(&text).map_err(|error| self.spoilt(IDENTITY, &error.to_string()))?;
         if written.schema != SCHEMA {
@@ -177,12 +188,17 @@ impl Files {
     /// Before the node log is opened: an identity whose log is gone is refused. Its replicas have promised
     /// votes and entries that nobody here remembers; a new log would let them promise otherwise.
     pub fn check_data(&self, kept: &Kept) -> Result<(), Refusal> {
-        if self.read_file(HAS_RUN)?.is_none() || self.has_data()? {
+        let Some(ran) = self.read_file(HAS_RUN)? else { return Ok(()) };
+        // Empty: of before logs said whose they are.
+        if self.has_data()? && (ran.is_empty() || self.of_log().read_file(OWNER)? == Some(ran)) {
             return Ok(());
         }
         let Kept { node, cluster, .. } = kept;
         let log = self.data_dir.join("log");
-        let text = format!("node {node} of cluster {cluster} has run here, and {} is gone", log.display());
+        let text = format!(
+            "node {node} of cluster {cluster} has run here, and {} is gone or another's",
+            log.display()
+        );
         Err(Refusal::new(&codes::DATA_GONE, text))
     }
 
@@ -193,11 +209,13 @@ impl Files {
 
     /// After the node log was opened and before anything is said to other nodes: from now on the identity
     /// is worth nothing without it.
-    pub fn has_run(&self) -> Result<(), Refusal> {
-        match self.read_file(HAS_RUN)? {
-            Some(_) => Ok(()),
-            None => self.write_file(HAS_RUN, "", Readers::All),
+    pub fn has_run(&self, kept: &Kept) -> Result<(), Refusal> {
+        let owner = format!("node {} of cluster {}\n", kept.node, kept.cluster);
+        if self.read_file(HAS_RUN)?.is_none_or(|ran| ran.is_empty()) {
+            self.of_log().write_file(OWNER, &owner, Readers::All)?;
+            self.write_file(HAS_RUN, &owner, Readers::All)?;
         }
+        Ok(())
     }
 
     /// Whether a node has run in the data directory. An empty `log/` is none: a disk that is not mounted leaves one.

@@ -306,17 +306,41 @@ fn an_identity_whose_log_was_wiped_is_refused() {
     let format = disk.open(&log.join("format"), Mode::Create).unwrap();
     format.sync_all().unwrap();
     files.check_data(&kept).expect("there is a log");
-    files.has_run().unwrap();
-    files.has_run().expect("and again");
+    files.has_run(&kept).unwrap();
+    files.has_run(&kept).expect("and again");
     disk.restart(Restart::ProcessKilled);
     files.check_data(&kept).expect("there is a log");
     let (disk, wiped) = empty(2);
     found(&wiped, "a", "h:1", NOW, &SimEntropy::new(1)).unwrap();
-    wiped.has_run().unwrap();
+    wiped.has_run(&kept).unwrap();
     // As where the disk of the log is not mounted.
     disk.create_dir_all(&Path::new(DATA).join("log")).unwrap();
     disk.restart(Restart::PowerCut);
     assert_eq!(wiped.check_data(&kept).expect_err("gone").code, &codes::DATA_GONE);
+}
+
+#[test]
+fn a_log_and_an_identity_that_have_run_together_run_with_no_other_and_not_alone() {
+    let ran = || {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let files = Files::new(Arc::clone(&disk), Path::new(DATA));
+        let found = |files: &Files| found(files, "a", "127.0.0.1:1", NOW, &SimEntropy::new(1));
+        let kept = found(&files).expect("a cluster");
+        let log = Path::new(DATA).join("log");
+        drop(storage::NodeLog::open(Arc::clone(&disk), &log, storage::log::Options::small()).expect("room"));
+        files.has_run(&kept).expect("room");
+        let remove = move |file: &str| disk.remove(&Path::new(DATA).join(file)).expect("it is there");
+        (files, kept, remove, found)
+    };
+    let (files, kept, remove, _) = ran();
+    remove("log/owner");
+    assert_eq!(files.check_data(&kept).expect_err("a log that was begun anew").code, &codes::DATA_GONE);
+    for gone in ["log/owner", "cluster/has-run"] {
+        let (files, _, remove, found) = ran();
+        [gone, "cluster/identity.json"].into_iter().for_each(remove);
+        assert_eq!(files.read().expect_err("it would run alone").code, &codes::IDENTITY_UNUSABLE);
+        assert_eq!(found(&files).expect_err("the authority's key would go").code, &codes::IDENTITY_UNUSABLE);
+    }
 }
 
 #[test]

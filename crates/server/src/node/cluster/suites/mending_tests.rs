@@ -97,6 +97,64 @@ async fn replicas_whose_log_has_rotted_are_replaced_by_the_others() {
     check(|disk| rot_log(disk, |found| !found.quarantined.is_empty() && found.remains.is_empty())).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_whose_end_has_rotted_is_not_in_the_way_of_its_successor() {
+    let net = Net::new();
+    let ([first, second, third], hub) = three(&net).await;
+    let before = keys(&second);
+    let (old, address) = second.node.seats.get(CATALOG, PartitionId(0)).expect("a replica");
+    address.send(Event::Damaged { why: "a test says so".to_owned() });
+    second.has_others_than(&before).await;
+    first.has_voters(3).await;
+    first.has_caught_up(second.id).await;
+    let (now, old) = (keys(&second), old.key);
+    let disk = second.end(&net).await;
+    rot_log(&disk, |found| found.quarantined.keys().eq([&old]) && found.groups.keys().eq(&now));
+    let second = start(&net, 2, disk).await;
+    third.end(&net).await;
+    assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
+    assert_eq!(found_on(&second.end(&net).await).expect("it opens").quarantined, [].into());
+    drop(hub);
+    first.end(&net).await;
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_replicas_and_no_catalog_that_has_lost_its_identity_founds_none() {
+    let disk = platform::fault::SimDisk::new(1);
+    let options = storage::log::Options::default;
+    let (mut log, _) =
+        NodeLog::open(Arc::new(disk.clone()), Path::new("/data/log"), options()).expect("room");
+    let group = GroupKey { partition: 1 << 32, lineage: 1, replica: 7 };
+    log.append(&[storage::Record::Opened { group }]).and_then(|()| log.close()).expect("room");
+    let net = Net::new();
+    assert!(matches!(try_open(&net, (1, "none"), &disk).await, Err(StartError::IdentityGone)));
+    assert!(found_on(&disk).expect("it opens").groups.keys().eq([&group]));
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nobody_follows_a_first_node_that_is_put_back_to_when_it_was_alone() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    first.has_voters(1).await;
+    let disk = first.end(&net).await;
+    let (old, first) = (disk.fork(1), start(&net, 1, disk).await);
+    let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
+    second.has_voters(3).await;
+    let before = keys(&second);
+    let mut disks = disks_of(&net, [first, second, third]).await;
+    let (first, second) = (start(&net, 1, old).await, start(&net, 2, disks.remove(1).1).await);
+    // Having heard no catalog that it believes, it opens what it had.
+    let mut known = second.node.known();
+    let is_kept = known.wait_for(|layout| !layout.nodes.is_empty());
+    assert!(tokio::time::timeout(PATIENCE, is_kept).await.expect("it gives up").expect("it runs").is_kept);
+    assert_eq!(keys(&second), before);
+    first.end(&net).await;
+    second.end(&net).await;
+    net.cable.unplug();
+}
+
 /// What a start would find in the log; the disk stays as it is.
 fn found_on(disk: &platform::fault::SimDisk) -> Result<Recovered, storage::Error> {
     let glass = Arc::new(Glass::new(Arc::new(disk.clone())));
