@@ -161,6 +161,10 @@ impl OpenLog {
         metrics.bytes.inc_by(usage.bytes - counted.bytes);
         metrics.frames.inc_by(usage.frames - counted.frames);
         metrics.segments.set(i64::try_from(usage.segments).unwrap_or(i64::MAX));
+        if let Some(segment) = usage.unreadable.filter(|_| usage.unreadable != counted.unreadable) {
+            let code = codes::LOG_PINNED.id;
+            tracing::error!(code, segment, "a record that is still needed is damaged; the log gives no file back");
+        }
         *counted = usage;
     }
 

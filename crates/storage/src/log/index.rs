@@ -51,9 +51,11 @@ pub(super) struct Group {
     /// Where the newest state is.
     pub(super) state_at: Option<At>,
     state_bytes: u64,
-    /// Segment that proves the group's existence, compaction, sealing and cut; 0 while none was seen.
+    /// Segment that proves the group's existence, compaction and sealing; 0 while none was seen.
     pub(super) facts_at: u64,
     pub(super) tail: Tail,
+    /// Segment that says that its tail was cut, while it is. That says nothing else of the group.
+    cut_at: u64,
     /// By index of the first entry. Invariant: disjoint; together `compacted + 1 ..= last`.
     pub(super) runs: BTreeMap<u64, Run>,
     /// Set when records were lost: nothing about the group can be believed.
@@ -94,7 +96,7 @@ impl Group {
                 self.facts_at = ordinal;
                 self.head.sealed |= carried.sealed;
                 if carried.cut {
-                    self.tail = Tail::Cut;
+                    (self.tail, self.cut_at) = (Tail::Cut, ordinal);
                 }
                 self.compact(carried.compacted);
                 if let Some(state) = &carried.state {
@@ -184,8 +186,12 @@ impl Group {
     /// Whether a segment holds anything of this group that is still needed.
     pub(super) fn needs(&self, ordinal: u64) -> bool {
         self.has_state_in(ordinal)
-            || self.facts_at == ordinal
+            || self.has_facts_in(ordinal)
             || self.runs.values().any(|run| run.ordinal == ordinal)
+    }
+
+    fn has_facts_in(&self, ordinal: u64) -> bool {
+        self.facts_at == ordinal || self.tail == Tail::Cut && self.cut_at == ordinal
     }
 
     fn has_state_in(&self, ordinal: u64) -> bool {
@@ -194,7 +200,7 @@ impl Group {
 
     fn live_bytes(&self, ordinal: u64) -> u64 {
         let state = if self.has_state_in(ordinal) { self.state_bytes } else { 0 };
-        let facts = if self.facts_at == ordinal { 64 } else { 0 };
+        let facts = if self.has_facts_in(ordinal) { 64 } else { 0 };
         let runs = self.runs.values().filter(|run| run.ordinal == ordinal).map(|run| run.bytes);
         state + facts + runs.sum::<u64>()
     }
@@ -274,7 +280,7 @@ impl Index {
             return;
         }
         for group in self.groups.values_mut() {
-            (group.tail, group.facts_at) = (Tail::Cut, ordinal);
+            (group.tail, group.cut_at) = (Tail::Cut, ordinal);
         }
     }
 

@@ -66,7 +66,8 @@ impl fmt::Debug for NodeLog {
 
 impl NodeLog {
     /// Opens or creates the log in `dir` and reads back all that it holds. What is handed out is
-    /// durable, even what the process before did not live to sync.
+    /// durable, even what the process before did not live to sync; but where a group may be missing it is only to be
+    /// looked at: nothing is written, and the log takes nothing.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<(Self, Recovered), Error> {
         open::open(disk, dir, options)
     }
@@ -266,7 +267,7 @@ impl NodeLog {
         }
     }
 
-    fn poison(&mut self, doing: &str, error: &dyn fmt::Display) -> Error {
+    pub(super) fn poison(&mut self, doing: &str, error: &dyn fmt::Display) -> Error {
         let why = format!("{doing}: {error}");
         self.poison.get_or_insert_with(|| why.clone());
         Error::Poisoned { why }

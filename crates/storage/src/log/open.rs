@@ -20,7 +20,7 @@ use super::replay::{Oldest, Outcome, Replay};
 use super::scan::{Found, scan};
 use super::segment::{self, Segment};
 use super::survey::{self, Pages, Survey};
-use super::types::{Damage, Options, Recovered, Tail, TailReport, Usage};
+use super::types::{Damage, Options, Recovered, Roster, Tail, TailReport, Usage};
 use crate::directory;
 use crate::error::Error;
 use crate::format::VERSION;
@@ -36,6 +36,12 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     check_one_log(dir, &found)?;
     let (outcome, damage) = replay(&*disk, dir, &found)?;
     check_oldest(dir, &found, outcome.oldest, known)?;
+    if outcome.roster == Roster::GroupsMayBeMissing {
+        // A roll call would list those that are known, and the next start would take them for all.
+        let mut log = NodeLog::assemble(disk, dir, options, lock);
+        log.poison("open", &"a group may be missing");
+        return Ok((log, untouched(dir, &found, outcome, damage)));
+    }
     for stray in &found.strays {
         segment::discard(&*disk, dir, *stray)?;
     }
@@ -62,6 +68,15 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
         && (found.closed.sequence, found.closed.crc) == (whole.last_sequence, whole.last_crc)
         && whole.last_sequence > 0;
     Ok((log, Recovered { groups, quarantined, remains, salvageable, damage, roster, tail, was_clean }))
+}
+
+/// What was found, of a log that is left as it is.
+fn untouched(dir: &Path, found: &Survey, outcome: Outcome, damage: Vec<Damage>) -> Recovered {
+    let newest = found.ordinals.last().copied().unwrap_or(1);
+    let (file, offset) = (segment::path(dir, newest), len_u64(end_of(found, newest).0));
+    let tail = TailReport { file, offset, sequence: found.reading.last_sequence, torn_bytes: 0 };
+    let Outcome { groups, quarantined, remains, salvageable, roster, .. } = outcome;
+    Recovered { groups, quarantined, remains, salvageable, damage, roster, tail, was_clean: false }
 }
 
 /// Segments were put back beside a log that was begun while they were away. Those with the lower ordinals would pass

@@ -39,8 +39,10 @@ impl NodeLog {
             if !self.is_worthwhile(bytes)? {
                 return Ok(());
             }
-            // What cannot be read back intact stays where it is, for scrubbing to report.
-            let Some(records) = self.still_needed(&groups)? else { return Ok(()) };
+            // What cannot be read back intact stays where it is, until its group has written it again.
+            let records = self.still_needed(&groups)?;
+            self.usage.unreadable = records.is_none().then_some(self.oldest);
+            let Some(records) = records else { return Ok(()) };
             let previous = self.previous.clone();
             let append = Append { records, previous, oldest: self.oldest + 1, ..Append::default() };
             let needed = self.framed_len(append.encoded_len());

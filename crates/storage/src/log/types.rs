@@ -240,6 +240,8 @@ pub struct Usage {
     pub recycled: u64,
     /// Bytes carried forward out of recycled segments.
     pub carried_bytes: u64,
+    /// The oldest segment, while something that is needed of it cannot be read back: it and all later ones stay.
+    pub unreadable: Option<u64>,
     /// Segments in use now, the spare one not counted.
     pub segments: u64,
 }

@@ -443,6 +443,7 @@ pub(crate) fn what_was_replaced_is_not_carried_forward_when_its_replacement_rots
         let ends = one_by_one(&mut log, [Record::Opened { group }].into_iter().chain(replaced));
         assert!(disk.flip_bit(&segment(1), ends[2] - 30, 0));
         outgrow(&mut log);
+        assert_eq!(log.usage().unreadable, Some(1));
         log.close().unwrap();
         let (_log, found) = open(&disk).unwrap();
         assert!(found.quarantined.contains_key(&group), "{:?}", found.groups.get(&group));
@@ -506,4 +507,45 @@ fn segments_that_are_put_back_beside_a_new_log_are_not_taken_for_its_leftovers()
     let refused = open(&disk).map(|_| ());
     assert!(matches!(&refused, Err(Error::CorruptLog { file, .. }) if *file == segment(1)), "{refused:?}");
     assert!(disk.exists(&segment(1)).unwrap());
+}
+
+#[test]
+fn a_compaction_outlives_its_segment_although_a_tail_was_cut_in_a_later_one() {
+    let (disk, quiet, busy) = (SimDisk::new(1), group(1), group(2));
+    let (mut log, _) = open(&disk).unwrap();
+    let entry = |group, first| Record::Entries { group, first, entries: vec![vec![1; 900].into()] };
+    let compacted = Record::Compacted { group: quiet, upto: 1 };
+    one_by_one(&mut log, [Record::Opened { group: quiet }, entry(quiet, 1), compacted]);
+    // So much that the first segment stays for it.
+    one_by_one(&mut log, [Record::Opened { group: busy }].into_iter().chain((1..25).map(|at| entry(busy, at))));
+    one_by_one(&mut log, [entry(quiet, 2), entry(busy, 25)]);
+    assert_eq!((log.usage().segments, log.usage().recycled), (2, 0));
+    drop(log);
+    let written = disk.contents(&segment(2)).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
+    assert!(disk.flip_bit(&segment(2), written as u64 - 30, 0));
+    let (mut log, found) = open(&disk).unwrap();
+    assert_eq!(found.groups[&quiet].tail, Tail::Cut);
+    log.append(&[Record::Destroyed { group: busy }]).unwrap();
+    one_by_one(&mut log, (3..25).map(|at| entry(quiet, at)));
+    assert_eq!(log.usage().recycled, 1);
+    log.close().unwrap();
+    let (_log, found) = open(&disk).unwrap();
+    assert_eq!(found.groups.get(&quiet).map(|log| (log.first, log.tail)), Some((2, Tail::Cut)), "{found:?}");
+}
+
+#[test]
+fn that_a_group_may_be_missing_is_known_at_every_start() {
+    // The end is lost; or two appends before it are, and it is cut off.
+    for (left, rotten) in [(Left::Closed, &[1, 2, 3, 4][..]), (Left::Synced, &[1, 2, 4][..])] {
+        let disk = SimDisk::new(1);
+        let (mut log, _) = open(&disk).unwrap();
+        let opened = |number| Record::Opened { group: group(number) };
+        let vote = || Record::State { group: group(1), state: long("vote") };
+        let ends = one_by_one(&mut log, [opened(1), opened(2), vote(), vote(), vote()]);
+        if left == Left::Closed { log.close().unwrap() } else { drop(log) }
+        assert!(rotten.iter().all(|append| disk.flip_bit(&segment(1), ends[*append] - 30, 0)));
+        for life in 0..3 {
+            assert_eq!(open(&disk).unwrap().1.roster, Roster::GroupsMayBeMissing, "{left:?}, life {life}");
+        }
+    }
 }

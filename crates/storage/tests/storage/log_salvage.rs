@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform::fault::{Restart, SimDisk, SimEntropy};
 use platform::{Disk, Mode};
-use storage::log::{GroupLog, NodeLog, Options, Record, Recovered, Tail};
+use storage::log::{GroupLog, NodeLog, Options, Record, Recovered, Roster, Tail};
 use storage::testing::model::{Workload, group};
 
 const DIR: &str = "/data/log";
@@ -73,12 +73,15 @@ fn run(seed: u64) -> usize {
         rot(&disk, &random);
         let mut found;
         (log, found) = open(&disk);
-        salvaged += log.salvage(&mut found).expect("room").len();
+        let is_complete = found.roster == Roster::Complete;
+        if is_complete {
+            salvaged += log.salvage(&mut found).expect("room").len();
+        }
         for (key, log) in &found.groups {
             let log = GroupLog { tail: Tail::Whole, ..log.clone() };
             assert_eq!(log, workload.model.groups[key], "seed {seed}, life {life}, group {key}");
         }
-        if found.groups.len() < workload.model.groups.len() {
+        if !is_complete || found.groups.len() < workload.model.groups.len() {
             break;
         }
     }

@@ -63,4 +63,9 @@ super::codes! { STORAGE_CODES
         "Nothing is lost, and the partitions go on. The damaged file goes when the log has grown past it."
         "Look for the cause: a disk or memory that has changed these bytes may change others."
     }
+    Error LOG_PINNED "OL-S013" "the log cannot let go of a damaged file" {
+        "A record that a partition still needs cannot be read back from the oldest file of the log."
+        "The node works, and its log grows until the partition has replaced that record. A start before then finds the damage."
+        "Do not restart the node before `outlast_log_segments` has fallen again: write to its partitions, or drain it. Look at the disk."
+    }
 }
