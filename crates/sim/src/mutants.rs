@@ -67,6 +67,7 @@ const ELSEWHERE: &[&str] = &[
     "witness-keeps-its-office",
     "dozes-before-the-others",
     "copy-left-at-start",
+    "cut-taken-for-a-compaction",
     "salvaged-without-its-end",
     "salvaged-without-its-state",
     "replaced-record-carried-forward",

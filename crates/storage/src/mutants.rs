@@ -13,6 +13,7 @@ pub const ALL: &[&str] = &[
     "stale-frame-of-recycled-segment-accepted",
     "applied-index-outside-the-transaction",
     "cut-tail-forgotten",
+    "cut-taken-for-a-compaction",
     "vouched-without-sync",
     "copy-left-at-start",
     "salvaged-without-its-end",

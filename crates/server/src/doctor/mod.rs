@@ -70,7 +70,8 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
 /// What keeps a node of a cluster from proving who it is, if anything.
 fn of_identity(disk: Arc<dyn Disk>, data: &Path) -> Option<Finding> {
     let files = Files::new(disk, data);
-    let usable = |kept| files.identity(&kept).and(files.authority(&kept)).map(drop);
+    let usable =
+        |kept| files.check_data(&kept).and(files.identity(&kept)).and(files.authority(&kept)).map(drop);
     let refusal = files.read().and_then(|kept| kept.map_or(Ok(()), usable)).err()?;
     Some(Finding { place: data.display().to_string(), detail: refusal.text, code: Some(refusal.code) })
 }

@@ -163,7 +163,11 @@ impl OpenLog {
         metrics.segments.set(i64::try_from(usage.segments).unwrap_or(i64::MAX));
         if let Some(segment) = usage.unreadable.filter(|_| usage.unreadable != counted.unreadable) {
             let code = codes::LOG_PINNED.id;
-            tracing::error!(code, segment, "a record that is still needed is damaged; the log gives no file back");
+            tracing::error!(
+                code,
+                segment,
+                "a record that is still needed is damaged; the log gives no file back"
+            );
         }
         *counted = usage;
     }

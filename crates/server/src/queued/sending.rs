@@ -66,7 +66,7 @@ async fn send(node: &Node, place: (u32, u32)) -> Result<bool, Trouble> {
 
 /// A hub that is not open may be deleted and come back, or not be heard of yet: only the catalog knows.
 async fn refuse_if_removed(node: &Node, place: (u32, u32)) -> Result<(), Trouble> {
-    let known = tokio::time::timeout(EVERY, node.hubs()).await;
+    let known = tokio::time::timeout(EVERY, node.unless_older(node.hubs())).await;
     if known.is_ok_and(|known| known.is_ok_and(|known| known.iter().all(|hub| hub.id.0 != place.0))) {
         node.queued().change(|store| store.refuse_all(place, "its task hub was removed"))?;
     }

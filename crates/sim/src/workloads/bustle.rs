@@ -12,8 +12,8 @@ use crate::program;
 
 /// Less than what is lost waits before it is sent again.
 const EVERY: Micros = 120 * MS;
-/// One of so many seeds has it.
-const SEEDS: u64 = 6;
+/// One of so many seeds has it: a number that nothing else is drawn by.
+const SEEDS: u64 = 7;
 
 impl World {
     /// Lets it begin, on some seeds.

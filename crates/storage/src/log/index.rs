@@ -281,6 +281,9 @@ impl Index {
         }
         for group in self.groups.values_mut() {
             (group.tail, group.cut_at) = (Tail::Cut, ordinal);
+            if mutants::active("cut-taken-for-a-compaction") {
+                group.facts_at = ordinal;
+            }
         }
     }
 

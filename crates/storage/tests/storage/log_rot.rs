@@ -510,14 +510,17 @@ fn segments_that_are_put_back_beside_a_new_log_are_not_taken_for_its_leftovers()
 }
 
 #[test]
-fn a_compaction_outlives_its_segment_although_a_tail_was_cut_in_a_later_one() {
+pub(crate) fn a_compaction_outlives_its_segment_although_a_tail_was_cut_in_a_later_one() {
     let (disk, quiet, busy) = (SimDisk::new(1), group(1), group(2));
     let (mut log, _) = open(&disk).unwrap();
     let entry = |group, first| Record::Entries { group, first, entries: vec![vec![1; 900].into()] };
     let compacted = Record::Compacted { group: quiet, upto: 1 };
     one_by_one(&mut log, [Record::Opened { group: quiet }, entry(quiet, 1), compacted]);
     // So much that the first segment stays for it.
-    one_by_one(&mut log, [Record::Opened { group: busy }].into_iter().chain((1..25).map(|at| entry(busy, at))));
+    one_by_one(
+        &mut log,
+        [Record::Opened { group: busy }].into_iter().chain((1..25).map(|at| entry(busy, at))),
+    );
     one_by_one(&mut log, [entry(quiet, 2), entry(busy, 25)]);
     assert_eq!((log.usage().segments, log.usage().recycled), (2, 0));
     drop(log);
@@ -542,7 +545,11 @@ fn that_a_group_may_be_missing_is_known_at_every_start() {
         let opened = |number| Record::Opened { group: group(number) };
         let vote = || Record::State { group: group(1), state: long("vote") };
         let ends = one_by_one(&mut log, [opened(1), opened(2), vote(), vote(), vote()]);
-        if left == Left::Closed { log.close().unwrap() } else { drop(log) }
+        if left == Left::Closed {
+            log.close().unwrap()
+        } else {
+            drop(log)
+        }
         assert!(rotten.iter().all(|append| disk.flip_bit(&segment(1), ends[*append] - 30, 0)));
         for life in 0..3 {
             assert_eq!(open(&disk).unwrap().1.roster, Roster::GroupsMayBeMissing, "{left:?}, life {life}");

@@ -34,6 +34,9 @@ fn every_seeded_bug_is_found() {
                 &[tables_rot::a_crash_at_any_io_leaves_rows_and_position_of_one_moment]
             }
             "cut-tail-forgotten" => &[log_rot::a_cut_is_known_until_the_group_writes_its_state_again],
+            "cut-taken-for-a-compaction" => {
+                &[log_rot::a_compaction_outlives_its_segment_although_a_tail_was_cut_in_a_later_one]
+            }
             "vouched-without-sync" => {
                 &[log_rot::a_flip_in_what_was_vouched_for_never_passes_for_an_unfinished_write]
             }

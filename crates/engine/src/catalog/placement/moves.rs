@@ -288,7 +288,8 @@ fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Optio
         Why::Leaves => {
             // One that is lost first: there may be no node for a second.
             let leave = now.iter().copied().filter(|node| !kept.contains(node));
-            let leaves = leave.min_by_key(|node| !cluster.absent.is_replaced(*node))?;
+            let absent = cluster.absent;
+            let leaves = leave.min_by_key(|node| (!absent.is_replaced(*node), !absent.is_silent(*node)))?;
             let others = now.iter().copied().filter(|node| *node != leaves);
             if may_shrink(&field, now.len()) || mutants::active(mutants::DRAINED_WITHOUT_ANOTHER) {
                 return Some((why, others.collect()));

@@ -95,7 +95,10 @@ impl Access {
     /// Asks the catalog.
     pub async fn ask(&self, node: &Node) -> Result<(), Unavailable> {
         self.clock.get_or_init(|| node.clock());
-        self.learn_from(node.credentials(), |on_disk, now| node.keep_credentials(on_disk, now)).await
+        self.learn_from(node.unless_older(node.credentials()), |on_disk, now| {
+            node.keep_credentials(on_disk, now)
+        })
+        .await
     }
 
     async fn learn_from(

@@ -14,6 +14,7 @@ use engine::id::{HubId, NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
 
 use super::leases;
+use super::remembering::Versions;
 use crate::node::hub::mismatch;
 use crate::node::layout::Layout;
 pub use crate::node::opening::Seated;
@@ -83,8 +84,8 @@ impl Node {
     async fn follow(self: &Arc<Self>, about: Option<&RegisterNode>) -> Result<(), HubError> {
         // What is here already was created before the catalog is read: what that lacks is gone.
         let here = self.hubs_here();
-        let layout = self.layout().await?;
-        if self.has_heard_later_than(&layout) {
+        let (heard, layout) = (self.versions_heard(), self.layout().await?);
+        if Versions::of(&layout).is_behind(heard) {
             let (code, node) = (codes::CATALOG_OLDER.id, layout.leaders.get(&(CATALOG, PartitionId(0))));
             tracing::error!(
                 code,
@@ -119,17 +120,6 @@ impl Node {
         self.place_replicas(&layout).await;
         self.raise_edition(&layout).await;
         Ok(())
-    }
-
-    /// A node that is put back from a copy made while it was the catalog's only voter leads by itself, and knows of no
-    /// hub and no replica that came since. To follow it would be to remove them all.
-    fn has_heard_later_than(&self, layout: &Layout) -> bool {
-        let versions = |layout: &Layout| {
-            Some((layout.charter.version, layout.placement(CATALOG, PartitionId(0))?.version))
-        };
-        let known = versions(&self.known.borrow());
-        let heard = known.or_else(|| versions(&tokio::task::block_in_place(|| self.read_kept()).ok()??));
-        heard.zip(versions(layout)).is_some_and(|(heard, now)| heard.0 > now.0 || heard.1 > now.1)
     }
 
     /// Says to the catalog where this node is reached, if it knows something else.

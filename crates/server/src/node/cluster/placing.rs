@@ -31,7 +31,9 @@ impl Node {
             for step in &moves {
                 let group = (step.hub, step.partition);
                 let members = self.members_soon(group).await;
-                if leads_nowhere(layout, step) || !members.is_some_and(|it| has_settled(layout, group, &it)) {
+                if leads_nowhere(layout, step, self.leader_of(group))
+                    || !members.is_some_and(|it| has_settled(layout, group, &it))
+                {
                     still_changing.push((step.hub, step.partition));
                 }
             }
@@ -87,10 +89,10 @@ pub fn has_settled(layout: &Layout, group: (HubId, PartitionId), members: &Membe
 
 /// Whether a partition's only replica would go back to where its predecessor still leads. That one could not make room
 /// before the new one votes, and the new one not open before.
-fn leads_nowhere(layout: &Layout, step: &Move) -> bool {
+fn leads_nowhere(layout: &Layout, step: &Move, leader: Option<NodeId>) -> bool {
     let [only] = step.nodes[..] else { return false };
     let mut placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
-    layout.leaders.get(&(step.hub, step.partition)) == Some(&only) && placed.all(|it| it.node != only)
+    leader == Some(only) && placed.all(|it| it.node != only)
 }
 
 /// Whether a node counts as lost: it is silent for too long, or silent and drained. Where half of all nodes are
@@ -175,13 +177,12 @@ mod tests {
 
     #[test]
     fn an_only_replica_is_not_sent_back_to_where_the_one_before_it_leads() {
-        let (mut layout, _) = group(&[3], &[], &[]);
+        let (layout, _) = group(&[3], &[], &[]);
         let (hub, partition) = GROUP;
         let to = |node| Move { hub, partition, version: 1, nodes: vec![NodeId(node)], why: Why::Leaves };
-        layout.leaders.insert(GROUP, NodeId(3));
-        assert!(leads_nowhere(&layout, &to(3)) && !leads_nowhere(&layout, &to(5)));
-        layout.leaders.insert(GROUP, NodeId(1));
-        assert!(!leads_nowhere(&layout, &to(1)), "that replica stays what it is");
+        let is_kept_back = |node, leader| leads_nowhere(&layout, &to(node), Some(NodeId(leader)));
+        assert!(is_kept_back(3, 3) && !is_kept_back(5, 3));
+        assert!(!is_kept_back(1, 1), "that replica stays what it is");
     }
 
     #[test]

@@ -76,7 +76,7 @@ super::codes! { PEER_CODES
     Error IDENTITY_UNUSABLE "OL-5023" "the identity of the node cannot be used" {
         "A file in `DATA_DIR/cluster` is missing, damaged, or does not fit the others. The message names it."
         "Nothing was started or changed."
-        "Put the file back from a backup of the same directory. If it is gone for good, join with an empty data directory and under another name, then `outlast node decommission` the old one."
+        "Put the file back from a backup of the same directory. If it is gone for good and this was the only node, remove `cluster` and `log/owner`; otherwise join with an empty data directory and under another name, then `outlast node decommission` the old one."
     }
     Error NO_IDENTITY "OL-5024" "the data directory belongs to no cluster" {
         "A command about a cluster was given the data directory of a node that is in none, or that does not have the authority's key."
@@ -101,7 +101,7 @@ super::codes! { PEER_CODES
     Error CATALOG_OLDER "OL-5029" "the catalog that answers is older than one that was heard before" {
         "A node leads the catalog whose data directory was put back from an older copy, or most of the catalog's nodes were. The log line names it."
         "This node follows nothing that it says: no task hub and no replica is removed. It goes on by itself when a catalog answers that is as far as the one before."
-        "Stop that node: the others elect one that has everything. Then join it anew, with an empty data directory and under another name."
+        "Stop that node: the others elect one that has everything. Then join it anew, with an empty data directory and under another name. Where there is no other, and what it lacks may go: stop each node that says this, and remove its `cluster/catalog`."
     }
     Error NODE_REFUSED "OL-5030" "the catalog does not take what a node says of itself" {
         "A node has told the catalog its name, address and domains, and the catalog said no: another node has the name, the node was removed, or something is not allowed. The log line says which."

@@ -174,7 +174,7 @@ super::codes! { REQUEST_CODES
         "Name the hub in `events.hubs`, or add a subscription (`[events.NAME]`), and start the node again. Events are kept from then on."
     }
     Error EVENTS_GONE "OL-2051" "events after this place are gone" {
-        "A feed was to be continued at a place behind which events have gone meanwhile, because more than `events.keep` came after them."
+        "A feed was to be continued at a place behind which events have gone meanwhile, because more than `events.keep` came after them, or because the task hub was removed and made again."
         "Nothing was changed. The events between this place and the oldest one kept cannot be read any more."
         "Begin again without `after`, and look at the instances themselves for what was missed. Read more often, or keep more."
     }

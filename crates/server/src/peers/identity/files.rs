@@ -188,17 +188,19 @@ impl Files {
     /// Before the node log is opened: an identity whose log is gone is refused. Its replicas have promised
     /// votes and entries that nobody here remembers; a new log would let them promise otherwise.
     pub fn check_data(&self, kept: &Kept) -> Result<(), Refusal> {
-        let Some(ran) = self.read_file(HAS_RUN)? else { return Ok(()) };
-        // Empty: of before logs said whose they are.
-        if self.has_data()? && (ran.is_empty() || self.of_log().read_file(OWNER)? == Some(ran)) {
+        let is_ours = match (self.of_log().read_file(OWNER)?, self.read_file(HAS_RUN)?) {
+            (Some(said), _) => said == owner(kept) && self.has_data()?,
+            // Empty: of before logs said whose they are.
+            (None, Some(ran)) => ran.is_empty() && self.has_data()?,
+            (None, None) => true,
+        };
+        if is_ours {
             return Ok(());
         }
         let Kept { node, cluster, .. } = kept;
         let log = self.data_dir.join("log");
-        let text = format!(
-            "node {node} of cluster {cluster} has run here, and {} is gone or another's",
-            log.display()
-        );
+        let text =
+            format!("this is node {node} of cluster {cluster}, and {} is gone or another's", log.display());
         Err(Refusal::new(&codes::DATA_GONE, text))
     }
 
@@ -210,7 +212,7 @@ impl Files {
     /// After the node log was opened and before anything is said to other nodes: from now on the identity
     /// is worth nothing without it.
     pub fn has_run(&self, kept: &Kept) -> Result<(), Refusal> {
-        let owner = format!("node {} of cluster {}\n", kept.node, kept.cluster);
+        let owner = owner(kept);
         if self.read_file(HAS_RUN)?.is_none_or(|ran| ran.is_empty()) {
             self.of_log().write_file(OWNER, &owner, Readers::All)?;
             self.write_file(HAS_RUN, &owner, Readers::All)?;
@@ -307,4 +309,8 @@ impl Files {
     fn unusable(&self, error: &Unusable) -> Refusal {
         Refusal::new(&codes::IDENTITY_UNUSABLE, format!("{}: {error}", self.dir.display()))
     }
+}
+
+fn owner(kept: &Kept) -> String {
+    format!("node {} of cluster {}\n", kept.node, kept.cluster)
 }

@@ -333,6 +333,7 @@ fn a_log_and_an_identity_that_have_run_together_run_with_no_other_and_not_alone(
         (files, kept, remove, found)
     };
     let (files, kept, remove, _) = ran();
+    assert!(files.check_data(&Kept { node: NodeId(2), ..kept.clone() }).is_err(), "another's log");
     remove("log/owner");
     assert_eq!(files.check_data(&kept).expect_err("a log that was begun anew").code, &codes::DATA_GONE);
     for gone in ["log/owner", "cluster/has-run"] {
