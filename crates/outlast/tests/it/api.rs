@@ -23,6 +23,8 @@ const SEED: &str = "20261121";
 /// limit in seconds would try other requests on each machine.
 const EXAMPLES: &str = "8";
 const DEADLINE: Duration = Duration::from_secs(60);
+/// Making up thousands of requests is work for minutes where other tests have the cores. No answer may take long.
+const GENERATING: Duration = Duration::from_secs(600);
 /// Of some hundred requests about instances.
 const ANSWERED_WELL_MIN: u64 = 20;
 
@@ -142,7 +144,7 @@ fn holds(place: &str, instances: &str) {
     let folder = scratch.join("schemathesis");
     std::fs::create_dir_all(&folder).expect("the scratch directory can be written to");
     schemathesis.current_dir(folder);
-    let said = Program::start(&mut schemathesis).succeeded();
+    let said = Program::start(&mut schemathesis).may_take(GENERATING).succeeded();
     assert!(said.contains("No issues found"), "{said}");
     // Whatever was asked of it, it is still there.
     server.ask(&["status"]);

@@ -23,6 +23,8 @@ pub(crate) struct Program {
     stdin: Option<ChildStdin>,
     lines: Receiver<String>,
     said: Vec<String>,
+    /// How long its end is waited for.
+    patience: Duration,
 }
 
 impl Program {
@@ -46,7 +48,13 @@ impl Program {
         // The command holds our copies of the writing end: the stream ends only when they are closed.
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let stdin = child.stdin.take();
-        Self { name, child, stdin, lines: read(reader), said: Vec::new() }
+        Self { name, child, stdin, lines: read(reader), said: Vec::new(), patience: DEADLINE }
+    }
+
+    /// It computes for so long on a slow machine that is busy.
+    pub(crate) fn may_take(mut self, patience: Duration) -> Self {
+        self.patience = patience;
+        self
     }
 
     /// Its process.
@@ -89,11 +97,11 @@ impl Program {
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let began = Instant::now();
         loop {
-            match self.lines.recv_timeout(DEADLINE.saturating_sub(began.elapsed())) {
+            match self.lines.recv_timeout(self.patience.saturating_sub(began.elapsed())) {
                 Ok(line) => self.said.push(line),
                 Err(RecvTimeoutError::Disconnected) => break,
                 Err(RecvTimeoutError::Timeout) => {
-                    panic!("still running after {DEADLINE:?}\n{}", self.transcript())
+                    panic!("still running after {:?}\n{}", self.patience, self.transcript())
                 }
             }
         }
