@@ -91,7 +91,7 @@ impl Node {
     /// Drops, closes and opens hubs as the catalog has them. One that does not open keeps no other from it.
     pub(super) async fn follow_hubs(&self) -> Result<(), HubError> {
         // What is here already was created before the catalog is read: what that lacks is gone.
-        let (here, known) = (self.hubs_here(), self.hubs().await?);
+        let (here, known) = (self.hubs_here(), self.unless_older(self.hubs()).await?);
         for gone in here.into_iter().filter(|here| known.iter().all(|hub| hub.id != *here)) {
             self.drop_hub(gone).await;
         }

@@ -149,6 +149,7 @@ async fn nobody_follows_a_first_node_that_is_put_back_to_when_it_was_alone() {
     let mut known = second.node.known();
     let is_kept = known.wait_for(|layout| !layout.nodes.is_empty());
     assert!(tokio::time::timeout(PATIENCE, is_kept).await.expect("it gives up").expect("it runs").is_kept);
+    assert!(second.node.follow_hubs().await.is_err(), "as after a plan");
     assert_eq!(keys(&second), before);
     assert!(Access::default().ask(&second.node).await.is_err(), "what was revoked since would be good again");
     first.end(&net).await;
