@@ -1,11 +1,14 @@
 //! One task for each hub that is open here, and for each partition that is led here, for as long.
 //!
-//! A node alone also has one that opens and closes hubs where nobody else has. Not here: what such a task does (`events`, `schedules`).
+//! A node alone also has one that opens and closes hubs where nobody else has.
+//!
+//! Not here: what such a task does (`events`, `schedules`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::catalog::HubView;
 use engine::id::HubId;
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -88,13 +91,17 @@ pub(crate) async fn follow_late_changes(node: Arc<Node>, stop: impl Future<Outpu
 }
 
 impl Node {
-    /// Drops, closes and opens hubs as the catalog has them. One that does not open keeps no other from it.
-    pub(super) async fn follow_hubs(&self) -> Result<(), HubError> {
-        // What is here already was created before the catalog is read: what that lacks is gone.
-        let (here, known) = (self.hubs_here(), self.unless_older(self.hubs()).await?);
+    /// Drops the hubs that are no more. `here` is of before `known` was read, so that a new hub is not among them.
+    pub(super) async fn drop_unknown(&self, here: BTreeSet<HubId>, known: &[HubView]) {
         for gone in here.into_iter().filter(|here| known.iter().all(|hub| hub.id != *here)) {
             self.drop_hub(gone).await;
         }
+    }
+
+    /// Drops, closes and opens hubs as the catalog has them. One that does not open keeps no other from it.
+    pub(super) async fn follow_hubs(&self) -> Result<(), HubError> {
+        let (here, known) = (self.hubs_here(), self.unless_older(self.hubs()).await?);
+        self.drop_unknown(here, &known).await;
         let mut opened = Ok(());
         for hub in &known {
             match (hub.deleted, self.open_hub_of(hub.id)) {

@@ -92,7 +92,6 @@ impl Node {
                 ?node,
                 "the catalog that answers is older than what this node has heard before"
             );
-            tokio::time::sleep(FOLLOW_EVERY).await;
             return Ok(());
         }
         self.hearing.leasing.know(&layout);
@@ -102,9 +101,7 @@ impl Node {
         }
         self.seat(&layout, CATALOG, Machine::Catalog, None);
         // First: another hub may have the name by now.
-        for gone in here.into_iter().filter(|here| layout.hubs.iter().all(|hub| hub.id != *here)) {
-            self.drop_hub(gone).await;
-        }
+        self.drop_unknown(here, &layout.hubs).await;
         for hub in &layout.hubs {
             self.follow_hub(&layout, hub).await?;
         }
