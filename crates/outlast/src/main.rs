@@ -4,23 +4,22 @@
 //! prints data, `failed` prints what went wrong, `node` runs a server in this process, `demo` hurts one.
 //! Not here: anything a server decides. Commands use the public HTTP API and nothing else.
 
-mod allocator;
 mod api;
 mod cli;
 mod commands;
 mod demo;
 mod endpoints;
 mod failed;
-mod memory;
 mod node;
 mod output;
 
 use std::process::ExitCode;
 
 use clap::Parser;
+use platform::real::Allocator;
 
 #[global_allocator]
-static ALLOCATOR: allocator::Allocator = allocator::Allocator;
+static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
     match cli::Cli::try_parse() {

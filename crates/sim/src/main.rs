@@ -11,11 +11,16 @@ use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 
 use platform::Clock as _;
+use platform::real::Allocator;
 use sim::marks::Marks;
 use sim::mutants::{self, Mutant};
 use sim::{Failure, Options, run};
 
 use arguments::{Arguments, Mutants};
+
+/// With that of the system, a fifth of a run goes into it.
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
     match Arguments::parse(std::env::args().skip(1)) {

@@ -6,15 +6,15 @@
 
 #![expect(clippy::print_stdout, reason = "a benchmark shows its figures")]
 
-#[path = "../../src/allocator.rs"]
-mod allocator;
 mod cluster;
 mod process;
 mod workloads;
 
+use platform::real::Allocator;
+
 /// As the server has it, so that worker and client cost what they must.
 #[global_allocator]
-static ALLOCATOR: allocator::Allocator = allocator::Allocator;
+static ALLOCATOR: Allocator = Allocator;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> anyhow::Result<()> {

@@ -9,6 +9,7 @@ use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use platform::real::Allocator;
 use server::config::Loaded;
 use server::node::Platform;
 use server::observe::log::{self, Output};
@@ -38,7 +39,7 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
     let mut terminate = signal(SignalKind::terminate()).map_err(system)?;
     let mut server = tokio::select! {
         biased;
-        started = Server::start(loaded.config, Platform { calm: crate::memory::give_back, ..Platform::real() }) => started.map_err(|error| trouble::tell(&error, data))?,
+        started = Server::start(loaded.config, Platform { calm: Allocator::give_back, ..Platform::real() }) => started.map_err(|error| trouble::tell(&error, data))?,
         () = told(&mut interrupt, &mut terminate) => return Ok(Exit::Interrupted),
     };
     if server.locks_everybody_out().await {

@@ -1,14 +1,16 @@
-//! The operating system: clocks, files and randomness as they are.
+//! The operating system: clocks, files, memory and randomness as they are.
 //!
 //! Not here: anything simulated (`fault`). The one thing to know: these types hold no state worth
 //! sharing; make one at start-up and hand it down.
 
+mod allocator;
 mod clock;
 mod disk;
 mod entropy;
 mod ports;
 mod thread;
 
+pub use allocator::Allocator;
 pub use clock::RealClock;
 pub use disk::RealDisk;
 pub use entropy::RealEntropy;

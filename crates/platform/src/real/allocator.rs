@@ -1,6 +1,6 @@
-//! The allocator of the server and of what is measured beside it.
+//! The allocator of the server, of what is measured beside it, and of the simulation.
 //!
-//! Not here: why this one (`docs/dependencies.md`), and giving memory back (`memory`). The crate
+//! Not here: why this one (`docs/dependencies.md`), and choosing it, which a program does. The crate
 //! `mimalloc` asks for an alignment with every allocation, which the allocator serves on a slow path
 //! wherever the size is no power of two; nearly all of ours need no more than it gives anyway.
 
@@ -15,7 +15,16 @@ const ALIGN_GIVEN: usize = 16;
 
 /// See the file's header.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Allocator;
+pub struct Allocator;
+
+impl Allocator {
+    /// Gives back to the system what this thread has freed, and what nobody uses any more. Freed pages are kept
+    /// until something is allocated again, which a server whose instances all wait does not do.
+    pub fn give_back() {
+        // SAFETY: it takes no pointer, and may be called at any time from any thread.
+        unsafe { mi::mi_collect(true) }
+    }
+}
 
 /// Whether a block of this size has this alignment without being asked for it.
 fn is_aligned_anyway(size: usize, align: usize) -> bool {
