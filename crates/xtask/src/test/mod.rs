@@ -11,6 +11,7 @@ mod java;
 mod namespaces;
 mod sdks;
 mod sections;
+mod simulation;
 mod tally;
 
 use std::time::{Duration, Instant};
@@ -19,7 +20,7 @@ use anyhow::{Result, bail};
 
 pub(crate) use sections::measure_sites;
 
-use sections::SECTIONS;
+use sections::{Run, SECTIONS};
 use tally::Tally;
 
 /// Runs the sections named, or all.
@@ -36,11 +37,24 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let chosen = SECTIONS.iter().filter(|section| is_chosen(section.name));
     let began = Instant::now();
     let (mut total, mut times) = (Tally::default(), Vec::new());
+    let mut simulation = None;
     for section in chosen {
         println!("\n=== {}: {}", section.name, section.about);
         let began = Instant::now();
         let mut tally = Tally::default();
-        if let Err(error) = (section.run)(&mut tally) {
+        let outcome = match section.run {
+            Run::Busy(run) => run(&mut tally),
+            Run::Waiting(run) => {
+                if is_chosen("simulation") {
+                    simulation.get_or_insert_with(simulation::begin);
+                }
+                run(&mut tally)
+            }
+            Run::Simulation => {
+                simulation.take().unwrap_or_else(simulation::begin).and_then(|it| it.finish(&mut tally))
+            }
+        };
+        if let Err(error) = outcome {
             tally.fail(format!("{}: {error:#}", section.name));
         }
         times.push((section.name, began.elapsed(), tally.passed, tally.failed()));

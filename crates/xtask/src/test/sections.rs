@@ -3,16 +3,16 @@
 //! Not here: how results are counted and shown. Unit tests use the dev profile; simulation, demo and
 //! black-box tests the release binaries, which are built once, together, so that their dependencies
 //! are compiled with one set of features. Unit tests have the mutants in them, since those of some can be
-//! found by tests of their own crates alone. For release they are built last: their code must not be in a
-//! binary that somebody might run.
+//! found by tests of their own crates alone. For release only the simulation has them: their code must not be in a
+//! server that somebody might run.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 
 use super::tally::Tally;
-use super::{alerts, namespaces, sdks};
+use super::{alerts, namespaces, sdks, simulation};
 use crate::process::{cargo, program};
 use crate::repository::target;
 use crate::tidy;
@@ -21,42 +21,56 @@ use crate::tidy;
 pub(super) struct Section {
     pub(super) name: &'static str,
     pub(super) about: &'static str,
-    pub(super) run: fn(&mut Tally) -> Result<()>,
+    pub(super) run: Run,
+}
+
+/// What a section does, and what it leaves of the processors meanwhile.
+pub(super) enum Run {
+    /// It keeps them busy.
+    Busy(fn(&mut Tally) -> Result<()>),
+    /// It mostly waits for servers, so the simulation runs beside it.
+    Waiting(fn(&mut Tally) -> Result<()>),
+    /// What is left of the simulation.
+    Simulation,
 }
 
 pub(super) const SECTIONS: &[Section] = &[
-    Section { name: "tidy", about: "the rules about the sources", run: tidy_rules },
-    Section { name: "format", about: "as rustfmt would write it", run: format },
-    Section { name: "clippy", about: "no warning anywhere", run: clippy },
-    Section { name: "unit", about: "unit, integration and documentation tests", run: unit },
-    Section { name: "alerts", about: "Prometheus reads the alert rules, and they fire", run: alerts::run },
-    Section { name: "build", about: "the release binaries", run: build },
-    Section { name: "demo", about: "orders through lost nodes and a lost region, a verdict", run: demo },
-    Section { name: "blackbox", about: "the published SDKs against the real server", run: black_box },
+    Section { name: "tidy", about: "the rules about the sources", run: Run::Busy(tidy_rules) },
+    Section { name: "format", about: "as rustfmt would write it", run: Run::Busy(format) },
+    Section { name: "clippy", about: "no warning anywhere", run: Run::Busy(clippy) },
+    Section { name: "unit", about: "unit, integration and documentation tests", run: Run::Busy(unit) },
+    Section {
+        name: "alerts",
+        about: "Prometheus reads the alert rules, and they fire",
+        run: Run::Busy(alerts::run),
+    },
+    Section { name: "build", about: "the release binaries", run: Run::Busy(build) },
+    Section {
+        name: "demo",
+        about: "orders through lost nodes and a lost region, a verdict",
+        run: Run::Waiting(demo),
+    },
+    Section {
+        name: "blackbox",
+        about: "the published SDKs against the real server",
+        run: Run::Waiting(black_box),
+    },
     Section {
         name: "namespaces",
         about: "nodes on hosts with networks and clocks of their own",
-        run: namespaces,
+        run: Run::Waiting(namespaces),
     },
     Section {
         name: "simulation",
         about: "2,000 seeds, each seeded bug, and whole clusters",
-        run: simulation,
+        run: Run::Simulation,
     },
 ];
 
-const SEEDS: &str = "2000";
-/// For all of the simulation: whole clusters have what seeds and seeded bugs leave of it.
-const SIMULATION: Duration = Duration::from_secs(12 * 60);
-/// So many whole clusters run however long that takes: four fifths of the 2,699 that two cores fit in, so that a
-/// slower machine or simulator checks hardly less.
-const CLUSTER_SEEDS: &str = "2160";
-/// Each mutant must be found within these.
-const MUTANT_SEEDS: &str = "2000";
 /// A section that hangs is ended after this, far over what it needs on two busy cores.
 const LIMIT: Duration = Duration::from_secs(30 * 60);
 /// Always these packages, and always with an example: for other features cargo builds all dependencies again.
-const RELEASE: &[&str] =
+pub(super) const RELEASE: &[&str] =
     &["build", "--release", "--package", "outlast", "--package", "sim", "--package", "outlast-sdk"];
 /// The same for tests.
 pub(super) const TEST: &[&str] = &["test", "--workspace", "--features", "sim/mutants"];
@@ -87,25 +101,13 @@ fn unit(tally: &mut Tally) -> Result<()> {
 }
 
 fn build(tally: &mut Tally) -> Result<()> {
-    tally.check("build", build_release());
+    tally.check("build", build_release().and_then(|()| simulation::build()));
     Ok(())
 }
 
-/// The server, the simulation and the samples.
+/// The server and the samples.
 fn build_release() -> Result<()> {
-    cargo(RELEASE).args(&["--bins", "--examples"]).succeed().context("build for release")
-}
-
-fn simulation(tally: &mut Tally) -> Result<()> {
-    build_release()?;
-    let began = Instant::now();
-    let run = program(release("sim")).args(&["--seeds", SEEDS]);
-    tally.check("simulation", finished(run));
-    mutants(tally)?;
-    let left = SIMULATION.saturating_sub(began.elapsed()).as_secs().to_string();
-    let run = program(release("sim")).args(&["--clusters", "--seeds", CLUSTER_SEEDS, "--seconds", &left]);
-    tally.check("simulation of whole clusters", finished(run));
-    Ok(())
+    cargo(RELEASE).args(&["--bin", "outlast", "--examples"]).succeed().context("build for release")
 }
 
 fn demo(tally: &mut Tally) -> Result<()> {
@@ -138,31 +140,6 @@ pub(crate) fn measure_sites() -> Result<()> {
     sdks::black_box(&sdks, &release("outlast"), (&[], &tests)).succeed()
 }
 
-/// Each mutant is one check.
-fn mutants(tally: &mut Tally) -> Result<()> {
-    cargo(RELEASE)
-        .args(&["--bin", "sim", "--example", "greet", "--features", "sim/mutants"])
-        .succeed()
-        .context("build the mutants")?;
-    let before = tally.failed();
-    let run = program(release("sim")).args(&["--mutants", "--seeds", MUTANT_SEEDS]);
-    let status = run.lines(LIMIT, |line| {
-        println!("{line}");
-        match line.split_once(": ") {
-            Some((_, verdict)) if verdict.starts_with("found after") => tally.pass(),
-            Some((name, verdict)) if verdict.starts_with("NOT FOUND") => {
-                tally.fail(format!("mutant {name} not found"))
-            }
-            Some(_) | None => {}
-        }
-    })?;
-    if !status.success() && tally.failed() == before {
-        tally.fail(format!("mutants ended with {status}"));
-    }
-    // Puts the binaries without mutants back into their place; nothing is compiled for it.
-    build_release()
-}
-
 /// Runs a program with its output shown, under the common limit.
 fn finished(run: crate::process::Program) -> Result<()> {
     let status = run.lines(LIMIT, |line| println!("{line}"))?;
@@ -170,6 +147,6 @@ fn finished(run: crate::process::Program) -> Result<()> {
     Ok(())
 }
 
-fn release(binary: &str) -> PathBuf {
+pub(super) fn release(binary: &str) -> PathBuf {
     std::path::absolute(target().join("release").join(binary)).expect("the working directory exists")
 }
