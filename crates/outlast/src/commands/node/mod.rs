@@ -58,7 +58,7 @@ pub(crate) enum Node {
     Remove {
         /// Its number or name
         node: String,
-        /// Also where writes are queued on it, which nobody sends then
+        /// Also where it does not answer, or writes are queued on it, which nobody sends then
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -71,6 +71,9 @@ pub(crate) enum Node {
         /// How many seconds that may take
         #[arg(long, value_name = "SECONDS", default_value = "600")]
         within: u64,
+        /// Do not wait for writes that are queued on it, or may be: for a node that is gone
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -137,10 +140,11 @@ impl Node {
                 tell(global, &drained, what);
                 drained
             }
-            Self::Decommission { node, within, consent } => {
+            Self::Decommission { node, within, force, consent } => {
                 consent.check(&format!("drain node {node:?} and remove it from the cluster for good"))?;
                 api.post(&(at(&node) + "/drain"), None).await?;
-                let removed = remove_when_empty(&api, &at(&node), Duration::from_secs(within)).await?;
+                let removal = at(&node) + &path::flags(&[("force", force)]);
+                let removed = remove_when_empty(&api, &removal, Duration::from_secs(within)).await?;
                 tell(global, &removed, "is removed for good: its process can be stopped");
                 removed
             }

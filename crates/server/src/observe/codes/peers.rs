@@ -76,7 +76,7 @@ super::codes! { PEER_CODES
     Error IDENTITY_UNUSABLE "OL-5023" "the identity of the node cannot be used" {
         "A file in `DATA_DIR/cluster` is missing, damaged, or does not fit the others. The message names it."
         "Nothing was started or changed."
-        "Put the file back from a backup of the same directory. If it is gone for good and this was the only node, remove `cluster` and `log/owner`; otherwise join with an empty data directory and under another name, then `outlast node decommission` the old one."
+        "Put the file back from a backup of the same directory. If it is gone for good and this was the only node, remove `cluster` and `log/owner`; otherwise join with an empty data directory and under another name, then `outlast node decommission --force` the old one."
     }
     Error NO_IDENTITY "OL-5024" "the data directory belongs to no cluster" {
         "A command about a cluster was given the data directory of a node that is in none, or that does not have the authority's key."
@@ -96,7 +96,7 @@ super::codes! { PEER_CODES
     Error DATA_GONE "OL-5027" "the data of a node is gone and its identity is still there" {
         "`DATA_DIR/cluster` says that the node has run, and the node log beside it does not exist or is not the one that it ran with: a disk was wiped or replaced, or files were moved."
         "The node did not start. With an empty log it would take part as if it had never promised anything, and what others rely on could be lost."
-        "If the data is elsewhere, put it back. Otherwise join with an empty data directory and under another name (the address may stay), then `outlast node decommission` the old one."
+        "If the data is elsewhere, put it back. Otherwise join with an empty data directory and under another name (the address may stay), then `outlast node decommission --force` the old one."
     }
     Error CATALOG_OLDER "OL-5029" "the catalog that answers is older than one that was heard before" {
         "A node leads the catalog whose data directory was put back from an older copy, or most of the catalog's nodes were. The log line names it."
@@ -121,7 +121,7 @@ super::codes! { PEER_CODES
     Warning NODE_SILENT "OL-5033" "a node is silent" {
         "No node of the cluster hears it: it is down, or cut off."
         "Its replicas are missing until it is back. After `placement.replace_after` others take their place where there are nodes for them; not while half of all nodes or more are silent."
-        "Start it again, or mend its network. If it is gone for good, wait until its replicas are replaced, then `outlast node remove`."
+        "Start it again, or mend its network. If it is gone for good, wait until its replicas are replaced, then `outlast node remove --force`."
     }
     Warning CATALOG_NOT_KEPT "OL-5034" "what the catalog says is not kept" {
         "The node keeps what it heard last of task hubs and nodes in `DATA_DIR/cluster/catalog`, for a start at which the catalog has no majority. The file cannot be written, or is damaged."

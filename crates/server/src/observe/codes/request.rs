@@ -209,9 +209,9 @@ super::codes! { REQUEST_CODES
         "Look at the nodes: `outlast node list`."
     }
     Error NODE_IN_USE "OL-2061" "the node is not empty yet" {
-        "A node was to be removed, but replicas are placed on it, or a partition may still count on one that was there, or writes are queued on it. The message says which."
+        "A node was to be removed, but replicas are placed on it, or a partition may still count on one that was there, or writes are queued on it, or it does not say whether any are. The message says which."
         "Nothing was changed."
-        "`outlast node decommission NODE` drains it, waits until nothing needs it, and removes it. A partition that nobody leads cannot say whether it needs the node: mend that first. With `--force` a node is removed although writes are queued on it: if it is gone, they are lost, or else `outlast node queued` shows them there."
+        "`outlast node decommission NODE` drains it, waits until nothing needs it, and removes it. A partition that nobody leads cannot say whether it needs the node: mend that first. With `--force` a node is removed although it does not answer, or writes are queued on it: if it is gone, they are lost, or else `outlast node queued` shows them there."
     }
     Error NODE_CANNOT_DRAIN "OL-2062" "the node is needed" {
         "A node was to be drained, but for some of its replicas there is no other node, or none that lets them survive what they are to. The message names the first of them."

@@ -213,7 +213,7 @@ pub(in super::super) async fn remove(
     Ok(JsonBody(shaped::node(&removed, &layout, &loads(&layout.placements))))
 }
 
-/// Why a node cannot be removed yet; `force`: writes that are queued on it are no reason.
+/// Why a node cannot be removed yet; `force`: writes that are queued on it, or may be, are no reason.
 fn is_needed(layout: &Layout, node: &NodeView, force: bool) -> Option<String> {
     let name = &node.name;
     let holds = |placement: &&PlacementView| placement.replicas.iter().any(|it| it.node == node.id);
@@ -230,8 +230,13 @@ fn is_needed(layout: &Layout, node: &NodeView, force: bool) -> Option<String> {
             "{group} may still count on a replica that is on {name}: it has not said otherwise"
         ));
     }
-    let queued = layout.queued.get(&node.id).copied().unwrap_or(0);
-    (queued > 0 && !force).then(|| format!("{queued} writes are queued on {name} and not sent yet"))
+    match layout.queued.get(&node.id).copied() {
+        _ if force => None,
+        Some(queued @ 1..) => Some(format!("{queued} writes are queued on {name} and not sent yet")),
+        // The last word of a silent one says little: writes are queued just when a node is cut off.
+        Some(0) if !layout.absent.is_silent(node.id) => None,
+        Some(0) | None => Some(format!("{name} does not say whether writes are queued on it")),
+    }
 }
 
 /// Whether replicas may vote in a partition that are not placed any more: one does, or nobody could be asked. Those

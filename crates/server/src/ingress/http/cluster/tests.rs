@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use bytes::Bytes;
-use engine::catalog::placement::Absent;
+use engine::catalog::placement::{Absence, Absent};
 use engine::catalog::{
     Charter, Command, HubView, Mode, NodeState, NodeView, PlacementView, Refusal, ReplicaView, Reply, Survive,
 };
@@ -249,4 +249,23 @@ fn a_text_that_is_one_nodes_number_and_anothers_name_finds_neither() {
     layout.nodes[2].name = "2".to_owned();
     let found = |text| super::routes::find(&layout, text).ok().map(|node| node.id.0);
     assert_eq!(["2", "02", "03", "n2"].map(found), [None, Some(2), Some(3), Some(2)]);
+}
+
+#[tokio::test]
+async fn a_node_that_does_not_say_what_it_has_queued_is_removed_only_by_force() {
+    let mut layout = layout();
+    layout.placements[1].replicas.truncate(2);
+    layout.voters.extend([((HubId(0), PartitionId(0)), vec![1]), ((HubId(1), PartitionId(0)), vec![1, 2])]);
+    let remove = async |layout: &Layout, query: &str| {
+        let mut fake = Fake::default();
+        fake.layout = layout.clone();
+        Api::new(fake).plain("DELETE", &format!("/api/v1/nodes/n3{query}")).await.json()
+    };
+    let unknown = "n3 does not say whether writes are queued on it";
+    assert_eq!(remove(&layout, "").await["detail"], unknown, "it was never heard");
+    layout.queued.insert(NodeId(3), 0);
+    assert_eq!(remove(&layout, "").await["state"], "removed");
+    layout.absent.nodes.insert(NodeId(3), Absence { since: std::time::Duration::ZERO, replaced_at: None });
+    assert_eq!(remove(&layout, "").await["detail"], unknown, "it is not heard any more");
+    assert_eq!(remove(&layout, "?force=true").await["state"], "removed");
 }
