@@ -136,6 +136,13 @@ pub(in super::super) async fn show(
     let (placements, changing) = (&shaped::voting(&layout), BTreeSet::new());
     let led = layout.leaders.keys().copied().collect();
     let mut found = health::observed(Cluster { placements, ..layout.cluster(&changing) }, &led);
+    // Replicas that are placed count as voters there, which they may not be yet.
+    for (hub, partition) in layout.leaders.keys().filter(|group| !layout.voters.contains_key(*group)) {
+        if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(*hub, *partition))) {
+            let told = "its leader has not said in time who votes".to_owned();
+            findings.push(Finding::own("voters", Health::Warning, told));
+        }
+    }
     let (me, own) = app.backend.findings()?;
     let me = layout.node(me).map_or(Kind::Cluster, |node| Kind::Node(node.id));
     found.entry(me.into()).or_default().extend(own);

@@ -269,3 +269,18 @@ async fn a_node_that_does_not_say_what_it_has_queued_is_removed_only_by_force() 
     assert_eq!(remove(&layout, "").await["detail"], unknown, "it is not heard any more");
     assert_eq!(remove(&layout, "?force=true").await["state"], "removed");
 }
+
+#[tokio::test]
+async fn a_partition_whose_leader_does_not_say_who_votes_is_not_ok() {
+    let group = (HubId(1), PartitionId(0));
+    for (voters, health) in [(Some(vec![1, 2, 3]), "ok"), (None, "warning")] {
+        let mut fake = Fake::default();
+        fake.layout.hubs[0].survive = Survive::Host;
+        fake.layout.leaders.insert(group, NodeId(1));
+        fake.layout.voters.extend(voters.map(|voters| (group, voters)));
+        let told = Api::new(fake).get("/api/v1/health").await.json();
+        let subjects = told["subjects"].as_array().expect("subjects");
+        let partition = subjects.iter().find(|it| it["subject"] == "hub/orders/0").expect("it is there");
+        assert_eq!(partition["health"], health, "{partition}");
+    }
+}
