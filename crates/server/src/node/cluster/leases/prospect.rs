@@ -25,6 +25,8 @@ const AGAIN: (u32, Duration) = (5, Duration::from_millis(200));
 /// Open instances of a partition that are looked at, in pages.
 const PAGES_MAX: usize = 16;
 const PAGE: usize = 256;
+/// How long it may take to look at all open instances of a partition.
+const ALL_WAIT: Duration = Duration::from_secs(120);
 
 /// See the file's header.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -69,7 +71,7 @@ async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Prospect {
         };
         let hub = Arc::clone(hub);
         asked.spawn(async move {
-            let answer = tokio::time::timeout(ANSWER_WAIT, ask(&hub, partition, fitness)).await;
+            let answer = tokio::time::timeout(ANSWER_WAIT, ask(&hub, partition, fitness, PAGES_MAX)).await;
             (partition, answer.ok().and_then(Result::ok))
         });
     }
@@ -88,6 +90,18 @@ async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Prospect {
     prospect
 }
 
+/// Whether another owner's workers take all work of these partitions, however many instances are open.
+pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to: Party<'_>) -> bool {
+    for partition in partitions {
+        let fitness = Fitness { site: to.site.to_owned(), app: to.app.to_owned(), ..Fitness::default() };
+        let answer = tokio::time::timeout(ALL_WAIT, ask(hub, *partition, fitness, usize::MAX)).await;
+        if !matches!(answer, Ok(Ok((fitness, _))) if fitness.needed.is_empty()) {
+            return false;
+        }
+    }
+    true
+}
+
 pub(super) fn replicas_at(layout: &Layout, (hub, partition): (&Hub, PartitionId), site: &str) -> Vec<u64> {
     let placement = layout.placement(hub.id(), partition);
     let replicas = placement.map(|placement| &placement.replicas[..]).unwrap_or_default();
@@ -100,9 +114,10 @@ async fn ask(
     hub: &Hub,
     partition: PartitionId,
     mut fitness: Fitness,
+    pages_max: usize,
 ) -> Result<(Fitness, bool), Unavailable> {
     let (mut open, mut after) = (BTreeSet::new(), None);
-    for _ in 0..PAGES_MAX {
+    for _ in 0..pages_max {
         let statuses = vec![StatusName::Pending, StatusName::Running, StatusName::Suspended];
         let filter = InstancesFilter { statuses, ..InstancesFilter::default() };
         let page = hub.instances(partition, filter, after, PAGE).await?;

@@ -4,7 +4,7 @@
 //! for, and can be given up like that. Every node watches for how long sites have been there, so that a new
 //! leader of the catalog does not begin to count. Only that leader asks anybody.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +12,11 @@ use engine::catalog::{
     self, Gate, Lease, LeaseCause, MoveLease, NoteReturn, Party, ReturnFacts, may_return, returns_of_lease,
 };
 use engine::id::{HubId, PartitionId};
+use engine::time::Timestamp;
 use serde_json::json;
 use tokio::sync::watch;
 
-use super::prospect::replicas_at;
+use super::prospect::{replicas_at, takes_all};
 use super::steps;
 use crate::events::courier::Outcome;
 use crate::events::post::{self, Post};
@@ -66,13 +67,14 @@ async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, 
         asked.retain(|_, at| *at + ASK_EVERY > now);
         let hubs = node.open_hub_list().into_iter().filter(|hub| !asked.contains_key(&hub.id()));
         let ready: Vec<_> = hubs.filter_map(|hub| Some((node.ready(&hub, &there, now)?, hub))).collect();
-        asked.extend(ready.iter().map(|(_, hub)| (hub.id(), now)));
-        // All at once: one whose answer is awaited does not hold up others.
+        // All at once; the next round waits for the slowest.
         let sent = ready.into_iter().map(async |((lease, facts), hub)| {
-            let gate = node.send_back(&hub, &lease, facts).await;
-            (hub, gate)
+            let gate = node.send_back(&hub, &lease, facts, &seen).await;
+            (hub, gate, node.platform.clock.monotonic())
         });
-        for (hub, gate) in futures_util::future::join_all(sent).await {
+        for (hub, gate, ended) in futures_util::future::join_all(sent).await {
+            // It rests for as long again as it took: a look at very many instances is not cheap.
+            asked.insert(hub.id(), ended + ended.saturating_sub(now));
             let Some(gate) = gate else {
                 closed.remove(&hub.id());
                 continue;
@@ -82,6 +84,11 @@ async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, 
             }
         }
     }
+}
+
+/// Whether nothing but an approval may be missing.
+fn is_open(lease: &Lease, at: Timestamp, facts: &ReturnFacts) -> bool {
+    matches!(may_return(lease, at, facts), Ok(_) | Err(Gate::Approval))
 }
 
 impl Node {
@@ -105,13 +112,17 @@ impl Node {
         is_ready.then_some((lease, facts))
     }
 
-    /// Sends a hub back if every gate is open, or proposes it where only an approval is missing. The first gate
-    /// that is closed, if one is.
-    async fn send_back(&self, hub: &Arc<Hub>, lease: &Lease, facts: ReturnFacts) -> Option<Gate> {
+    /// What is known once the partitions are asked, when, and those with more open instances than were looked at.
+    async fn ask_around(
+        &self,
+        hub: &Arc<Hub>,
+        lease: &Lease,
+        facts: &ReturnFacts,
+    ) -> Option<(ReturnFacts, Timestamp, BTreeSet<PartitionId>)> {
         let at = timestamp(self.clock().wall());
         let (_, changes) = self.lease_and_changes(hub.id()).await.ok()?;
         let site = lease.policy.preferred.as_deref()?;
-        let mut facts = ReturnFacts { returns: returns_of_lease(&changes, site, at), ..facts };
+        let mut facts = ReturnFacts { returns: returns_of_lease(&changes, site, at), ..*facts };
         let layout = Arc::clone(&self.known.borrow());
         let prospect = self.prospect(hub, &layout, Party { site, app: &lease.app }).await;
         // Its replicas there may have been replaced elsewhere while it was gone: then it lacks everything.
@@ -119,9 +130,32 @@ impl Node {
         facts.behind = if (0..hub.partitions()).any(has_rows) { prospect.behind } else { u64::MAX };
         let is_served = prospect.has_workers && prospect.untaken.is_empty() && prospect.silent.is_empty();
         facts.objection = (!is_served).then_some(Gate::Workers);
-        // Whoever says whether the site is fine is asked last, and only if it matters.
-        if matches!(may_return(lease, at, &facts), Ok(_) | Err(Gate::Approval)) {
+        // Whoever says whether the site is fine is asked only if it matters.
+        if is_open(lease, at, &facts) {
             facts.objection = (!is_healthy(hub, lease, site).await).then_some(Gate::Health);
+        }
+        Some((facts, at, prospect.partial))
+    }
+
+    /// Sends a hub back if every gate is open, or proposes it where only an approval is missing. The first gate
+    /// that is closed, if one is.
+    async fn send_back(
+        &self,
+        hub: &Arc<Hub>,
+        lease: &Lease,
+        facts: ReturnFacts,
+        seen: &watch::Receiver<BTreeMap<String, Duration>>,
+    ) -> Option<Gate> {
+        let site = lease.policy.preferred.as_deref()?;
+        let (mut facts, mut at, partial) = self.ask_around(hub, lease, &facts).await?;
+        if !partial.is_empty() && is_open(lease, at, &facts) {
+            if !takes_all(hub, &partial, Party { site, app: &lease.app }).await {
+                return Some(Gate::Workers);
+            }
+            // That may have taken minutes.
+            let Some(since) = seen.borrow().get(site).copied() else { return Some(Gate::Stable) };
+            facts.heard_for = self.platform.clock.monotonic().saturating_sub(since);
+            (facts, at, _) = self.ask_around(hub, lease, &facts).await?;
         }
         let command = match may_return(lease, at, &facts) {
             Ok(site) => {

@@ -9,7 +9,8 @@ use platform::clock::Clock as _;
 
 use super::work::{ends, tick, work};
 use super::*;
-use crate::dispatch::{PerKind, Worker};
+use crate::dispatch::{Filter, Names, PerKind, Worker};
+use crate::node::cluster::leases::prospect::takes_all;
 
 impl Member {
     /// Waits until the hub's lease is at rest at a site.
@@ -117,6 +118,46 @@ async fn what_is_said_about_leases_does_not_grow_with_workers() {
         assert!(said <= most, "{said} messages with {count} workers, at most {most} were to be");
     }
     drop((hub, workers));
+    member.end(&net).await;
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn before_a_hub_goes_back_the_last_of_many_open_instances_is_looked_at() {
+    let net = Net::new();
+    let member = start_at(&net, (1, "west"), platform::fault::SimDisk::new(1)).await;
+    member.has_voters(1).await;
+    let (hub, first) = (member.hub().await, PartitionId(0));
+    let ids = |letter: char, count: usize| -> Vec<InstanceId> {
+        let all = (0_u32..).map(|number| instance(&format!("{letter}{number}")));
+        all.filter(|id| id.partition(hub.partitions()) == first).take(count).collect()
+    };
+    // They start much later, so that no turn of theirs is offered.
+    let later = |id: &InstanceId, name: &str| {
+        Command::StartOrchestration(StartOrchestration {
+            instance: id.as_str().to_owned(),
+            execution: "e".repeat(32),
+            name: name.to_owned(),
+            scheduled_start: Some(engine::time::Timestamp::new(8_000_000_000, 0).into()),
+            ..StartOrchestration::default()
+        })
+    };
+    for (ids, name) in [(ids('a', 4_096), "order"), (ids('z', 1), "rare")] {
+        for some in ids.chunks(64) {
+            let started = some.iter().map(|id| hub.ask(id, later(id, name)));
+            futures_util::future::try_join_all(started).await.expect("a leader takes them");
+        }
+    }
+    let (partitions, west) = (BTreeSet::from([first]), catalog::Party { site: "west", app: "" });
+    let of_all = || Worker::of_all(PerKind { turns: 1, activities: 1, batches: 1 }, "west");
+    let turns = Names::from([("order".to_owned(), BTreeSet::new())]);
+    let filter = Filter::Named { turns, activities: Names::new(), batches: Names::new() };
+    let one = hub.dispatch().connect(Worker { filter, ..of_all() });
+    assert!(!takes_all(&hub, &partitions, west).await, "nobody takes the last one");
+    let other = hub.dispatch().connect(of_all());
+    assert!(takes_all(&hub, &partitions, west).await);
+    drop((one, other));
+    drop(hub);
     member.end(&net).await;
     net.cable.unplug();
 }
