@@ -9,8 +9,22 @@ use crate::limits;
 use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::keys;
 use crate::partition::state::listed::Listed;
-use crate::partition::view::{InstanceView, InstancesFilter, InstancesPage, bare};
+use crate::partition::view::{InstanceView, InstancesFilter, InstancesPage, Waiting, bare};
 use crate::rows::{KeyBuilder, Loaded, Range, Transaction};
+
+/// A page of instances ends with the one that brings their texts to this size: it may go to another node.
+pub(super) const PAGE_BYTES: usize = 3 << 20;
+
+impl InstanceView {
+    /// Bytes of what may be long in a list: its reason and its tags.
+    pub fn listed_bytes(&self) -> usize {
+        let reason = match &self.waiting {
+            Waiting::Resume { reason } | Waiting::Stuck { reason } => reason.len(),
+            Waiting::Nothing | Waiting::Start(_) | Waiting::Worker | Waiting::Tasks(_) => 0,
+        };
+        reason + self.tags.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>()
+    }
+}
 
 impl InstancesFilter {
     /// Whether an instance has the status and the time of creation that are wanted. Its id is not looked at.
@@ -39,12 +53,18 @@ pub(super) fn instances(
     let rows = limit.clamp(1, limits::CASCADE_ROWS_MAX);
     let (ids, more) = ids(tx, filter, lists, after, rows)?;
     tx.want(ids.iter().map(keys::instance))?;
-    let mut instances = Vec::new();
+    let (mut instances, mut bytes) = (Vec::new(), 0);
     for id in &ids {
         let Some(row) = tx.kept::<InstanceRow>(&keys::instance(id))? else { continue };
-        instances.push(bare(&Instance::from_row(id.clone(), row)));
+        let view = bare(&Instance::from_row(id.clone(), row));
+        if filter.accepts(&view) {
+            bytes += view.listed_bytes();
+            instances.push(view);
+        }
+        if bytes >= PAGE_BYTES {
+            return Ok(InstancesPage { instances, next: Some(id.clone()) });
+        }
     }
-    instances.retain(|view| filter.accepts(view));
     let next = ids.last().filter(|_| more).cloned();
     Ok(InstancesPage { instances, next })
 }

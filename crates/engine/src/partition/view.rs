@@ -438,16 +438,16 @@ pub fn instances(
     let from =
         after.map_or_else(|| all.from.clone(), |after| keys::instance(after).next().max(all.from.clone()));
     let page = tx.range(&Range { from, ..all })?;
-    let mut instances = Vec::new();
-    let mut last = None;
+    let (mut instances, mut last, mut listed) = (Vec::new(), None, 0);
     for (key, bytes) in &page {
-        if instances.len() >= limit {
+        if instances.len() >= limit || listed >= listing::PAGE_BYTES {
             return Ok(InstancesPage { instances, next: last });
         }
         let Some(id) = key.as_bytes().get(1..).and_then(|id| std::str::from_utf8(id).ok()) else { continue };
         let view = bare(&Instance::from_row(InstanceId::trusted(id), decode::<InstanceRow>(bytes).into()));
         last = Some(view.instance.clone());
         if filter.accepts(&view) {
+            listed += view.listed_bytes();
             instances.push(view);
         }
     }

@@ -4,8 +4,9 @@
 
 use engine::event::{Action, ActionKind, CompleteOrchestration, ScheduleTask};
 use engine::id::{InstanceId, PartitionId};
-use engine::limits::REWIND_BYTES_MAX;
-use engine::partition::command::{Command, Message, ReceiveMessages, Rewind};
+use engine::limits::{NOTE_BYTES_MAX, REWIND_BYTES_MAX};
+use engine::partition::StatusName;
+use engine::partition::command::{Command, Message, ReceiveMessages, Rewind, Suspend};
 use engine::partition::effect::{Effect, Refusal, Reply};
 use engine::partition::view;
 
@@ -54,4 +55,20 @@ fn a_history_is_rewound_up_to_its_limit_and_not_a_byte_beyond() {
     let fits = REWIND_BYTES_MAX - (bytes - REWIND_BYTES_MAX);
     assert_eq!(rewound(fits), (REWIND_BYTES_MAX, Some(Reply::Done)));
     assert_eq!(rewound(fits + 1), (REWIND_BYTES_MAX + 1, Some(Reply::Refused(Refusal::HistoryTooLarge))));
+}
+
+#[test]
+fn a_page_of_instances_with_long_reasons_ends_early_and_the_next_goes_on() {
+    let mut machine = Machine::led(Memory::Keeps);
+    for id in ["a", "b", "c", "d", "e"] {
+        machine.apply(start(id, "1"));
+        let reason = Some("x".repeat(NOTE_BYTES_MAX));
+        machine.apply(Command::Suspend(Suspend { instance: id.to_owned(), request: None, reason }));
+    }
+    for statuses in [Vec::new(), vec![StatusName::Suspended]] {
+        let filter = view::InstancesFilter { statuses, ..Default::default() };
+        let first = machine.ask(|rows| view::instances(rows, &filter, None, 100));
+        let second = machine.ask(|rows| view::instances(rows, &filter, first.next.as_ref(), 100));
+        assert_eq!((first.instances.len(), second.instances.len(), second.next), (3, 2, None), "{filter:?}");
+    }
 }

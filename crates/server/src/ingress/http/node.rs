@@ -212,7 +212,7 @@ impl NodeApi {
                 return self.page(hub, found, filter.values, None).await;
             }
             let room = limit.saturating_sub(found.len());
-            if room == 0 {
+            if room == 0 || found.iter().map(InstanceView::listed_bytes).sum::<usize>() >= PAGE_BYTES {
                 break;
             }
             let look = hub.instances(PartitionId(partition), wanted.clone(), after.take(), room).await;
