@@ -282,6 +282,23 @@ pub struct Purge {
     /// Children too.
     #[prost(bool, tag = "3")]
     pub recursive: bool,
+    /// Set where it was found by a filter: it may have ended anew since. From edition 3 on.
+    #[prost(message, optional, tag = "4")]
+    pub only: Option<PurgeFilter>,
+}
+
+/// What an instance must still be to be purged; what is empty or absent does not restrict.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct PurgeFilter {
+    /// Wire numbers of the statuses.
+    #[prost(int32, repeated, tag = "1")]
+    pub statuses: Vec<i32>,
+    /// Created then or later.
+    #[prost(message, optional, tag = "2")]
+    pub created_from: Option<Moment>,
+    /// Created before.
+    #[prost(message, optional, tag = "3")]
+    pub created_to: Option<Moment>,
 }
 
 /// Who held the work item: an orchestrator turn counts only if this is exact.

@@ -141,7 +141,7 @@ impl World {
             7 => Command::Suspend(Suspend { instance, request, reason: text }),
             8 | 9 => Command::Resume(Resume { instance, request, reason: text }),
             10 => Command::Terminate(Terminate { instance, request, output: text, recursive: flag }),
-            11 => Command::Purge(Purge { instance, request, recursive: flag }),
+            11 => Command::Purge(Purge { instance, request, recursive: flag, only: None }),
             12 => {
                 let execution = format!("{:032x}", self.dice.next());
                 Command::Restart(Restart { instance, request, execution })
@@ -416,7 +416,7 @@ impl World {
                     output: None,
                     recursive: true,
                 }));
-                self.apply(Command::Purge(Purge { instance, request: None, recursive: true }));
+                self.apply(Command::Purge(Purge { instance, request: None, recursive: true, only: None }));
             }
             self.turns.clear();
             self.batches.clear();
@@ -441,7 +441,7 @@ impl World {
                     recursive: false,
                 }));
                 self.apply(Command::ForceTerminate(ForceTerminate { instance: instance.clone(), execution }));
-                self.apply(Command::Purge(Purge { instance, request: None, recursive: false }));
+                self.apply(Command::Purge(Purge { instance, request: None, recursive: false, only: None }));
             }
             if found.is_empty() && page.is_empty() {
                 return;

@@ -186,7 +186,7 @@ impl Script {
             }
             "done" => self.batch_answer(words, line),
             "stuck-entity" => self.stuck_entity(words),
-            "purge" => Command::Purge(Purge { instance, request, recursive: words.has("recursive") }),
+            "purge" => purge(instance, request, words.has("recursive")),
             "restart" => {
                 let execution = words.get("execution").unwrap_or_else(|| "f".repeat(32));
                 Command::Restart(Restart { instance, request, execution })
@@ -519,4 +519,8 @@ fn hold(words: &Words) -> Command {
         holder: words.get("by").unwrap_or_default(),
         seconds: u32::try_from(words.number("for", 0)).unwrap(),
     })
+}
+
+fn purge(instance: String, request: Option<RequestId>, recursive: bool) -> Command {
+    Command::Purge(Purge { instance, request, recursive, only: None })
 }

@@ -20,6 +20,8 @@ use crate::dispatch::{Ended, Work};
 
 /// The edition from which on outcomes of activities may share an entry.
 const JOINED_SINCE: u32 = 2;
+/// The edition from which on a purge may have a filter.
+const PURGE_FILTER_SINCE: u32 = 3;
 /// Outcomes of activities in one entry.
 const JOINED_MAX: usize = 256;
 /// Bytes of a result that shares its entry with others.
@@ -51,6 +53,11 @@ impl Partition {
             (None, Request::Partition(Command::CompleteActivity(outcome))) if joins => {
                 self.joined.push((outcome, ticket));
                 if self.joined.len() < JOINED_MAX { Ok(()) } else { self.propose_joined(now, outputs) }
+            }
+            (None, Request::Partition(Command::Purge(mut purge))) => {
+                // An older node would pass over the filter, and remove what this one keeps.
+                purge.only.take_if(|_| self.tuning.agreed.edition() < PURGE_FILTER_SINCE);
+                self.propose(Request::Partition(Command::Purge(purge)), ticket, now, outputs)
             }
             (None, request) => self.propose(self.as_own(request), ticket, now, outputs),
             (Some(why), _) => {

@@ -185,7 +185,7 @@ impl Client {
             Deed::Terminate => {
                 Command::Terminate(Terminate { instance, request, output: None, recursive: true })
             }
-            Deed::Purge => Command::Purge(Purge { instance, request: None, recursive: true }),
+            Deed::Purge => Command::Purge(Purge { instance, request: None, recursive: true, only: None }),
             Deed::Signal(number) => {
                 let signaled = EntityOperationSignaled {
                     operation: "add".to_owned(),

@@ -3,14 +3,19 @@
 //! Not here: removing its many rows (`sweep`). The id is free at once; what is left is named by
 //! numbers that no later instance gets.
 
+use crate::partition::StatusName;
 use crate::partition::apply::lifecycle::{self, Reach};
-use crate::partition::command::Purge;
+use crate::partition::command::{Purge, PurgeFilter};
 use crate::partition::effect::Reply;
 use crate::partition::state::State;
+use crate::partition::state::instances::Instance;
+use crate::partition::view::{InstancesFilter, bare};
 use crate::rows::Loaded;
+use crate::time::Timestamp;
 
 pub(super) fn apply(state: &mut State, command: &Purge) -> Loaded<Reply> {
     let instance = state.instance_named(&command.instance)?.filter(|instance| instance.is_ended());
+    let instance = instance.filter(|it| command.only.as_ref().is_none_or(|only| passes(it, only)));
     let Some(instance) = instance else { return Ok(Reply::Purged { count: 0 }) };
     let reach = if command.recursive { Reach::Children } else { Reach::Instance };
     // Where requests have no ids there is one node, and no start can come again.
@@ -19,4 +24,14 @@ pub(super) fn apply(state: &mut State, command: &Purge) -> Loaded<Reply> {
     }
     lifecycle::remove(state, &instance, reach)?;
     Ok(Reply::Purged { count: 1 })
+}
+
+fn passes(instance: &Instance, only: &PurgeFilter) -> bool {
+    let filter = InstancesFilter {
+        statuses: only.statuses.iter().copied().filter_map(StatusName::from_wire).collect(),
+        created_from: only.created_from.map(Timestamp::from),
+        created_to: only.created_to.map(Timestamp::from),
+        prefix: String::new(),
+    };
+    filter.accepts(&bare(instance))
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::StatusName;
-use engine::partition::command::{Command, Purge};
+use engine::partition::command::{Command, Purge, PurgeFilter};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{Finished, InstanceView, InstancesFilter};
 use engine::time::Timestamp;
@@ -216,6 +216,7 @@ pub(super) async fn purge(
     use proto::purge_instances_request::Request;
     let hub = call.hub().await?;
     let recursive = request.recursive;
+    let like = Purge { recursive, ..Purge::default() };
     let is_one = match &request.request {
         Some(Request::InstanceId(_)) => true,
         Some(Request::InstanceBatch(batch)) => batch.instance_ids.len() == 1,
@@ -230,13 +231,13 @@ pub(super) async fn purge(
             let told = "no instance, batch or filter to purge is given";
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
-        Some(Request::InstanceId(id)) => (purge_all(&call, &hub, &[id], recursive).await?, true),
+        Some(Request::InstanceId(id)) => (purge_all(&call, &hub, &[id], &like).await?, true),
         Some(Request::InstanceBatch(batch)) if batch.instance_ids.len() > BATCH_MAX => {
             let told = format!("{} instances, more than {BATCH_MAX} at once", batch.instance_ids.len());
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
         Some(Request::InstanceBatch(batch)) => {
-            (purge_all(&call, &hub, &batch.instance_ids, recursive).await?, true)
+            (purge_all(&call, &hub, &batch.instance_ids, &like).await?, true)
         }
         Some(Request::PurgeInstanceFilter(mut filter)) => {
             filter.runtime_status.sort_unstable();
@@ -262,13 +263,14 @@ async fn note(call: &Call, verb: &str, detail: String) -> Result<(), Status> {
     noted.map_err(|error| status::hub(&error))
 }
 
-/// Instances that have not ended are left alone and not counted; of entities the state goes.
-async fn purge_all(call: &Call, hub: &Arc<Hub>, ids: &[String], recursive: bool) -> Result<u32, Status> {
+/// Instances that have not ended are left alone and not counted; of entities the state goes. `like`: the command,
+/// but for its instance.
+async fn purge_all(call: &Call, hub: &Arc<Hub>, ids: &[String], like: &Purge) -> Result<u32, Status> {
     // In this task, since whoever wants it queued has said so around it.
     if let [id] = ids {
         return match (call.entity(id), call.instance(id)) {
             (Ok(entity), _) => entities::delete(Arc::clone(hub), entity).await,
-            (Err(_), Ok(instance)) => purge_one(Arc::clone(hub), instance, recursive).await,
+            (Err(_), Ok(instance)) => purge_one(Arc::clone(hub), instance, like.clone()).await,
             (Err(_), Err(_)) => Ok(0),
         };
     }
@@ -281,7 +283,7 @@ async fn purge_all(call: &Call, hub: &Arc<Hub>, ids: &[String], recursive: bool)
                 continue;
             }
             let Ok(instance) = call.instance(id) else { continue };
-            purges.spawn(purge_one(Arc::clone(hub), instance, recursive));
+            purges.spawn(purge_one(Arc::clone(hub), instance, like.clone()));
         }
         while let Some(purged) = purges.join_next().await {
             count += purged.map_err(|error| Status::internal(format!("a purge panicked: {error}")))??;
@@ -290,8 +292,8 @@ async fn purge_all(call: &Call, hub: &Arc<Hub>, ids: &[String], recursive: bool)
     Ok(count)
 }
 
-async fn purge_one(hub: Arc<Hub>, instance: InstanceId, recursive: bool) -> Result<u32, Status> {
-    let purge = Purge { instance: instance.as_str().to_owned(), request: None, recursive };
+async fn purge_one(hub: Arc<Hub>, instance: InstanceId, like: Purge) -> Result<u32, Status> {
+    let purge = Purge { instance: instance.as_str().to_owned(), ..like };
     let reply =
         hub.ask(&instance, Command::Purge(purge)).await.map_err(|error| status::unavailable(&error))?;
     match reply {
@@ -327,6 +329,12 @@ async fn purge_filtered(
         created_to: filter.created_time_to.map(check::time),
         prefix: String::new(),
     };
+    let only = PurgeFilter {
+        statuses: filter.statuses.iter().map(|status| status.wire()).collect(),
+        created_from: filter.created_from.map(Into::into),
+        created_to: filter.created_to.map(Into::into),
+    };
+    let like = Purge { recursive, only: Some(only), ..Purge::default() };
     let mut listing = Listing::new(hub, filter, None);
     let mut count = 0;
     loop {
@@ -335,7 +343,7 @@ async fn purge_filtered(
             listing.settle();
         }
         let ids: Vec<String> = some.iter().map(|instance| instance.as_str().to_owned()).collect();
-        count += purge_all(call, hub, &ids, recursive).await?;
+        count += purge_all(call, hub, &ids, &like).await?;
         if some.is_empty() && listing.cursor().is_none() {
             return Ok((count, true));
         }

@@ -1,5 +1,7 @@
 //! Entries that only later versions know are written once every node knows them.
 
+use engine::partition::command::{Purge, PurgeFilter};
+
 use super::*;
 
 /// How many entries the results of two activities take that come together.
@@ -46,4 +48,24 @@ fn the_seeded_bug_of_entries_that_older_nodes_do_not_know_is_found() {
     let found = std::panic::catch_unwind(results_share_an_entry_only_when_every_node_knows_such_entries);
     mutants::set(None);
     assert!(found.is_err());
+}
+
+#[test]
+fn a_purge_leaves_what_does_not_pass_its_filter_any_more_once_every_node_knows_filters() {
+    let purged = |agreed: Agreed, only: PurgeFilter| {
+        let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+        solo.partition.tuning.agreed = agreed;
+        solo.start_order();
+        let orchestration_status = StatusName::Completed.wire();
+        let end = CompleteOrchestration { orchestration_status, ..Default::default() };
+        solo.complete_turn(vec![action(1, ActionKind::CompleteOrchestration(end))]);
+        let purge = Purge { instance: "order-1".to_owned(), only: Some(only), ..Purge::default() };
+        solo.ask(Command::Purge(purge))
+    };
+    let of = |status: StatusName| PurgeFilter { statuses: vec![status.wire()], ..PurgeFilter::default() };
+    let older = PurgeFilter { created_to: Some(Timestamp::ZERO.into()), ..of(StatusName::Completed) };
+    assert_eq!(purged(Agreed::default(), of(StatusName::Failed)), Reply::Purged { count: 0 });
+    assert_eq!(purged(Agreed::default(), older), Reply::Purged { count: 0 });
+    assert_eq!(purged(Agreed::default(), of(StatusName::Completed)), Reply::Purged { count: 1 });
+    assert_eq!(purged(Agreed::not_yet(), of(StatusName::Failed)), Reply::Purged { count: 1 });
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::id::InstanceId;
-use engine::partition::command::{Command, Purge};
+use engine::partition::command::{Command, Purge, PurgeFilter};
 use engine::partition::effect::{Refusal, Reply};
 use http::StatusCode;
 use tokio::task::JoinSet;
@@ -20,6 +20,7 @@ use super::super::model::Status;
 use super::super::problem::Problem;
 use super::super::routes::actions::refused;
 use super::super::routes::instances::not_found;
+use super::super::shapes::status_name;
 use super::Refused;
 use super::call::Call;
 use super::instances::filter;
@@ -38,7 +39,7 @@ const TIME_MAX: Duration = Duration::from_secs(20);
 pub(super) async fn one(State(app): State<App>, call: Call) -> Result<JsonBody<PurgeResult>, Refused> {
     let (hub, id) = (call.hub(), call.id()?);
     app.allow(Action::Purge, Resource::Instance(&hub, &id))?;
-    match purge(&app, hub.clone(), id.clone()).await? {
+    match purge(&app, hub.clone(), id.clone(), None).await? {
         0 => match app.backend.instance(hub, id.clone()).await? {
             Some(_) => {
                 let detail = format!("instance {:?} has not finished", id.as_str());
@@ -96,14 +97,19 @@ async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> 
     if filter.statuses.is_empty() {
         return Ok(0);
     }
+    let only = PurgeFilter {
+        statuses: filter.shown().into_iter().map(|status| status_name(status).wire()).collect(),
+        created_from: filter.created_from.map(Into::into),
+        created_to: filter.created_before.map(Into::into),
+    };
     let (mut count, mut after) = (0, None);
     let begun = app.backend.monotonic();
     loop {
         let page = app.backend.instances(hub.clone(), filter.clone(), after, AT_ONCE).await?;
         let mut purges = JoinSet::new();
         for instance in page.instances {
-            let (app, hub, id) = (app.clone(), hub.clone(), parse_id(&instance.id)?);
-            purges.spawn(async move { purge(&app, hub, id).await });
+            let (app, hub, id, only) = (app.clone(), hub.clone(), parse_id(&instance.id)?, only.clone());
+            purges.spawn(async move { purge(&app, hub, id, Some(only)).await });
         }
         while let Some(purged) = purges.join_next().await {
             let panicked =
@@ -118,8 +124,8 @@ async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> 
     }
 }
 
-async fn purge(app: &App, hub: String, id: InstanceId) -> Result<u32, Problem> {
-    let command = Purge { instance: id.as_str().to_owned(), request: None, recursive: false };
+async fn purge(app: &App, hub: String, id: InstanceId, only: Option<PurgeFilter>) -> Result<u32, Problem> {
+    let command = Purge { instance: id.as_str().to_owned(), request: None, recursive: false, only };
     match Arc::clone(&app.backend).ask(hub, id.clone(), Command::Purge(command)).await? {
         Reply::Purged { count } => Ok(count),
         // It is queued.

@@ -7,6 +7,8 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use axum::body::Body;
+use engine::partition::StatusName;
+use engine::partition::command::Command;
 use serde_json::Value;
 
 use super::super::entities::tests::entity;
@@ -210,4 +212,16 @@ async fn reading_a_mutating_path_changes_nothing() {
 fn the_published_description_is_fresh() {
     let document = format!("{}\n", document());
     crate::observe::docs::assert_fresh("docs/operating/openapi-durable-functions.json", &document);
+}
+
+#[tokio::test]
+async fn a_purge_by_filter_gives_its_filter_to_the_partition() {
+    let api = Api::new(node());
+    let path = "/runtime/webhooks/durabletask/instances?createdTimeFrom=2000-01-01&runtimeStatus=Failed";
+    assert_eq!(api.plain("DELETE", path).await.status, 200);
+    let asked = api.asked();
+    let [Command::Purge(purge)] = asked.as_slice() else { panic!("not one purge: {asked:?}") };
+    let only = purge.only.as_ref().expect("a filter");
+    assert_eq!(only.statuses, [StatusName::Failed.wire()]);
+    assert!(only.created_from.is_some() && only.created_to.is_none());
 }

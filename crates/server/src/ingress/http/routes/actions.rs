@@ -153,6 +153,7 @@ pub(in super::super) async fn purge(
         instance: path.id.as_str().to_owned(),
         request: repeat.request,
         recursive: purging.recursive,
+        only: None,
     });
     let id = path.id.clone();
     match app.backend.ask(path.hub.clone(), path.id, command).await? {
