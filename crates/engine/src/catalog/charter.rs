@@ -17,7 +17,7 @@
 use std::collections::BTreeSet;
 
 use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
-use crate::catalog::{Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, State};
+use crate::catalog::{Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State};
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
 /// What this program knows: all that [`since`] names, and from 2 on outcomes of activities that share an entry.
@@ -96,6 +96,7 @@ pub struct BreakLock {
 pub fn since(command: &Command) -> u32 {
     match command {
         Command::CreateHub(CreateHub { placement: Some(_), .. })
+        | Command::SetNodeState(SetNodeState { version: Some(_), .. })
         | Command::SetPlacementPolicy(_)
         | Command::ReportHealth(_) | Command::WithdrawReport(_) | Command::SetNodeCapacity(_) => 3,
         // An older node would carry out the steps that it knows.

@@ -266,6 +266,9 @@ pub struct SetNodeState {
     /// Not [`NodeState::Removed`]: that is [`RemoveNode`].
     #[prost(enumeration = "NodeState", tag = "2")]
     pub state: i32,
+    /// The version of the charter at which it was found to be safe; at another it is refused.
+    #[prost(uint64, optional, tag = "3")]
+    pub version: Option<u64>,
 }
 
 /// Takes a node out of the cluster for good.

@@ -148,6 +148,9 @@ impl State<'_> {
             Ok(row) => row,
             Err(refusal) => return Ok(Reply::Refused(refusal)),
         };
+        if command.version.is_some_and(|version| version != self.charter().version) {
+            return Ok(Reply::Refused(Refusal::PlanOutdated));
+        }
         row.set_state(state);
         self.tx.put(node_key(row.id), &row)?;
         Ok(Reply::Node(row.view()))

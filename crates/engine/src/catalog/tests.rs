@@ -131,3 +131,19 @@ fn what_is_outstanding_names_every_hub() {
     assert!(matches!(effects.as_slice(), [Effect::Close(HubId(2)), Effect::Open(_)]));
     assert_eq!(next, None);
 }
+
+#[test]
+fn of_two_drains_that_were_judged_at_one_version_the_second_is_refused() {
+    let mut machine = Machine::new();
+    machine.apply(Command::RaiseEdition(RaiseEdition { to: EDITION, nodes: Vec::new() }));
+    for number in [1_u8, 2] {
+        let (name, address) = (format!("n{number}"), format!("n{number}:4003"));
+        let join = Bytes::from(vec![number; 16]);
+        machine.apply(Command::RegisterNode(RegisterNode { name, address, join, ..RegisterNode::default() }));
+    }
+    let version = Some(charter(&machine.rows).unwrap().version);
+    let drain = |node| SetNodeState { node, state: NodeState::Draining.into(), version };
+    let first = machine.apply(Command::SetNodeState(drain(1)));
+    assert!(matches!(first.as_slice(), [Effect::Reply(Reply::Node(_))]), "{first:?}");
+    assert_eq!(machine.apply(Command::SetNodeState(drain(2))), refused(Refusal::PlanOutdated));
+}

@@ -127,8 +127,8 @@ impl<'a> Line<'a> {
                 witness: self.value("witness") == "yes",
                 ..RegisterNode::default()
             }),
-            "drain" => Command::SetNodeState(SetNodeState { node, state: NodeState::Draining.into() }),
-            "resume" => Command::SetNodeState(SetNodeState { node, state: NodeState::Active.into() }),
+            "drain" => set_state(node, NodeState::Draining),
+            "resume" => set_state(node, NodeState::Active),
             "remove-node" => Command::RemoveNode(RemoveNode { node }),
             "place" => Command::PlaceReplicas(PlaceReplicas {
                 hub: u32::try_from(node).unwrap(),
@@ -475,4 +475,8 @@ fn a_thousand_nodes_and_no_more() {
         assert!(matches!(machine.apply(register(format!("n{number}"))), Reply::Node(_)));
     }
     assert_eq!(machine.apply(register("last".to_owned())), Reply::Refused(Refusal::NodesFull));
+}
+
+fn set_state(node: u64, state: NodeState) -> Command {
+    Command::SetNodeState(SetNodeState { node, state: state.into(), version: None })
 }

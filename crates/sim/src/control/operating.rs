@@ -159,7 +159,7 @@ fn fault_domain(node: usize, sites: u64) -> String {
 }
 
 fn set_state(NodeId(node): NodeId, state: NodeState) -> catalog::Command {
-    catalog::Command::SetNodeState(SetNodeState { node, state: state.into() })
+    catalog::Command::SetNodeState(SetNodeState { node, state: state.into(), version: None })
 }
 
 fn create(nodes: &[NodeView], partitions: u32) -> CreateHub {

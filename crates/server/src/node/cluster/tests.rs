@@ -371,7 +371,7 @@ async fn a_drained_node_gives_its_replicas_to_others_and_can_be_removed() {
     // What is deleted can be brought back, so it goes along.
     first.node.create_hub("old", (1, Mode::Conservative), "ann").await.expect("it is created");
     first.node.delete_hub("old", "ann").await.expect("it is deleted");
-    let drain = SetNodeState { node: 1, state: NodeState::Draining.into() };
+    let drain = SetNodeState { node: 1, state: NodeState::Draining.into(), version: None };
     let reply = first.node.change_layout(catalog::Command::SetNodeState(drain)).await.expect("a leader");
     assert!(matches!(reply, catalog::Reply::Node(_)), "{reply:?}");
     others[0].node.catalog_moved();

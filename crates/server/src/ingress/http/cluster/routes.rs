@@ -8,7 +8,8 @@ use axum::Json as JsonBody;
 use axum::extract::{FromRequestParts, State};
 use engine::catalog::placement::{Cluster, blocked_by, loads, weakened_by};
 use engine::catalog::{
-    Command, HubView, Lease, NodeState, NodeView, Ownership, PlacementView, RemoveNode, SetNodeState,
+    Command, HubView, Lease, NodeState, NodeView, Ownership, PlacementView, Refusal, RemoveNode, Reply,
+    SetNodeState,
 };
 use engine::id::{HubId, NodeId, PartitionId};
 use http::request::Parts;
@@ -28,6 +29,10 @@ use crate::observe::{codes, rfc3339};
 
 /// Reasons that an answer names.
 const REASONS_MAX: usize = 3;
+/// The edition from which on a drain names the version that it was judged at.
+const DRAIN_VERSION_SINCE: u32 = 3;
+/// How often a drain is judged where other changes come in between.
+const DRAIN_TRIES_MAX: usize = 5;
 
 /// `{node}` of a path: a number or a name.
 #[derive(Debug)]
@@ -123,15 +128,24 @@ pub(in super::super) async fn drain(
     Params(draining): Params<Draining>,
 ) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
-    let layout = app.backend.layout().await?;
-    let found = find(&layout, &node)?;
-    if !draining.force {
-        has_room(&layout, found)?;
+    for _ in 0..DRAIN_TRIES_MAX {
+        let layout = app.backend.layout().await?;
+        let found = find(&layout, &node)?;
+        if !draining.force {
+            has_room(&layout, found)?;
+        }
+        if draining.dry_run {
+            return Ok(JsonBody(shaped::node(found, &layout, &loads(&layout.placements))));
+        }
+        // Another node that is drained meanwhile may be the room that was counted on.
+        let is_judged = !draining.force && layout.charter.edition() >= DRAIN_VERSION_SINCE;
+        let version = is_judged.then_some(layout.charter.version);
+        let reply = set(&app, found.id, NodeState::Draining, version).await?;
+        if reply != Reply::Refused(Refusal::PlanOutdated) {
+            return Ok(JsonBody(shaped::node(&shaped::changed(reply)?, &layout, &loads(&layout.placements))));
+        }
     }
-    if draining.dry_run {
-        return Ok(JsonBody(shaped::node(found, &layout, &loads(&layout.placements))));
-    }
-    set(&app, &layout, found.id, NodeState::Draining).await
+    Err(Problem::new(&codes::NODE_CANNOT_DRAIN, "the cluster has changed each time that it was looked at"))
 }
 
 /// Every replica of the node has another node to go to.
@@ -170,18 +184,13 @@ pub(in super::super) async fn resume(
 ) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
     let layout = app.backend.layout().await?;
-    set(&app, &layout, find(&layout, &node)?.id, NodeState::Active).await
+    let reply = set(&app, find(&layout, &node)?.id, NodeState::Active, None).await?;
+    Ok(JsonBody(shaped::node(&shaped::changed(reply)?, &layout, &loads(&layout.placements))))
 }
 
-async fn set(
-    app: &App,
-    layout: &Layout,
-    node: NodeId,
-    state: NodeState,
-) -> Result<JsonBody<ClusterNode>, Problem> {
-    let command = Command::SetNodeState(SetNodeState { node: node.0, state: state.into() });
-    let changed = shaped::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
-    Ok(JsonBody(shaped::node(&changed, layout, &loads(&layout.placements))))
+async fn set(app: &App, node: NodeId, state: NodeState, version: Option<u64>) -> Result<Reply, Problem> {
+    let command = Command::SetNodeState(SetNodeState { node: node.0, state: state.into(), version });
+    app.backend.change_layout(audited(app.caller()?.name(), command)).await
 }
 
 /// Whether a node is removed although writes are queued on it.

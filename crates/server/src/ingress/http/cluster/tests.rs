@@ -72,10 +72,16 @@ pub(in super::super) fn layout() -> Layout {
     }
 }
 
+/// A version of the charter that the catalog has always left behind.
+const OUTDATED: u64 = 7;
+
 /// What the catalog would say.
 pub(in super::super) fn changed(layout: &Layout, command: &Command) -> Reply {
     let Command::Audited(audited) = command else { panic!("{command:?} comes without a name") };
     let (id, state) = match audited.command.as_ref().expect("it is a command") {
+        Command::SetNodeState(set) if set.version == Some(OUTDATED) => {
+            return Reply::Refused(Refusal::PlanOutdated);
+        }
         Command::SetNodeState(set) => (set.node, set.state()),
         Command::RemoveNode(remove) => (remove.node, NodeState::Removed),
         other => panic!("{other:?} is no change of a node"),
@@ -282,5 +288,16 @@ async fn a_partition_whose_leader_does_not_say_who_votes_is_not_ok() {
         let subjects = told["subjects"].as_array().expect("subjects");
         let partition = subjects.iter().find(|it| it["subject"] == "hub/orders/0").expect("it is there");
         assert_eq!(partition["health"], health, "{partition}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_is_not_drained_by_a_look_that_another_change_has_overtaken() {
+    for (version, query, status) in [(1, "", 200), (OUTDATED, "", 409), (OUTDATED, "?force=true", 200)] {
+        let mut fake = Fake::default();
+        fake.layout.placements[1].replicas.truncate(2);
+        fake.layout.charter = Charter { agreed: engine::catalog::EDITION, version, ..Charter::default() };
+        let reached = Api::new(fake).plain("POST", &format!("/api/v1/nodes/n3/drain{query}")).await;
+        assert_eq!(reached.status.as_u16(), status, "{}", reached.text);
     }
 }

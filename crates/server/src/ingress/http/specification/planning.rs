@@ -238,7 +238,7 @@ fn plan_state(layout: &Layout, node: &NodeView, wanted: WantedNodeState) -> Opti
         WantedNodeState::Active => None,
         WantedNodeState::Draining => has_room(layout, node).err().map(|problem| problem.detail().to_owned()),
     };
-    let set = Command::SetNodeState(SetNodeState { node: node.id.0, state: state.into() });
+    let set = Command::SetNodeState(SetNodeState { node: node.id.0, state: state.into(), version: None });
     Some(step((verb, &node.name), String::new(), danger, set))
 }
 
