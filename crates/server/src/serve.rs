@@ -210,6 +210,7 @@ impl Doors {
                     access: Arc::clone(access),
                     certificates: Arc::clone(&certificates),
                     failures: Arc::clone(&failures),
+                    newcomers: Arc::default(),
                     clock: Arc::clone(&platform.clock),
                     patience: HANDSHAKE_MAX,
                 })

@@ -27,6 +27,7 @@ use tonic::{Code, Status};
 use super::*;
 use crate::config::{Loader, Profile};
 use crate::ingress::auth::access::token_hash;
+use crate::ingress::auth::newcomers::NEWCOMERS_MAX;
 use crate::ingress::auth::{ROLES, grants, role_name};
 use crate::ingress::grpc::Rpc;
 use crate::ingress::http::permits::{Need, PERMITS};
@@ -475,6 +476,7 @@ async fn who_says_nothing_keeps_nobody_waiting() {
         access: Arc::clone(&grpc.access),
         certificates: Arc::clone(&grpc.certificates),
         failures: Arc::default(),
+        newcomers: Arc::default(),
         clock: Arc::clone(&grpc.clock),
         patience: Duration::from_millis(300),
     });
@@ -503,6 +505,40 @@ async fn who_says_nothing_keeps_nobody_waiting() {
     let (_, visitor) = received.expect("it has said something");
     tokio::time::timeout(DEADLINE, visitor.stay(std::future::pending())).await.expect("it proved nothing");
     drop(silent);
+    guarded.server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_address_has_only_so_many_connections_that_have_proved_nothing() {
+    let guarded = Guarded::start().await;
+    guarded.let_in("ann", Role::Worker, &[OWN]).await;
+    let config = guarded.server.node.config().clone();
+    let doors = Doors::new(&config, guarded.server.node.platform(), guarded.server.api.access());
+    let [porter, _] = doors.expect("they fit").guarded.expect("there is a certificate");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("it is bound");
+    let comes = async || {
+        let speaks = async {
+            let mut stream = guarded.tls(address, b"h2", None).await?;
+            // Or it would wait until the end of the handshake is acknowledged.
+            stream.get_ref().0.set_nodelay(true)?;
+            tokio::io::AsyncWriteExt::write_all(&mut stream, b"PRI").await?;
+            std::io::Result::Ok(stream)
+        };
+        let (_open, received) = tokio::join!(speaks, async {
+            Arc::clone(&porter).receive(listener.accept().await.expect("somebody is there").0).await
+        });
+        received.map(|(_, visitor)| visitor)
+    };
+    let mut visitors = Vec::new();
+    for _ in 0..NEWCOMERS_MAX {
+        visitors.push(comes().await.expect("there is room"));
+    }
+    assert!(comes().await.is_none(), "it is one too many");
+    let mut proof = ::http::HeaderMap::new();
+    proof.insert(header::AUTHORIZATION, HeaderValue::from_static("Bearer ann"));
+    visitors[0].identify(&proof).await.expect("she is known");
+    assert!(comes().await.is_some(), "who has proved something counts no more");
     guarded.server.stop().await.expect("an orderly stop");
 }
 

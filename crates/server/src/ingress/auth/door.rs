@@ -4,8 +4,8 @@
 //! there counts. Not here: what the caller may do (`authorize`).
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use engine::catalog::CredentialView;
@@ -20,6 +20,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::access::{Access, Unproved};
 use super::failures::Failures;
+use super::newcomers::{Newcomer, Newcomers};
 use super::tls::{Certificates, Protocol};
 use crate::partition::clock::timestamp;
 
@@ -49,6 +50,8 @@ pub struct Porter {
     pub certificates: Arc<Certificates>,
     /// Who was turned away.
     pub failures: Arc<Failures>,
+    /// Who has not proved anything yet.
+    pub newcomers: Arc<Newcomers>,
     /// When it is, until the node is up.
     pub clock: Arc<dyn Clock>,
     /// How long he waits for somebody to say something: [`HANDSHAKE_MAX`].
@@ -56,12 +59,13 @@ pub struct Porter {
 }
 
 impl Porter {
-    /// Encrypts a connection; `None`: it did not come about, in time or at all.
+    /// Encrypts a connection; `None`: it did not come about, in time or at all, or its address has too many.
     pub(crate) async fn receive(
         self: Arc<Self>,
         stream: TcpStream,
     ) -> Option<(TlsStream<TcpStream>, Arc<Visitor>)> {
         let address = stream.peer_addr().ok()?.ip();
+        let newcomer = Mutex::new(Some(self.newcomers.admit(address)?));
         let encrypting = async {
             let acceptor = TlsAcceptor::from(self.certificates.offered(self.protocol));
             let mut stream = acceptor.accept(stream).await?;
@@ -72,10 +76,8 @@ impl Porter {
         let stream = tokio::time::timeout(self.patience, encrypting).await.ok()?.ok()?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let certificate = certificate.map(|certificate| certificate.clone().into_owned());
-        Some((
-            stream,
-            Arc::new(Visitor { porter: self, address, certificate, has_proved: AtomicBool::new(false) }),
-        ))
+        let has_proved = AtomicBool::new(false);
+        Some((stream, Arc::new(Visitor { porter: self, address, certificate, has_proved, newcomer })))
     }
 
     fn now(&self) -> Timestamp {
@@ -90,16 +92,17 @@ pub struct Visitor {
     pub(super) address: IpAddr,
     pub(super) certificate: Option<CertificateDer<'static>>,
     has_proved: AtomicBool,
+    /// Until he has.
+    newcomer: Mutex<Option<Newcomer>>,
 }
 
 impl Visitor {
     /// Who makes a call with these headers. A "no" takes its time.
-    pub(in crate::ingress) async fn identify(
-        &self,
-        headers: &HeaderMap,
-    ) -> Result<Arc<CredentialView>, Unproved> {
+    pub(crate) async fn identify(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, Unproved> {
         let found = self.look(headers);
-        self.has_proved.fetch_or(found.is_ok(), Ordering::Relaxed);
+        if found.is_ok() && !self.has_proved.swap(true, Ordering::Relaxed) {
+            *self.newcomer.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        }
         if matches!(found, Err(Unproved::Missing | Unproved::Unknown | Unproved::Expired)) {
             let wait = self.porter.failures.note(self.address, self.porter.clock.monotonic());
             tokio::time::sleep(wait).await;

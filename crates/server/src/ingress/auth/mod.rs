@@ -1,12 +1,14 @@
 //! Who calls, and who may do what: one function that every operation of every protocol asks.
 //!
 //! [`access`] knows the credentials of the cluster, [`door`] looks at each connection's proof, [`tls`] has the
-//! certificates for it, [`failures`] slows guessing down. What a role may do is the table below; the page
+//! certificates for it, [`failures`] slows guessing down, [`newcomers`] counts who has proved nothing yet.
+//! What a role may do is the table below; the page
 //! `docs/operating/access.md` shows it by call and route. Not here: keeping credentials (`engine::catalog`).
 
 pub mod access;
 pub mod door;
 pub mod failures;
+pub mod newcomers;
 pub mod tls;
 
 use std::fmt;

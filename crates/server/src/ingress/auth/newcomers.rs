@@ -1,0 +1,65 @@
+//! Connections on which nothing has been proved yet, by address: one address has only so many.
+//!
+//! Each takes the place of another, so without this anybody could keep all others out. Who has proved who he
+//! is counts no more. Not here: how long they may stay (`door`).
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::failures::network;
+
+/// Of one address: a quarter of what an HTTP listener has, and enough for many behind one balancer.
+pub const NEWCOMERS_MAX: usize = 256;
+
+/// See the file's header. Invariant: no count is 0.
+#[derive(Debug, Default)]
+pub struct Newcomers(Mutex<BTreeMap<IpAddr, usize>>);
+
+/// One that counts until it is dropped.
+#[derive(Debug)]
+pub(super) struct Newcomer {
+    among: Arc<Newcomers>,
+    network: IpAddr,
+}
+
+impl Newcomers {
+    /// One more; `None`: its address has enough.
+    pub(super) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Newcomer> {
+        let (mut counts, network) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), network(address));
+        let count = counts.entry(network).or_default();
+        if *count >= NEWCOMERS_MAX {
+            return None;
+        }
+        *count += 1;
+        Some(Newcomer { among: Arc::clone(self), network })
+    }
+}
+
+impl Drop for Newcomer {
+    fn drop(&mut self) {
+        let mut counts = self.among.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(count) = counts.remove(&self.network).filter(|count| *count > 1) {
+            counts.insert(self.network, count - 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    #[test]
+    fn an_address_that_has_enough_keeps_no_other_out_and_is_forgotten_with_its_last() {
+        let newcomers = Arc::new(Newcomers::default());
+        // As a listener for both kinds of addresses sees them.
+        let of = |host| IpAddr::V6(Ipv4Addr::new(10, 0, 0, host).to_ipv6_mapped());
+        let held: Vec<Newcomer> = (0..=NEWCOMERS_MAX).filter_map(|_| newcomers.admit(of(1))).collect();
+        assert_eq!(held.len(), NEWCOMERS_MAX);
+        assert!(newcomers.admit(of(2)).is_some());
+        drop(held);
+        assert!(newcomers.0.lock().unwrap().is_empty());
+    }
+}
