@@ -69,7 +69,7 @@ impl Call {
 
     /// Its message. That may take as long as the caller likes, so he has to be known afterwards too.
     pub(super) async fn read<In: Message + Default>(&self, body: Incoming) -> Result<In, Status> {
-        let message = unary::read(body, &self.shared.options).await?;
+        let message = unary::read(body, &self.shared.options, self.rpc).await?;
         self.is_still_known().map(|()| message)
     }
 

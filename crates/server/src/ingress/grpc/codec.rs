@@ -3,13 +3,12 @@
 //! Work items and history come out of storage in the form in which they are sent; the encoder of
 //! [`Spliced`] only copies them behind the frame's header.
 
-use std::marker::PhantomData;
-
-use bytes::{BufMut, Bytes};
+use bytes::{Buf as _, BufMut, Bytes};
 use outlast_proto::codec::Reader;
-use prost::Message;
 use tonic::Status;
-use tonic::codec::{BufferSettings, Codec, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+
+use super::workers::{FromWorker, crowding};
 
 /// Most messages are shorter than this; tonic's own default of 8 KiB is allocated for each call.
 const BUFFER_BYTES: usize = 512;
@@ -20,28 +19,41 @@ fn settings() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
 }
 
-/// Protobuf in, encoded messages out.
+/// What a worker says in, encoded messages out.
 #[derive(Debug)]
-pub(super) struct Spliced<U>(PhantomData<U>);
+pub(super) struct Spliced;
 
-impl<U> Default for Spliced<U> {
-    fn default() -> Self {
-        Self(PhantomData)
-    }
-}
-
-impl<U: Message + Default + 'static> Codec for Spliced<U> {
+impl Codec for Spliced {
     type Encode = Bytes;
-    type Decode = U;
+    type Decode = FromWorker;
     type Encoder = Copy;
-    type Decoder = Reader<U>;
+    type Decoder = Counting;
 
     fn encoder(&mut self) -> Self::Encoder {
         Copy
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        Reader::new(settings())
+        Counting(Reader::new(settings()))
+    }
+}
+
+/// Reads a worker's message, unless it has too many within it.
+#[derive(Debug)]
+pub(super) struct Counting(Reader<FromWorker>);
+
+impl Decoder for Counting {
+    type Item = FromWorker;
+    type Error = Status;
+
+    fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<FromWorker>, Status> {
+        // It lies in one piece.
+        crowding::check(message.chunk(), crowding::FROM_WORKER)?;
+        self.0.decode(message)
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        settings()
     }
 }
 

@@ -212,8 +212,8 @@ impl Caller {
         let Self { asker, request } = self;
         let (counting, rpc) = (Arc::clone(&asker.shared), asker.rpc);
         Box::pin(async move {
-            let mut grpc = Grpc::new(Spliced::<FromWorker>::default())
-                .max_decoding_message_size(asker.shared.options.message_bytes_max);
+            let mut grpc =
+                Grpc::new(Spliced).max_decoding_message_size(asker.shared.options.message_bytes_max);
             let answer = move |request: Request<Streaming<FromWorker>>| {
                 let ((metadata, _, incoming), asker) = (request.into_parts(), asker.clone());
                 async move {

@@ -15,15 +15,21 @@ use hyper::body::{Body, Frame, Incoming};
 use prost::Message;
 use tonic::{Code, Status};
 
+use super::rpc::Rpc;
 use super::server::Options;
 use super::status;
+use super::workers::crowding;
 use crate::observe::codes;
 
 /// Bytes before a message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;
 
 /// The one message of a request.
-pub(super) async fn read<In: Message + Default>(mut body: Incoming, options: &Options) -> Result<In, Status> {
+pub(super) async fn read<In: Message + Default>(
+    mut body: Incoming,
+    options: &Options,
+    rpc: Rpc,
+) -> Result<In, Status> {
     let mut gathered = Gathered::default();
     while let Some(frame) = in_time(body.frame(), options).await? {
         let frame = frame.map_err(|error| Status::unavailable(format!("the request broke off: {error}")))?;
@@ -32,8 +38,9 @@ pub(super) async fn read<In: Message + Default>(mut body: Incoming, options: &Op
             gathered.check(options.message_bytes_max)?;
         }
     }
-    In::decode(gathered.message()?.as_ref())
-        .map_err(|error| Status::internal(format!("decode the request: {error}")))
+    let message = gathered.message()?;
+    crowding::check_call(&message, rpc)?;
+    In::decode(message.as_ref()).map_err(|error| Status::internal(format!("decode the request: {error}")))
 }
 
 /// What is awaited of a caller, unless he stands still for too long.

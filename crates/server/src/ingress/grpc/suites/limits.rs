@@ -336,3 +336,16 @@ async fn a_wait_ends_with_its_hub() {
     assert_eq!(ended.expect_err("there is no such hub").code(), Code::NotFound);
     bench.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_that_is_crowded_with_empty_messages_is_not_decoded() {
+    let bench = Bench::new().await;
+    let list = prost_types::ListValue { values: vec![prost_types::Value::default(); 600_000] };
+    let value = prost_types::Value { kind: Some(prost_types::value::Kind::ListValue(list)) };
+    let properties = [("a".to_owned(), value)].into();
+    let failure_details = Some(proto::TaskFailureDetails { properties, ..Default::default() });
+    let answer = proto::ActivityResponse { failure_details, ..Default::default() };
+    let mut client = bench.client.clone();
+    assert_eq!(Bench::refusal(client.complete_activity_task(answer)).await.code(), Code::OutOfRange);
+    bench.stop().await;
+}

@@ -141,6 +141,10 @@ impl Work {
             self.items.take_no_more();
         }
         let answers = turns.len() + activities.len() + batches.len();
+        if answers > ANSWERING_MAX {
+            let told = format!("{answers} answers in one message, more than {ANSWERING_MAX}");
+            return Err(status::invalid(&codes::METADATA_INVALID, told));
+        }
         if answers > 0 && number <= self.unsettled.last {
             let told = format!("message {number} comes after {}: numbers rise", self.unsettled.last);
             return Err(status::invalid(&codes::METADATA_INVALID, told));

@@ -2,7 +2,7 @@
 //!
 //! - `stream`: the stream, its pings and its end · `strangers`: who is not let in
 //! - `batched`: the same with answers in lists
-//! - `answers`: completions and items given back · `wire`: how they are read
+//! - `answers`: completions and items given back · `wire`: how they are read · `crowding`: which are not
 //! - `tokenless`: what the SDKs need that know of no tokens, Java's and Go's
 //! - `lacking`: answers of workers that have not registered what they were handed
 //! - `batch`: completions of entity batches
@@ -14,6 +14,7 @@
 pub(super) mod answers;
 pub(super) mod batch;
 pub(super) mod batched;
+pub(super) mod crowding;
 pub(super) mod dotnet;
 mod lacking;
 pub(super) mod parts;

@@ -11,6 +11,7 @@ use engine::id::{Epoch, HubId};
 use engine::limits::TURN_BYTES_MAX;
 use prost::Message as _;
 
+use super::crowding;
 use super::wire::TurnAnswer;
 use crate::dispatch::{HandOutId, Work};
 
@@ -95,6 +96,9 @@ impl Parts {
         pending.add(part, bytes);
         if !is_partial {
             let bytes = pending.bytes;
+            if crowding::check(&pending.actions, crowding::TURN).is_err() {
+                return Joined::TooLarge(bytes);
+            }
             return Joined::Whole(pending.whole(), bytes);
         }
         if pending.bytes > TURN_BYTES_MAX {
