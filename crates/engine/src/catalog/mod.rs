@@ -49,7 +49,7 @@ pub use lease::{
 };
 pub use nodes::{are_labels, is_address, is_domain_path, is_node_name, node, nodes};
 pub use plan::ApplyPlan;
-pub use replicas::{placement, placements};
+pub use replicas::{placement, placements, placements_by_name};
 
 /// How long a deleted hub can be brought back, in seconds: 7 days.
 pub const TOMBSTONE_SECONDS: u64 = 7 * 24 * 60 * 60;

@@ -234,6 +234,18 @@ pub fn placement(rows: &WorkingSet, hub: HubId, partition: PartitionId) -> Resul
 pub fn placements(rows: &WorkingSet, hub: HubId) -> Result<Vec<PlacementView>, Needs> {
     let tx = Transaction::new(rows);
     let partitions = if hub == CATALOG { 1 } else { find_hub(&tx, hub)?.map_or(0, |row| row.partitions) };
+    placements_of(&tx, hub, partitions)
+}
+
+/// [`placements`] for who knows the hub's name: no other hub is looked at.
+pub fn placements_by_name(rows: &WorkingSet, hub: HubId, name: &str) -> Result<Vec<PlacementView>, Needs> {
+    let tx = Transaction::new(rows);
+    // Another hub may have the name by now.
+    let row = tx.get::<HubRow>(&hub_key(name))?.filter(|row| row.number == hub.0);
+    placements_of(&tx, hub, row.map_or(0, |row| row.partitions))
+}
+
+fn placements_of(tx: &Transaction<'_>, hub: HubId, partitions: u32) -> Loaded<Vec<PlacementView>> {
     let mut found: Vec<PlacementView> =
         (0..partitions).map(|partition| PlacementRow::implied().view(hub, PartitionId(partition))).collect();
     for (key, bytes) in tx.range(&Range::all(rows::placements(hub), usize::MAX))? {

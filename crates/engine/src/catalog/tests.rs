@@ -147,3 +147,20 @@ fn of_two_drains_that_were_judged_at_one_version_the_second_is_refused() {
     assert!(matches!(first.as_slice(), [Effect::Reply(Reply::Node(_))]), "{first:?}");
     assert_eq!(machine.apply(Command::SetNodeState(drain(2))), refused(Refusal::PlanOutdated));
 }
+
+#[test]
+fn the_placements_of_a_named_hub_are_found_without_going_through_all_hubs() {
+    let mut machine = Machine::new();
+    machine.create("orders");
+    machine.create("billing");
+    let mut partitions = |hub: HubId, name: &str| loop {
+        let needs = match placements_by_name(&machine.rows, hub, name) {
+            Ok(found) => break found.len(),
+            Err(needs) => needs,
+        };
+        assert!(needs.keys.is_empty() && needs.ranges.iter().all(|range| range.from.room() != rows::HUB));
+        needs.ranges.iter().for_each(|range| machine.rows.load_range(range, Vec::new()).unwrap());
+    };
+    assert_eq!(partitions(HubId(1), "orders"), 8);
+    assert_eq!(partitions(HubId(3), "orders"), 0, "the name is another hub's");
+}

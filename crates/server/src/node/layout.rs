@@ -171,7 +171,7 @@ impl Node {
         let ((charter, nodes), hubs, mut placements) =
             tokio::try_join!(biased; self.chartered(), self.hubs(), self.placements(CATALOG))?;
         for some in hubs.chunks(HUBS_AT_ONCE) {
-            let asked = some.iter().map(|hub| self.placements(hub.id));
+            let asked = some.iter().map(|hub| self.ask_placements(hub.id, Some(hub.name.clone())));
             placements.extend(futures_util::future::try_join_all(asked).await?.into_iter().flatten());
         }
         let leaders = self.leaders(&placements);
@@ -259,10 +259,18 @@ impl Node {
 
     /// Where the replicas of a hub's partitions are to be; hub 0 is the catalog.
     pub async fn placements(&self, hub: HubId) -> Result<Vec<PlacementView>, Unavailable> {
-        let Answer::Placements(placements) = self.ask_catalog(Question::Placements { hub }).await? else {
-            return Err(mismatch());
-        };
-        Ok(placements)
+        self.ask_placements(hub, None).await
+    }
+
+    async fn ask_placements(
+        &self,
+        hub: HubId,
+        name: Option<String>,
+    ) -> Result<Vec<PlacementView>, Unavailable> {
+        match self.ask_catalog(Question::Placements { hub, name }).await? {
+            Answer::Placements(placements) => Ok(placements),
+            _ => Err(mismatch()),
+        }
     }
 
     /// Changes what the catalog says: all of its commands pass here.

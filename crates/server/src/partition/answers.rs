@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::catalog;
-use engine::id::Lineage;
+use engine::id::{HubId, Lineage};
 use engine::partition::{feed, schedules, singletons, view};
 use engine::rows::{Key, Needs, Range, WorkingSet};
 use engine::time::Timestamp;
@@ -119,13 +119,18 @@ impl Partition {
             Question::Deeds { after, limit } => {
                 Answer::Deeds(self.see(|rows| catalog::deeds(rows, *after, *limit))?)
             }
-            Question::Placements { hub } => {
-                Answer::Placements(self.see(|rows| catalog::placements(rows, *hub))?)
-            }
+            Question::Placements { hub, name } => Answer::Placements(self.placements(*hub, name.as_deref())?),
             Question::Leases => Answer::Leases(self.see(catalog::leases)?),
             Question::LeaseChanges { hub } => {
                 Answer::LeaseChanges(self.see(|rows| catalog::changes_of_lease(rows, *hub))?)
             }
+        })
+    }
+
+    fn placements(&mut self, hub: HubId, name: Option<&str>) -> Result<Vec<catalog::PlacementView>, Halt> {
+        self.see(|rows| match name {
+            Some(name) => catalog::placements_by_name(rows, hub, name),
+            None => catalog::placements(rows, hub),
         })
     }
 

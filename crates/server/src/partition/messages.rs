@@ -225,6 +225,8 @@ pub enum Question {
     Placements {
         /// Whose; 0: the catalog's own.
         hub: HubId,
+        /// Its name, where that is known: then it need not be looked for among all.
+        name: Option<String>,
     },
     /// Which site owns each of the catalog's hubs.
     Leases,

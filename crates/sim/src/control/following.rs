@@ -29,7 +29,7 @@ impl World {
     pub(crate) fn follow(&mut self, life: Life) -> Result<(), Violation> {
         let at = self.soon(FOLLOW_EVERY / 2, FOLLOW_EVERY);
         self.queue.push(at, Happening::Follow(life));
-        let hubs = [group(CATALOG).0, HUB].map(|hub| Question::Placements { hub });
+        let hubs = [group(CATALOG).0, HUB].map(|hub| Question::Placements { hub, name: None });
         let questions = [Question::Nodes, Question::Hubs].into_iter().chain(hubs);
         let Some(control) = self.control(life) else { return Ok(()) };
         control.calls.retain(|_, call| !matches!(call, Call::Layout | Call::Leaves(_) | Call::Settles(_)));

@@ -25,6 +25,9 @@ struct WireQuestion {
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 40, 50"
     )]
     kind: Option<Kind>,
+    /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
+    #[prost(string, optional, tag = "60")]
+    hub_name: Option<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -151,7 +154,8 @@ struct Entities {
 
 /// A read.
 pub fn question(question: &Question) -> Bytes {
-    WireQuestion { kind: Some(wire(question)) }.encode_to_vec().into()
+    let hub_name = if let Question::Placements { name, .. } = question { name.clone() } else { None };
+    WireQuestion { kind: Some(wire(question)), hub_name }.encode_to_vec().into()
 }
 
 fn wire(question: &Question) -> Kind {
@@ -207,7 +211,7 @@ fn wire(question: &Question) -> Kind {
         Question::Meta => Kind::Meta(()),
         Question::Hubs => Kind::Hubs(()),
         Question::Nodes => Kind::Nodes(()),
-        Question::Placements { hub } => Kind::Placements(hub.0),
+        Question::Placements { hub, name: _ } => Kind::Placements(hub.0),
         Question::Leases => Kind::Leases(()),
         Question::LeaseChanges { hub } => Kind::LeaseChanges(hub.0),
         Question::Members => Kind::Members(()),
@@ -251,7 +255,7 @@ pub fn read_question(bytes: Bytes) -> Read<Question> {
         Kind::Meta(()) => Question::Meta,
         Kind::Hubs(()) => Question::Hubs,
         Kind::Nodes(()) => Question::Nodes,
-        Kind::Placements(hub) => Question::Placements { hub: HubId(hub) },
+        Kind::Placements(hub) => Question::Placements { hub: HubId(hub), name: wire.hub_name },
         Kind::Leases(()) => Question::Leases,
         Kind::LeaseChanges(hub) => Question::LeaseChanges { hub: HubId(hub) },
         Kind::Members(()) => Question::Members,
