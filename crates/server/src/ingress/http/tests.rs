@@ -40,6 +40,7 @@ pub(super) struct Fake {
     leased: leases::tests::Leased,
     pub(super) layout: Layout,
     asked: Mutex<Vec<Command>>,
+    noted: Mutex<Vec<catalog::Command>>,
     queued: Arc<Queued>,
 }
 
@@ -51,7 +52,18 @@ impl Default for Fake {
         let clock = Arc::new(platform::fault::SimClock::new(Duration::ZERO));
         let queued = Queued::open(Arc::new(platform::fault::SimDisk::new(1)), "".as_ref(), clock);
         let (lacks, reply, queued) = ("", Some(Reply::Done), Arc::new(queued));
-        Self { lacks, reply, instances, history, entities, leased, layout, asked, queued }
+        Self {
+            lacks,
+            reply,
+            instances,
+            history,
+            entities,
+            leased,
+            layout,
+            asked,
+            noted: Mutex::default(),
+            queued,
+        }
     }
 }
 
@@ -220,6 +232,11 @@ impl Api {
 
     pub(super) async fn plain(&self, method: &str, path: &str) -> Reached {
         self.send(request(method, path).body(Body::empty()).expect("a request")).await
+    }
+
+    /// What was written down in the audit log, as text.
+    pub(super) fn noted(&self) -> String {
+        format!("{:?}", self.node.noted.lock().expect("no test panics with the lock"))
     }
 
     pub(super) fn asked(&self) -> Vec<Command> {

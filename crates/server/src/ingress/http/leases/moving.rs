@@ -70,7 +70,8 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
         let detail = format!("{hub} does not go to {}: {}", named(party), moved.against.join("; "));
         return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
     }
-    if !moved.go {
+    // Partitions have not been asked then, so more may speak against it than is known.
+    if new.mode == MoveMode::Forced {
         app.note("force-lease", hub, format!("{} to {}", named(sight.lease.party()), named(party))).await?;
     }
     let command = MoveLease {

@@ -182,6 +182,7 @@ async fn a_hub_does_not_go_where_nobody_takes_its_work_unless_somebody_insists()
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")), "what a dry run refuses is refused");
     let (status, moved) = ask(&api, "POST", path, json!({ "to": "west", "mode": "forced" })).await;
     assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("west")));
+    assert!(api.noted().contains("force-lease"), "{}", api.noted());
 }
 
 #[tokio::test]

@@ -74,7 +74,8 @@ impl Backend for Fake {
         answer(Vec::new())
     }
 
-    fn change_access(&self, _command: catalog::Command) -> Answer<'_, catalog::Reply> {
+    fn change_access(&self, command: catalog::Command) -> Answer<'_, catalog::Reply> {
+        self.noted.lock().expect("no test panics with the lock").push(command);
         answer(catalog::Reply::Noted)
     }
 
