@@ -223,7 +223,7 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
 }
 
 /// What an `Idempotency-Key` says: this request and its repeats are one. The same key with another
-/// method or path is another request.
+/// method, path or query is another request.
 #[derive(Debug)]
 pub(super) struct Repeat {
     /// The key as it was sent.
@@ -237,7 +237,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Repeat {
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
         let key = idempotency_key(&parts.headers)?;
-        let about = || format!("{} {}", parts.method, parts.uri.path());
+        let about =
+            || format!("{} {}", parts.method, parts.uri.path_and_query().map_or("", |it| it.as_str()));
         let request = key.as_ref().map(|key| request_id(&about(), key));
         Ok(Self { key, request })
     }

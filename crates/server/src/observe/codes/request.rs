@@ -111,7 +111,7 @@ super::codes! { REQUEST_CODES
     Error INBOX_FULL "OL-2028" "the instance has too many waiting events" {
         "The instance has 100,000 events that it has not taken yet; more are refused so that it stays workable."
         "The event was not kept. Earlier ones are."
-        "Look why the instance does not take its events: suspended, stuck, or without a worker (`outlast instance show ID`). Then send the event again."
+        "Look why the instance does not take its events: suspended, stuck, or without a worker (`outlast instance show ID`). Then send the event again, with a new `Idempotency-Key` if it had one."
     }
     Error CURSOR_INVALID "OL-2029" "the cursor cannot be used" {
         "A list was to be continued with a cursor that this node did not give for this list."
@@ -166,7 +166,7 @@ super::codes! { REQUEST_CODES
     Error MAILBOX_FULL "OL-2044" "the entity has too many waiting operations" {
         "The entity has 100,000 operations in its mailbox; more are refused so that it stays workable."
         "The operation was not kept. Earlier ones are."
-        "Look why the entity does not take them: stuck, locked, or without a worker (`outlast entity show ID`). Then signal it again."
+        "Look why the entity does not take them: stuck, locked, or without a worker (`outlast entity show ID`). Then signal it again, with a new `Idempotency-Key` if it had one."
     }
     Error EVENTS_OFF "OL-2050" "the task hub keeps no lifecycle events" {
         "Lifecycle events were asked for, and the settings name no subscription to this task hub's events and do not ask to keep them."

@@ -24,6 +24,7 @@ use super::super::queued::{WhenUnreachable, WriteQueued};
 use super::super::{App, cursor};
 use super::actions::{Idempotency, refused};
 use crate::ingress::auth::{Action, Resource};
+use crate::ingress::request_id;
 use crate::observe::codes;
 
 /// Instances or events on a page where the caller does not say.
@@ -44,10 +45,12 @@ pub(in super::super) async fn start(
 ) -> Result<Response, Problem> {
     let id = match &new.id {
         Some(id) => parse_new_id(id)?,
-        None => parse_id(&minted_id(&app, &hub, repeat.key))?,
+        None => parse_id(&minted_id(&app, &hub, repeat.key.as_deref()))?,
     };
     app.allow(Action::Write, Resource::Instance(&hub, &id))?;
-    let command = start_command(&app, &id, new, repeat.request)?;
+    // Its path does not name the instance: the answer for another one must not be taken for this one's.
+    let request = repeat.key.map(|key| request_id(&format!("start {id}"), &key));
+    let command = start_command(&app, &id, new, request)?;
     let created = match app.backend.ask(hub.clone(), id.clone(), command).await? {
         Reply::Started { .. } | Reply::Done | Reply::Purged { .. } => true,
         Reply::Unchanged => false,
@@ -60,7 +63,7 @@ pub(in super::super) async fn start(
 }
 
 /// A repeat must reach the same partition, so its id may depend on nothing but the key.
-fn minted_id(app: &App, hub: &str, key: Option<String>) -> String {
+fn minted_id(app: &App, hub: &str, key: Option<&str>) -> String {
     match key {
         Some(key) => blake3::hash(format!("{hub}\n{key}").as_bytes()).to_hex().chars().take(32).collect(),
         None => app.backend.fresh_id(),

@@ -70,6 +70,23 @@ async fn the_same_key_on_another_path_is_another_request() {
 }
 
 #[tokio::test]
+async fn the_same_key_for_another_instance_is_another_start() {
+    let api = Api::replying(Reply::Done);
+    for id in ["a", "b"] {
+        let request = request("POST", "/api/v1/hubs/orders/instances")
+            .header("content-type", "application/json")
+            .header("idempotency-key", "4711");
+        let body = Body::from(json!({"name": "Order", "id": id}).to_string());
+        assert_eq!(api.send(request.body(body).expect("a request")).await.status, StatusCode::CREATED);
+    }
+    let asked = api.asked();
+    let [Command::StartOrchestration(a), Command::StartOrchestration(b)] = asked.as_slice() else {
+        panic!("{asked:?}")
+    };
+    assert!(a.request.is_some() && a.request != b.request, "{asked:?}");
+}
+
+#[tokio::test]
 async fn waiting_tells_finished_from_not_yet() {
     let api = Api::with(&[("done", Status::Failed), ("open", Status::Suspended)]);
     let status =
