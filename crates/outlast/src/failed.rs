@@ -117,6 +117,14 @@ impl Failed {
         self
     }
 
+    /// The same after something was `done`: no script may take it for a command that did nothing.
+    pub(crate) fn after_change(mut self, done: String) -> Self {
+        if self.exit == Exit::Unavailable {
+            self.exit = Exit::OutcomeUnknown;
+        }
+        self.not_happened(done)
+    }
+
     /// The same of the one with this id among so many, of which some were `done` before it.
     pub(crate) fn after(self, done: usize, all: usize, id: &str) -> Self {
         let (of_it, left) = (&self.not_happened, all - done - 1);

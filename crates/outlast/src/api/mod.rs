@@ -163,7 +163,10 @@ impl Api {
         let (status, bytes) =
             tokio::time::timeout(limit, exchange).await.unwrap_or_else(|_| Err(self.lost(changes)))?;
         let body = if bytes.is_empty() { Ok(Value::Null) } else { serde_json::from_slice(&bytes) };
+        // A proxy says so, also where the server has got the request.
+        let is_ours = body.as_ref().is_ok_and(|body: &Value| body["code"].is_string());
         match body {
+            _ if matches!(status.as_u16(), 502 | 504) && !is_ours => Err(self.lost(changes)),
             Ok(body) if status.is_success() => Ok(Answer { status, body }),
             Ok(body) => Err(self.problem(status, &body)),
             Err(_) => Err(self.stranger(&status.to_string())),

@@ -77,6 +77,11 @@ pub enum HubError {
     Open(String, Halt),
 }
 
+/// The same where it is met after the catalog was changed: "nothing was changed" would be wrong.
+fn after_change(error: HubError) -> HubError {
+    if matches!(error, HubError::Unavailable(_)) { Unavailable::Unknown.into() } else { error }
+}
+
 impl Node {
     /// A hub by name; created on first use where the settings allow it.
     pub async fn hub(&self, name: &str) -> Result<Arc<Hub>, HubError> {
@@ -219,7 +224,7 @@ impl Node {
         let followed = self.follow_hubs().await;
         // Opening takes its time, in which somebody may have deleted another one.
         self.hubs_in_doubt.notify_one();
-        followed.map(|()| reply)
+        followed.map(|()| reply).map_err(after_change)
     }
 
     /// The site that owns a new hub: this node's, or where that is a witness or its site is drained, one that has the
@@ -252,7 +257,7 @@ impl Node {
         let (node, name, command) = (Arc::clone(self), name.to_owned(), audited(by, command));
         to_its_end(async move {
             node.change_catalog(&name, command).await?;
-            node.hub(&name).await
+            node.hub(&name).await.map_err(after_change)
         })
         .await
     }

@@ -57,7 +57,8 @@ impl Start {
         let started = call.api.post(&path::instances(call.hub), Some(&self.body()?)).await?;
         if self.wait {
             let id = started["id"].as_str().unwrap_or_default();
-            return read::wait(call, id, self.timeout.unwrap_or(WAIT_DEFAULT)).await;
+            let waited = read::wait(call, id, self.timeout.unwrap_or(WAIT_DEFAULT)).await;
+            return waited.map_err(|failed| failed.after_change(format!("instance {id:?} was started")));
         }
         tell_queued(std::slice::from_ref(&started), call.is_quiet);
         output::print(&Single { item: &started, columns: COLUMNS, id: "id" }.text(&call.look))?;

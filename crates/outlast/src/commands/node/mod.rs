@@ -178,7 +178,10 @@ async fn remove_when_empty(api: &Api, node: &str, within: Duration) -> Result<Va
                     .next("give the same command again, or `outlast node resume NODE`"));
             }
             Err(why) if why.is(&codes::NODE_IN_USE) => tokio::time::sleep(LOOK_EVERY).await,
-            told => return told,
+            told => {
+                return told
+                    .map_err(|why| why.after_change("it is drained, and may not be removed".to_owned()));
+            }
         }
     }
 }

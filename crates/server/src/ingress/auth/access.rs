@@ -122,7 +122,8 @@ impl Access {
         let reply = node.change_layout(command).await?;
         if reply == catalog::Reply::Noted {
             node.catalog_moved();
-            self.ask(node).await?;
+            // It is changed all the same, and `follow` asks again.
+            let _not_yet_here = self.ask(node).await;
         }
         Ok(reply)
     }

@@ -333,7 +333,7 @@ impl Backend for NodeApi {
             let (divided, wanted) = self.made_as(&new);
             let created = self.node()?.create_hub_with(&new.name, divided, wanted, &by).await;
             created.map_err(|error| from_hub(&error))?;
-            self.shown(&new.name).await
+            self.shown(&new.name).await.map_err(Problem::after_change)
         })
     }
 
@@ -351,14 +351,14 @@ impl Backend for NodeApi {
     fn delete_hub(&self, name: String, by: String) -> Answer<'_, model::Hub> {
         Box::pin(async move {
             self.node()?.delete_hub(&name, &by).await.map_err(|error| from_hub(&error))?;
-            self.shown(&name).await
+            self.shown(&name).await.map_err(Problem::after_change)
         })
     }
 
     fn undelete_hub(&self, name: String, by: String) -> Answer<'_, model::Hub> {
         Box::pin(async move {
             self.node()?.undelete_hub(&name, &by).await.map_err(|error| from_hub(&error))?;
-            self.shown(&name).await
+            self.shown(&name).await.map_err(Problem::after_change)
         })
     }
 

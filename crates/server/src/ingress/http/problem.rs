@@ -33,6 +33,17 @@ impl Problem {
         Self { status: Some(status), ..self }
     }
 
+    /// The same problem where it is met after something was changed: "nothing was changed" would be wrong.
+    pub(super) fn after_change(self) -> Self {
+        if self.status() != StatusCode::SERVICE_UNAVAILABLE {
+            return self;
+        }
+        Self::new(
+            &codes::OUTCOME_UNKNOWN,
+            format!("it was done, in whole or in part, and then: {}", self.detail),
+        )
+    }
+
     /// The code.
     pub fn code(&self) -> &'static Code {
         self.code

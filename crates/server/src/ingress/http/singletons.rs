@@ -102,7 +102,7 @@ pub(super) async fn hold(
     };
     app.backend.ask(path.hub.clone(), path.id.clone(), Command::HoldSingleton(command)).await?;
     // What the log says after it, whoever was first.
-    match app.backend.singleton(path.hub, path.id).await? {
+    match app.backend.singleton(path.hub, path.id).await.map_err(Problem::after_change)? {
         Some(held) if held.holder == holder => Ok(JsonBody(shaped(name, held))),
         Some(held) => {
             let until = time(held.until.into());

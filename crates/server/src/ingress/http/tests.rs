@@ -30,7 +30,7 @@ use crate::queued::Queued;
 
 /// A made-up node: one hub `orders` and the instances it is given.
 pub(super) struct Fake {
-    /// What it needs and does not have: `data` or `seeds`.
+    /// What it needs and does not have: `data`, `seeds` or `patience`.
     lacks: &'static str,
     /// The reply to every command; `None`: what the instance it is about suggests.
     reply: Option<Reply>,
@@ -84,7 +84,7 @@ fn event(number: u64) -> HistoryEvent {
 }
 
 impl Fake {
-    /// A node that lacks something that it needs: `data` or `seeds`.
+    /// A node that lacks something that it needs: `data`, `seeds` or `patience`.
     pub(super) fn without(lacks: &'static str) -> Self {
         Self { lacks, ..Self::default() }
     }

@@ -107,13 +107,14 @@ async fn place(
     command: PlaceReplicas,
     dry_run: bool,
 ) -> Result<JsonBody<Partition>, Problem> {
-    if !dry_run {
-        let command = audited(app.caller()?.name(), Command::PlaceReplicas(command));
-        if let Reply::Refused(refusal) = app.backend.change_access(command).await? {
-            return Err(stays(refusal.to_string()));
-        }
+    if dry_run {
+        return partition(State(app), PartitionPath(hub, number)).await;
     }
-    partition(State(app), PartitionPath(hub, number)).await
+    let command = audited(app.caller()?.name(), Command::PlaceReplicas(command));
+    if let Reply::Refused(refusal) = app.backend.change_access(command).await? {
+        return Err(stays(refusal.to_string()));
+    }
+    partition(State(app), PartitionPath(hub, number)).await.map_err(Problem::after_change)
 }
 
 /// A partition whose replicas are those that it is to have: one change comes after the other.

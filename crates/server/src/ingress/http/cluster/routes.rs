@@ -318,13 +318,13 @@ pub(in super::super) async fn move_leader(
     app.note("move-leader", &hub, format!("partition {number} to {}", node.name)).await?;
     let has_moved = app.backend.move_leader(group, node.id).await?;
     let outcome = if has_moved { "leader-moved" } else { "leader-stayed" };
-    app.note(outcome, &hub, format!("partition {number}")).await?;
+    app.note(outcome, &hub, format!("partition {number}")).await.map_err(Problem::after_change)?;
     if !has_moved {
         let why =
             format!("{} does not take over: it lacks too much of the log, or does not answer", node.name);
         return Err(stays(why));
     }
-    partition(State(app), PartitionPath(hub, number)).await
+    partition(State(app), PartitionPath(hub, number)).await.map_err(Problem::after_change)
 }
 
 /// Why a node cannot lead a partition, as far as the catalog knows.

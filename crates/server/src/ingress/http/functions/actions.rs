@@ -128,7 +128,10 @@ fn again(found: Instance, start: StartOrchestration) -> Command {
 pub(super) async fn claim(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     app.allow(Action::Administer, Resource::Hub(&call.hub()))?;
     let taken = leases::take_over(&app, &call.hub(), "makeprimary").await;
-    taken.map(|()| StatusCode::OK).map_err(|problem| Refused(problem.answered_with(StatusCode::BAD_REQUEST)))
+    taken.map(|()| StatusCode::OK).map_err(|problem| match problem.code().id == codes::OUTCOME_UNKNOWN.id {
+        true => Refused(problem),
+        false => Refused(problem.answered_with(StatusCode::BAD_REQUEST)),
+    })
 }
 
 async fn accepted(app: &App, call: &Call, id: InstanceId, command: Command) -> Result<StatusCode, Refused> {

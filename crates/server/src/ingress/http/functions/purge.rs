@@ -75,8 +75,10 @@ pub(super) async fn many(State(app): State<App>, call: Call) -> Result<JsonBody<
     let instances_deleted = match filter(&call)? {
         Some(filter) => {
             app.note("purge", &hub, format!("begun: {filter:?}")).await?;
-            let count = purge_all(&app, hub.clone(), filter).await?;
-            app.note("purged", &hub, format!("{count} instances are gone")).await?;
+            let count = purge_all(&app, hub.clone(), filter).await.map_err(Problem::after_change)?;
+            app.note("purged", &hub, format!("{count} instances are gone"))
+                .await
+                .map_err(Problem::after_change)?;
             count
         }
         None => 0,

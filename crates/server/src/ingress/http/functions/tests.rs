@@ -225,3 +225,10 @@ async fn a_purge_by_filter_gives_its_filter_to_the_partition() {
     assert_eq!(only.statuses, [StatusName::Failed.wire()]);
     assert!(only.created_from.is_some() && only.created_to.is_none());
 }
+
+#[tokio::test]
+async fn who_cannot_wait_for_what_he_has_started_is_told_where_it_is() {
+    let api = Api::new(Fake::without("patience"));
+    let started = api.plain("POST", "/runtime/webhooks/durabletask/orchestrators/Pay/p1?timeout=30").await;
+    assert_eq!((started.status.as_u16(), &started.json()["id"]), (202, &"p1".into()), "{}", started.text);
+}

@@ -106,7 +106,7 @@ async fn carry_out(app: &App, command: MoveLease) -> Result<(Lease, Option<Lease
     let begun = change(app, Command::MoveLease(command)).await?;
     let ended = tokio::time::timeout(app.http.wait_max, until_ended(app, hub, &operation)).await;
     let Ok(ended) = ended else { return Ok((begun, None)) };
-    let (lease, receipt) = ended?;
+    let (lease, receipt) = ended.map_err(Problem::after_change)?;
     match LeaseCause::try_from(receipt.cause) {
         Ok(LeaseCause::GivenUp | LeaseCause::Expired) => {
             let why =
@@ -169,6 +169,6 @@ pub(in super::super) async fn take_over(app: &App, hub: &str, by: &str) -> Resul
         return Ok(());
     }
     let moved = move_lease(app, hub, NewLeaseMove { by: by.to_owned(), ..NewLeaseMove::default() }).await?;
-    let unended = || Problem::new(&codes::LEASE_WENT_BACK, "it is still on its way");
+    let unended = || Problem::new(&codes::OUTCOME_UNKNOWN, "it is still on its way");
     moved.receipt.map(|_| ()).ok_or_else(unended)
 }

@@ -145,6 +145,9 @@ impl Backend for Fake {
     }
 
     fn wait(&self, _hub: String, id: InstanceId, _timeout: Duration) -> Answer<'_, Option<Instance>> {
+        if self.lacks == "patience" {
+            return Box::pin(async { Err(Problem::new(&codes::STOPPING, "it stops")) });
+        }
         answer(self.instances.get(id.as_str()).cloned())
     }
 

@@ -92,7 +92,7 @@ pub(in super::super) async fn create(
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = put_command(&name, repeat, new, true)?;
     app.backend.put_schedule(hub.clone(), command).await?;
-    Ok((StatusCode::CREATED, shown(&app, hub, name).await?).into_response())
+    Ok((StatusCode::CREATED, shown(&app, hub, name).await.map_err(Problem::after_change)?).into_response())
 }
 
 /// Changes what a schedule starts and when; what it has done so far stays.
@@ -107,7 +107,7 @@ pub(in super::super) async fn update(
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = put_command(&name, repeat, new, false)?;
     app.backend.put_schedule(hub.clone(), command).await?;
-    shown(&app, hub, name).await
+    shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
 fn put_command(name: &str, repeat: Repeat, new: NewSchedule, create: bool) -> Result<PutSchedule, Problem> {
@@ -149,7 +149,7 @@ pub(in super::super) async fn pause(
     }
     let command = change_command(&name, repeat.request, Change::Pause(PauseSchedule { reason }))?;
     app.backend.change_schedule(hub.clone(), command).await?;
-    shown(&app, hub, name).await
+    shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
 /// Lets a paused schedule tick again, from now on.
@@ -163,7 +163,7 @@ pub(in super::super) async fn resume(
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = change_command(&name, repeat.request, Change::Resume(ResumeSchedule { next: None }))?;
     app.backend.change_schedule(hub.clone(), command).await?;
-    shown(&app, hub, name).await
+    shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
 /// Starts a run now, beside the ticks.
