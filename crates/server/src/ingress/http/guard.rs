@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use super::problem::Problem;
-use super::{App, CALLER, permits};
+use super::{App, CALLER, openapi, permits};
 use crate::observe::codes;
 
 const HEADERS: [(HeaderName, &str); 6] = [
@@ -51,6 +51,16 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     let time = app.backend.monotonic().saturating_sub(begun);
     app.metrics.requests.http_answered(method, &route, response.status().as_u16(), time);
     response
+}
+
+/// Refuses a query that would be passed over: `?dry_run=true` must not be carried out for real.
+pub(super) async fn query(request: Request, next: Next) -> Response {
+    let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str);
+    let has_query = request.uri().query().is_some_and(|query| !query.is_empty());
+    if has_query && openapi::takes_no_query(method_label(request.method()), route) {
+        return Problem::new(&codes::PARAMETER_INVALID, "this operation takes no query").into_response();
+    }
+    next.run(request).await
 }
 
 /// Methods are callers' text: others share one label, or labels would be unbounded.

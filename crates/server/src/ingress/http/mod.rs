@@ -51,7 +51,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::MethodRouter;
 use engine::catalog;
 
@@ -158,6 +158,7 @@ pub fn router(
         })
         .layer(DefaultBodyLimit::max(settings.body_bytes_max))
         .layer(from_fn_with_state(app.clone(), queued::wish))
+        .layer(from_fn(guard::query))
         .layer(from_fn_with_state(app.clone(), guard::guard))
         .with_state(app)
 }

@@ -3,9 +3,11 @@
 //! Operations are described at their handlers; what all of them share is added here. A test checks
 //! that description and router agree, path by path and method by method.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
+use utoipa::openapi::path::{Parameter, ParameterIn};
 use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
 use utoipa::openapi::{ContentBuilder, Object, Ref, RefOr, ResponseBuilder, Schema};
 use utoipa::{Modify, OpenApi};
@@ -169,6 +171,26 @@ static DOCUMENT: LazyLock<String> =
 /// The description as JSON.
 pub fn document() -> &'static str {
     &DOCUMENT
+}
+
+/// Method and path of what changes something and has no parameter in its query.
+static WITHOUT_QUERY: LazyLock<BTreeSet<(&str, String)>> = LazyLock::new(|| {
+    let is_of_query =
+        |it: &RefOr<Parameter>| matches!(it, RefOr::T(it) if it.parameter_in == ParameterIn::Query);
+    let mut found = BTreeSet::new();
+    for (path, item) in Api::openapi().paths.paths {
+        for (method, operation) in [("POST", item.post), ("PUT", item.put), ("DELETE", item.delete)] {
+            if operation.is_some_and(|it| !it.parameters.iter().flatten().any(is_of_query)) {
+                found.insert((method, path.clone()));
+            }
+        }
+    }
+    found
+});
+
+/// Whether this changes something, and would pass over whatever a query says.
+pub(super) fn takes_no_query(method: &'static str, route: &str) -> bool {
+    method != "GET" && WITHOUT_QUERY.contains(&(method, route.to_owned()))
 }
 
 /// The description as a page without scripts.

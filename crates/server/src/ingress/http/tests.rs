@@ -317,6 +317,8 @@ async fn bad_requests_are_told_apart() {
         (api.get("/api/v1/hubs/orders/instances/nobody").await, 404, "OL-2010"),
         (api.get("/api/v1/hubs/nobody").await, 404, "OL-2001"),
         (api.plain("PUT", "/api/v1/hubs").await, 405, "OL-2025"),
+        (api.plain("POST", "/api/v1/hubs/orders/lease/move?dry_run=true").await, 400, "OL-2023"),
+        (api.plain("POST", &format!("{start}/a/terminate?recursive=false")).await, 400, "OL-2023"),
         (api.plain("POST", "/api/v1/hubs/orders").await, 405, "OL-2025"),
         (api.plain("POST", "/api/v1/hubs/orders/rename").await, 404, "OL-2024"),
         (body("text/plain", "{}".to_owned()).await, 415, "OL-2022"),

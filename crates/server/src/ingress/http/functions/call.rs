@@ -88,7 +88,9 @@ impl Call {
             if !known.iter().any(|known| known.eq_ignore_ascii_case(name)) {
                 return Err(unreadable("a parameter", name, &format!("one of {}", known.join(", "))));
             }
-            if value.is_empty() && !["code", "connection"].contains(&name.as_str()) {
+            if value.split(',').all(|word| word.trim().is_empty())
+                && !["code", "connection"].contains(&name.as_str())
+            {
                 return Err(unreadable(name, value, "a value: leave it out if all are meant"));
             }
         }

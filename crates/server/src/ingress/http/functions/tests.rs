@@ -181,7 +181,9 @@ async fn the_description_and_the_routes_agree() {
 
 #[tokio::test]
 async fn a_purge_with_a_filter_that_is_empty_or_misspelt_removes_nothing() {
-    for filter in ["createdTimeTo=", "createdTimeUntil=2001-01-01", "runtimeStatus=", "taskHub="] {
+    for filter in
+        ["createdTimeTo=", "createdTimeUntil=2001-01-01", "runtimeStatus=", "runtimeStatus=,", "taskHub="]
+    {
         let api = Api::new(node());
         let path = format!("/runtime/webhooks/durabletask/instances?createdTimeFrom=2000-01-01&{filter}");
         assert_eq!(api.plain("DELETE", &path).await.status, 400, "{filter}");
