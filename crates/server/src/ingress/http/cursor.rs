@@ -3,6 +3,8 @@
 //! A cursor is hex: eight characters that stand for the list and its filter, then the place. A
 //! cursor of another list is refused instead of silently skipping things.
 
+use engine::id::InstanceId;
+
 use super::problem::Problem;
 use crate::observe::codes;
 
@@ -21,11 +23,22 @@ pub(super) fn read(list: &str, cursor: &str) -> Result<String, Problem> {
     place.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this list"))
 }
 
+/// A place in a list: the partition, and the instance after which to go on.
+pub(super) fn list_place(place: Option<&str>) -> Result<(u32, Option<InstanceId>), Problem> {
+    let Some(place) = place else { return Ok((0, None)) };
+    let parsed = place.split_once(' ').and_then(|(partition, after)| {
+        let after = if after.is_empty() { None } else { Some(InstanceId::parse(after).ok()?) };
+        Some((partition.parse().ok()?, after))
+    });
+    parsed.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this list"))
+}
+
 /// A place in a history: the engine's, and how many events come before it.
 pub(super) fn history_place(place: Option<&str>) -> Result<(u64, u64), Problem> {
     let Some(place) = place else { return Ok((0, 0)) };
-    let parsed =
-        place.split_once(' ').and_then(|(place, seen)| Some((place.parse().ok()?, seen.parse().ok()?)));
+    let parsed = place
+        .split_once(' ')
+        .and_then(|(place, seen)| Some((place.parse().ok()?, seen.parse::<u32>().ok()?.into())));
     parsed.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this history"))
 }
 

@@ -195,7 +195,7 @@ impl NodeApi {
             let mut shown = shown.iter().map(|partition| partition.0);
             shown.find(|partition| *partition >= from).unwrap_or(hub.partitions())
         };
-        let (first, mut after) = read_place(after.as_deref())?;
+        let (first, mut after) = cursor::list_place(after.as_deref())?;
         let mut partition = next(first);
         if partition != first {
             after = None;
@@ -209,7 +209,7 @@ impl NodeApi {
         let mut found = Vec::new();
         for _ in 0..LOOKS_MAX {
             if partition >= hub.partitions() {
-                return self.page(hub, found, filter.values, None).await;
+                return self.page(hub, found, &filter, None).await;
             }
             let room = limit.saturating_sub(found.len());
             if room == 0 || found.iter().map(InstanceView::listed_bytes).sum::<usize>() >= PAGE_BYTES {
@@ -217,31 +217,29 @@ impl NodeApi {
             }
             let look = hub.instances(PartitionId(partition), wanted.clone(), after.take(), room).await;
             let page = look.map_err(unavailable)?;
-            let is_stuck = |view: &InstanceView| matches!(view.waiting, Waiting::Stuck { .. });
-            let meant = |view: &InstanceView| filter.includes(shapes::status(view.status), is_stuck(view));
-            found.extend(page.instances.into_iter().filter(meant));
+            found.extend(page.instances.into_iter().filter(|view| is_meant(view, &filter)));
             after = page.next;
             if after.is_none() {
                 partition = next(partition + 1);
             }
         }
         let place = format!("{partition} {}", after.as_ref().map_or("", InstanceId::as_str));
-        self.page(hub, found, filter.values, Some(place)).await
+        self.page(hub, found, &filter, Some(place)).await
     }
 
     async fn page(
         &self,
         hub: &Hub,
         found: Vec<InstanceView>,
-        values: bool,
+        filter: &Filter,
         next: Option<String>,
     ) -> Result<Page, Problem> {
-        let mut instances = Vec::with_capacity(found.len());
-        let mut bytes = 0;
+        let (mut instances, mut bytes) = (Vec::with_capacity(found.len()), 0);
         for view in found {
             let id = view.instance.clone();
-            let whole = if values { hub.instance(&id, true).await.map_err(unavailable)? } else { None };
-            let view = whole.unwrap_or(view);
+            let view =
+                if filter.values { hub.instance(&id, true).await.map_err(unavailable)? } else { Some(view) };
+            let Some(view) = view.filter(|view| is_meant(view, filter)) else { continue };
             bytes += [&view.input, &view.output].into_iter().flatten().map(String::len).sum::<usize>();
             instances.push(shaped(hub, view));
             if bytes > PAGE_BYTES {
@@ -253,19 +251,13 @@ impl NodeApi {
     }
 }
 
+fn is_meant(view: &InstanceView, filter: &Filter) -> bool {
+    filter.includes(shapes::status(view.status), matches!(view.waiting, Waiting::Stuck { .. }))
+}
+
 fn shaped(hub: &Hub, view: InstanceView) -> model::Instance {
     let standings = hub.dispatch().standings(&view.instance);
     shapes::instance(view, hub.partitions(), &standings)
-}
-
-/// A place in a list: the partition, and the instance after which to go on.
-fn read_place(place: Option<&str>) -> Result<(u32, Option<InstanceId>), Problem> {
-    let Some(place) = place else { return Ok((0, None)) };
-    let parsed = place.split_once(' ').and_then(|(partition, after)| {
-        let after = if after.is_empty() { None } else { Some(InstanceId::parse(after).ok()?) };
-        Some((partition.parse().ok()?, after))
-    });
-    parsed.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this list"))
 }
 
 /// How many instances there are by status, and how many of them are stuck.

@@ -61,10 +61,15 @@ pub(super) async fn read(
     (status, results): (Status, bool),
 ) -> Result<Vec<HistoryItem>, Refused> {
     let mut events = Vec::new();
-    let mut after = None;
+    let (mut after, mut execution) = (None, None);
     loop {
         let page = app.backend.history(hub.clone(), id.clone(), after, PAGE).await?;
         let page = page.ok_or_else(|| not_found(&id))?;
+        if *execution.get_or_insert_with(|| page.execution.clone()) != page.execution {
+            return Err(
+                Problem::new(&codes::UNAVAILABLE, "the instance has begun anew while it was read").into()
+            );
+        }
         events.extend(page.events);
         if events.len() > EVENTS_MAX {
             let detail =

@@ -154,6 +154,8 @@ async fn decide(
     let missing = || Problem::new(&codes::QUEUED_NOT_FOUND, format!("no queued write {number} waits here"));
     let found = || queued.list().into_iter().find(|known| known.0 == number).ok_or_else(missing);
     let Write { hub_name: hub, verb, instance, .. } = found()?.1;
+    // Who is not shown it is not told whose it is.
+    app.allow(Action::Read, Resource::Hub(&hub)).map_err(|_| missing())?;
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let what = format!("write {number}: {verb} {instance}");
     let note = async |deed| {
