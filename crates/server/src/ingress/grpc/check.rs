@@ -73,6 +73,11 @@ pub(super) fn note(what: &str, text: Option<String>) -> Result<Option<String>, S
     bounded(what, text, limits::NOTE_BYTES_MAX)
 }
 
+/// The reason of a rewind is short: each child that is awaited is sent a copy, all in one step.
+pub(super) fn rewind_reason(text: Option<String>) -> Result<Option<String>, Status> {
+    bounded("the reason", text, limits::NAME_BYTES_MAX)
+}
+
 fn bounded(what: &str, text: Option<String>, max: usize) -> Result<Option<String>, Status> {
     match &text {
         Some(text) if text.len() > max => {
