@@ -2,7 +2,6 @@
 //!
 //! Not here: what they do, and how they end (`Node::stop`).
 
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
@@ -11,7 +10,7 @@ use storage::log::NodeLog;
 use super::cluster::copies::Copies;
 use super::{Node, log_writer, store_writer};
 use crate::partition::runner::Runner;
-use crate::partition::runner::tray::Tray;
+use crate::partition::runner::tray::{Tray, or_abort};
 
 impl Node {
     pub(super) fn start_threads(&mut self, log: NodeLog) -> std::io::Result<()> {
@@ -56,14 +55,9 @@ impl Node {
     }
 }
 
-/// Without one of them nothing goes on, though the node would still say that it is ready. So a panic ends the process:
-/// other nodes take over, and whoever starts it again finds everything in the log.
+/// Without one of them nothing goes on, though the node would still say that it is ready. So a panic ends the process.
 fn begin(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name(name.to_owned()).stack_size(2 << 20).spawn(move || {
-        if std::panic::catch_unwind(AssertUnwindSafe(work)).is_err() {
-            std::process::abort();
-        }
-    })
+    std::thread::Builder::new().name(name.to_owned()).stack_size(2 << 20).spawn(|| or_abort(work))
 }
 
 /// Does something on a thread that ends with it, or here if none is to be had. The allocator has pages for each thread,

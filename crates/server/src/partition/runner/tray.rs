@@ -116,6 +116,12 @@ impl Tray {
     }
 }
 
+/// A panic in `work` ends the process, on whichever thread: what it has changed half must serve nobody. Other nodes
+/// take over, and whoever starts it again finds everything in the log.
+pub(crate) fn or_abort<T>(work: impl FnOnce() -> T) -> T {
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|_| std::process::abort())
+}
+
 /// While it lasts, mail from this thread wakes nobody: what a task has to say is dealt with together.
 #[derive(Debug)]
 pub struct Gathering {
@@ -134,7 +140,7 @@ impl Gathering {
         let brought = BROUGHT.with_borrow_mut(|brought| brought.as_mut().map(std::mem::take));
         let mut has_acted = false;
         for tray in brought.into_iter().flatten() {
-            if self.steps_left > 0 && tray.step_in() {
+            if self.steps_left > 0 && or_abort(|| tray.step_in()) {
                 self.steps_left -= 1;
                 has_acted = true;
             } else {
@@ -180,6 +186,39 @@ mod tests {
         assert!(gathering.settle());
         assert!(one.try_recv().is_ok() && two.try_recv().is_ok());
         assert!(!gathering.settle(), "there was nothing more");
+    }
+
+    /// It panics once somebody says so.
+    #[derive(Debug, Default)]
+    struct Fragile(std::sync::atomic::AtomicBool);
+
+    impl Clock for Fragile {
+        fn wall(&self) -> Duration {
+            self.monotonic()
+        }
+
+        fn monotonic(&self) -> Duration {
+            assert!(!self.0.load(std::sync::atomic::Ordering::Relaxed), "a bug");
+            Duration::from_secs(1)
+        }
+    }
+
+    #[test]
+    fn a_runner_that_panics_on_the_thread_of_a_call_ends_the_process() {
+        const IS_CHILD: &str = "OUTLAST_TEST_PANICS";
+        if std::env::var_os(IS_CHILD).is_some() {
+            let clock = Arc::new(Fragile::default());
+            let tray = Tray::new(Runner::new(clock.clone(), AgreedTime::default()));
+            let mut gathering = Gathering::begin();
+            tray.post(release().0);
+            clock.0.store(true, std::sync::atomic::Ordering::Relaxed);
+            gathering.settle();
+            return;
+        }
+        let mut child = std::process::Command::new(std::env::current_exe().expect("this program"));
+        child.arg("a_runner_that_panics_on_the_thread_of_a_call_ends_the_process");
+        let ended = child.env(IS_CHILD, "").output().expect("it runs").status;
+        assert_eq!(std::os::unix::process::ExitStatusExt::signal(&ended), Some(6), "{ended}");
     }
 
     #[test]
