@@ -94,11 +94,20 @@ pub enum Effect {
         execution: String,
     },
     /// The feed has events or letters to deliver: [`Durability::Committed`].
-    FeedGrew,
+    FeedGrew(Growth),
     /// Schedules are due at other times than before: [`Durability::Committed`].
     ScheduleMoved,
     /// The next bounded step of a cascade, for the leader to propose: [`Durability::Proposed`].
     FollowUp(Command),
+}
+
+/// What a feed has more of.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Growth {
+    /// Lifecycle events.
+    Events,
+    /// Dead letters that are wanted again.
+    Letters,
 }
 
 impl Effect {
@@ -117,7 +126,7 @@ impl Effect {
             | Self::Send { .. }
             | Self::Acknowledge { .. }
             | Self::InstanceChanged { .. }
-            | Self::FeedGrew
+            | Self::FeedGrew(_)
             | Self::ScheduleMoved => Durability::Committed,
         }
     }

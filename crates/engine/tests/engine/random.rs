@@ -98,7 +98,7 @@ impl World {
                 | Effect::Acknowledge { .. }
                 | Effect::InstanceChanged { .. }
                 | Effect::WakeAt(_)
-                | Effect::FeedGrew
+                | Effect::FeedGrew(_)
                 | Effect::ScheduleMoved
                 | Effect::AwaitTermination { .. } => {}
             }
@@ -484,7 +484,7 @@ impl World {
             | Effect::WithdrawActivity { .. }
             | Effect::Reply(_)
             | Effect::Acknowledge { .. }
-            | Effect::FeedGrew
+            | Effect::FeedGrew(_)
             | Effect::ScheduleMoved
             | Effect::InstanceChanged { .. } => {}
         }

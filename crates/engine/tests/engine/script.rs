@@ -141,7 +141,7 @@ impl Script {
             | Effect::Send { .. }
             | Effect::Acknowledge { .. }
             | Effect::InstanceChanged { .. }
-            | Effect::FeedGrew
+            | Effect::FeedGrew(_)
             | Effect::ScheduleMoved
             | Effect::WakeAt(_)
             | Effect::AwaitTermination { .. } => {}

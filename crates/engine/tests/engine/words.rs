@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use engine::event::*;
 use engine::partition::command::{self as command, Command, Message, MessageBody, Moment};
-use engine::partition::effect::{Effect, Reply};
+use engine::partition::effect::{Effect, Growth, Reply};
 use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
 use prost::Message as _;
@@ -257,7 +257,8 @@ pub(crate) fn effect(effect: &Effect) -> String {
             format!("changed {instance} to {}", format!("{status:?}").to_lowercase())
         }
         Effect::ScheduleMoved => "schedules moved".to_owned(),
-        Effect::FeedGrew => "the feed grew".to_owned(),
+        Effect::FeedGrew(Growth::Events) => "the feed grew".to_owned(),
+        Effect::FeedGrew(Growth::Letters) => "letters are wanted".to_owned(),
         Effect::WakeAt(at) => format!("wake at {at}"),
         Effect::AwaitTermination { instance, .. } => format!("await termination of {instance}"),
         Effect::FollowUp(command) => format!("follow up: {}", self::command(command)),

@@ -9,6 +9,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use engine::partition::effect::Growth;
 use engine::partition::feed::command::{AcknowledgeFeed, Undelivered};
 use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent};
 
@@ -91,18 +92,25 @@ pub struct Courier {
     delivered: Vec<u64>,
     /// Not before then.
     pause_until: Duration,
-    look: Look,
-    /// The feed has grown since the last read was begun: what that finds may be old.
-    has_grown: bool,
+    for_events: Look,
+    /// All letters are gone through for it, so it is due only where somebody has asked.
+    for_letters: Look,
 }
 
-/// What may be there that was not read yet.
+/// How far a look for something new is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Look {
-    /// Events, and then letters.
-    ForEvents,
-    ForLetters,
-    Nowhere,
+    /// Also where the feed has grown since the last was begun: what that finds may be old.
+    Due,
+    Begun,
+    Done,
+}
+
+impl Look {
+    /// What follows on an answer.
+    fn after(self, has_found: bool) -> Self {
+        if self == Self::Begun && !has_found { Self::Done } else { Self::Due }
+    }
 }
 
 impl Courier {
@@ -117,8 +125,8 @@ impl Courier {
             dead: Vec::new(),
             delivered: Vec::new(),
             pause_until: Duration::ZERO,
-            look: Look::ForEvents,
-            has_grown: false,
+            for_events: Look::Due,
+            for_letters: Look::Due,
         }
     }
 
@@ -141,15 +149,15 @@ impl Courier {
         if let Some(batch) = &self.batch {
             return Step::Post(batch.events.clone());
         }
-        match self.look {
-            Look::ForEvents => {
-                self.has_grown = false;
-                Step::Read { after: self.settled }
-            }
-            Look::ForLetters => Step::ReadLetters,
-            Look::Nowhere if self.owes(1) => self.acknowledgement(),
-            Look::Nowhere => Step::Rest,
+        if self.for_events != Look::Done {
+            self.for_events = Look::Begun;
+            return Step::Read { after: self.settled };
         }
+        if self.for_letters != Look::Done {
+            self.for_letters = Look::Begun;
+            return Step::ReadLetters;
+        }
+        if self.owes(1) { self.acknowledgement() } else { Step::Rest }
     }
 
     /// Whether so many events, or any letter, are settled and not acknowledged.
@@ -184,21 +192,14 @@ impl Courier {
 
     /// Committed events beyond those known; none: there are no more for now.
     pub fn on_read(&mut self, events: Vec<LifecycleEvent>) {
-        self.look = match events.is_empty() && !self.has_grown {
-            true => Look::ForLetters,
-            false => Look::ForEvents,
-        };
+        self.for_events = self.for_events.after(!events.is_empty());
         self.read.extend(events);
     }
 
     /// Letters, of which those that are wanted again are posted.
     pub fn on_letters(&mut self, letters: Vec<DeadLetter>, now: Duration) {
         let again = letters.into_iter().find(|letter| letter.again);
-        self.look = match &again {
-            Some(_) => Look::ForLetters,
-            None if self.has_grown => Look::ForEvents,
-            None => Look::Nowhere,
-        };
+        self.for_letters = self.for_letters.after(again.is_some());
         let batch = |letter: DeadLetter| Batch {
             events: vec![letter.event],
             is_letter: true,
@@ -209,9 +210,11 @@ impl Courier {
     }
 
     /// The feed has grown, or somebody wants letters again.
-    pub fn on_grown(&mut self) {
-        self.look = Look::ForEvents;
-        self.has_grown = true;
+    pub fn on_grown(&mut self, by: Growth) {
+        match by {
+            Growth::Events => self.for_events = Look::Due,
+            Growth::Letters => self.for_letters = Look::Due,
+        }
     }
 
     /// What a post came to.
@@ -355,14 +358,21 @@ mod tests {
     fn growth_while_a_read_is_under_way_is_not_forgotten() {
         let mut courier = courier(1);
         assert_eq!(courier.next(at(0)), Step::Read { after: 4 });
-        courier.on_grown();
+        courier.on_grown(Growth::Events);
         courier.on_read(Vec::new());
         assert_eq!(courier.next(at(0)), Step::Read { after: 4 });
         courier.on_read(Vec::new());
         assert_eq!(courier.next(at(0)), Step::ReadLetters);
-        courier.on_grown();
+        courier.on_grown(Growth::Events);
         courier.on_letters(Vec::new(), at(0));
         assert_eq!(courier.next(at(0)), Step::Read { after: 4 });
+        courier.on_read(Vec::new());
+        assert_eq!(courier.next(at(0)), Step::Rest, "new events are no reason to go through all letters");
+        for _ in 0..2 {
+            courier.on_grown(Growth::Letters);
+            courier.on_letters(Vec::new(), at(0));
+            assert_eq!(courier.next(at(0)), Step::ReadLetters);
+        }
     }
 
     #[test]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use engine::id::PartitionId;
 use engine::partition::command::Command;
+use engine::partition::effect::Growth;
 use engine::partition::feed::command::ConfigureFeed;
 use engine::partition::feed::{LifecycleEvent, Standing};
 use tokio::sync::Semaphore;
@@ -162,6 +163,7 @@ impl Run {
         };
         let mut courier = Courier::new(terms, upto);
         let Some(mut growth) = self.hub.feed_growth(self.partition) else { return };
+        let mut asked = *growth.borrow();
         loop {
             let step = courier.next(self.now());
             let done = match step {
@@ -185,7 +187,10 @@ impl Run {
                     if growth.changed().await.is_err() {
                         return;
                     }
-                    courier.on_grown();
+                    courier.on_grown(Growth::Events);
+                    if std::mem::replace(&mut asked, *growth.borrow_and_update()) != asked {
+                        courier.on_grown(Growth::Letters);
+                    }
                     Ok(())
                 }
             };

@@ -46,7 +46,7 @@ impl Hub {
         }
     }
 
-    /// Changes whenever a partition's feed has something new to deliver.
+    /// Changes whenever a partition's feed has something new to deliver; its number, where that may be letters.
     pub fn feed_growth(&self, partition: PartitionId) -> Option<watch::Receiver<u64>> {
         let index = usize::try_from(partition.0).ok()?;
         self.links.feeds.get(index).map(watch::Sender::subscribe)

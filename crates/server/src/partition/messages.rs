@@ -13,7 +13,7 @@ use engine::event::{Action, ActionKind};
 use engine::id::{EntityId, Epoch, HubId, InstanceId, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::command::{ActivityKey, CompleteActivity, ReceiveMessages, StorePayload};
-use engine::partition::effect::{Durability, Reply};
+use engine::partition::effect::{Durability, Growth, Reply};
 use engine::partition::feed::{DeadLetter, LifecycleEvent, Standing};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
@@ -521,7 +521,7 @@ pub enum Perform {
     /// Schedules are due at other times than before.
     ScheduleMoved,
     /// The feed has something new to deliver.
-    FeedGrew,
+    FeedGrew(Growth),
     /// Timers are being fired.
     TimersFired {
         /// How late the earliest of them is.

@@ -9,6 +9,7 @@ use engine::catalog::Lease;
 use engine::id::PartitionId;
 use engine::partition::StatusName;
 use engine::partition::command::{AcknowledgeMessages, Command};
+use engine::partition::effect::Growth;
 use engine::partition::feed::command::ConfigureFeed;
 use engine::time::Timestamp;
 use tokio::sync::watch;
@@ -67,7 +68,7 @@ pub struct HubLinks {
     pub metrics: HubMetrics,
     /// What this node's settings want of the hub's feed, if they want one.
     pub feed: Option<ConfigureFeed>,
-    /// Those who deliver lifecycle events, by partition.
+    /// Those who deliver lifecycle events, by partition. The number rises where letters may be wanted.
     pub feeds: Vec<watch::Sender<u64>>,
     /// Those who wait for the ticks of schedules, by partition.
     pub schedules: Vec<watch::Sender<u64>>,
@@ -81,9 +82,13 @@ pub struct HubLinks {
 
 /// Something of a partition is not as it was, or may not be.
 fn changed(watched: &[watch::Sender<u64>], partition: PartitionId) {
+    wake(watched, partition, 1);
+}
+
+fn wake(watched: &[watch::Sender<u64>], partition: PartitionId, counts: u64) {
     let of_partition = usize::try_from(partition.0).ok().and_then(|index| watched.get(index));
     if let Some(watched) = of_partition {
-        watched.send_modify(|count| *count += 1);
+        watched.send_modify(|count| *count += counts);
     }
 }
 
@@ -276,7 +281,9 @@ impl Outside {
                 count_ended(&hub.metrics, status);
                 hub.watchers.changed(&instance, status);
             }
-            (Perform::FeedGrew, Some(hub)) => changed(&hub.feeds, self.partition),
+            (Perform::FeedGrew(by), Some(hub)) => {
+                wake(&hub.feeds, self.partition, (by == Growth::Letters).into())
+            }
             (Perform::ScheduleMoved, Some(hub)) => changed(&hub.schedules, self.partition),
             (Perform::TimersFired { late }, Some(hub)) => {
                 hub.metrics.timer_lateness_seconds.observe(late.as_secs_f64());

@@ -273,7 +273,7 @@ impl Partition {
                     leader.hold(index, Held::Perform(Perform::InstanceChanged(instance, status)));
                 }
                 Effect::ScheduleMoved => leader.hold(index, Held::Perform(Perform::ScheduleMoved)),
-                Effect::FeedGrew => leader.hold(index, Held::Perform(Perform::FeedGrew)),
+                Effect::FeedGrew(by) => leader.hold(index, Held::Perform(Perform::FeedGrew(by))),
                 Effect::WakeAt(at) => leader.wake_at(at),
                 Effect::AwaitTermination { instance, execution } => {
                     let by = self.last_at.plus(self.tuning.termination_wait);

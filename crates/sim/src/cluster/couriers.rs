@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use engine::id::PartitionId;
 use engine::partition::command::Command;
+use engine::partition::effect::Growth;
 use engine::partition::feed::command::{ConfigureFeed, ResendEvents};
 use engine::partition::feed::{LifecycleEvent, Standing, dead_letters};
 use server::events::courier::{Courier, Outcome, Step, Terms};
@@ -68,13 +69,13 @@ impl World {
     }
 
     /// The feed has grown.
-    pub(super) fn feed_grew(&mut self, life: Life, partition: PartitionId) {
+    pub(super) fn feed_grew(&mut self, life: Life, partition: PartitionId, by: Growth) {
         let Some(played) = self.resident(life, partition).and_then(|resident| resident.courier.as_mut())
         else {
             return;
         };
         if let Some(courier) = &mut played.courier {
-            courier.on_grown();
+            courier.on_grown(by);
         }
         self.wake_courier(life, partition, MS);
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::limits;
 use crate::mutants;
 use crate::partition::command::Command;
-use crate::partition::effect::{Effect, Refusal, Reply};
+use crate::partition::effect::{Effect, Growth, Refusal, Reply};
 use crate::partition::feed::command::{AcknowledgeFeed, ConfigureFeed, ResendEvents, Undelivered};
 use crate::partition::feed::rows::{self, CURSOR, CursorRow, EVENT, EventRow, FeedHead, LetterRow};
 use crate::partition::state::State;
@@ -186,6 +186,6 @@ pub(crate) fn resend(state: &mut State, command: &ResendEvents) -> Loaded<Reply>
     if count == 0 {
         return Ok(Reply::Unchanged);
     }
-    state.effect(Effect::FeedGrew);
+    state.effect(Effect::FeedGrew(Growth::Letters));
     Ok(Reply::Done)
 }

@@ -4,7 +4,7 @@
 
 use crate::event::FailureDetails;
 use crate::limits;
-use crate::partition::effect::Effect;
+use crate::partition::effect::{Effect, Growth};
 use crate::partition::feed::Lifecycle;
 use crate::partition::feed::rows::{self, EventRow, FeedHead};
 use crate::partition::state::State;
@@ -43,7 +43,7 @@ impl State<'_> {
         self.tx.insert(rows::event(number), event);
         if !self.has_told {
             self.has_told = true;
-            self.effect(Effect::FeedGrew);
+            self.effect(Effect::FeedGrew(Growth::Events));
         }
         self.forget_oldest()
     }
