@@ -58,13 +58,16 @@ impl<'a> KeptCode<'a> {
     }
 
     fn keep(&mut self, instance: String, code: Replay<'a>) {
+        // A worker that is busy never clears.
+        let now = Instant::now();
+        self.kept.retain(|_, (_, since)| now.duration_since(*since) < KEPT_FOR);
         if self.kept.len() >= KEPT_MAX {
             let longest = self.kept.iter().min_by_key(|(_, (_, since))| *since);
             if let Some(longest) = longest.map(|(instance, _)| instance.clone()) {
                 self.kept.remove(&longest);
             }
         }
-        self.kept.insert(instance, (code, Instant::now()));
+        self.kept.insert(instance, (code, now));
     }
 
     /// Drops all code: there was no turn for [`KEPT_FOR`], or there will be none.

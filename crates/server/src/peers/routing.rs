@@ -196,8 +196,10 @@ impl Routing {
         let key = (HubId(leads.hub), PartitionId(leads.partition));
         let rank = Rank { lineage: leads.lineage, term: leads.term };
         let mut inside = self.lock();
-        let has_room = inside.entries.len() < PARTITIONS_MAX || inside.entries.contains_key(&key);
-        if leads.partition >= engine::catalog::PARTITIONS_MAX || !has_room {
+        // An end of what is not known is that of a hub which is removed, and which the other drops later.
+        let is_kept =
+            inside.entries.contains_key(&key) || (inside.entries.len() < PARTITIONS_MAX && !leads.ended);
+        if leads.partition >= engine::catalog::PARTITIONS_MAX || !is_kept {
             return false;
         }
         let entry = inside.entries.entry(key).or_default();
@@ -340,7 +342,11 @@ mod tests {
         assert!(routing.heard(NodeId(2), &Leads { partition: 1_023, ..leads }));
         assert_eq!(routing.lost(NodeId(2)), [(HubId(1), PartitionId(1_023))]);
         assert!(routing.led_here().is_empty());
+        routing.forget(HubId(1));
+        routing.heard(NodeId(2), &Leads { partition: 1_023, ended: true, ..leads });
+        assert!(routing.lock().entries.is_empty(), "a hub that is removed does not come back");
     }
+
     #[cfg(feature = "mutants")]
     #[test]
     fn every_seeded_bug_of_the_table_is_found() {

@@ -330,7 +330,10 @@ impl Store {
             more.push((key(b'c', number), None));
             let ended = || self.writes.iter().filter(|(_, write)| write.ended.is_some());
             // Refusals last: their callers were told that the write is queued, and have yet to hear of it.
-            let first = ended().min_by_key(|(_, write)| write.ended() == Ended::Refused);
+            // But they have no more than half of the room for themselves, or nothing else could be looked up.
+            let is_refusal = |write: &Write| write.ended() == Ended::Refused;
+            let are_few = ended().filter(|(_, write)| is_refusal(write)).count() <= ENDED_MAX / 2;
+            let first = ended().min_by_key(|(_, write)| is_refusal(write) == are_few);
             oldest = first.map(|(number, _)| *number).filter(|_| ended().count() >= ENDED_MAX);
             more.extend(oldest.map(|number| (key(b'w', number), None)));
         }
@@ -526,6 +529,17 @@ mod tests {
         assert_eq!(store.end(1, Ended::Refused, String::new()), Ok(true));
         assert_eq!(store.end(2, Ended::Done, String::new()), Ok(true));
         assert_eq!((standings(&store)[0], store.list().len()), (Standing::Ended(Ended::Refused), ENDED_MAX));
+    }
+
+    #[test]
+    fn old_refusals_leave_room_for_what_came_of_new_writes() {
+        let mut store = World::new().open(9);
+        store.push(write("a"), event("one")).expect("there is room");
+        store.push(write("b"), event("two")).expect("there is room");
+        let refused = Write { ended: Some(Ended::Refused.into()), ..write("c") };
+        store.writes.extend((3..).zip(vec![refused; ENDED_MAX]));
+        (1..=2).for_each(|number| assert_eq!(store.end(number, Ended::Done, String::new()), Ok(true)));
+        assert_eq!(standings(&store)[..2], [Standing::Ended(Ended::Done); 2]);
     }
 
     #[test]

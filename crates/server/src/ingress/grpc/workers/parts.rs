@@ -34,6 +34,8 @@ pub(in crate::ingress::grpc) struct PartOf {
 #[derive(Debug)]
 struct Pending {
     hand_out: Delivery,
+    /// How many parts of any answer had come before its last.
+    touched: u64,
     /// The index of the part that comes next.
     next: u32,
     bytes: usize,
@@ -48,6 +50,7 @@ struct Pending {
 struct Inside {
     pending: BTreeMap<(HubId, Work), Pending>,
     bytes: usize,
+    touches: u64,
 }
 
 /// All answers that wait for their last part.
@@ -127,10 +130,10 @@ impl Inside {
         Some(pending)
     }
 
-    /// The oldest deliveries give way: most likely their workers have gone.
+    /// Those that have been silent longest give way: most likely their workers have gone.
     fn make_room(&mut self, bytes: usize) {
         while self.pending.len() >= ANSWERS_MAX || self.bytes + bytes > BYTES_MAX {
-            let oldest = self.pending.iter().min_by_key(|(_, pending)| pending.hand_out);
+            let oldest = self.pending.iter().min_by_key(|(_, pending)| pending.touched);
             let Some(oldest) = oldest.map(|(key, _)| key.clone()) else { return };
             self.take(&oldest);
         }
@@ -138,7 +141,8 @@ impl Inside {
 
     fn put(&mut self, key: (HubId, Work), pending: Pending) {
         self.bytes += pending.bytes;
-        self.pending.insert(key, pending);
+        self.touches += 1;
+        self.pending.insert(key, Pending { touched: self.touches, ..pending });
     }
 }
 
@@ -146,6 +150,7 @@ impl Pending {
     fn new(hand_out: Delivery) -> Self {
         Self {
             hand_out,
+            touched: 0,
             next: 0,
             bytes: 0,
             actions: Vec::new(),
@@ -256,7 +261,8 @@ mod tests {
         }
         let inside = parts.0.lock().expect("no panic");
         assert_eq!((inside.bytes, inside.pending.len()), (BYTES_MAX, 4));
-        assert!(inside.pending.values().any(|pending| pending.hand_out.1 == HandOutId(9)));
+        let is_first = |pending: &Pending| pending.hand_out.1 == HandOutId(9);
+        assert!(!inside.pending.values().any(is_first), "numbers of different partitions tell no age");
     }
 
     #[test]
