@@ -164,7 +164,7 @@ impl Node {
                 ..self.tuning(machine, mode)
             },
         })?;
-        let seat = Seat::new((hub, partition), key, path, (disk, self.gateway().links().clone()));
+        let seat = Seat::new((hub, partition), key, (path, options), (disk, self.gateway().links().clone()));
         let seat = Arc::new(seat);
         seated.others.iter().for_each(|(replica, node)| seat.learn(*replica, *node));
         let address = self.next_address();

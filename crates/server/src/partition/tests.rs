@@ -417,7 +417,7 @@ fn outside(tray: &Tray) -> Outside {
     let address = Address::new(tray.clone(), 1);
     Outside {
         partition: PartitionId(0),
-        seat: Arc::new(Seat::new(place, KEY, TABLES.into(), (disk, Links::none()))),
+        seat: Arc::new(Seat::new(place, KEY, (TABLES.into(), Default::default()), (disk, Links::none()))),
         copies: Mailbox::default(),
         lead: Lead::new(place, address.clone(), Gateway::alone("")),
         address,

@@ -393,8 +393,7 @@ impl Receiving {
         if !seat.begin_bringing() {
             return None;
         }
-        let options = storage::tables::Options::default();
-        match Copy::begin(Arc::clone(&seat.disk), &seat.path, options) {
+        match Copy::begin(Arc::clone(&seat.disk), &seat.path, seat.options.clone()) {
             Ok(file) => {
                 let applied = Applied { index: begin.index, term: begin.term, meta: begin.meta.clone() };
                 let (seat, heard) = (Arc::clone(seat), Duration::ZERO);

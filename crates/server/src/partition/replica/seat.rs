@@ -12,7 +12,7 @@ use bytes::Bytes;
 use engine::id::{HubId, NodeId, PartitionId};
 use platform::disk::Disk;
 use storage::GroupKey;
-use storage::tables::copy;
+use storage::tables::{Options, copy};
 
 use super::MembersWanted;
 use crate::peers::frame::{Kind, Raft};
@@ -29,6 +29,8 @@ pub struct Seat {
     pub key: GroupKey,
     /// Where the replica's rows are.
     pub path: PathBuf,
+    /// How that file is opened, and one that takes its place.
+    pub options: Options,
     /// What it is on.
     pub disk: Arc<dyn Disk>,
     /// The way to other nodes.
@@ -51,7 +53,7 @@ impl Seat {
     pub fn new(
         (hub, partition): (HubId, PartitionId),
         key: GroupKey,
-        path: PathBuf,
+        (path, options): (PathBuf, Options),
         (disk, links): (Arc<dyn Disk>, Links),
     ) -> Self {
         Self {
@@ -59,6 +61,7 @@ impl Seat {
             partition,
             key,
             path,
+            options,
             disk,
             links,
             nodes: Mutex::default(),
@@ -188,7 +191,7 @@ mod tests {
     fn seat() -> Seat {
         let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
         let (disk, links): (Arc<dyn Disk>, _) = (Arc::new(SimDisk::new(1)), Links::none());
-        Seat::new((HubId(1), PartitionId(0)), key, "/data/p.redb".into(), (disk, links))
+        Seat::new((HubId(1), PartitionId(0)), key, ("/data/p.redb".into(), Options::default()), (disk, links))
     }
 
     #[test]
