@@ -129,7 +129,7 @@ impl TaskHub {
             hub: self.clone(),
             path: format!("/api/v1/hubs/{}/singletons/{}", encoded(&self.name), encoded(name)),
             holder: format!("rust-{}", random_id()),
-            span: Duration::from_secs(span.as_secs().max(1)),
+            span: Duration::from_secs(span.as_secs().clamp(1, u32::MAX.into())),
         };
         // The server counts from when it answers, this program from when it asks: it gives up first.
         let until = Instant::now() + right.span;

@@ -157,7 +157,8 @@ impl Worker {
     /// ```
     #[must_use]
     pub fn silence_max(mut self, duration: Duration) -> Self {
-        self.limits.silence_max = duration;
+        // No clock can count to the longest.
+        self.limits.silence_max = duration.min(Duration::from_secs(u32::MAX.into()));
         self
     }
 

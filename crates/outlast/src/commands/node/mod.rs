@@ -70,7 +70,7 @@ pub(crate) enum Node {
         node: String,
         /// How many seconds that may take
         #[arg(long, value_name = "SECONDS", default_value = "600")]
-        within: u64,
+        within: u32,
         /// Do not wait for writes that are queued on it, or may be: for a node that is gone
         #[arg(long)]
         force: bool,
@@ -144,7 +144,7 @@ impl Node {
                 consent.check(&format!("drain node {node:?} and remove it from the cluster for good"))?;
                 api.post(&(at(&node) + "/drain"), None).await?;
                 let removal = at(&node) + &path::flags(&[("force", force)]);
-                let removed = remove_when_empty(&api, &removal, Duration::from_secs(within)).await?;
+                let removed = remove_when_empty(&api, &removal, Duration::from_secs(within.into())).await?;
                 tell(global, &removed, "is removed for good: its process can be stopped");
                 removed
             }
