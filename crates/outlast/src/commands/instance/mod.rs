@@ -145,6 +145,12 @@ mod tests {
     }
 
     #[test]
+    fn numbers_of_a_value_stay_as_they_are_written() {
+        let text = r#"{"amount":10.10,"id":12345678901234567890123}"#;
+        assert_eq!(value(text).unwrap().to_string(), text);
+    }
+
+    #[test]
     fn value_that_is_no_json_is_wrong_usage() {
         assert_eq!(value("{\"a\":1}").unwrap()["a"], 1);
         assert_eq!(value("hello").unwrap_err().exit(), Exit::Usage);

@@ -315,9 +315,10 @@ pub enum HubSurvive {
 /// JSON does not tell 8 from 8.0.
 pub(super) fn whole_number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {
     let Some(number) = Option::<serde_json::Number>::deserialize(from)? else { return Ok(None) };
-    let text = number.to_string();
-    let whole = text.strip_suffix(".0").unwrap_or(&text).parse();
-    whole.map(Some).map_err(|_| serde::de::Error::custom(format!("{text} is not a whole number of 32 bits")))
+    let whole = number.as_f64().and_then(|number| number.to_string().parse().ok());
+    whole
+        .map(Some)
+        .ok_or_else(|| serde::de::Error::custom(format!("{number} is not a whole number of 32 bits")))
 }
 
 /// The same where there has to be one.
