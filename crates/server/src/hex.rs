@@ -5,14 +5,14 @@
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// Two digits a byte, in lower case.
-pub(crate) fn encode(bytes: &[u8]) -> String {
+pub fn encode(bytes: &[u8]) -> String {
     let digit = |value: u8| DIGITS[usize::from(value & 15)];
     let digits = bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(*byte)]).collect();
     String::from_utf8(digits).expect("digits are ASCII")
 }
 
 /// 32 digits that go with these bytes alone. .NET reads them as a GUID.
-pub(crate) fn id_of(bytes: &[u8]) -> String {
+pub fn id_of(bytes: &[u8]) -> String {
     encode(&blake3::hash(bytes).as_bytes()[..16])
 }
 

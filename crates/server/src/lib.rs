@@ -1,21 +1,19 @@
-//! One running node: turns requests into commands, runs the machines over their logs, performs
-//! effects.
+//! One running node: runs the machines over their logs, and performs effects.
 //!
-//! Not here: anything that must be the same on all replicas (`engine` decides that).
+//! Not here: anything that must be the same on all replicas (`engine` decides that), and listeners (`ingress`).
 
+pub mod accept;
+pub mod auth;
 pub mod config;
 pub mod dispatch;
 pub mod doctor;
 pub mod events;
-mod hex;
-pub mod ingress;
-mod membership;
+pub mod hex;
 pub mod node;
 pub mod observe;
 pub mod partition;
 pub mod peers;
 pub mod queued;
 pub mod schedules;
-pub mod serve;
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;

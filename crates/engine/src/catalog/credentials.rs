@@ -1,7 +1,7 @@
 //! Who may come in from outside: credentials are created, listed and removed.
 //!
 //! A credential is proved by a token, of whose secret only a hash is kept, or by a certificate with the
-//! credential's name in it. Not here: looking at proofs and deciding who may do what (`server::ingress`),
+//! credential's name in it. Not here: looking at proofs and deciding who may do what (`ingress`),
 //! and the time, which is over when the server's clock says so.
 
 use bytes::Bytes;

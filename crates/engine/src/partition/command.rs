@@ -3,7 +3,7 @@
 //! number, the leader by epoch.
 //!
 //! These types are also the log's format (version 1): field numbers are never reused. A command is
-//! validated where it is built (`server::ingress`); `apply` trusts its shape and refuses, as data,
+//! validated where it is built (`ingress`); `apply` trusts its shape and refuses, as data,
 //! what the state does not allow.
 
 pub use crate::partition::again::{Restart, Rewind, RewindChild};

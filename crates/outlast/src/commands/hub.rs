@@ -4,8 +4,8 @@
 //! twice.
 
 use clap::{ArgGroup, Args, Subcommand};
+use ingress::http::HubPlacement;
 use serde_json::{Value, json};
-use server::ingress::http::HubPlacement;
 use server::observe::codes;
 
 use crate::api::{Api, note, path};

@@ -9,11 +9,11 @@ use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use ingress::serve::Server;
 use platform::real::Allocator;
 use server::config::Loaded;
 use server::node::Platform;
 use server::observe::log::{self, Output};
-use server::serve::Server;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::api::note;

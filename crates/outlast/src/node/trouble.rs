@@ -4,9 +4,9 @@
 
 use std::path::Path;
 
+use ingress::serve::Error;
 use server::node::StartError;
 use server::observe::codes::{self, Code};
-use server::serve::Error;
 
 use crate::endpoints::Endpoints;
 use crate::failed::{Exit, Failed};

@@ -25,7 +25,7 @@ pub use problem::{Problem, Problems};
 pub use reference::reference_page;
 pub use settings::{Profile, SETTINGS, Setting};
 pub use subscriptions::Subscription;
-pub(crate) use subscriptions::parse_url as parse_receiver;
+pub use subscriptions::parse_url as parse_receiver;
 pub use typed::{
     Color, Config, Events, Format, Grpc, Http, Lease, Log, Loopback, Node, Peers, Placement, Runner, Serving,
     Storage, Tls, Work,

@@ -48,6 +48,6 @@ fn entry(setting: &Setting) -> String {
 mod tests {
     #[test]
     fn the_settings_page_is_fresh() {
-        crate::observe::docs::assert_fresh(super::super::REFERENCE_PATH, &super::reference_page());
+        crate::testing::docs::assert_fresh(super::super::REFERENCE_PATH, &super::reference_page());
     }
 }

@@ -122,7 +122,7 @@ const SECRET: &str =
 
 /// Where something may be posted. Plain HTTP to this machine only: it would leave it readable and forgeable
 /// otherwise.
-pub(crate) fn parse_url(text: &str) -> Result<Uri, &'static str> {
+pub fn parse_url(text: &str) -> Result<Uri, &'static str> {
     let url: Uri = text.parse().map_err(|_| "is no URL")?;
     match url.scheme_str() {
         Some("https") => return Ok(url),

@@ -16,7 +16,5 @@ pub mod envelope;
 pub mod lease;
 pub(crate) mod post;
 pub mod signature;
-#[cfg(test)]
-mod tests;
 
 pub use delivery::run;

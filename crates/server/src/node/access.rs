@@ -1,6 +1,6 @@
 //! Who may come in and who did what, as the catalog keeps it.
 //!
-//! Not here: looking at proofs (`ingress::auth`).
+//! Not here: looking at proofs (`ingress::door`).
 
 use engine::catalog::{self, Approval, Audited, CredentialView, DeedsPage, NoteDeed, Refusal};
 

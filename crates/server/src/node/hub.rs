@@ -366,7 +366,7 @@ impl Hub {
     }
 
     /// Those who wait on instances.
-    pub(crate) fn watchers(&self) -> &Watchers {
+    pub fn watchers(&self) -> &Watchers {
         &self.links.watchers
     }
 
@@ -377,12 +377,12 @@ impl Hub {
     }
 
     /// The way to a partition; `None`: there is no such partition.
-    pub(crate) fn route(&self, partition: PartitionId) -> Option<Route> {
+    pub fn route(&self, partition: PartitionId) -> Option<Route> {
         self.member(partition).ok().map(|member| member.route.clone())
     }
 
     /// Bounds those who wait inside.
-    pub(crate) fn admission(&self) -> &Admission {
+    pub fn admission(&self) -> &Admission {
         &self.admission
     }
 }

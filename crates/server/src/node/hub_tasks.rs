@@ -74,7 +74,7 @@ pub(crate) async fn for_each_open_hub<T>(
 
 /// Until `stop`, on a node alone: a change of the catalog that has met a full disk counts once there is room, when
 /// whoever asked for it has long been told that nobody knows.
-pub(crate) async fn follow_late_changes(node: Arc<Node>, stop: impl Future<Output = ()>) {
+pub async fn follow_late_changes(node: Arc<Node>, stop: impl Future<Output = ()>) {
     let following = async {
         loop {
             node.hubs_in_doubt.notified().await;

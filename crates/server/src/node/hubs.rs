@@ -367,7 +367,7 @@ impl Node {
     }
 
     /// The catalog has changed because of this node: it and all others ask it again.
-    pub(crate) fn catalog_moved(&self) {
+    pub fn catalog_moved(&self) {
         self.hearing.catalog_moved();
         for node in self.hearing.connected() {
             // Whoever misses it asks by himself, a little later.
@@ -385,7 +385,7 @@ impl Node {
     }
 
     /// An open hub by its number.
-    pub(crate) fn open_hub_of(&self, id: HubId) -> Option<Arc<Hub>> {
+    pub fn open_hub_of(&self, id: HubId) -> Option<Arc<Hub>> {
         let open = self.hubs.read().unwrap_or_else(PoisonError::into_inner);
         open.values().find(|open| open.id == id).cloned()
     }

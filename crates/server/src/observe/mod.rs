@@ -6,8 +6,6 @@
 //! Not here: serving any of it (`ingress::http`). Nothing is sent anywhere that was not configured.
 
 pub mod codes;
-#[cfg(test)]
-pub(crate) mod docs;
 pub mod health;
 pub mod log;
 pub mod metrics;

@@ -197,7 +197,7 @@ impl LogTime {
 }
 
 /// What a wall clock says, as times in the log are written.
-pub(crate) fn timestamp(since_1970: Duration) -> Timestamp {
+pub fn timestamp(since_1970: Duration) -> Timestamp {
     let seconds = i64::try_from(since_1970.as_secs()).unwrap_or(i64::MAX);
     Timestamp::new(seconds, i32::try_from(since_1970.subsec_nanos()).unwrap_or(0))
 }

@@ -25,8 +25,8 @@ use super::post::Post;
 use super::route::Route;
 use super::routing::{Key, Rank, Routing};
 use super::work::{Desk, Items, given_back, hubs_of};
+use crate::auth::{Action, Principal, Resource, authorize};
 use crate::dispatch::{Dispatch, Token, Worker};
-use crate::ingress::auth::{Action, Principal, Resource, authorize};
 use crate::node::Hub;
 use crate::node::cluster::serving::Serving;
 use crate::partition::address::{Address, Tells, Waiting};
@@ -172,7 +172,7 @@ impl Gateway {
     }
 
     /// The way to a partition.
-    pub(crate) fn route(self: &Arc<Self>, key: Key) -> Route {
+    pub fn route(self: &Arc<Self>, key: Key) -> Route {
         Route::new(key, self.routing.of(key), Arc::clone(self))
     }
 
@@ -187,7 +187,7 @@ impl Gateway {
     }
 
     /// A hub that was closed takes workers again, those of other nodes too.
-    pub(crate) fn reopen_hub(&self, hub: &Hub) {
+    pub fn reopen_hub(&self, hub: &Hub) {
         hub.dispatch().reopen();
         self.desk.reopened(hub, &self.post);
     }

@@ -20,7 +20,7 @@ tokio::task_local! {
 }
 
 /// Does something for a caller who waits so long.
-pub(crate) fn within<T>(deadline: Duration, does: impl Future<Output = T>) -> impl Future<Output = T> {
+pub fn within<T>(deadline: Duration, does: impl Future<Output = T>) -> impl Future<Output = T> {
     DEADLINE.scope(now() + deadline, does)
 }
 

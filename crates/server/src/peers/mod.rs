@@ -17,7 +17,7 @@ pub mod edition;
 pub mod frame;
 mod gate;
 pub mod gateway;
-pub(crate) mod hold;
+pub mod hold;
 pub mod identity;
 pub mod links;
 pub mod net;

@@ -12,7 +12,7 @@ use platform::entropy::Entropy;
 
 /// See the file's header.
 #[derive(Debug, Default)]
-pub(crate) struct Numbering {
+pub struct Numbering {
     /// Of this process alone, since the next one counts anew. `None`: there are no numbers.
     source: Option<String>,
     last: AtomicU64,

@@ -43,7 +43,7 @@ pub struct Route {
 }
 
 /// What can be asked of a partition: a command or a question.
-pub(crate) trait Asked: Clone + Send + Sync + 'static {
+pub trait Asked: Clone + Send + Sync + 'static {
     /// What it is answered with.
     type Told: Send + 'static;
     /// What is known where an answer has been lost.
@@ -114,9 +114,9 @@ impl Asked for Question {
 
 /// The hand-out that a command answers.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Answered<'a> {
-    pub(crate) dispatch: &'a Dispatch,
-    pub(crate) token: &'a Token,
+pub struct Answered<'a> {
+    pub dispatch: &'a Dispatch,
+    pub token: &'a Token,
 }
 
 enum Posted<A: Asked> {
@@ -177,7 +177,7 @@ impl Route {
     }
 
     /// Waits until another node than this one leads, for as long as an election may take.
-    pub(crate) async fn await_other_than(&self, node: NodeId) {
+    pub async fn await_other_than(&self, node: NodeId) {
         // Whoever waited looks who leads, either way.
         let _late = tokio::time::timeout(ELECTION_MAX, self.until_led_by(|leader| leader != node)).await;
     }
@@ -195,12 +195,12 @@ impl Route {
     }
 
     /// Whether anybody leads that this node hears of.
-    pub(crate) fn is_led(&self) -> bool {
+    pub fn is_led(&self) -> bool {
         !matches!(&*self.leading.borrow(), Leading::Nobody)
     }
 
     /// The other node that leads, if one does.
-    pub(crate) fn is_at(&self) -> Option<NodeId> {
+    pub fn is_at(&self) -> Option<NodeId> {
         match &*self.leading.borrow() {
             Leading::At { node, .. } => Some(*node),
             Leading::Nobody | Leading::Here { .. } => None,
@@ -245,7 +245,7 @@ impl Route {
     }
 
     /// Asks, wherever the partition is led; answers once the outcome is committed.
-    pub(crate) fn ask<A: Asked>(
+    pub fn ask<A: Asked>(
         &self,
         admission: &Admission,
         asked: A,

@@ -291,7 +291,7 @@ struct Handed {
 }
 
 /// The token of an item.
-pub(crate) fn token_of(item: &Bytes, dispatch: &Dispatch) -> Option<Token> {
+pub fn token_of(item: &Bytes, dispatch: &Dispatch) -> Option<Token> {
     let handed = Handed::decode(item.clone()).ok()?;
     dispatch.token(&handed.token).ok()
 }

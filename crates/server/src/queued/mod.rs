@@ -124,12 +124,12 @@ impl Wish {
     }
 
     /// Whoever has one in this task.
-    pub(crate) fn now() -> Option<Arc<Self>> {
+    pub fn now() -> Option<Arc<Self>> {
         WISH.try_with(Arc::clone).ok()
     }
 
     /// Whether what this task has asked for was queued: there is nothing to read or wait for yet.
-    pub(crate) fn is_queued() -> bool {
+    pub fn is_queued() -> bool {
         Self::now().is_some_and(|wish| matches!(*wish.came_to(), Some(Ok(_))))
     }
 

@@ -8,8 +8,6 @@
 
 pub mod cron;
 pub mod plan;
-#[cfg(test)]
-mod tests;
 mod ticker;
 
 pub use ticker::run;

@@ -16,7 +16,7 @@ const ROOM: usize = 10_000;
 
 /// What connects the nodes. Clones are the same.
 #[derive(Debug, Clone)]
-pub(crate) struct Cable(Arc<Shared>);
+pub struct Cable(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
@@ -55,8 +55,14 @@ fn peer(node: NodeId) -> Peer {
     Peer { node, incarnation: node.0 }
 }
 
+impl Default for Cable {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Cable {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self(Arc::new(Shared { inside: Mutex::default(), swallowed: watch::channel(0).0 }))
     }
 
@@ -65,12 +71,12 @@ impl Cable {
     }
 
     /// What `node` sends by.
-    pub(crate) fn links(&self, node: NodeId) -> Links {
+    pub fn links(&self, node: NodeId) -> Links {
         Links::new(Arc::new(Plug { node, cable: self.clone() }))
     }
 
     /// `hears` hears for `node` from now on.
-    pub(crate) fn plug_in(&self, node: NodeId, hears: Arc<dyn Hears>) {
+    pub fn plug_in(&self, node: NodeId, hears: Arc<dyn Hears>) {
         let (ear, mut said) = mpsc::channel(ROOM);
         self.lock().ears.insert(node, ear);
         let cable = self.clone();
@@ -101,7 +107,7 @@ impl Cable {
     }
 
     /// A session between two nodes begins.
-    pub(crate) fn connect(&self, a: NodeId, b: NodeId) {
+    pub fn connect(&self, a: NodeId, b: NodeId) {
         let mut inside = self.lock();
         inside.sessions += 1;
         let session = inside.sessions;
@@ -111,7 +117,7 @@ impl Cable {
     }
 
     /// To `a`, its session with `b` is one with another process of that node from now on. Returns when it refuses that.
-    pub(crate) async fn until_twin_is_refused(&self, a: NodeId, b: NodeId) -> Vec<(NodeId, Peer)> {
+    pub async fn until_twin_is_refused(&self, a: NodeId, b: NodeId) -> Vec<(NodeId, Peer)> {
         let mut refused = {
             let inside = self.lock();
             inside.say(a, Said::Lost(peer(b)));
@@ -122,7 +128,7 @@ impl Cable {
     }
 
     /// It ends, and what is on its way is lost.
-    pub(crate) fn cut(&self, a: NodeId, b: NodeId) {
+    pub fn cut(&self, a: NodeId, b: NodeId) {
         let mut inside = self.lock();
         inside.up.remove(&pair(a, b));
         inside.say(a, Said::Lost(peer(b)));
@@ -130,28 +136,28 @@ impl Cable {
     }
 
     /// Whether what comes of calls gets lost from now on.
-    pub(crate) fn swallow_outcomes(&self, swallows: bool) {
+    pub fn swallow_outcomes(&self, swallows: bool) {
         self.lock().swallows_outcomes = swallows;
     }
 
     /// From now on each copy of rows loses this part once.
-    pub(crate) fn lose_part(&self, part: u32) {
+    pub fn lose_part(&self, part: u32) {
         self.lock().loses_part = Some(part);
     }
 
     /// How many copies have lost it.
-    pub(crate) fn copies_torn(&self) -> usize {
+    pub fn copies_torn(&self) -> usize {
         self.lock().torn.len()
     }
 
     /// Waits until so many outcomes got lost.
-    pub(crate) async fn swallowed(&self, count: usize) {
+    pub async fn swallowed(&self, count: usize) {
         let mut swallowed = self.0.swallowed.subscribe();
         swallowed.wait_for(|lost| *lost >= count).await.expect("the cable is there");
     }
 
     /// Nothing is carried any more.
-    pub(crate) fn unplug(&self) {
+    pub fn unplug(&self) {
         let mut inside = self.lock();
         let up: BTreeSet<(NodeId, NodeId)> = inside.up.keys().copied().collect();
         for (a, b) in up {

@@ -1,37 +1,8 @@
-//! What tests of a whole server share.
+//! What tests of this crate share with those of `ingress`; built for them alone, by the feature `testing`.
 //!
-//! [`cable`] carries frames between nodes of one process. Not here: the server, which each test starts
-//! as it needs it.
+//! [`cable`] carries frames between nodes of one process, [`cluster`] starts such nodes, [`docs`] keeps generated
+//! pages fresh. Not here: listeners.
 
-pub(crate) mod cable;
-
-use std::net::SocketAddr;
-
-use serde_json::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-
-/// Calls a server's HTTP, one connection a call.
-pub(crate) struct Client(pub(crate) SocketAddr);
-
-impl Client {
-    pub(crate) async fn call(&self, method: &str, path: &str, body: Option<Value>) -> (u16, Value) {
-        let body = body.map(|body| body.to_string()).unwrap_or_default();
-        let kind = if body.is_empty() { "" } else { "content-type: application/json\r\n" };
-        let length = body.len();
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{kind}content-length: {length}\r\n\r\n{body}"
-        );
-        let mut stream = TcpStream::connect(self.0).await.expect("the server listens");
-        stream.write_all(request.as_bytes()).await.expect("the server reads");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.expect("the answer is text");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("an answer has a head");
-        let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
-        (status, serde_json::from_str(body).unwrap_or(Value::Null))
-    }
-
-    pub(crate) async fn get(&self, path: &str) -> (u16, Value) {
-        self.call("GET", path, None).await
-    }
-}
+pub mod cable;
+pub mod cluster;
+pub mod docs;

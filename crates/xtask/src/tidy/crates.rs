@@ -19,7 +19,8 @@ const TABLE: &[(&str, &[&str])] = &[
     ("outlast-sdk-macros", &[]),
     ("outlast-sdk", &["outlast-proto", "outlast-sdk-macros"]),
     ("server", &["engine", "outlast-proto", "platform", "replication", "storage"]),
-    ("outlast", &["outlast-sdk", "platform", "server"]),
+    ("ingress", &["engine", "outlast-proto", "platform", "server", "storage"]),
+    ("outlast", &["ingress", "outlast-sdk", "platform", "server"]),
     ("sim", &["engine", "outlast-proto", "outlast-sdk", "platform", "replication", "server", "storage"]),
     ("xtask", &[]),
 ];

@@ -1,6 +1,6 @@
 //! A client begins an ended instance anew, under its own id.
 //!
-//! Not here: a restart under another id, which is a start like any other (`server::ingress`). What
+//! Not here: a restart under another id, which is a start like any other (`ingress`). What
 //! the instance was begun with is kept; its history, its parent and its children are not.
 
 use crate::mutants;

@@ -1,6 +1,6 @@
 //! A client creates an instance.
 //!
-//! Not here: checking names and sizes (`server::ingress`). An id in use is refused, unless the
+//! Not here: checking names and sizes (`ingress`). An id in use is refused, unless the
 //! policy names the status of the instance that has it: then that one is ended and removed first.
 //! A start that comes again is known by the execution that it names, so it needs no row for that.
 

@@ -4,8 +4,8 @@
 //! shows whether the log was written anew since.
 
 use clap::Subcommand;
+use ingress::http::{Deed, DeedMark};
 use serde_json::Value;
-use server::ingress::http::{Deed, DeedMark};
 use server::observe::codes;
 
 use crate::api::{Api, note, path};

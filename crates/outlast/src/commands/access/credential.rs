@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn roles_are_written_as_the_server_reads_them() {
         let words: Vec<String> = Role::value_variants().iter().map(|role| word(*role)).collect();
-        let known = server::ingress::auth::ROLES.map(server::ingress::auth::role_name);
+        let known = server::auth::ROLES.map(server::auth::role_name);
         assert_eq!(words, known);
     }
 }

@@ -73,7 +73,7 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
 impl Node {
     /// Waits until the catalog's first replica leads, where this is the node that has it: then it is
     /// durable.
-    pub(crate) async fn has_founded(&self) -> Result<(), StartError> {
+    pub async fn has_founded(&self) -> Result<(), StartError> {
         if self.seats.get(CATALOG, PartitionId(0)).is_some() {
             self.catalog.route.leads().await.map_err(StartError::Catalog)?;
         }

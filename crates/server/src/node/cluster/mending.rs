@@ -109,7 +109,7 @@ impl Node {
 }
 
 /// What to ask the catalog for, so that a replica goes; `None`: too few would be left.
-pub(crate) fn without(placement: &PlacementView, replica: u64) -> Option<PlaceReplicas> {
+pub fn without(placement: &PlacementView, replica: u64) -> Option<PlaceReplicas> {
     let others = placement.replicas.iter().filter(|placed| placed.replica != replica);
     let nodes: Vec<u64> = others.map(|placed| placed.node.0).collect();
     (nodes.len() >= OTHERS_MIN && nodes.len() < placement.replicas.len()).then_some(PlaceReplicas {

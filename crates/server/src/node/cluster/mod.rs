@@ -19,7 +19,7 @@ pub(crate) mod histories;
 pub mod leading;
 pub mod leases;
 mod leaving;
-pub(crate) mod mending;
+pub mod mending;
 pub mod placing;
 mod remembering;
 mod reporting;

@@ -33,6 +33,6 @@ pub fn reference_page() -> String {
 mod tests {
     #[test]
     fn the_errors_page_is_fresh() {
-        crate::observe::docs::assert_fresh(super::super::REFERENCE_PATH, &super::reference_page());
+        crate::testing::docs::assert_fresh(super::super::REFERENCE_PATH, &super::reference_page());
     }
 }

@@ -36,7 +36,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::observe::docs;
+    use crate::testing::docs;
 
     #[test]
     fn the_metrics_page_is_fresh() {

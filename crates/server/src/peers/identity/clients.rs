@@ -1,6 +1,6 @@
 //! A certificate that clients, workers and operators see, from the cluster's own authority.
 //!
-//! It is one proof of whom they speak with, and lets nobody in. Not here: showing it (`ingress::auth::tls`).
+//! It is one proof of whom they speak with, and lets nobody in. Not here: showing it (`ingress::door::tls`).
 
 use std::time::Duration;
 

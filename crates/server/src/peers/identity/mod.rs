@@ -14,7 +14,7 @@ pub mod founding;
 pub mod joining;
 pub mod renewing;
 pub mod tokens;
-pub(crate) mod validity;
+pub mod validity;
 
 use std::fmt;
 

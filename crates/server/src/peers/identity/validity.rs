@@ -10,7 +10,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error, RootCertStore};
 
 /// When a certificate ends, since 1970. `None`: it is none that can be read.
-pub(crate) fn end_of(certificate: &CertificateDer<'_>) -> Option<Duration> {
+pub fn end_of(certificate: &CertificateDer<'_>) -> Option<Duration> {
     // Whoever asks whether it is good at the end of time is told when it ends, before anything else is looked at.
     match verify(certificate, &RootCertStore::empty(), Duration::MAX) {
         Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {

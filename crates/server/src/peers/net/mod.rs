@@ -40,5 +40,5 @@ mod sessions_tests;
 pub(super) mod testing;
 
 pub use self::sessions::{Sessions, Settings, Start};
-pub(crate) use self::tls::Wall;
+pub use self::tls::Wall;
 pub use self::way::Way;

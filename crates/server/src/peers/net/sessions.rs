@@ -24,7 +24,7 @@ use super::quiet::Quiet;
 use super::table::Table;
 use super::tls;
 use super::way::Way;
-use crate::ingress::accept::accept;
+use crate::accept::accept;
 use crate::observe::codes;
 use crate::peers::Refusal;
 use crate::peers::edition::Agreed;

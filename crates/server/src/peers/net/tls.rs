@@ -36,7 +36,7 @@ pub(in crate::peers) const JOIN: &[u8] = b"outlast-join";
 
 /// The clock that certificates are measured by.
 #[derive(Debug)]
-pub(crate) struct Wall(pub(crate) Arc<dyn Clock>);
+pub struct Wall(pub Arc<dyn Clock>);
 
 impl TimeProvider for Wall {
     fn current_time(&self) -> Option<UnixTime> {

@@ -37,7 +37,7 @@ use crate::partition::runner::tray::Gathering;
 
 /// Keeps the leases of a node without others until `stop`: nobody can take a hub from it, but one may be
 /// handed over to another app.
-pub(crate) async fn run_alone(node: Arc<Node>, stop: impl Future<Output = ()>) {
+pub async fn run_alone(node: Arc<Node>, stop: impl Future<Output = ()>) {
     tokio::select! {
         biased;
         () = stop => {}
@@ -144,7 +144,7 @@ impl Node {
     }
 
     /// Who owns which hub, as the catalog says.
-    pub(crate) async fn leases(&self) -> Result<Vec<Lease>, Unavailable> {
+    pub async fn leases(&self) -> Result<Vec<Lease>, Unavailable> {
         self.metrics.leases.messages.inc();
         match self.ask_catalog(Question::Leases).await? {
             Answer::Leases(leases) => Ok(leases),

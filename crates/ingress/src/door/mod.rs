@@ -1,0 +1,151 @@
+//! What a listener asks of those who connect: nothing, or TLS and a proof of who calls.
+//!
+//! A connection's certificate or each call's `authorization: Bearer TOKEN` is the proof; a token that is
+//! there counts. Not here: what the caller may do (`authorize`).
+
+pub mod failures;
+pub mod newcomers;
+pub mod tls;
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use engine::catalog::CredentialView;
+use engine::time::Timestamp;
+use http::{HeaderMap, header};
+use platform::Clock;
+use rustls::pki_types::CertificateDer;
+use server::auth::access::{Access, Unproved};
+use server::partition::clock::timestamp;
+use tokio::io::AsyncBufReadExt as _;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use self::failures::Failures;
+use self::newcomers::{Newcomer, Newcomers};
+use self::tls::{Certificates, Protocol};
+
+/// How long a connection may take until it is encrypted and says something.
+pub const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+/// So many times as long it may stay without a proof, to ask for health: longer than one that makes no call
+/// takes to be closed in order.
+const UNPROVED_STAY: u32 = 7;
+
+/// See the file's header.
+#[derive(Debug, Clone)]
+pub enum Door {
+    /// Whoever can reach the address may do everything.
+    Open,
+    /// Only who proves who he is comes in.
+    Proof(Arc<Porter>),
+}
+
+/// Looks at proofs, for one kind of listener.
+#[derive(Debug)]
+pub struct Porter {
+    /// What is spoken behind the door.
+    pub protocol: Protocol,
+    /// Whom it lets in.
+    pub access: Arc<Access>,
+    /// What it shows itself.
+    pub certificates: Arc<Certificates>,
+    /// Who was turned away.
+    pub failures: Arc<Failures>,
+    /// Who has not proved anything yet.
+    pub newcomers: Arc<Newcomers>,
+    /// When it is, until the node is up.
+    pub clock: Arc<dyn Clock>,
+    /// How long he waits for somebody to say something: [`HANDSHAKE_MAX`].
+    pub patience: Duration,
+}
+
+impl Porter {
+    /// Encrypts a connection; `None`: it did not come about, in time or at all, or its address has too many.
+    pub(crate) async fn receive(
+        self: Arc<Self>,
+        stream: TcpStream,
+    ) -> Option<(TlsStream<TcpStream>, Arc<Visitor>)> {
+        let address = stream.peer_addr().ok()?.ip();
+        let newcomer = Mutex::new(Some(self.newcomers.admit(address)?));
+        let encrypting = async {
+            let acceptor = TlsAcceptor::from(self.certificates.offered(self.protocol));
+            let mut stream = acceptor.accept(stream).await?;
+            // Who says nothing more does not keep the place of others.
+            stream.fill_buf().await?;
+            std::io::Result::Ok(stream)
+        };
+        let stream = tokio::time::timeout(self.patience, encrypting).await.ok()?.ok()?;
+        let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+        let certificate = certificate.map(|certificate| certificate.clone().into_owned());
+        let has_proved = AtomicBool::new(false);
+        Some((stream, Arc::new(Visitor { porter: self, address, certificate, has_proved, newcomer })))
+    }
+
+    fn now(&self) -> Timestamp {
+        timestamp(self.access.clock.get().unwrap_or(&self.clock).wall())
+    }
+}
+
+/// Whoever is at the other end of a connection.
+#[derive(Debug)]
+pub struct Visitor {
+    pub(super) porter: Arc<Porter>,
+    pub(super) address: IpAddr,
+    pub(super) certificate: Option<CertificateDer<'static>>,
+    has_proved: AtomicBool,
+    /// Until he has.
+    newcomer: Mutex<Option<Newcomer>>,
+}
+
+impl Visitor {
+    /// Who makes a call with these headers. A "no" takes its time.
+    pub(crate) async fn identify(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, Unproved> {
+        let found = self.look(headers);
+        if found.is_ok() && !self.has_proved.swap(true, Ordering::Relaxed) {
+            *self.newcomer.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        }
+        if matches!(found, Err(Unproved::Missing | Unproved::Unknown | Unproved::Expired)) {
+            let wait = self.porter.failures.note(self.address, self.porter.clock.monotonic());
+            tokio::time::sleep(wait).await;
+        }
+        found
+    }
+
+    /// The same at once, for who has been let in before.
+    pub(crate) fn look(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, Unproved> {
+        let Porter { access, .. } = &*self.porter;
+        match (headers.get(header::AUTHORIZATION), &self.certificate) {
+            (Some(said), _) => {
+                let said = said.to_str().map_err(|_| Unproved::Unknown)?;
+                let (scheme, token) = said.split_once(' ').ok_or(Unproved::Unknown)?;
+                if !scheme.eq_ignore_ascii_case("bearer") {
+                    return Err(Unproved::Unknown);
+                }
+                access.by_token(token.trim(), self.porter.now())
+            }
+            (None, Some(certificate)) => access.by_certificate(certificate, self.porter.now()),
+            (None, None) => Err(Unproved::Missing),
+        }
+    }
+
+    /// Serves his connection, but not for long unless he proves who he is: it takes the place of another.
+    pub(crate) async fn stay(&self, connection: impl Future<Output = ()>) {
+        let mut connection = std::pin::pin!(connection);
+        let has_ended =
+            tokio::time::timeout(UNPROVED_STAY * self.porter.patience, &mut connection).await.is_ok();
+        if !has_ended && self.has_proved.load(Ordering::Relaxed) {
+            connection.await;
+        }
+    }
+
+    /// Returns once a credential lets nobody in any more: for what lasts longer than a call.
+    pub(crate) async fn until_over(&self, credential: &CredentialView) {
+        let Porter { access, .. } = &*self.porter;
+        let Some(expires) = credential.expires else { return access.until_revoked(credential).await };
+        let left = expires.since(self.porter.now());
+        drop(tokio::time::timeout(left, access.until_revoked(credential)).await);
+    }
+}

@@ -1,0 +1,182 @@
+//! The certificate that clients, workers and operators see, from its files, and read again when they change.
+//!
+//! Version 1.3 only. A new file that cannot be used is reported once, and the old certificate goes on.
+//! Not here: certificates between nodes (`peers::net::tls`), whose authority lets nobody in here.
+
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use platform::{Clock, Disk, Mode};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
+use server::config;
+use server::observe::codes;
+use server::peers::Refusal;
+use server::peers::identity::validity::end_of;
+use server::peers::net::Wall;
+
+/// A longer file is none of these.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// What is spoken inside.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    /// HTTP/2.
+    Grpc,
+    /// HTTP/1.1.
+    Http,
+}
+
+/// The contents of the files.
+#[derive(Clone, PartialEq, Eq)]
+struct Texts {
+    certificate: Vec<u8>,
+    key: Vec<u8>,
+    client_authority: Option<Vec<u8>>,
+}
+
+#[derive(Debug)]
+struct Offered {
+    grpc: Arc<ServerConfig>,
+    http: Arc<ServerConfig>,
+    /// When the first of the chain ends, since 1970.
+    ends: Option<Duration>,
+}
+
+struct Now {
+    /// What was tried last, good or not.
+    tried: Texts,
+    offered: Offered,
+}
+
+/// See the file's header.
+pub struct Certificates {
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    files: config::Tls,
+    now: Mutex<Now>,
+}
+
+impl std::fmt::Debug for Certificates {
+    /// Without keys.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Certificates").field("files", &self.files).finish_non_exhaustive()
+    }
+}
+
+impl Certificates {
+    /// Reads the files; a node whose certificate cannot be used does not start.
+    pub fn open(files: &config::Tls, disk: Arc<dyn Disk>, clock: Arc<dyn Clock>) -> Result<Self, Refusal> {
+        let refused = |why| Refusal::new(&codes::TLS_UNUSABLE, why);
+        let tried = read(files, &*disk).map_err(refused)?;
+        let offered = offer(&tried, &clock).map_err(refused)?;
+        Ok(Self { disk, clock, files: files.clone(), now: Mutex::new(Now { tried, offered }) })
+    }
+
+    /// Looks whether the files have changed; connections from now on see what is in them.
+    pub fn reload(&self) {
+        let read = read(&self.files, &*self.disk);
+        let mut now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        // A file that is being replaced is looked at again.
+        let Ok(texts) = read else { return };
+        if texts == now.tried {
+            return;
+        }
+        match offer(&texts, &self.clock) {
+            Ok(offered) => {
+                now.offered = offered;
+                tracing::info!(files = ?self.files, "the certificate for clients and workers is a new one");
+            }
+            Err(why) => tracing::error!(
+                code = codes::TLS_NOT_RELOADED.id,
+                why,
+                "the new certificate cannot be used; the old one goes on"
+            ),
+        }
+        now.tried = texts;
+    }
+
+    /// When the certificate ends that is shown now, since 1970.
+    pub fn ends(&self) -> Option<Duration> {
+        self.now.lock().unwrap_or_else(PoisonError::into_inner).offered.ends
+    }
+
+    /// What a connection is offered.
+    pub(crate) fn offered(&self, protocol: Protocol) -> Arc<ServerConfig> {
+        let now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(match protocol {
+            Protocol::Grpc => &now.offered.grpc,
+            Protocol::Http => &now.offered.http,
+        })
+    }
+}
+
+fn read(files: &config::Tls, disk: &dyn Disk) -> Result<Texts, String> {
+    let one = |path: &Path| read_file(disk, path).map_err(|error| format!("{}: {error}", path.display()));
+    Ok(Texts {
+        certificate: one(&files.certificate)?,
+        key: one(&files.key)?,
+        client_authority: files.client_authority.as_deref().map(one).transpose()?,
+    })
+}
+
+fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
+    let file = disk.open(path, Mode::Read)?;
+    let length = file.len()?;
+    if length > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!("it has {length} bytes")));
+    }
+    let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
+    file.read_at(&mut bytes, 0)?;
+    Ok(bytes)
+}
+
+fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    match all {
+        Ok(all) if all.is_empty() => Err(format!("{what} has no certificate")),
+        Ok(all) => Ok(all),
+        Err(error) => Err(format!("{what}: {error}")),
+    }
+}
+
+fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder =
+        ServerConfig::builder_with_details(Arc::clone(&provider), Arc::new(Wall(Arc::clone(clock))))
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map_err(|error| error.to_string())?;
+    let builder = match &texts.client_authority {
+        None => builder.with_no_client_auth(),
+        Some(authority) => {
+            let mut roots = RootCertStore::empty();
+            for root in certificates("tls.client_authority", authority)? {
+                roots.add(root).map_err(|error| format!("tls.client_authority: {error}"))?;
+            }
+            // Who shows none may have a token.
+            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+                .allow_unauthenticated()
+                .build()
+                .map_err(|error| format!("tls.client_authority: {error}"))?;
+            builder.with_client_cert_verifier(verifier)
+        }
+    };
+    let key = PrivateKeyDer::from_pem_slice(&texts.key).map_err(|error| format!("tls.key: {error}"))?;
+    let chain = certificates("tls.certificate", &texts.certificate)?;
+    let ends = chain.iter().filter_map(end_of).min();
+    let mut config = builder
+        .with_single_cert(chain, key)
+        .map_err(|error| format!("tls.certificate and tls.key: {error}"))?;
+    // A resumed connection would not show its certificate again.
+    config.send_tls13_tickets = 0;
+    let speaking = |alpn: &[u8]| {
+        let mut config = config.clone();
+        config.alpn_protocols = vec![alpn.to_vec()];
+        Arc::new(config)
+    };
+    Ok(Offered { grpc: speaking(b"h2"), http: speaking(b"http/1.1"), ends })
+}

@@ -1,0 +1,208 @@
+//! What a handler knows of its call: who calls, on which hub, and the way to it.
+//!
+//! Every way to a hub or an instance goes through `authorize`: a handler cannot reach either without
+//! having asked. Not here: what the call does.
+
+use std::sync::Arc;
+
+use engine::catalog;
+use engine::id::{EntityId, InstanceId};
+use engine::partition::command::{Command, RequestId};
+use engine::partition::effect::Reply;
+use hyper::body::Incoming;
+use prost::Message;
+use server::auth::access::Unproved;
+use server::auth::{Action, Principal, Resource, authorize};
+use server::hex;
+use server::node::{HUB_DEFAULT, Hub};
+use server::observe::codes;
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Status};
+
+use super::rpc::Rpc;
+use super::serve::Shared;
+use super::unary;
+use super::workers::Latest;
+use super::{check, status};
+use crate::door::Visitor;
+use crate::request_id;
+
+/// Bytes in an idempotency key.
+const KEY_BYTES_MAX: usize = 256;
+
+/// Who asks for what, before it is known who that is.
+#[derive(Debug, Clone)]
+pub(super) struct Asker {
+    pub(super) shared: Arc<Shared>,
+    pub(super) rpc: Rpc,
+    /// `None`: nothing need be proved.
+    pub(super) visitor: Option<Arc<Visitor>>,
+    pub(super) latest: Arc<Latest>,
+}
+
+/// One call.
+#[derive(Debug)]
+pub(super) struct Call {
+    pub(super) shared: Arc<Shared>,
+    pub(super) rpc: Rpc,
+    pub(super) metadata: MetadataMap,
+    pub(super) principal: Principal,
+    /// Of its connection.
+    pub(super) latest: Arc<Latest>,
+    visitor: Option<Arc<Visitor>>,
+}
+
+impl Call {
+    /// A call whose caller is known and may make it. Nothing of its message has been read.
+    pub(super) async fn begin(asker: Asker, metadata: MetadataMap) -> Result<Self, Status> {
+        let Asker { shared, rpc, visitor, latest } = asker;
+        let Some(visitor) = visitor else {
+            return Ok(Self { shared, rpc, metadata, principal: Principal::Local, latest, visitor: None });
+        };
+        // In a box: who need not prove anything does not carry it around.
+        let known = Box::pin(visitor.identify(metadata.as_ref())).await;
+        let principal = Principal::Known(known.map_err(status::unproved)?);
+        let call = Self { shared, rpc, metadata, principal, latest, visitor: Some(visitor) };
+        call.authorize(Resource::Hub(call.hub_name()))?;
+        Ok(call)
+    }
+
+    /// Its message. That may take as long as the caller likes, so he has to be known afterwards too.
+    pub(super) async fn read<In: Message + Default>(&self, body: Incoming) -> Result<In, Status> {
+        let message = unary::read(body, &self.shared.options, self.rpc).await?;
+        self.is_still_known().map(|()| message)
+    }
+
+    /// Whether the proof that the call began with lets its caller in even now.
+    pub(super) fn is_still_known(&self) -> Result<(), Status> {
+        let Some(visitor) = &self.visitor else { return Ok(()) };
+        visitor.look(self.metadata.as_ref()).map(drop).map_err(status::unproved)
+    }
+
+    /// Returns once the caller may not be here any more, with what he is told: for what may last long.
+    pub(super) fn until_over(&self) -> impl Future<Output = Status> + Send + 'static {
+        let (visitor, principal) = (self.visitor.clone(), self.principal.clone());
+        async move {
+            match (visitor, principal) {
+                (Some(visitor), Principal::Known(known)) => Box::pin(visitor.until_over(&known)).await,
+                _ => std::future::pending().await,
+            }
+            status::unproved(Unproved::Unknown)
+        }
+    }
+
+    fn text(&self, key: &str) -> Option<&str> {
+        self.metadata.get(key)?.to_str().ok()
+    }
+
+    /// What the caller's gRPC library calls itself.
+    pub(super) fn agent(&self) -> Option<&str> {
+        self.text("user-agent")
+    }
+
+    /// Whether the .NET SDK is calling, over either of its gRPC libraries.
+    pub(super) fn is_dotnet(&self) -> bool {
+        let agent = self.agent().unwrap_or_default();
+        ["grpc-dotnet/", "grpc-csharp/"].iter().any(|library| agent.starts_with(library))
+    }
+
+    /// The name of the hub that is meant.
+    pub(super) fn hub_name(&self) -> &str {
+        self.text("taskhub").filter(|name| !name.is_empty()).unwrap_or(HUB_DEFAULT)
+    }
+
+    /// Whether the caller may do what this call does on `resource`.
+    pub(super) fn authorize(&self, resource: Resource<'_>) -> Result<(), Status> {
+        self.may(self.rpc.action(), resource)
+    }
+
+    /// Whether the caller may do something that only some of these calls do.
+    pub(super) fn may(&self, action: Action, resource: Resource<'_>) -> Result<(), Status> {
+        authorize(&self.principal, action, resource)
+            .map_err(|denied| status::coded(&codes::DENIED, Code::PermissionDenied, denied.to_string()))
+    }
+
+    /// The hub that is meant.
+    pub(super) async fn hub(&self) -> Result<Arc<Hub>, Status> {
+        let name = self.hub_name();
+        self.authorize(Resource::Hub(name))?;
+        self.shared.node.hub(name).await.map_err(|error| status::hub(&error))
+    }
+
+    /// An instance id from the wire that the caller may touch.
+    pub(super) fn instance(&self, id: &str) -> Result<InstanceId, Status> {
+        let id = check::instance_id(id)?;
+        self.authorize(Resource::Instance(self.hub_name(), &id))?;
+        Ok(id)
+    }
+
+    /// An entity's id from the wire that the caller may touch.
+    pub(super) fn entity(&self, id: &str) -> Result<EntityId, Status> {
+        let id = check::entity_id(id)?;
+        self.authorize(Resource::Instance(self.hub_name(), id.as_instance()))?;
+        Ok(id)
+    }
+
+    /// The site of a worker: that of this node. Where nothing need be proved it may say another.
+    pub(super) fn site(&self) -> Result<&str, Status> {
+        let label = if self.is_known() { None } else { self.label("outlast-site")? };
+        Ok(label.unwrap_or_else(|| self.shared.node.gateway().site()))
+    }
+
+    /// The app of a worker, as its credential says. Where nothing need be proved it says so itself, or names
+    /// none.
+    pub(super) fn app(&self) -> Result<&str, Status> {
+        match &self.principal {
+            Principal::Known(credential) => Ok(&credential.app),
+            Principal::Local | Principal::Node(_) => Ok(self.label("outlast-app")?.unwrap_or_default()),
+        }
+    }
+
+    fn is_known(&self) -> bool {
+        matches!(self.principal, Principal::Known(_))
+    }
+
+    fn label(&self, key: &str) -> Result<Option<&str>, Status> {
+        let Some(label) = self.metadata.get(key) else { return Ok(None) };
+        let name = label.to_str().ok().filter(|name| catalog::is_node_name(name));
+        let told = || format!("{key:?} is 1 to 64 letters, digits, `-`, `_` or `.`");
+        name.map(Some).ok_or_else(|| status::invalid(&codes::METADATA_INVALID, told()))
+    }
+
+    /// Set where the caller wants a repeat of this call not to be a second one.
+    pub(super) fn request_id(&self, instance: &InstanceId) -> Result<Option<RequestId>, Status> {
+        let key = self.idempotency_key()?;
+        Ok(key.map(|key| request_id(&format!("{} {instance}", self.rpc.name()), key)))
+    }
+
+    fn idempotency_key(&self) -> Result<Option<&str>, Status> {
+        match self.text("idempotency-key") {
+            None => Ok(None),
+            Some(key) if key.is_empty() || key.len() > KEY_BYTES_MAX => {
+                let told = format!("an idempotency key has 1 to {KEY_BYTES_MAX} bytes");
+                Err(status::invalid(&codes::IDEMPOTENCY_KEY_INVALID, told))
+            }
+            Some(key) => Ok(Some(key)),
+        }
+    }
+
+    /// Carries a command out on the hub that is meant.
+    pub(super) async fn ask(&self, instance: &InstanceId, command: Command) -> Result<Reply, Status> {
+        let hub = self.hub().await?;
+        hub.ask(instance, command).await.map_err(|error| status::unavailable(&error))
+    }
+
+    /// The id of an instance whose caller named none: with an idempotency key always the same, so
+    /// that a repeat finds the partition that has seen the key.
+    pub(super) fn new_instance_id(&self) -> Result<String, Status> {
+        let key = self.idempotency_key()?;
+        Ok(key.map_or_else(|| self.fresh_id(), |key| hex::id_of(key.as_bytes())))
+    }
+
+    /// 32 hex digits that nobody else has.
+    pub(super) fn fresh_id(&self) -> String {
+        let mut bytes = [0; 16];
+        self.shared.node.platform().entropy.fill(&mut bytes);
+        hex::encode(&bytes)
+    }
+}

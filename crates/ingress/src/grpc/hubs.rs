@@ -1,0 +1,65 @@
+//! Calls about the hub itself: hello, create, delete.
+//!
+//! Not here: the catalog, which decides what exists (`node`). A deleted hub can be brought back by an
+//! operator; only a caller who asks to begin afresh removes it for good.
+
+use outlast_proto::durable_task as proto;
+use server::auth::{Action, Resource};
+use server::node::HubError;
+use tonic::Status;
+
+use super::call::Call;
+use super::serve::{Phase, Shared};
+use super::status;
+
+/// Answers once the hub can take work: workers ask this before they open their stream.
+pub(super) async fn hello(call: Call, (): ()) -> Result<(), Status> {
+    if *call.shared.phase.borrow() != Phase::Serving {
+        return Err(Shared::stopping());
+    }
+    call.hub().await.map(drop)
+}
+
+/// Creates the hub that is meant. `recreateIfExists` removes what was there for good: it is for
+/// tests, and takes a permission of its own.
+pub(super) async fn create(
+    call: Call,
+    request: proto::CreateTaskHubRequest,
+) -> Result<proto::CreateTaskHubResponse, Status> {
+    let name = call.hub_name();
+    call.authorize(Resource::Hub(name))?;
+    if request.recreate_if_exists {
+        call.may(Action::Recover, Resource::Hub(name))?;
+    }
+    let by = call.principal.name();
+    let node = &call.shared.node;
+    let divided = (node.config().hubs.partitions, node.config().hubs.mode);
+    let created = match node.create_hub(name, divided, by).await {
+        Err(HubError::Exists(_) | HubError::Deleted(_)) if request.recreate_if_exists => {
+            match node.delete_hub(name, by).await {
+                Ok(()) | Err(HubError::Deleted(_) | HubError::NotFound(_)) => {}
+                Err(error) => return Err(status::hub(&error)),
+            }
+            node.remove_hub(name, by).await.map_err(|error| status::hub(&error))?;
+            node.create_hub(name, divided, by).await
+        }
+        created => created,
+    };
+    match created {
+        Ok(_) | Err(HubError::Exists(_)) => Ok(proto::CreateTaskHubResponse {}),
+        Err(error) => Err(status::hub(&error)),
+    }
+}
+
+/// Deletes the hub that is meant, so that it can still be brought back.
+pub(super) async fn delete(
+    call: Call,
+    _request: proto::DeleteTaskHubRequest,
+) -> Result<proto::DeleteTaskHubResponse, Status> {
+    let name = call.hub_name();
+    call.authorize(Resource::Hub(name))?;
+    match call.shared.node.delete_hub(name, call.principal.name()).await {
+        Ok(()) | Err(HubError::NotFound(_) | HubError::Deleted(_)) => Ok(proto::DeleteTaskHubResponse {}),
+        Err(error) => Err(status::hub(&error)),
+    }
+}

@@ -1,0 +1,66 @@
+//! Writes that are queued where no leader is reached: the metadata entry `outlast-when-unreachable`.
+//!
+//! For calls that change one instance or signal an entity; they are answered as always, and `outlast-queued` in
+//! the answer's metadata has the write's number. Not here: the queue (`server::queued`).
+
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderValue};
+use server::observe::codes;
+use server::queued::{Trouble, Wish};
+use tonic::{Code, Status};
+
+use super::call::Call;
+use super::rpc::Rpc;
+use super::status;
+
+impl Call {
+    /// Whether what this call writes may be queued.
+    pub(super) fn wish(&self) -> Result<Option<Wish>, Status> {
+        let writes = matches!(
+            self.rpc,
+            Rpc::StartInstance
+                | Rpc::RaiseEvent
+                | Rpc::SuspendInstance
+                | Rpc::ResumeInstance
+                | Rpc::TerminateInstance
+                | Rpc::PurgeInstances
+                | Rpc::SignalEntity
+        );
+        if !writes {
+            return Ok(None);
+        }
+        match self.metadata.get("outlast-when-unreachable") {
+            None => Ok(None),
+            Some(value) if value == "queue" => {
+                Ok(Some(Wish::new(Arc::clone(self.shared.node.queued()), self.fresh_id())))
+            }
+            Some(_) => {
+                let told = "\"outlast-when-unreachable\" is `queue` or left out";
+                Err(status::invalid(&codes::METADATA_INVALID, told))
+            }
+        }
+    }
+}
+
+/// Answers a call whose write may be queued; its number if it was.
+pub(super) async fn answered<T>(
+    wish: Wish,
+    answer: impl Future<Output = Result<T, Status>>,
+) -> Result<(T, Option<u64>), Status> {
+    let (answer, receipt) = wish.around(answer).await.map_err(|trouble| {
+        let (code, kind) = match &trouble {
+            Trouble::Full { .. } => (&codes::QUEUE_FULL, Code::ResourceExhausted),
+            Trouble::File(_) => (&codes::QUEUE_BROKEN, Code::Unavailable),
+        };
+        status::coded(code, kind, trouble.to_string())
+    })?;
+    Ok((answer?, receipt.map(|receipt| receipt.number)))
+}
+
+/// Says which number a write has that was queued.
+pub(super) fn tell(headers: &mut HeaderMap, number: Option<u64>) {
+    if let Some(number) = number {
+        headers.insert("outlast-queued", HeaderValue::from(number));
+    }
+}

@@ -1,0 +1,283 @@
+//! One call, from its path to its handler and back.
+//!
+//! This takes the place of a generated service, for two reasons: work items and history are written
+//! as stored, and a call costs one allocation for its future and none for its bodies.
+
+use std::convert::Infallible;
+use std::future::{Future, ready};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Request as HttpRequest, header};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use prost::Message;
+use tokio_stream::Stream;
+use tonic::body::Body;
+use tonic::codec::{EncodeBody, SingleMessageCompressionOverride};
+use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataMap};
+use tonic::server::{Grpc, StreamingService};
+use tonic::service::Routes;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::call::{Asker, Call};
+use super::codec::{Copy, Spliced};
+use super::rpc::Rpc;
+use super::serve::Shared;
+use super::unary::{self, AnswerBody};
+use super::workers::{FromWorker, Latest, answers, batch, batched, stream};
+use super::{again, deadline, entities, history, hubs, instances, looks, query, queued, status};
+use crate::door::Visitor;
+
+/// All paths begin with this.
+const PREFIX: &str = "/TaskHubSidecarService/";
+/// Balancers ask this, and prove nothing.
+const HEALTH: &str = "/grpc.health.v1.Health/";
+const HEALTH_BYTES_MAX: usize = 512;
+
+type Answer = Pin<Box<dyn Future<Output = Result<http::Response<AnswerBody>, Infallible>> + Send>>;
+
+/// The task hub service; everything else goes to `others` (health, reflection).
+#[derive(Debug, Clone)]
+pub(super) struct TaskHubService {
+    pub(super) shared: Arc<Shared>,
+    pub(super) others: Routes,
+    /// Whoever is at the other end, where he must prove who he is.
+    pub(super) visitor: Option<Arc<Visitor>>,
+    /// Of this connection.
+    pub(super) latest: Arc<Latest>,
+}
+
+impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
+    type Response = http::Response<AnswerBody>;
+    type Error = Infallible;
+    type Future = Answer;
+
+    fn call(&self, request: HttpRequest<Incoming>) -> Answer {
+        let path = request.uri().path();
+        if path == batched::PATH {
+            // It is what `GetWorkItems` is, and takes the same permission.
+            return self.caller(Rpc::GetWorkItems, request).both_ways();
+        }
+        match path.strip_prefix(PREFIX).map(Rpc::parse) {
+            Some(Some(rpc)) => route(self.caller(rpc, request)),
+            Some(None) => Box::pin(ready(Ok(Status::unimplemented("there is no such call").into_http()))),
+            None if path.starts_with(HEALTH) => Box::pin(self.clone().health(request)),
+            None if self.visitor.is_none() => Box::pin(self.clone().other(request.map(Body::new))),
+            None => Box::pin(ready(Ok(Status::permission_denied("ask at a loopback address").into_http()))),
+        }
+    }
+}
+
+impl TaskHubService {
+    /// Anybody may ask, so nobody may leave more than a name lying here, nor that for long.
+    async fn health(self, request: HttpRequest<Incoming>) -> Result<http::Response<AnswerBody>, Infallible> {
+        let (head, body) = request.into_parts();
+        let whole =
+            unary::in_time(Limited::new(body, HEALTH_BYTES_MAX).collect(), &self.shared.options).await;
+        match whole {
+            Ok(Ok(whole)) => {
+                self.other(HttpRequest::from_parts(head, Body::new(Full::new(whole.to_bytes())))).await
+            }
+            Ok(Err(_)) => Ok(Status::out_of_range("that is no name of a service").into_http()),
+            Err(late) => Ok(late.into_http()),
+        }
+    }
+
+    async fn other(mut self, request: HttpRequest<Body>) -> Result<http::Response<AnswerBody>, Infallible> {
+        let answer = tonic::codegen::Service::call(&mut self.others, request).await;
+        answer.map(|answer| answer.map(AnswerBody::Other))
+    }
+
+    fn caller(&self, rpc: Rpc, request: HttpRequest<Incoming>) -> Caller {
+        let (shared, latest) = (Arc::clone(&self.shared), Arc::clone(&self.latest));
+        let asker = Asker { shared, rpc, visitor: self.visitor.clone(), latest };
+        Caller { asker, request }
+    }
+}
+
+struct Caller {
+    asker: Asker,
+    request: HttpRequest<Incoming>,
+}
+
+fn route(caller: Caller) -> Answer {
+    match caller.asker.rpc {
+        Rpc::Hello => caller.unary(hubs::hello),
+        Rpc::StartInstance => caller.unary(instances::start),
+        Rpc::GetInstance => caller.unary(instances::get),
+        Rpc::WaitForInstanceStart => caller.unary(instances::wait_for_start),
+        Rpc::WaitForInstanceCompletion => caller.unary(instances::wait_for_completion),
+        Rpc::RaiseEvent => caller.unary(instances::raise_event),
+        Rpc::TerminateInstance => caller.unary(instances::terminate),
+        Rpc::SuspendInstance => caller.unary(instances::suspend),
+        Rpc::ResumeInstance => caller.unary(instances::resume),
+        Rpc::SkipGracefulOrchestrationTerminations => caller.unary(instances::skip_graceful_terminations),
+        Rpc::PurgeInstances => caller.unary(query::purge),
+        Rpc::QueryInstances => caller.unary(query::query),
+        Rpc::ListInstanceIds => caller.unary(query::list_ids),
+        Rpc::CompleteActivityTask => caller.unary(answers::complete_activity),
+        Rpc::CompleteOrchestratorTask => caller.unary(answers::complete_turn),
+        Rpc::AbandonTaskActivityWorkItem => caller.unary(answers::abandon_activity),
+        Rpc::AbandonTaskOrchestratorWorkItem => caller.unary(answers::abandon_turn),
+        Rpc::CreateTaskHub => caller.unary(hubs::create),
+        Rpc::DeleteTaskHub => caller.unary(hubs::delete),
+        Rpc::GetWorkItems => caller.streaming(stream::get_work_items),
+        Rpc::StreamInstanceHistory => caller.streaming(history::stream),
+        Rpc::RestartInstance => caller.unary(again::restart),
+        Rpc::RewindInstance => caller.unary(again::rewind),
+        Rpc::SignalEntity => caller.unary(entities::signal),
+        Rpc::GetEntity => caller.unary(entities::get),
+        Rpc::QueryEntities => caller.unary(entities::query),
+        Rpc::CleanEntityStorage => caller.unary(entities::clean_storage),
+        Rpc::CompleteEntityTask => caller.unary(batch::complete),
+        Rpc::AbandonTaskEntityWorkItem => caller.unary(batch::abandon),
+    }
+}
+
+impl Caller {
+    fn unary<In, Out, Answering>(self, handler: fn(Call, In) -> Answering) -> Answer
+    where
+        In: Message + Default + 'static,
+        Out: Message + 'static,
+        Answering: Future<Output = Result<Out, Status>> + Send + 'static,
+    {
+        let Self { asker, request } = self;
+        let (shared, rpc) = (Arc::clone(&asker.shared), asker.rpc);
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let metadata = MetadataMap::from_headers(head.headers);
+            let deadline = deadline::of(&metadata);
+            // Pinned, because each hand that a future goes through keeps room for a copy of it.
+            let answered = pin!(async {
+                let call = Call::begin(asker, metadata).await?;
+                let message = call.read(body).await?;
+                // In boxes: most calls ask the leader, and do not carry these around.
+                if let Some(wish) = call.wish()? {
+                    let answered = queued::answered(wish, handler(call, message));
+                    return Box::pin(answered).await.map(|(answer, number)| (answer, None, number));
+                }
+                let (answer, seen) = match call.looks()? {
+                    None => (handler(call, message).await?, None),
+                    Some(looking) => Box::pin(looks::answered(looking, handler(call, message))).await?,
+                };
+                Ok((answer, seen, None))
+            });
+            Ok(match deadline::keep(deadline, answered).await {
+                Ok((message, seen, number)) => {
+                    shared.handled.of(rpc).inc();
+                    let mut answer = unary::answer(&message);
+                    looks::tell(answer.headers_mut(), seen.as_ref());
+                    queued::tell(answer.headers_mut(), number);
+                    answer
+                }
+                Err(status) => {
+                    count_refused(&shared, rpc, status.code());
+                    status.into_http()
+                }
+            })
+        })
+    }
+
+    fn streaming<In, Items, Answering>(self, handler: fn(Call, In) -> Answering) -> Answer
+    where
+        In: Message + Default + 'static,
+        Items: Stream<Item = Result<Bytes, Status>> + Send + 'static,
+        Answering: Future<Output = Result<Items, Status>> + Send + 'static,
+    {
+        let Self { asker, request } = self;
+        let (counting, rpc) = (Arc::clone(&asker.shared), asker.rpc);
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let metadata = MetadataMap::from_headers(head.headers);
+            // As for one answer: nothing is read of who may not ask, and nobody keeps half a message here.
+            let begun = async {
+                let call = Call::begin(asker, metadata).await?;
+                let message = call.read(body).await?;
+                handler(call, message).await
+            };
+            let answer = begun.await.map_or_else(Status::into_http, |items| {
+                let disabled = SingleMessageCompressionOverride::default();
+                let body = EncodeBody::new_server(Copy, items, None, disabled, None);
+                let mut answer = http::Response::new(Body::new(body));
+                answer.headers_mut().insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
+                answer
+            });
+            Ok(counted(&counting, rpc, answer).map(AnswerBody::Other))
+        })
+    }
+
+    fn both_ways(self) -> Answer {
+        let Self { asker, request } = self;
+        let (counting, rpc) = (Arc::clone(&asker.shared), asker.rpc);
+        Box::pin(async move {
+            let mut grpc =
+                Grpc::new(Spliced).max_decoding_message_size(asker.shared.options.message_bytes_max);
+            let answer = move |request: Request<Streaming<FromWorker>>| {
+                let ((metadata, _, incoming), asker) = (request.into_parts(), asker.clone());
+                async move {
+                    batched::work(Call::begin(asker, metadata).await?, incoming).await.map(Response::new)
+                }
+            };
+            let answer = grpc.streaming(Handler(answer), request.map(Body::new)).await;
+            Ok(counted(&counting, rpc, answer).map(AnswerBody::Other))
+        })
+    }
+}
+
+/// Counts an answer by what it begins with: a stream that fails later counts as begun.
+fn counted(shared: &Shared, rpc: Rpc, answer: http::Response<Body>) -> http::Response<Body> {
+    match answer.headers().get("grpc-status").and_then(|code| code.to_str().ok()) {
+        None | Some("0") => shared.handled.of(rpc).inc(),
+        Some(code) => {
+            count_refused(shared, rpc, tonic::Code::from_bytes(code.as_bytes()));
+            0
+        }
+    };
+    answer
+}
+
+fn count_refused(shared: &Shared, rpc: Rpc, code: tonic::Code) {
+    shared.node.metrics().requests.grpc_handled(rpc.name(), status::code_name(code)).inc();
+}
+
+/// A function that answers a request with a stream.
+struct Handler<F>(F);
+
+impl<F, In, Items, Answering> StreamingService<In> for Handler<F>
+where
+    F: FnMut(Request<Streaming<In>>) -> Answering,
+    Answering: Future<Output = Result<Response<Items>, Status>>,
+    Items: Stream<Item = Result<Bytes, Status>>,
+{
+    type Response = Bytes;
+    type ResponseStream = Items;
+    type Future = Answering;
+
+    fn call(&mut self, request: Request<Streaming<In>>) -> Answering {
+        (self.0)(request)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each call's future is copied into its box.
+    const FUTURE_BYTES_MAX: usize = 2_048;
+
+    fn future_bytes<In, Answering>(_handler: fn(Call, In) -> Answering) -> usize {
+        size_of::<Answering>()
+    }
+
+    #[test]
+    fn what_waits_for_each_step_or_each_end_is_small() {
+        let sizes = [
+            future_bytes(answers::complete_turn),
+            future_bytes(answers::complete_activity),
+            future_bytes(instances::wait_for_completion),
+        ];
+        assert!(sizes.iter().all(|size| *size <= FUTURE_BYTES_MAX), "{sizes:?} bytes");
+    }
+}

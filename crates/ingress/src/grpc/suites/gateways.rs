@@ -1,0 +1,355 @@
+//! Clients and workers of a node that has no replica: everything goes through another.
+//!
+//! Node 1 has all replicas, node 2 none. Not here: several nodes that lead.
+
+use engine::id::{NodeId, PartitionId};
+use engine::partition::command::{Command, CompleteActivity};
+use engine::partition::effect::{Refusal, Reply};
+use server::dispatch::Work;
+use server::node::{HubError, payloads};
+use server::partition::messages::{self, Outcome, Unavailable};
+use server::peers::gateway::Gateway;
+use server::peers::route::Answered;
+use server::queued::{self, Ended, Standing};
+use server::testing::cable::Cable;
+
+use super::*;
+
+const LEADER: NodeId = NodeId(1);
+const GATEWAY: NodeId = NodeId(2);
+
+struct Two {
+    leader: Bench,
+    gateway: Bench,
+    cable: Cable,
+}
+
+impl Two {
+    async fn new() -> Self {
+        let cable = Cable::new();
+        let [first, second] = [LEADER, GATEWAY].map(|node| {
+            let gateway = Gateway::new(node, "", cable.links(node), &platform::real::RealEntropy);
+            cable.plug_in(node, Arc::<Gateway>::clone(&gateway));
+            gateway
+        });
+        let leader = Bench::among(first).await;
+        leader.node.hub("default").await.expect("a hub");
+        cable.connect(LEADER, GATEWAY);
+        let gateway = Bench::among(second).await;
+        Self { leader, gateway, cable }
+    }
+
+    fn mend(&self) {
+        self.cable.connect(LEADER, GATEWAY);
+    }
+
+    fn cut(&self) {
+        self.cable.cut(LEADER, GATEWAY);
+    }
+
+    /// Waits for an item that is handed out after a pause.
+    async fn again<T>(&self, item: impl Future<Output = T>) -> T {
+        let (node, mut often) = (&self.leader.node, tokio::time::interval(Duration::from_millis(20)));
+        let ticks = async {
+            for _ in 0..3_000 {
+                often.tick().await;
+                node.open_hub_list()
+                    .iter()
+                    .for_each(|hub| hub.dispatch().tick(node.platform().clock.monotonic()));
+            }
+        };
+        tokio::select! {
+            biased;
+            item = item => item,
+            () = ticks => panic!("it is not handed out again"),
+        }
+    }
+
+    async fn stop(self) {
+        self.cable.unplug();
+        self.gateway.stop().await;
+        self.leader.stop().await;
+    }
+}
+
+/// A later frame is heard after what has been said before.
+async fn ends(bench: &Bench, id: &str) -> proto::OrchestrationState {
+    tokio::time::timeout(Duration::from_secs(60), bench.wait(id)).await.expect("somebody is told")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_and_workers_of_a_node_without_replicas_are_served_through_another() {
+    let two = Two::new().await;
+    let hub = two.gateway.node.hub("default").await.expect("the hub");
+    let mut worker = two.gateway.worker(everything()).await;
+    for id in ["a", "b", "c", "d"] {
+        two.gateway.start(id, "hello").await;
+        let (turn, token) = worker.turn().await;
+        assert_eq!((turn.instance_id.as_str(), turn.new_events.len()), (id, 2));
+        worker.answer(&token, vec![task("greet")]).await.expect("accepted");
+        let (_, token) = worker.activity().await;
+        worker.answer_activity(&token, "\"hi\"").await.expect("accepted");
+        let (turn, token) = worker.turn().await;
+        assert_eq!((turn.past_events.len(), turn.new_events.len()), (3, 2));
+        worker.answer(&token, vec![done("\"out\"")]).await.expect("accepted");
+        let late = worker.answer_activity(&token, "1").await.expect_err("it is a turn's token");
+        assert_eq!(late.code(), Code::InvalidArgument);
+        let seen = ends(&two.gateway, id).await;
+        assert_eq!((seen.output.as_deref(), seen.tags["team"].as_str()), (Some("\"out\""), "pay"));
+        assert_eq!(two.leader.get(id).await.and_then(|state| state.output), seen.output);
+    }
+    for partition in 0..hub.partitions() {
+        let route = hub.route(PartitionId(partition)).expect("a partition");
+        assert_eq!(route.is_at(), Some(LEADER));
+    }
+    let text = format!("\"{}\"", "x".repeat(300_000));
+    let large = proto::CreateInstanceRequest {
+        instance_id: "large".into(),
+        name: "hello".into(),
+        input: Some(text.clone()),
+        ..Default::default()
+    };
+    two.gateway.client.clone().start_instance(large).await.expect("it starts");
+    let (_, token) = worker.turn().await;
+    worker.answer(&token, vec![done(&text)]).await.expect("accepted");
+    let state = ends(&two.gateway, "large").await;
+    assert_eq!((state.input.as_ref(), state.output.as_ref()), (Some(&text), Some(&text)));
+    two.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_waits_at_a_gateway_is_told_when_the_end_comes() {
+    let two = Two::new().await;
+    two.leader.start("a", "hello").await;
+    let hub = two.leader.node.hub("default").await.expect("the hub");
+    let client = two.gateway.client.clone();
+    let waiting = tokio::spawn(async move {
+        let request = proto::GetInstanceRequest { instance_id: "a".into(), get_inputs_and_outputs: true };
+        client.clone().wait_for_instance_completion(request).await
+    });
+    while hub.watchers().count() == 0 {
+        tokio::task::yield_now().await;
+    }
+    let mut worker = two.leader.worker(everything()).await;
+    let (_, token) = worker.turn().await;
+    worker.answer(&token, vec![done("1")]).await.expect("accepted");
+    let told = tokio::time::timeout(Duration::from_secs(60), waiting).await.expect("it is told");
+    let state = told.expect("no panic").expect("an answer").into_inner().orchestration_state;
+    assert_eq!(state.and_then(|state| state.output).as_deref(), Some("1"));
+    while hub.watchers().count() > 0 {
+        tokio::task::yield_now().await;
+    }
+    two.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn items_of_a_gateways_worker_are_handed_out_again_when_its_session_ends() {
+    let two = Two::new().await;
+    let mut worker = two.gateway.worker(everything()).await;
+    two.gateway.start("a", "hello").await;
+    let (_, token) = worker.turn().await;
+    worker.answer(&token, vec![task("greet")]).await.expect("accepted");
+    let (_, first) = worker.activity().await;
+    two.cut();
+    two.mend();
+    let (_, second) = worker.activity().await;
+    assert_ne!(first, second, "the same worker, whose stream has lived on, is handed it again");
+    worker.answer_activity(&first, "\"first\"").await.expect("the first answer that comes counts");
+    let late = worker.answer_activity(&second, "\"second\"").await;
+    let (turn, token) = worker.turn().await;
+    assert_eq!(turn.new_events.len(), 2, "one result: {late:?}");
+    worker.answer(&token, vec![done("1")]).await.expect("accepted");
+    assert_eq!(ends(&two.gateway, "a").await.output.as_deref(), Some("1"));
+    two.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_is_given_back_through_a_node_that_hears_no_leader_is_handed_out_again_when_it_does() {
+    let two = Two::new().await;
+    let mut worker = two.leader.worker(everything()).await;
+    two.gateway.start("a", "hello").await;
+    let (_, token) = worker.turn().await;
+    let hub = two.gateway.node.hub("default").await.expect("a hub");
+    let token = hub.dispatch().token(&token).expect("one of ours");
+    let route = hub.route(token.partition).expect("a partition");
+    two.cut();
+    while route.is_led() {
+        tokio::task::yield_now().await;
+    }
+    hub.abandoned(&token);
+    two.mend();
+    let (_, token) = two.again(worker.turn()).await;
+    worker.answer(&token, vec![done("1")]).await.expect("accepted");
+    drop((hub, route));
+    two.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_whose_large_text_never_arrives_is_asked_for_again() {
+    let two = Two::new().await;
+    let mut worker = two.gateway.worker(everything()).await;
+    two.gateway.start("a", "hello").await;
+    let (_, token) = worker.turn().await;
+    worker.answer(&token, vec![task("greet")]).await.expect("accepted");
+    let hub = two.gateway.node.hub("default").await.expect("a hub");
+    let token = hub.dispatch().token(&worker.activity().await.1).expect("one of ours");
+    let Work::Activity { key: activity } = token.work() else { panic!("{token:?} is no activity's") };
+    let (epoch, execution, result) =
+        (token.token_epoch(), token.execution.clone(), Some("x".repeat(100_000)));
+    let outcome = CompleteActivity { activity, epoch, execution, result, ..CompleteActivity::default() };
+    let mut command = Command::CompleteActivity(outcome);
+    assert_eq!(payloads::take_out(&mut command, payloads::Apart::default()).len(), 1);
+    let answered = Some(Answered { dispatch: hub.dispatch(), token: &token });
+    let route = hub.route(token.partition).expect("a partition");
+    let told = route.ask(hub.admission(), messages::Request::Partition(command), answered).await;
+    assert!(matches!(told, Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing)))), "{told:?}");
+    let (_, token) = two.again(worker.activity()).await;
+    worker.answer_activity(&token, "1").await.expect("accepted");
+    drop((hub, route));
+    two.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_that_came_while_the_leader_had_its_hub_closed_has_work_when_it_is_open() {
+    let two = Two::new().await;
+    let hub = two.leader.node.hub("default").await.expect("a hub");
+    hub.dispatch().close();
+    let mut worker = two.gateway.worker(everything()).await;
+    two.gateway.start("a", "hello").await;
+    two.leader.node.gateway().reopen_hub(&hub);
+    let (_, token) = two.again(worker.turn()).await;
+    worker.answer(&token, vec![done("1")]).await.expect("accepted");
+    drop(hub);
+    two.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_whose_session_ends_are_made_again_and_count_once() {
+    let two = Two::new().await;
+    let mut worker = two.gateway.worker(everything()).await;
+    two.gateway.start("a", "hello").await;
+    let (_, token) = worker.turn().await;
+    two.cable.swallow_outcomes(true);
+    let start =
+        proto::CreateInstanceRequest { instance_id: "b".into(), name: "hello".into(), ..Default::default() };
+    let mut client = two.gateway.client.clone();
+    let starting = tokio::spawn(async move { client.start_instance(start).await });
+    two.cable.swallowed(1).await;
+    let event =
+        proto::RaiseEventRequest { instance_id: "a".into(), name: "paid".into(), ..Default::default() };
+    let mut client = two.gateway.client.clone();
+    let raising = tokio::spawn(async move { client.raise_event(event).await });
+    two.cable.swallowed(2).await;
+    let mut answering = worker.client.clone();
+    let response = proto::OrchestratorResponse { completion_token: token, ..Default::default() };
+    let answering = tokio::spawn(async move { answering.complete_orchestrator_task(response).await });
+    two.cable.swallowed(3).await;
+    two.cut();
+    two.cable.swallow_outcomes(false);
+    two.mend();
+    starting.await.expect("no panic").expect("it has started");
+    raising.await.expect("no panic").expect("it is raised");
+    answering.await.expect("no panic").expect("its repeat is accepted");
+    loop {
+        let (turn, token) = worker.turn().await;
+        let is_event = |event: &&proto::HistoryEvent| {
+            matches!(event.event_type, Some(proto::history_event::EventType::EventRaised(_)))
+        };
+        if turn.instance_id == "a" {
+            assert_eq!(turn.new_events.iter().filter(is_event).count(), 1, "{turn:?}");
+            // The first turn may have been handed out again before its answer was repeated: that answer counts.
+            if worker.answer(&token, vec![done("1")]).await.is_ok() {
+                break;
+            }
+        }
+    }
+    assert_eq!(ends(&two.gateway, "a").await.output.as_deref(), Some("1"));
+    two.stop().await;
+}
+
+/// A request that is queued where nobody can carry it out.
+fn queueable<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert("outlast-when-unreachable", "queue".parse().expect("a value"));
+    request
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_that_are_queued_arrive_once_and_in_order_also_when_one_had_arrived() {
+    let two = Two::new().await;
+    two.gateway.start("a", "hello").await;
+    let raise = |name: &str| {
+        let request = queueable(proto::RaiseEventRequest {
+            instance_id: "a".into(),
+            name: name.into(),
+            ..Default::default()
+        });
+        let mut client = two.gateway.client.clone();
+        async move {
+            let raised = client.raise_event(request).await.expect("it is raised or queued");
+            raised.metadata().get("outlast-queued").map(|number| number.to_str().unwrap().to_owned())
+        }
+    };
+    assert_eq!(raise("0").await, None, "a leader is reached");
+    two.cable.swallow_outcomes(true);
+    let first = tokio::spawn(raise("1"));
+    two.cable.swallowed(1).await;
+    two.cut();
+    assert_eq!(first.await.expect("no panic").as_deref(), Some("1"));
+    assert_eq!(raise("2").await.as_deref(), Some("2"));
+    let purge = |which| {
+        let request = queueable(proto::PurgeInstancesRequest { request: Some(which), ..Default::default() });
+        let mut client = two.gateway.client.clone();
+        async move { client.purge_instances(request).await }
+    };
+    use proto::purge_instances_request::Request as Which;
+    let many = purge(Which::PurgeInstanceFilter(proto::PurgeInstanceFilter::default())).await;
+    assert_eq!(many.expect_err("only one can be queued").code(), Code::InvalidArgument);
+    let purged = purge(Which::InstanceId("a".into())).await.expect("it is queued");
+    let number = purged.metadata().get("outlast-queued").expect("no leader is reached");
+    assert_eq!(number, "3", "it does nothing to what has not ended");
+    two.cable.swallow_outcomes(false);
+    two.mend();
+    let node = Arc::clone(&two.gateway.node);
+    let sending = tokio::spawn(queued::run(Arc::clone(&node), std::future::pending()));
+    let is_done = |write: &(u64, queued::Write, Standing)| write.2 == Standing::Ended(Ended::Done);
+    let sent = async {
+        while !node.queued().list().iter().all(is_done) {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), sent).await.expect("they are sent");
+    sending.abort();
+    let (turn, _) = two.leader.worker(everything()).await.turn().await;
+    let names = turn.new_events.iter().filter_map(|event| match &event.event_type {
+        Some(proto::history_event::EventType::EventRaised(raised)) => Some(raised.name.as_str()),
+        _ => None,
+    });
+    assert_eq!(names.collect::<Vec<_>>(), ["0", "1", "2"]);
+    drop(node);
+    two.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_call_that_nobody_would_know_again_is_unknown_when_its_session_ends() {
+    let two = Two::new().await;
+    two.cable.swallow_outcomes(true);
+    let node = Arc::clone(&two.gateway.node);
+    let deleting = tokio::spawn(async move { node.delete_hub("default", "ann").await });
+    let is_deleted = async || {
+        let hubs = two.leader.node.hubs().await.expect("the catalog answers");
+        hubs.iter().all(|hub| hub.deleted.is_some())
+    };
+    let deleted = async {
+        while !is_deleted().await {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), deleted).await.expect("it is deleted");
+    two.cut();
+    let unknown = deleting.await.expect("no panic").expect_err("nobody knows");
+    assert!(matches!(unknown, HubError::Unavailable(Unavailable::Unknown)), "{unknown}");
+    two.cable.swallow_outcomes(false);
+    two.mend();
+    two.stop().await;
+}

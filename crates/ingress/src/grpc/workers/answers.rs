@@ -1,0 +1,245 @@
+//! Workers' answers: completions of turns and activities, and items given back.
+//!
+//! Not here: how an answer is brought to its partition, and what becomes of the work where it is not
+//! (`Hub::answer`).
+
+use engine::event::FailureDetails;
+use engine::id::InstanceId;
+use engine::limits::{TURN_BYTES_MAX, VALUE_BYTES_MAX};
+use engine::partition::command::{ActivityKey, Command, CompleteActivity, CompleteOrchestrationTurn};
+use engine::partition::effect::{Refusal, Reply};
+use outlast_proto::durable_task as proto;
+use prost::Message;
+use server::dispatch::{Invalid, Task, Token};
+use server::node::Hub;
+use server::observe::codes;
+use tonic::Status;
+
+use super::parts::{Joined, PartOf, Parts};
+use super::tokenless::{self, go, java};
+use super::wire::{ActivityAnswer, TurnAnswer};
+use super::{lacking, turn};
+use crate::grpc::call::Call;
+use crate::grpc::status;
+
+/// Of what a worker said, so much stands in a refusal, which travels in a header.
+const SAID_CHARS_MAX: usize = 1_000;
+
+/// An activity's outcome.
+pub(in crate::grpc) async fn complete_activity(
+    call: Call,
+    mut answer: ActivityAnswer,
+) -> Result<proto::CompleteTaskResponse, Status> {
+    let (site, hub) = (call.site()?.to_owned(), call.hub().await?);
+    tokenless::put_token_back(&hub, &mut answer);
+    let settled = settle_activity(&hub, answer, site).await;
+    told(&call, &hub, settled)
+}
+
+/// Brings an activity's outcome to its partition; returns once it is durable. `site`: its worker's.
+pub(super) async fn settle_activity(hub: &Hub, answer: ActivityAnswer, site: String) -> Result<(), Status> {
+    let token = token(hub, &answer.completion_token)?;
+    same_instance(&token, &answer.instance)?;
+    let Task::Activity { scheduled_by, ordinal, task } = token.task else {
+        return Err(invalid("the completion token is not an activity's"));
+    };
+    if let Some(name) = lacking::activity(&answer) {
+        lacking::pass_on(hub, &token, name);
+        return Ok(());
+    }
+    let (result, failure) = outcome(answer);
+    let command = Box::new(Command::CompleteActivity(CompleteActivity {
+        activity: ActivityKey {
+            instance: token.instance.as_str().to_owned(),
+            term: scheduled_by.term,
+            index: scheduled_by.index,
+            ordinal,
+        },
+        epoch: token.token_epoch(),
+        execution: token.execution.clone(),
+        task,
+        result,
+        failure,
+        site,
+    }));
+    answer_with(hub, &token, command).await
+}
+
+/// A result that cannot be kept is a failure of the activity: doing it again would not make it smaller.
+fn outcome(answer: ActivityAnswer) -> (Option<String>, Option<FailureDetails>) {
+    let bytes = answer.result.as_ref().map_or(0, String::len);
+    match answer.failure {
+        Some(mut failure) => {
+            turn::fit(&mut failure);
+            (None, Some(failure))
+        }
+        None if bytes > VALUE_BYTES_MAX => {
+            let message = format!(
+                "the activity's result has {bytes} bytes, more than the {VALUE_BYTES_MAX} a value may have"
+            );
+            (None, Some(turn::too_large(message)))
+        }
+        None => (answer.result, None),
+    }
+}
+
+/// A turn's answer, or a part of it.
+pub(in crate::grpc) async fn complete_turn(
+    call: Call,
+    mut answer: TurnAnswer,
+) -> Result<proto::CompleteTaskResponse, Status> {
+    let hub = call.hub().await?;
+    tokenless::put_token_back(&hub, &mut answer);
+    go::find_in_turn(&hub, &call.latest, &mut answer);
+    let settled = settle_turn(&call.shared.parts, &hub, answer).await;
+    told(&call, &hub, settled)
+}
+
+fn told(call: &Call, hub: &Hub, settled: Result<(), Status>) -> Result<proto::CompleteTaskResponse, Status> {
+    let told = if java::speaks(call) { java::told(hub, settled) } else { settled };
+    told.map(|()| proto::CompleteTaskResponse {})
+}
+
+/// Brings a turn's answer to its partition; returns once it is durable, or kept until its other parts
+/// are there.
+pub(super) async fn settle_turn(parts: &Parts, hub: &Hub, answer: TurnAnswer) -> Result<(), Status> {
+    if answer.completion_token.is_empty() {
+        return Err(unnamed(hub, &answer));
+    }
+    let token = token(hub, &answer.completion_token)?;
+    same_instance(&token, &answer.instance)?;
+    let Task::Turn { turn: number, delivered, started_at } = token.task else {
+        return Err(invalid("the completion token is not a turn's"));
+    };
+    if answer.requires_history {
+        // The worker was counted on to have the past, and has not: hand it all out again.
+        hub.abandoned(&token);
+        return Ok(());
+    }
+    let Some((answer, bytes)) = whole(parts, hub, &token, answer)? else { return Ok(()) };
+    if let Some(name) = lacking::orchestration(&answer) {
+        lacking::pass_on(hub, &token, name);
+        return Ok(());
+    }
+    let answer = turn::check(answer, bytes).map_err(|unusable| give_up(hub, &token, &unusable))?;
+    let command = Box::new(Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
+        instance: token.instance.as_str().to_owned(),
+        execution: token.execution.clone(),
+        epoch: token.token_epoch(),
+        turn: number,
+        started_at: started_at.into(),
+        delivered,
+        events_processed: answer.events_processed,
+        actions: answer.actions,
+        custom_status: answer.custom_status,
+        trace: answer.trace,
+    }));
+    answer_with(hub, &token, command).await
+}
+
+/// An answer that does not say what it answers: the turn goes to another worker. What the worker says of a failure
+/// would be lost, so it is told.
+fn unnamed(hub: &Hub, answer: &TurnAnswer) -> Status {
+    if let Ok(instance) = InstanceId::parse(&answer.instance) {
+        hub.unnamed(&instance);
+    }
+    let mut told = Invalid::Missing.to_string();
+    if let Some(failure) = answer.actions.iter().find_map(turn::failure) {
+        told.push_str(". It said: ");
+        told.extend(failure.error_message.chars().take(SAID_CHARS_MAX));
+    }
+    tracing::warn!(code = codes::TOKEN_INVALID.id, hub = hub.name(), instance = %answer.instance, "{told}");
+    invalid(&told)
+}
+
+/// The whole answer and its size, once its last part is there.
+fn whole(
+    parts: &Parts,
+    hub: &Hub,
+    token: &Token,
+    answer: TurnAnswer,
+) -> Result<Option<(TurnAnswer, usize)>, Status> {
+    let bytes = answer.encoded_len();
+    let hand_out = (token.epoch, token.hand_out);
+    let of = PartOf { hub: hub.id(), work: token.work(), hand_out };
+    // A last part whose first ones are not there is no whole answer: they were lost on our side.
+    let is_first = answer.chunk_index.unwrap_or(0) == 0;
+    if is_first && !answer.is_partial && !parts.has(&of) {
+        return Ok(Some((answer, bytes)));
+    }
+    match parts.join(of, answer, bytes) {
+        Joined::Waiting => Ok(None),
+        Joined::Whole(answer, bytes) => Ok(Some((answer, bytes))),
+        Joined::TooLarge(bytes) => Ok(Some((TurnAnswer::default(), bytes.max(TURN_BYTES_MAX + 1)))),
+        Joined::Broken(why) => Err(give_up(hub, token, &why)),
+    }
+}
+
+/// An answer that cannot be used: the work goes to another worker, or to this one again.
+pub(super) fn give_up(hub: &Hub, token: &Token, why: &str) -> Status {
+    tracing::warn!(code = codes::TURN_INVALID.id, hub = hub.name(), instance = %token.instance, why, "a worker's answer cannot be used");
+    hub.spoilt(token);
+    status::invalid(&codes::TURN_INVALID, format!("the answer cannot be used: {why}"))
+}
+
+/// Takes an activity back.
+pub(in crate::grpc) async fn abandon_activity(
+    call: Call,
+    request: proto::AbandonActivityTaskRequest,
+) -> Result<proto::AbandonActivityTaskResponse, Status> {
+    abandon(&call, &request.completion_token).await?;
+    Ok(proto::AbandonActivityTaskResponse {})
+}
+
+/// Takes a turn back.
+pub(in crate::grpc) async fn abandon_turn(
+    call: Call,
+    request: proto::AbandonOrchestrationTaskRequest,
+) -> Result<proto::AbandonOrchestrationTaskResponse, Status> {
+    abandon(&call, &request.completion_token).await?;
+    Ok(proto::AbandonOrchestrationTaskResponse {})
+}
+
+pub(super) async fn abandon(call: &Call, text: &str) -> Result<(), Status> {
+    give_back(&*call.hub().await?, text);
+    Ok(())
+}
+
+/// Takes an item back. A token that means nothing to us is as good as given back already.
+pub(super) fn give_back(hub: &Hub, text: &str) {
+    if let Ok(token) = hub.dispatch().token(text) {
+        hub.abandoned(&token);
+    }
+}
+
+pub(super) fn token(hub: &Hub, text: &str) -> Result<Token, Status> {
+    let token = hub.dispatch().token(text).map_err(status::token)?;
+    if token.instance.partition(hub.partitions()) != token.partition {
+        return Err(invalid("the completion token names another partition than its instance's"));
+    }
+    Ok(token)
+}
+
+/// A worker that mixes up its items is told so, before the wrong instance is answered for.
+fn same_instance(token: &Token, named: &str) -> Result<(), Status> {
+    if named.is_empty() || named == token.instance.as_str() {
+        return Ok(());
+    }
+    Err(invalid("the completion token is of another instance than the answer"))
+}
+
+fn invalid(told: &str) -> Status {
+    status::invalid(&codes::TOKEN_INVALID, told)
+}
+
+pub(super) async fn answer_with(hub: &Hub, token: &Token, command: Box<Command>) -> Result<(), Status> {
+    match hub.answer(token, command).await.map_err(|error| status::unavailable(&error))? {
+        Reply::Done | Reply::Unchanged => Ok(()),
+        Reply::Refused(Refusal::StaleWorkItem | Refusal::InstanceNotFound | Refusal::EpochOver) => {
+            Err(status::stale())
+        }
+        Reply::Refused(Refusal::PayloadMissing) => Err(give_up(hub, token, &status::text_reserved())),
+        Reply::Refused(refusal) => Err(status::refusal(refusal, token.instance.as_str())),
+        other @ (Reply::Started { .. } | Reply::Purged { .. }) => Err(status::unexpected(&other)),
+    }
+}

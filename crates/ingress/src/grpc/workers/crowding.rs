@@ -1,0 +1,116 @@
+//! How many messages lie within a worker's: they are counted before it is decoded.
+//!
+//! An empty one has two bytes on the wire and some hundred in memory. Which fields are messages, the protobuf
+//! files say. Not here: what an answer may ask for (`turn`, `batch`), which is far less.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use outlast_proto::durable_task::FILE_DESCRIPTOR_SET;
+use prost::Message as _;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost_types::field_descriptor_proto::Type;
+use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
+use tonic::Status;
+
+use crate::grpc::rpc::Rpc;
+
+/// Messages within one: a turn's actions, or a whole inbox that is carried over, and all that is in them.
+const MESSAGES_MAX: usize = 500_000;
+/// Levels of messages: the decoder takes no more.
+const DEPTH_MAX: usize = 100;
+
+/// A turn's answer, as the protobuf files name it.
+pub(super) const TURN: &str = ".OrchestratorResponse";
+/// What a worker says on its stream.
+pub(in crate::grpc) const FROM_WORKER: &str = ".outlast.v1.FromWorker";
+/// The calls that bring answers.
+const ANSWERS: [(Rpc, &str); 3] = [
+    (Rpc::CompleteOrchestratorTask, TURN),
+    (Rpc::CompleteActivityTask, ".ActivityResponse"),
+    (Rpc::CompleteEntityTask, ".EntityBatchResult"),
+];
+
+/// Of each message the fields that are counted, with the name of what is in them.
+static FIELDS: LazyLock<BTreeMap<String, BTreeMap<u32, String>>> = LazyLock::new(|| {
+    let set = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).expect("the build has written it");
+    let mut open: Vec<(String, &DescriptorProto)> = Vec::new();
+    for file in &set.file {
+        let scope = if file.package().is_empty() { String::new() } else { format!(".{}", file.package()) };
+        open.extend(file.message_type.iter().map(|message| (scope.clone(), message)));
+    }
+    let mut found = BTreeMap::new();
+    while let Some((scope, message)) = open.pop() {
+        let name = format!("{scope}.{}", message.name());
+        open.extend(message.nested_type.iter().map(|nested| (name.clone(), nested)));
+        found.insert(name, message.field.iter().filter_map(counted).collect());
+    }
+    found
+});
+
+/// Texts and tags are not counted: they take little more than their bytes.
+fn counted(field: &FieldDescriptorProto) -> Option<(u32, String)> {
+    let name = field.type_name();
+    let is_text = name.ends_with(".StringValue") || name.ends_with(".TagsEntry");
+    (field.r#type() == Type::Message && !is_text).then(|| (field.number().cast_unsigned(), name.to_owned()))
+}
+
+/// [`check`] for the message of a call, if that is an answer.
+pub(in crate::grpc) fn check_call(bytes: &[u8], rpc: Rpc) -> Result<(), Status> {
+    ANSWERS.iter().find(|(of, _)| *of == rpc).map_or(Ok(()), |(_, name)| check(bytes, name))
+}
+
+/// Refuses a message of this name that has too many within it.
+pub(in crate::grpc) fn check(bytes: &[u8], name: &str) -> Result<(), Status> {
+    if bytes.len() <= 2 * MESSAGES_MAX || count(bytes, name, DEPTH_MAX, MESSAGES_MAX).is_some() {
+        return Ok(());
+    }
+    Err(Status::out_of_range(format!("the message has more than {MESSAGES_MAX} within it, or is malformed")))
+}
+
+/// How many are `left` after those in `bytes`. `None` also where it is malformed: the decoder may notice that
+/// only after it has read much.
+fn count(mut bytes: &[u8], name: &str, depth: usize, mut left: usize) -> Option<usize> {
+    let fields = FIELDS.get(name)?;
+    while !bytes.is_empty() {
+        let (tag, wire_type) = decode_key(&mut bytes).ok()?;
+        let Some(inner) = fields.get(&tag).filter(|_| wire_type == WireType::LengthDelimited) else {
+            skip_field(wire_type, tag, &mut bytes, DecodeContext::default()).ok()?;
+            continue;
+        };
+        let length = usize::try_from(decode_varint(&mut bytes).ok()?).ok()?;
+        let (within, rest) = bytes.split_at_checked(length)?;
+        left = count(within, inner, depth.checked_sub(1)?, left.checked_sub(1)?)?;
+        bytes = rest;
+    }
+    Some(left)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn field(tag: u32, content: Vec<u8>) -> Vec<u8> {
+        let mut out = Vec::new();
+        prost::encoding::bytes::encode(tag, &bytes::Bytes::from(content), &mut out);
+        out
+    }
+
+    #[test]
+    fn empty_actions_are_counted_before_they_are_decoded_and_texts_are_not() {
+        let actions = |count: usize| field(2, Vec::new()).repeat(count);
+        let answer = |count: usize| [actions(count), field(4, actions(MESSAGES_MAX + 1))].concat();
+        assert!(check_call(&answer(MESSAGES_MAX), Rpc::CompleteOrchestratorTask).is_ok());
+        assert!(check_call(&answer(MESSAGES_MAX + 1), Rpc::CompleteOrchestratorTask).is_err());
+        let turn = field(2, actions(MESSAGES_MAX / 2));
+        assert!(check(&turn.repeat(3), FROM_WORKER).is_err(), "all of a list count together");
+    }
+
+    #[test]
+    fn every_message_that_is_named_is_described() {
+        let inner = FIELDS.values().flat_map(BTreeMap::values).map(String::as_str);
+        for name in inner.chain(ANSWERS.map(|(_, name)| name)).chain([FROM_WORKER]) {
+            assert!(FIELDS.contains_key(name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Answers that say that a worker has not registered what it was handed.
+//!
+//! SDKs put it as a failure of the orchestration, the activity or the entity's operations, which would end them for
+//! good although another worker may have the code. It is told from failures of users' code by the error's type and by
+//! the SDK's very words around the name. Java has no words for an orchestration, and fails with a null pointer, at a
+//! place where users' code is not. Not here: who gets the work instead (`dispatch`).
+
+use engine::event::{ActionKind, CompleteOrchestration};
+use outlast_proto::durable_task as proto;
+use proto::OrchestrationStatus;
+use proto::operation_result::ResultType;
+use server::dispatch::{Kind, NAME_UNSAID, Token};
+use server::node::Hub;
+use server::observe::codes;
+
+use super::wire::{ActivityAnswer, TurnAnswer};
+
+/// Of what, the error's type without its module, and the words before and after the name.
+const SAID: [(Kind, &str, &str, &str); 11] = [
+    // Python
+    (Kind::Turn, "OrchestratorNotRegisteredError", "A '", "' orchestrator was not registered."),
+    (Kind::Activity, "ActivityNotRegisteredError", "Activity function named '", "' was not registered!"),
+    (Kind::Batch, "EntityNotRegisteredError", "Entity function named '", "' was not registered!"),
+    // JavaScript
+    (Kind::Turn, "OrchestratorNotRegisteredError", "Orchestrator '", "' does not exist."),
+    (Kind::Activity, "ActivityNotRegisteredError", "Activity function '", "' is not registered."),
+    // Go
+    (Kind::Turn, "errorString", "orchestrator named '", "' is not registered"),
+    (Kind::Activity, "TaskActivityNotRegistered", "no task activity named '", "' was registered"),
+    // .NET; of entities, JavaScript too
+    (Kind::Turn, "OrchestratorTaskNotFound", "No orchestrator task named '", "' was found."),
+    (Kind::Activity, "ActivityTaskNotFound", "No activity task named '", "' was found."),
+    (Kind::Batch, "EntityTaskNotFound", "No entity task named '", "' was found."),
+    // Java
+    (Kind::Activity, "IllegalStateException", "No activity task named '", "' is registered."),
+];
+
+/// Where Java's worker looks for an orchestration, and calls what it has not found.
+const JAVA_LOOKS: &str = "com.microsoft.durabletask.TaskOrchestrationExecutor$ContextImplTask.processEvent(";
+
+/// The name that a worker says it has not registered.
+fn named<'a>(kind: Kind, error_type: &str, message: &'a str) -> Option<&'a str> {
+    let error_type = error_type.rsplit('.').next()?;
+    let said = SAID.iter().filter(|(of, is, ..)| (*of, *is) == (kind, error_type));
+    said.filter_map(|(.., before, after)| message.strip_prefix(*before)?.strip_suffix(*after))
+        .find(|name| !name.is_empty())
+}
+
+/// The orchestration that a worker has not registered: it asks for nothing but to fail.
+pub(super) fn orchestration(answer: &TurnAnswer) -> Option<&str> {
+    let [action] = answer.actions.as_slice() else { return None };
+    let Some(ActionKind::CompleteOrchestration(completion)) = &action.kind else { return None };
+    let CompleteOrchestration { orchestration_status, failure_details, .. } = completion;
+    let failure =
+        failure_details.as_ref().filter(|_| *orchestration_status == OrchestrationStatus::Failed as i32)?;
+    let place = failure.stack_trace.as_ref().and_then(|trace| trace.lines().next());
+    if failure.error_type == "java.lang.NullPointerException"
+        && place.is_some_and(|place| place.contains(JAVA_LOOKS))
+    {
+        return Some(NAME_UNSAID);
+    }
+    named(Kind::Turn, &failure.error_type, &failure.error_message)
+}
+
+/// The activity that a worker has not registered.
+pub(super) fn activity(answer: &ActivityAnswer) -> Option<&str> {
+    let failure = answer.failure.as_ref()?;
+    named(Kind::Activity, &failure.error_type, &failure.error_message)
+}
+
+/// The entity that a worker has not registered: all operations fail with that.
+pub(super) fn entity(answer: &proto::EntityBatchResult) -> Option<&str> {
+    let mut names = answer.results.iter().map(|result| {
+        let Some(ResultType::Failure(failure)) = &result.result_type else { return None };
+        let failure = failure.failure_details.as_ref()?;
+        named(Kind::Batch, &failure.error_type, &failure.error_message)
+    });
+    let first = names.next()??;
+    names.all(|name| name == Some(first)).then_some(first)
+}
+
+/// Hands the work to another worker.
+pub(super) fn pass_on(hub: &Hub, token: &Token, name: &str) {
+    let (code, instance) = (codes::NO_WORKER.id, &token.instance);
+    tracing::info!(code, hub = hub.name(), %instance, name, "a worker has not registered what it was handed");
+    hub.lacked(token, name);
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::event::{Action, FailureDetails, ScheduleTask};
+
+    use super::*;
+
+    fn failed(error_type: &str, message: &str) -> Action {
+        let completion = CompleteOrchestration {
+            orchestration_status: OrchestrationStatus::Failed as i32,
+            failure_details: Some(FailureDetails::new(error_type, message.to_owned())),
+            ..CompleteOrchestration::default()
+        };
+        Action { id: 1, kind: Some(ActionKind::CompleteOrchestration(completion)) }
+    }
+
+    fn orchestration_of(actions: Vec<Action>) -> Option<String> {
+        orchestration(&TurnAnswer { actions, ..TurnAnswer::default() }).map(str::to_owned)
+    }
+
+    #[test]
+    fn each_sdk_says_in_its_own_words_what_it_lacks() {
+        for (error_type, message) in [
+            (
+                "durabletask.worker.OrchestratorNotRegisteredError",
+                "A 'party' orchestrator was not registered.",
+            ),
+            ("OrchestratorNotRegisteredError", "Orchestrator 'party' does not exist."),
+            ("OrchestratorTaskNotFound", "No orchestrator task named 'party' was found."),
+            ("*errors.errorString", "orchestrator named 'party' is not registered"),
+        ] {
+            assert_eq!(orchestration_of(vec![failed(error_type, message)]).as_deref(), Some("party"));
+        }
+        for (error_type, message) in [
+            (
+                "durabletask.worker.ActivityNotRegisteredError",
+                "Activity function named 'pay' was not registered!",
+            ),
+            ("ActivityNotRegisteredError", "Activity function 'pay' is not registered."),
+            ("ActivityTaskNotFound", "No activity task named 'pay' was found."),
+            ("TaskActivityNotRegistered", "no task activity named 'pay' was registered"),
+            ("java.lang.IllegalStateException", "No activity task named 'pay' is registered."),
+        ] {
+            let failure = Some(FailureDetails::new(error_type, message.to_owned()));
+            assert_eq!(activity(&ActivityAnswer { failure, ..ActivityAnswer::default() }), Some("pay"));
+        }
+    }
+
+    #[test]
+    fn a_failure_of_users_code_is_none_of_these() {
+        let own = "A 'party' orchestrator was not registered.";
+        assert_eq!(orchestration_of(vec![failed("builtins.ValueError", own)]), None);
+        assert_eq!(orchestration_of(vec![failed("OrchestratorNotRegisteredError", "no such party")]), None);
+        let wrapped = "Sub-orchestration task #1 failed: A 'party' orchestrator was not registered.";
+        assert_eq!(orchestration_of(vec![failed("durabletask.task.TaskFailedError", wrapped)]), None);
+        let task = Action { id: 1, kind: Some(ActionKind::ScheduleTask(ScheduleTask::default())) };
+        assert_eq!(orchestration_of(vec![task, failed("OrchestratorNotRegisteredError", own)]), None);
+    }
+
+    #[test]
+    fn a_null_pointer_of_javas_worker_is_none_of_users_code() {
+        let failed_at = |place: &str| {
+            let mut failure = FailureDetails::new("java.lang.NullPointerException", String::new());
+            failure.stack_trace =
+                Some(format!("\tat {place}\n\tat {JAVA_LOOKS}TaskOrchestrationExecutor.java:748)\n"));
+            let completion = CompleteOrchestration {
+                orchestration_status: OrchestrationStatus::Failed as i32,
+                failure_details: Some(failure),
+                ..CompleteOrchestration::default()
+            };
+            Action { id: 0, kind: Some(ActionKind::CompleteOrchestration(completion)) }
+        };
+        let own = format!("{JAVA_LOOKS}TaskOrchestrationExecutor.java:748)");
+        assert_eq!(orchestration_of(vec![failed_at(&own)]).as_deref(), Some(NAME_UNSAID));
+        assert_eq!(orchestration_of(vec![failed_at("shop.Orders.run(Orders.java:17)")]), None);
+    }
+
+    #[test]
+    fn an_entity_is_lacked_where_every_operation_says_so() {
+        let result = |message: &str| {
+            let details = proto::TaskFailureDetails {
+                error_type: "EntityTaskNotFound".to_owned(),
+                error_message: message.to_owned(),
+                ..proto::TaskFailureDetails::default()
+            };
+            let failure =
+                proto::OperationResultFailure { failure_details: Some(details), ..Default::default() };
+            proto::OperationResult { result_type: Some(ResultType::Failure(failure)) }
+        };
+        let lacked = result("No entity task named 'counter' was found.");
+        let answer = |results| proto::EntityBatchResult { results, ..proto::EntityBatchResult::default() };
+        assert_eq!(entity(&answer(vec![lacked.clone(), lacked.clone()])), Some("counter"));
+        assert_eq!(entity(&answer(vec![lacked, result("no")])), None);
+        assert_eq!(entity(&answer(vec![])), None);
+    }
+}

@@ -1,0 +1,75 @@
+//! A hub is handed over to an app, and workers of others come.
+//!
+//! Not here: whose workers the board hands what (`dispatch`).
+
+use engine::catalog::{Command, Lease, LeasePolicy, MoveLease, OtherApps, SetLeasePolicy};
+use server::node::Hub;
+use server::node::cluster::leases;
+use server::observe::codes;
+
+use super::*;
+
+/// A worker comes that says its app, or none.
+async fn come(bench: &Bench, app: &str) -> Result<Worker, Status> {
+    let mut request = Request::new(everything());
+    if !app.is_empty() {
+        request.metadata_mut().insert("outlast-app", app.parse().expect("it is text"));
+    }
+    let items = bench.client.clone().get_work_items(request).await?.into_inner();
+    Ok(Worker { client: bench.client.clone(), items })
+}
+
+async fn heard(hub: &Hub, is: impl Fn(&Lease) -> bool) -> Lease {
+    let mut lease = hub.lease();
+    let heard = lease.wait_for(|lease| lease.as_ref().is_some_and(&is)).await.expect("the hub is open");
+    heard.clone().expect("it was heard")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_of_another_app_is_refused_and_both_are_named() {
+    let bench = Bench::new().await;
+    let leases = tokio::spawn(leases::run_alone(Arc::clone(&bench.node), std::future::pending()));
+    let hub = bench.node.hub("default").await.expect("a hub");
+    let mut unnamed = come(&bench, "").await.expect("nobody has named an app");
+    bench.start("a", "hello").await;
+    let (_, early) = unnamed.turn().await;
+
+    let Lease { version, .. } = heard(&hub, |_| true).await;
+    let app = Some("shop".to_owned());
+    let hand_over =
+        MoveLease { hub: hub.id().0, version, app, cause: 1, seconds_max: 30, ..MoveLease::default() };
+    bench.node.change_lease(Command::MoveLease(hand_over)).await.expect("the catalog answers");
+    let lease = heard(&hub, |lease| lease.app == "shop").await;
+
+    let refused = come(&bench, "laptop").await.err().expect("the hub is another app's");
+    assert_eq!(refused.code(), Code::FailedPrecondition);
+    let told = r#"task hub "default" is owned by shop, and this worker is of laptop"#;
+    assert_eq!(refused.message(), told);
+    let code = refused.metadata().get("outlast-code").expect("a code");
+    assert_eq!(code, codes::WORKER_OF_ANOTHER_APP.id);
+    assert!(come(&bench, "").await.is_err(), "one that names no app is a stranger too");
+    assert_eq!(come(&bench, "my shop").await.err().expect("no name").code(), Code::InvalidArgument);
+    assert_eq!(hub.strangers().lately(bench.node.platform().clock.monotonic()).len(), 2);
+
+    // What the stranger had does not count, and is the owner's to do.
+    let mut own = come(&bench, "shop").await.expect("it is the app's");
+    let (_, token) = own.turn().await;
+    assert!(unnamed.answer(&early, vec![done("\"stolen\"")]).await.is_err());
+    own.answer(&token, vec![done("\"out\"")]).await.expect("accepted");
+    // Now that it has nothing to lose, who was there before is told why it gets nothing.
+    let ended = tokio::time::timeout(Duration::from_secs(60), unnamed.items.message()).await.expect("soon");
+    let told = ended.expect_err("it may be here no more");
+    assert_eq!(told.code(), Code::FailedPrecondition);
+    assert_eq!(told.message(), r#"task hub "default" is owned by shop, and this worker names no app"#);
+    assert_eq!(bench.wait("a").await.output.as_deref(), Some("\"out\""));
+
+    let policy = LeasePolicy { other_apps: OtherApps::StandBy.into(), ..lease.policy };
+    let command = SetLeasePolicy { hub: hub.id().0, version: lease.version, policy };
+    bench.node.change_lease(Command::SetLeasePolicy(command)).await.expect("the catalog answers");
+    heard(&hub, |lease| lease.policy.other_apps() == OtherApps::StandBy).await;
+    let waits = come(&bench, "laptop").await.expect("it may wait");
+    drop((own, unnamed, waits, hub));
+    leases.abort();
+    drop(leases.await);
+    bench.stop().await;
+}

@@ -1,0 +1,266 @@
+//! A worker's stream: work items as dispatch encodes them, and a ping when it has been quiet.
+//!
+//! The stream is the worker's lease: when it ends, what the worker held goes to others.
+
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use outlast_proto::durable_task as proto;
+use server::dispatch::{Filter, Names, Past, PerKind, Worker};
+use server::observe::codes;
+use server::peers::work::Items;
+use tokio::time::{Interval, MissedTickBehavior};
+use tokio_stream::Stream;
+use tonic::{Code, Status};
+
+use super::dotnet;
+use super::strangers::{self, Guest};
+use super::tokenless::Tokenless;
+use crate::grpc::call::Call;
+use crate::grpc::serve::{Phase, Shared};
+use crate::grpc::status;
+
+/// How often a stream looks whether it was quiet.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// So many quiet looks make a ping: 20 to 25 seconds. Workers hang up after 120.
+const QUIET_LOOKS: u32 = 5;
+/// `WorkItem { healthPing: HealthPing {} }`.
+const PING: &[u8] = &[0x22, 0];
+/// Streams of one hub: each costs some kilobytes, whether anybody reads it or not.
+const WORKERS_MAX: usize = 10_000;
+/// Names and versions in a filter; a worker has as many functions as it has.
+const FILTER_ENTRIES_MAX: usize = 20_000;
+
+/// Opens a worker's stream.
+pub(in crate::grpc) async fn get_work_items(
+    call: Call,
+    request: proto::GetWorkItemsRequest,
+) -> Result<WorkItems, Status> {
+    open(call, request, false).await
+}
+
+/// The same. `keeps`: the worker can keep orchestrations' code between their turns.
+pub(super) async fn open(
+    call: Call,
+    request: proto::GetWorkItemsRequest,
+    keeps: bool,
+) -> Result<WorkItems, Status> {
+    if *call.shared.phase.borrow() != Phase::Serving {
+        return Err(Shared::stopping());
+    }
+    let asks_for_nothing = request == proto::GetWorkItemsRequest::default();
+    let mut worker = worker(request, (call.site()?.to_owned(), call.app()?.to_owned()))?;
+    if keeps && worker.past == Past::Streamed {
+        worker.past = Past::Kept;
+    }
+    let hub = call.hub().await?;
+    let tokenless = Tokenless::of(&call, &hub, &mut worker, asks_for_nothing);
+    let clock = Arc::clone(&call.shared.node.platform().clock);
+    strangers::receive(&hub, &worker, clock.monotonic())?;
+    if hub.dispatch().workers() >= WORKERS_MAX {
+        let told = format!("{WORKERS_MAX} workers are connected to this task hub already");
+        return Err(status::coded(&codes::TOO_MANY_WORKERS, Code::ResourceExhausted, told));
+    }
+    let (shared, over) = (Arc::clone(&call.shared), call.until_over());
+    let read = if call.is_dotnet() { dotnet::work_item } else { std::convert::identity };
+    let mut look = tokio::time::interval(LOOK_EVERY);
+    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    Ok(WorkItems {
+        items: hub.connect(worker.clone()),
+        guest: Guest { hub, worker, clock },
+        tokenless,
+        read,
+        look,
+        quiet_looks: 0,
+        ending: Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = shared.reached(Phase::Draining) => Shared::stopping(),
+                status = over => status,
+            }
+        }),
+        ended: false,
+    })
+}
+
+fn worker(request: proto::GetWorkItemsRequest, (site, app): (String, String)) -> Result<Worker, Status> {
+    let streaming = proto::WorkerCapability::HistoryStreaming as i32;
+    Ok(Worker {
+        filter: request.work_item_filters.map_or(Ok(Filter::Everything), filter)?,
+        slots: PerKind {
+            turns: request.max_concurrent_orchestration_work_items,
+            activities: request.max_concurrent_activity_work_items,
+            batches: request.max_concurrent_entity_work_items,
+        },
+        at_once: u32::MAX,
+        past: if request.capabilities.contains(&streaming) { Past::Streamed } else { Past::Inline },
+        site,
+        app,
+    })
+}
+
+fn filter(filters: proto::WorkItemFilters) -> Result<Filter, Status> {
+    let turns = filters.orchestrations.into_iter().map(|filter| (filter.name, filter.versions));
+    let activities = filters.activities.into_iter().map(|filter| (filter.name, filter.versions));
+    // As it was registered, with capitals in .NET; entities' ids have names in lower case.
+    let batches = filters.entities.into_iter().map(|filter| (filter.name.to_lowercase(), Vec::new()));
+    Ok(Filter::Named { turns: names(turns)?, activities: names(activities)?, batches: names(batches)? })
+}
+
+fn names(filters: impl Iterator<Item = (String, Vec<String>)>) -> Result<Names, Status> {
+    let mut names = Names::new();
+    let mut entries = 0;
+    for (name, versions) in filters {
+        entries += 1 + versions.len();
+        if entries > FILTER_ENTRIES_MAX {
+            let told = format!("a filter has at most {FILTER_ENTRIES_MAX} names and versions");
+            return Err(status::invalid(&codes::METADATA_INVALID, told));
+        }
+        let versions: BTreeSet<String> = versions.into_iter().collect();
+        // Twice the same name: what either allows is allowed, and no version at all means any.
+        match names.get_mut(&name) {
+            None => {
+                names.insert(name, versions);
+            }
+            Some(known) if known.is_empty() || versions.is_empty() => known.clear(),
+            Some(known) => known.extend(versions),
+        }
+    }
+    Ok(names)
+}
+
+/// The work items of one worker.
+pub(in crate::grpc) struct WorkItems {
+    items: Items,
+    guest: Guest,
+    /// Set where the worker's SDK knows of no tokens.
+    tokenless: Option<Tokenless>,
+    /// An item as the worker reads it.
+    read: fn(Bytes) -> Bytes,
+    look: Interval,
+    quiet_looks: u32,
+    /// The node stops, or the worker may not be here any more.
+    ending: Pin<Box<dyn Future<Output = Status> + Send>>,
+    ended: bool,
+}
+
+impl WorkItems {
+    /// The worker wants nothing more than it has.
+    pub(super) fn take_no_more(&self) {
+        self.items.take_no_more();
+    }
+}
+
+impl Stream for WorkItems {
+    type Item = Result<Bytes, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.ended {
+            return Poll::Ready(None);
+        }
+        if let Poll::Ready(why) = self.ending.as_mut().poll(context) {
+            self.ended = true;
+            return Poll::Ready(Some(Err(why)));
+        }
+        while let Poll::Ready(item) = self.items.poll_next(context) {
+            let Some(item) = item else {
+                self.ended = true;
+                let gone = Status::unavailable("the task hub has been closed");
+                return Poll::Ready(Some(Err(gone)));
+            };
+            let item = match &self.tokenless {
+                None => Some((self.read)(item)),
+                Some(tokenless) => tokenless.put_into(item),
+            };
+            if let Some(item) = item {
+                self.quiet_looks = 0;
+                return Poll::Ready(Some(Ok(item)));
+            }
+        }
+        while self.look.poll_tick(context).is_ready() {
+            if self.guest.is_refused()
+                && self.items.are_answered()
+                && let Err(why) = self.guest.receive()
+            {
+                self.ended = true;
+                return Poll::Ready(Some(Err(why)));
+            }
+            self.quiet_looks += 1;
+            // Who knows of no tokens knows of no pings either, and warns of each in its log.
+            if is_ping_due(self.quiet_looks) && self.tokenless.is_none() {
+                self.quiet_looks = 0;
+                return Poll::Ready(Some(Ok(Bytes::from_static(PING))));
+            }
+        }
+        Poll::Pending
+    }
+}
+
+fn is_ping_due(quiet_looks: u32) -> bool {
+    quiet_looks >= QUIET_LOOKS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use prost::Message;
+
+    #[test]
+    fn the_ping_is_a_health_ping() {
+        let item = proto::WorkItem::decode(PING).expect("a work item");
+        assert_eq!(item.request, Some(proto::work_item::Request::HealthPing(proto::HealthPing {})));
+        assert_eq!(item.completion_token, "");
+    }
+
+    #[test]
+    fn a_quiet_worker_is_pinged_after_20_to_25_seconds() {
+        let looks = (1..).find(|looks| is_ping_due(*looks)).expect("it is pinged");
+        // The first look comes at once, or up to one pause after the last item.
+        assert_eq!(
+            (LOOK_EVERY * (looks - 1), LOOK_EVERY * looks),
+            (Duration::from_secs(20), Duration::from_secs(25))
+        );
+    }
+
+    #[test]
+    fn a_worker_without_filters_takes_everything_and_one_with_an_empty_filter_nothing() {
+        let without = worker(proto::GetWorkItemsRequest::default(), Default::default()).expect("a worker");
+        assert_eq!(without.filter, Filter::Everything);
+        let empty = proto::GetWorkItemsRequest {
+            work_item_filters: Some(proto::WorkItemFilters::default()),
+            capabilities: vec![1, 77],
+            ..Default::default()
+        };
+        let empty = worker(empty, Default::default()).expect("a worker");
+        assert_eq!(
+            empty.filter,
+            Filter::Named { turns: Names::new(), activities: Names::new(), batches: Names::new() }
+        );
+        assert_eq!(empty.past, Past::Streamed);
+    }
+
+    #[test]
+    fn a_filter_names_entities_as_they_were_registered_and_takes_them_as_their_ids_have_them() {
+        let counter = proto::EntityFilter { name: "Counter".to_owned() };
+        let filters = proto::WorkItemFilters { entities: vec![counter], ..Default::default() };
+        let filter = filter(filters).expect("a filter");
+        let id = engine::id::EntityId::parse("@Counter@a").expect("an id");
+        assert!(filter.accepts(server::dispatch::Kind::Batch, id.name(), ""));
+    }
+
+    #[test]
+    fn a_name_listed_twice_takes_what_either_allows() {
+        let list = [("a", vec!["1"]), ("a", vec!["2"]), ("b", vec!["1"]), ("b", vec![])];
+        let list = list
+            .into_iter()
+            .map(|(name, versions)| (name.to_owned(), versions.into_iter().map(str::to_owned).collect()));
+        let names = names(list).expect("few enough");
+        assert_eq!(names["a"], ["1".to_owned(), "2".to_owned()].into());
+        assert_eq!(names["b"], BTreeSet::new());
+    }
+}

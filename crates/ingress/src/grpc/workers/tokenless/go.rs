@@ -1,0 +1,145 @@
+//! Workers of Microsoft's Go SDK, which speaks a protocol of 2023 without completion tokens.
+//!
+//! The token travels in what the SDK sends back without looking at it:
+//!
+//! - An **activity's** answer repeats the instance of its work item, which the SDK shows to nobody. The token stands in
+//!   its place.
+//! - A **turn** has one more event behind all others, a termination. The SDK runs none of the user's code for it and
+//!   answers with an action that repeats its text, which is the token. That action is taken out again.
+//!
+//! What is left is an answer as of any other worker. An answer without an echo never counts. Not here: what a token
+//! says (`dispatch`), and whether an answer still counts (the partition).
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::{BufMut, Bytes, BytesMut};
+use engine::event::{Action, ActionKind};
+use engine::id::EntityId;
+use outlast_proto::durable_task as proto;
+use prost::Message;
+use proto::OrchestrationStatus;
+use proto::history_event::EventType;
+use proto::work_item::Request as Work;
+use server::dispatch::Task;
+use server::node::Hub;
+use server::peers::work::token_of;
+
+use super::is_token;
+use crate::grpc::call::Call;
+use crate::grpc::workers::lacking;
+use crate::grpc::workers::wire::TurnAnswer;
+
+/// Turns that are remembered of one connection: more than a worker has at once, unless it asks for more slots, which
+/// these cannot.
+const LATEST_MAX: usize = 1_000;
+
+/// The tokens of the turns that were last handed out on one connection, by instance.
+///
+/// Only to find out whose lack an answer tells: a worker that has not registered an orchestration looks at none of the
+/// events behind its start. It is no proof of what was answered, so that nothing else may follow from it.
+#[derive(Debug, Default)]
+pub(in crate::grpc) struct Latest(Mutex<BTreeMap<String, String>>);
+
+impl Latest {
+    fn handed_out(&self, instance: &str, token: &str) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.len() >= LATEST_MAX {
+            all.pop_first();
+        }
+        all.insert(instance.to_owned(), token.to_owned());
+    }
+
+    fn answered(&self, instance: &str) -> Option<String> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(instance)
+    }
+}
+
+/// What the stream of such a worker needs.
+#[derive(Debug)]
+pub(in crate::grpc::workers) struct Go {
+    hub: Arc<Hub>,
+    latest: Arc<Latest>,
+}
+
+impl Go {
+    /// Set where the worker is one of these. Later SDKs state their slots or what they can do, and nothing else of theirs
+    /// is written in Go.
+    pub(in crate::grpc::workers) fn of(call: &Call, hub: &Arc<Hub>, asks_for_nothing: bool) -> Option<Self> {
+        let is_go = asks_for_nothing && call.agent().is_some_and(|agent| agent.contains("grpc-go/"));
+        is_go.then(|| Self { hub: Arc::clone(hub), latest: Arc::clone(&call.latest) })
+    }
+
+    /// The item with its token where it will be repeated. `None`: it is an entity's, and goes to another worker, since
+    /// this one would leave it lying.
+    pub(in crate::grpc::workers) fn put_into(&self, item: Bytes) -> Option<Bytes> {
+        let Some(token) = token_of(&item, self.hub.dispatch()) else { return Some(item) };
+        let text = self.hub.dispatch().sign(&token);
+        let request = match token.task {
+            Task::Turn { .. } => {
+                self.latest.handed_out(token.instance.as_str(), &text);
+                Work::OrchestratorRequest(proto::OrchestratorRequest {
+                    new_events: vec![termination(text)],
+                    ..proto::OrchestratorRequest::default()
+                })
+            }
+            Task::Activity { .. } => {
+                let instance = proto::OrchestrationInstance { instance_id: text, execution_id: None };
+                Work::ActivityRequest(proto::ActivityRequest {
+                    orchestration_instance: Some(instance),
+                    ..proto::ActivityRequest::default()
+                })
+            }
+            Task::Batch { .. } => {
+                let entity = EntityId::parse(token.instance.as_str());
+                self.hub.lacked(&token, entity.as_ref().map_or("", EntityId::name));
+                return None;
+            }
+        };
+        // Of one message after another a reader makes one: the later text counts, and lists go on.
+        let more = proto::WorkItem { request: Some(request), ..proto::WorkItem::default() }.encode_to_vec();
+        let mut whole = BytesMut::with_capacity(item.len() + more.len());
+        whole.put(item);
+        whole.put(&*more);
+        Some(whole.freeze())
+    }
+}
+
+fn termination(token: String) -> proto::HistoryEvent {
+    let terminated = proto::ExecutionTerminatedEvent { input: Some(token), recurse: false };
+    proto::HistoryEvent {
+        event_id: -1,
+        event_type: Some(EventType::ExecutionTerminated(terminated)),
+        ..proto::HistoryEvent::default()
+    }
+}
+
+/// Puts the token of a turn's answer into its own field.
+pub(in crate::grpc::workers) fn find_in_turn(hub: &Hub, latest: &Latest, answer: &mut TurnAnswer) {
+    let own = &answer.completion_token;
+    let is_echo = |text: &str| if own.is_empty() { is_token(hub, text) } else { text == own };
+    let echoes = answer.actions.iter().enumerate();
+    let echoes = echoes.filter(|(_, action)| repeated(action).is_some_and(is_echo));
+    // Ours was the last event, so its action has the highest number.
+    let echo = echoes.max_by_key(|(_, action)| action.id).map(|(at, _)| at);
+    let echo = echo.map(|at| answer.actions.remove(at));
+    if !answer.completion_token.is_empty() {
+        return;
+    }
+    let latest = latest.answered(&answer.instance);
+    let lacked = latest.filter(|_| lacking::orchestration(answer).is_some());
+    let echo = echo.as_ref().and_then(repeated).map(str::to_owned);
+    answer.completion_token = echo.or(lacked).unwrap_or_default();
+}
+
+/// The text that an action repeats, if it comes of a termination.
+fn repeated(action: &Action) -> Option<&str> {
+    match &action.kind {
+        Some(ActionKind::CompleteOrchestration(completion))
+            if completion.orchestration_status == OrchestrationStatus::Terminated as i32 =>
+        {
+            completion.result.as_deref()
+        }
+        _ => None,
+    }
+}

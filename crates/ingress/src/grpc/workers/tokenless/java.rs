@@ -1,0 +1,189 @@
+//! Workers of Microsoft's Java SDK: what their work items and answers need that nobody else's do.
+//!
+//! - They send no completion token back, but the instance's id as it came with the work item, which they use for
+//!   nothing else: orchestrations learn their id from the history. So the token stands in its place, and their
+//!   answers say as exactly as anybody's which delivery they are for. Later versions send both back.
+//! - They fail an orchestration in whose history an event was sent. Of a child that was begun they do what they should
+//!   do there, which is to note that this action is done; both events have the same fields.
+//! - They do one thing after the other, and take a refusal for the end of their stream, which they leave open and read
+//!   no further. So they are told of none: work whose answer was not taken is handed out again without them.
+//! - They complain of pings.
+//!
+//! Not here: SDKs whose orchestrations see the id of the work item.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use outlast_proto::durable_task as proto;
+use prost::Message;
+use prost::encoding::{WireType, decode_key, decode_varint};
+use proto::work_item::Request;
+use server::dispatch::{NAME_UNSAID, PerKind, Task, Worker};
+use server::node::Hub;
+use server::peers::work::token_of;
+use tonic::Status;
+
+use crate::grpc::call::Call;
+
+/// What gRPC for Java calls itself.
+const AGENT: &str = "grpc-java";
+/// Items that a worker has which states no slots. The next is on its way before the answer to the last is durable, and
+/// more would only wait with it while other workers have time.
+const AT_ONCE: u32 = 1;
+
+// Field numbers of `orchestrator_service.proto`.
+const WORK_ITEM_ORCHESTRATOR: u32 = 1;
+const ORCHESTRATOR_PAST_EVENTS: u32 = 3;
+const EVENT_SENT: u32 = 16;
+/// The key of `subOrchestrationInstanceCreated` (9), in the two bytes that the key of `eventSent` has.
+const CHILD_CREATED_KEY: [u8; 2] = [0xca, 0];
+
+/// What the stream of such a worker needs.
+#[derive(Debug)]
+pub(in crate::grpc::workers) struct Java {
+    hub: Arc<Hub>,
+    has_entities: bool,
+}
+
+impl Java {
+    /// Set where the worker is one of these.
+    pub(in crate::grpc::workers) fn of(call: &Call, hub: &Arc<Hub>, worker: &mut Worker) -> Option<Self> {
+        if !speaks(call) {
+            return None;
+        }
+        if worker.slots == PerKind::default() {
+            worker.at_once = AT_ONCE;
+        }
+        // Who has any says how many at once.
+        Some(Self { hub: Arc::clone(hub), has_entities: worker.slots.batches != 0 })
+    }
+
+    /// A work item as the worker needs it. `None`: it would leave it lying, and it goes to another.
+    pub(in crate::grpc::workers) fn put_into(&self, item: Bytes) -> Option<Bytes> {
+        let Some(token) = token_of(&item, self.hub.dispatch()) else { return Some(item) };
+        let instance_id = self.hub.dispatch().sign(&token);
+        let request = match token.task {
+            Task::Turn { .. } => Request::OrchestratorRequest(proto::OrchestratorRequest {
+                instance_id,
+                ..proto::OrchestratorRequest::default()
+            }),
+            Task::Activity { .. } => Request::ActivityRequest(proto::ActivityRequest {
+                orchestration_instance: Some(proto::OrchestrationInstance {
+                    instance_id,
+                    execution_id: None,
+                }),
+                ..proto::ActivityRequest::default()
+            }),
+            Task::Batch { .. } if self.has_entities => return Some(item),
+            Task::Batch { .. } => {
+                self.hub.lacked(&token, NAME_UNSAID);
+                return None;
+            }
+        };
+        // Of a field that is there twice, the last counts.
+        let id = proto::WorkItem { request: Some(request), ..proto::WorkItem::default() };
+        let mut whole = BytesMut::with_capacity(item.len() + id.encoded_len());
+        whole.put(item);
+        events_sent_are_children(&mut whole);
+        id.encode_raw(&mut whole);
+        Some(whole.freeze())
+    }
+}
+
+fn events_sent_are_children(item: &mut BytesMut) {
+    let bytes: &[u8] = item;
+    let turns = fields(bytes, 0..bytes.len()).filter(|field| field.number == WORK_ITEM_ORCHESTRATOR);
+    let past = turns.flat_map(|turn| fields(bytes, turn.value));
+    let events = past.filter(|field| field.number == ORCHESTRATOR_PAST_EVENTS);
+    let kinds = events.flat_map(|event| fields(bytes, event.value));
+    let sent: Vec<usize> = kinds.filter(|kind| kind.number == EVENT_SENT).map(|kind| kind.key).collect();
+    for key in sent {
+        item[key..][..CHILD_CREATED_KEY.len()].copy_from_slice(&CHILD_CREATED_KEY);
+    }
+}
+
+/// Where a field of a message is.
+struct Field {
+    number: u32,
+    key: usize,
+    value: Range<usize>,
+}
+
+/// The fields of the message that lies `within` these bytes, up to one that cannot be read.
+fn fields(bytes: &[u8], within: Range<usize>) -> impl Iterator<Item = Field> {
+    let mut key = within.start;
+    std::iter::from_fn(move || {
+        let mut rest = bytes.get(key..within.end).filter(|rest| !rest.is_empty())?;
+        let (number, wire) = decode_key(&mut rest).ok()?;
+        let length = match wire {
+            WireType::Varint => decode_varint(&mut rest).map(|_| 0).ok()?,
+            WireType::SixtyFourBit => 8,
+            WireType::ThirtyTwoBit => 4,
+            WireType::LengthDelimited => usize::try_from(decode_varint(&mut rest).ok()?).ok()?,
+            WireType::StartGroup | WireType::EndGroup => return None,
+        };
+        let start = within.end - rest.len();
+        let field = Field { number, key, value: start..start.checked_add(length)? };
+        key = field.value.end;
+        Some(field)
+    })
+}
+
+/// Whether the caller's SDK is Java's.
+pub(in crate::grpc::workers) fn speaks(call: &Call) -> bool {
+    call.agent().is_some_and(|agent| agent.contains(AGENT))
+}
+
+/// What the worker is told of its answer: that it was heard.
+pub(in crate::grpc::workers) fn told(hub: &Hub, settled: Result<(), Status>) -> Result<(), Status> {
+    if let Err(status) = settled {
+        let (hub, why) = (hub.name(), status.message());
+        tracing::debug!(hub, why, "a worker in Java is not told that its answer was not taken");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::history_event::EventType;
+
+    use super::*;
+
+    fn turn(past: EventType) -> BytesMut {
+        let event = |event_id, event_type| proto::HistoryEvent {
+            event_id,
+            timestamp: Some(prost_types::Timestamp { seconds: 1_800_000_000, nanos: 5 }),
+            event_type: Some(event_type),
+        };
+        let raised = || event(-1, EventType::EventRaised(proto::EventRaisedEvent::default()));
+        let turn = proto::OrchestratorRequest {
+            instance_id: "order-17".into(),
+            past_events: vec![raised(), event(3, past), raised()],
+            new_events: vec![raised()],
+            ..proto::OrchestratorRequest::default()
+        };
+        let request = Some(Request::OrchestratorRequest(turn));
+        BytesMut::from(&*proto::WorkItem { request, completion_token: "t".into() }.encode_to_vec())
+    }
+
+    #[test]
+    fn an_event_that_was_sent_is_shown_as_a_child() {
+        let (instance_id, name, value) = ("other".to_owned(), "go".to_owned(), Some("1".to_owned()));
+        let sent = proto::EventSentEvent {
+            instance_id: instance_id.clone(),
+            name: name.clone(),
+            input: value.clone(),
+        };
+        let created = proto::SubOrchestrationInstanceCreatedEvent {
+            instance_id,
+            name,
+            version: value,
+            ..proto::SubOrchestrationInstanceCreatedEvent::default()
+        };
+        let mut item = turn(EventType::EventSent(sent));
+        events_sent_are_children(&mut item);
+        let wanted = turn(EventType::SubOrchestrationInstanceCreated(created));
+        assert_eq!(proto::WorkItem::decode(item), proto::WorkItem::decode(wanted));
+    }
+}

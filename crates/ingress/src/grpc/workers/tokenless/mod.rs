@@ -1,0 +1,81 @@
+//! SDKs that know of no completion tokens: Microsoft's for Java, and for Go.
+//!
+//! Such a worker says only which instance its answer is for: that of its work item, as it came. An SDK that uses this
+//! for nothing else is given the token in its place, so that its answers say as exactly as anybody's which delivery
+//! they are for. Not here: what else each of them needs (`java`, `go`).
+
+pub(super) mod go;
+pub(super) mod java;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use server::dispatch::{Invalid, Worker};
+use server::node::Hub;
+
+use self::go::Go;
+use self::java::Java;
+use super::wire::{ActivityAnswer, TurnAnswer};
+use crate::grpc::call::Call;
+
+/// What the stream of such a worker needs.
+#[derive(Debug)]
+pub(super) enum Tokenless {
+    Java(Java),
+    Go(Go),
+}
+
+impl Tokenless {
+    /// Set where the worker is one of these. `asks_for_nothing`: its request is empty.
+    pub(super) fn of(
+        call: &Call,
+        hub: &Arc<Hub>,
+        worker: &mut Worker,
+        asks_for_nothing: bool,
+    ) -> Option<Self> {
+        Java::of(call, hub, worker)
+            .map(Self::Java)
+            .or_else(|| Go::of(call, hub, asks_for_nothing).map(Self::Go))
+    }
+
+    /// The item with its token where it will be repeated. `None`: the worker would leave it lying, and it goes to
+    /// another.
+    pub(super) fn put_into(&self, item: Bytes) -> Option<Bytes> {
+        match self {
+            Self::Java(java) => java.put_into(item),
+            Self::Go(go) => go.put_into(item),
+        }
+    }
+}
+
+/// An answer that says by an instance and a token what it is for.
+pub(super) trait Answer {
+    /// The instance, and the token.
+    fn names(&mut self) -> (&mut String, &mut String);
+}
+
+impl Answer for TurnAnswer {
+    fn names(&mut self) -> (&mut String, &mut String) {
+        (&mut self.instance, &mut self.completion_token)
+    }
+}
+
+impl Answer for ActivityAnswer {
+    fn names(&mut self) -> (&mut String, &mut String) {
+        (&mut self.instance, &mut self.completion_token)
+    }
+}
+
+/// Puts a token that stands in the instance's place into its own.
+pub(super) fn put_token_back(hub: &Hub, answer: &mut impl Answer) {
+    let (instance, token) = answer.names();
+    // Later versions of these SDKs send both.
+    if token == instance || token.is_empty() && is_token(hub, instance) {
+        *token = std::mem::take(instance);
+    }
+}
+
+/// Whether it looks like one of our tokens; it may still be another hub's.
+fn is_token(hub: &Hub, text: &str) -> bool {
+    !matches!(hub.dispatch().token(text), Err(Invalid::Missing | Invalid::Malformed))
+}

@@ -1,0 +1,309 @@
+//! What an orchestration may ask for in a turn.
+//!
+//! Two kinds of "no". What no SDK sends is an unusable answer: the turn is handed out again, and the
+//! reason ends up at the instance. What an orchestration's code can cause (values that are too large,
+//! names that are none, things this version does not have) fails the orchestration: doing the turn
+//! again would not change it.
+
+use std::collections::BTreeMap;
+
+use engine::event::{
+    Action, ActionKind, CompleteOrchestration, CreateSubOrchestration, EntityMessage, EventKind,
+    FailureDetails, ScheduleTask, Value, ValueKind,
+};
+use engine::id::{EntityId, InstanceId};
+use engine::limits::{
+    NAME_BYTES_MAX, NOTE_BYTES_MAX, TAGS_MAX, TURN_ACTIONS_MAX, TURN_BYTES_MAX, VALUE_BYTES_MAX,
+};
+use engine::payload::{has_mark, without_references};
+use outlast_proto::durable_task::OrchestrationStatus;
+use prost::Message;
+
+use super::dotnet;
+use super::wire::TurnAnswer;
+
+/// The error type of a failure for size.
+const TOO_LARGE: &str = "PayloadTooLarge";
+/// The error type of a failure for a name, an id or a count.
+const INVALID: &str = "InvalidAction";
+/// The error type of a failure for something that comes later.
+const NOT_SUPPORTED: &str = "NotSupported";
+/// Levels of a failure's own fields. Whoever reads protobuf, our log among them, takes no more than 100 levels of
+/// messages: 32 causes, three for each of these, and what is around them.
+const PROPERTY_DEPTH_MAX: usize = 8;
+/// Id of the action that fails an orchestration in place of its own.
+const ACTION_OURS: i32 = -1;
+
+/// The answer as it may go into the log, or why it is none.
+pub(in crate::grpc) fn check(mut answer: TurnAnswer, bytes: usize) -> Result<TurnAnswer, String> {
+    let mut failure = check_whole(&answer, bytes).err();
+    answer.custom_status.as_mut().map(without_references);
+    for action in &mut answer.actions {
+        if failure.is_some() {
+            break;
+        }
+        failure = check_action(action)?;
+    }
+    if answer.actions.iter().any(is_terminated) {
+        // It had asked for the rest before it came to its termination, which was acknowledged long ago.
+        answer.actions.retain(is_terminated);
+    }
+    answer.trace.take_if(|trace| trace.span_id.as_deref().is_some_and(|id| short("a span", id).is_err()));
+    if let Some(mut failure) = failure {
+        // It may quote what was too long.
+        fit(&mut failure);
+        answer.actions = vec![failed(failure)];
+        answer.custom_status = answer.custom_status.filter(|status| status.len() <= NOTE_BYTES_MAX);
+    }
+    Ok(answer)
+}
+
+fn is_terminated(action: &Action) -> bool {
+    let terminated = OrchestrationStatus::Terminated as i32;
+    matches!(&action.kind, Some(ActionKind::CompleteOrchestration(it)) if it.orchestration_status == terminated)
+}
+
+/// What an orchestration fails with.
+pub(super) fn failure(action: &Action) -> Option<&FailureDetails> {
+    match &action.kind {
+        Some(ActionKind::CompleteOrchestration(completion)) => completion.failure_details.as_ref(),
+        _ => None,
+    }
+}
+
+fn check_whole(answer: &TurnAnswer, bytes: usize) -> Verdict {
+    let actions = answer.actions.len();
+    if bytes > TURN_BYTES_MAX || actions > TURN_ACTIONS_MAX {
+        return Err(too_large(format!(
+            "the turn's answer has {bytes} bytes and {actions} actions; a turn has at most {TURN_BYTES_MAX} \
+             bytes and {TURN_ACTIONS_MAX} actions"
+        )));
+    }
+    note("the custom status", answer.custom_status.as_deref())
+}
+
+/// A failure for size.
+pub(in crate::grpc) fn too_large(message: String) -> FailureDetails {
+    FailureDetails { is_non_retriable: true, ..FailureDetails::new(TOO_LARGE, message) }
+}
+
+/// Cuts a failure to what is kept: causes to their depth, then texts until it is no larger than a note.
+pub(in crate::grpc) fn fit(failure: &mut FailureDetails) {
+    failure.truncate();
+    let mut next = Some(&mut *failure);
+    while let Some(failure) = next {
+        failure.properties.retain(|_, value| !is_deeper(value, PROPERTY_DEPTH_MAX));
+        next = failure.inner_failure.as_deref_mut();
+    }
+    without_references(failure);
+    if failure.encoded_len() <= NOTE_BYTES_MAX {
+        return;
+    }
+    failure.inner_failure = None;
+    failure.properties.clear();
+    let texts =
+        [Some(&mut failure.error_type), Some(&mut failure.error_message), failure.stack_trace.as_mut()];
+    for text in texts.into_iter().flatten() {
+        cut(text, NOTE_BYTES_MAX / 4);
+    }
+}
+
+/// Whether a value has more than so many levels within it.
+fn is_deeper(value: &Value, levels: usize) -> bool {
+    let within = |value: &Value| levels == 0 || is_deeper(value, levels - 1);
+    match &value.kind {
+        Some(ValueKind::Object(object)) => object.fields.values().any(within),
+        Some(ValueKind::Array(array)) => array.values.iter().any(within),
+        Some(ValueKind::Null(_) | ValueKind::Number(_) | ValueKind::Text(_) | ValueKind::Bool(_)) | None => {
+            false
+        }
+    }
+}
+
+fn cut(text: &mut String, bytes_max: usize) {
+    if text.len() > bytes_max {
+        let end = (0..=bytes_max).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
+        text.truncate(end);
+    }
+}
+
+fn failed(failure: FailureDetails) -> Action {
+    let completion = CompleteOrchestration {
+        orchestration_status: OrchestrationStatus::Failed as i32,
+        failure_details: Some(failure),
+        ..CompleteOrchestration::default()
+    };
+    Action { id: ACTION_OURS, kind: Some(ActionKind::CompleteOrchestration(completion)) }
+}
+
+type Verdict = Result<(), FailureDetails>;
+
+/// `Err`: unusable. `Some`: the orchestration fails with this.
+fn check_action(action: &mut Action) -> Result<Option<FailureDetails>, String> {
+    let Some(kind) = &mut action.kind else {
+        return Err(format!("action {} is of a kind that this version does not know", action.id));
+    };
+    if let ActionKind::SendEvent(event) = kind
+        && let Some(message) = dotnet::message(event)
+    {
+        *kind = message;
+    }
+    if let ActionKind::ScheduleTask(ScheduleTask { parent_trace_context: trace, .. })
+    | ActionKind::CreateSubOrchestration(CreateSubOrchestration {
+        parent_trace_context: trace, ..
+    }) = kind
+    {
+        trace.take_if(|trace| !trace.is_sound());
+    }
+    let verdict = match kind {
+        ActionKind::ScheduleTask(task) => name("an activity's name", &task.name)
+            .and_then(|()| version(task.version.as_deref()))
+            .and_then(|()| value("an activity's input", task.input.as_deref()))
+            .and_then(|()| tags(&task.tags)),
+        ActionKind::CreateSubOrchestration(child) => name("a sub-orchestration's name", &child.name)
+            .and_then(|()| version(child.version.as_deref()))
+            .and_then(|()| value("a sub-orchestration's input", child.input.as_deref()))
+            .and_then(|()| tags(&child.tags))
+            .and_then(|()| if child.instance_id.is_empty() { Ok(()) } else { instance(&child.instance_id) }),
+        ActionKind::CreateTimer(timer) if timer.fire_at.is_none() => {
+            return Err(format!("timer {} has no time", action.id));
+        }
+        ActionKind::CreateTimer(_) => Ok(()),
+        ActionKind::SendEvent(event) => {
+            let Some(target) = &event.instance else {
+                return Err(format!("event {} has no target", action.id));
+            };
+            instance(&target.instance_id)
+                .and_then(|()| name("an event's name", &event.name))
+                .and_then(|()| value("an event's data", event.data.as_deref()))
+        }
+        ActionKind::CompleteOrchestration(completion) => return check_completion(completion),
+        ActionKind::TerminateOrchestration(terminate) => instance(&terminate.instance_id)
+            .and_then(|()| value("the reason of a termination", terminate.reason.as_deref())),
+        ActionKind::SendEntityMessage(message) => entity_message(message.kind.as_ref()),
+        ActionKind::RewindOrchestration(_) => {
+            Err(not_supported("rewind arrives with a later version of Outlast".to_owned()))
+        }
+    };
+    Ok(verdict.err())
+}
+
+/// Targets are the engine's to judge: a call of what is no entity fails, and its author goes on.
+fn entity_message(message: Option<&EntityMessage>) -> Verdict {
+    match message {
+        Some(EntityMessage::EntityOperationSignaled(signal)) => {
+            name("an operation's name", &signal.operation)
+                .and_then(|()| short("a request id", &signal.request_id))
+                .and_then(|()| target(signal.target_instance_id.as_deref()))
+                .and_then(|()| value("an operation's input", signal.input.as_deref()))
+        }
+        Some(EntityMessage::EntityOperationCalled(call)) => name("an operation's name", &call.operation)
+            .and_then(|()| short("a request id", &call.request_id))
+            .and_then(|()| target(call.target_instance_id.as_deref()))
+            .and_then(|()| value("an operation's input", call.input.as_deref())),
+        Some(EntityMessage::EntityLockRequested(lock)) => {
+            short("the id of a critical section", &lock.critical_section_id)
+                .and_then(|()| lock.lock_set.iter().try_for_each(|entity| target(Some(entity))))
+        }
+        Some(EntityMessage::EntityUnlockSent(unlock)) => {
+            short("the id of a critical section", &unlock.critical_section_id)
+                .and_then(|()| target(unlock.target_instance_id.as_deref()))
+        }
+        None => Ok(()),
+    }
+}
+
+/// The engine quotes it where it is no entity's id.
+fn target(id: Option<&str>) -> Verdict {
+    id.map_or(Ok(()), |id| short("an entity's id", id))
+}
+
+fn short(what: &str, text: &str) -> Verdict {
+    if has_mark(text) {
+        return Err(invalid(format!("{what} must not contain U+10FFFF")));
+    }
+    if text.len() > NAME_BYTES_MAX {
+        return Err(invalid(format!("{what} has at most {NAME_BYTES_MAX} bytes, not {}", text.len())));
+    }
+    Ok(())
+}
+
+fn check_completion(completion: &mut CompleteOrchestration) -> Result<Option<FailureDetails>, String> {
+    use OrchestrationStatus as Status;
+    match Status::try_from(completion.orchestration_status) {
+        Ok(Status::Completed | Status::Failed | Status::Terminated | Status::ContinuedAsNew) => {}
+        Ok(Status::Running | Status::Canceled | Status::Pending | Status::Suspended) | Err(_) => {
+            return Err(format!("status {} ends no orchestration", completion.orchestration_status));
+        }
+    }
+    if let Some(failure) = &mut completion.failure_details {
+        fit(failure);
+    }
+    completion.details.as_mut().map(without_references);
+    // What an orchestration has not taken are events; a failure in its place would not have been looked at.
+    completion.carryover_events.retain(|event| matches!(event.kind, Some(EventKind::EventRaised(_))));
+    let verdict = value("the orchestration's result", completion.result.as_deref())
+        .and_then(|()| note("the orchestration's details", completion.details.as_deref()))
+        .and_then(|()| version(completion.new_version.as_deref()))
+        .and_then(|()| tags(&completion.tags));
+    Ok(verdict.err())
+}
+
+fn not_supported(message: String) -> FailureDetails {
+    FailureDetails { is_non_retriable: true, ..FailureDetails::new(NOT_SUPPORTED, message) }
+}
+
+fn invalid(message: String) -> FailureDetails {
+    FailureDetails { is_non_retriable: true, ..FailureDetails::new(INVALID, message) }
+}
+
+pub(super) fn name(what: &str, text: &str) -> Verdict {
+    if text.is_empty() || text.len() > NAME_BYTES_MAX {
+        return Err(invalid(format!("{what} has 1 to {NAME_BYTES_MAX} bytes, not {}", text.len())));
+    }
+    short(what, text)
+}
+
+pub(super) fn version(text: Option<&str>) -> Verdict {
+    text.map_or(Ok(()), |text| short("a version", text))
+}
+
+/// What users fill, as large as values may be.
+pub(super) fn value(what: &str, text: Option<&str>) -> Verdict {
+    bounded(what, text, VALUE_BYTES_MAX)
+}
+
+/// What is shown with every instance.
+fn note(what: &str, text: Option<&str>) -> Verdict {
+    bounded(what, text, NOTE_BYTES_MAX)
+}
+
+fn bounded(what: &str, text: Option<&str>, max: usize) -> Verdict {
+    match text {
+        Some(text) if text.len() > max => {
+            Err(too_large(format!("{what} has {} bytes, more than the {max} it may have", text.len())))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn tags(tags: &BTreeMap<String, String>) -> Verdict {
+    tags.iter()
+        .try_for_each(|(key, value)| short("a tag's key", key).and_then(|()| short("a tag", value)))?;
+    let count = tags.len();
+    if count > TAGS_MAX { Err(invalid(format!("{count} tags, more than {TAGS_MAX}"))) } else { Ok(()) }
+}
+
+fn instance(id: &str) -> Verdict {
+    if EntityId::is_meant(id) {
+        let message = format!(
+            "{id:?} is an entity, not an orchestration: it is called, signalled and locked, and hears no events"
+        );
+        return Err(not_supported(message));
+    }
+    InstanceId::parse(id).map(drop).map_err(|error| invalid(format!("{error}, but this is {id:?}")))
+}
+
+#[cfg(test)]
+#[path = "turn_tests.rs"]
+mod tests;

@@ -1,0 +1,167 @@
+//! Where a task hub may be and how much a node may hold: shapes and handlers.
+//!
+//! Not here: moving replicas because of it, which the node that leads the catalog does by itself.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use axum::Json as JsonBody;
+use axum::extract::State;
+use engine::catalog::placement::{loads, obstacle_to};
+use engine::catalog::{
+    Command, HubView, PlacementPolicy, Refusal, Reply, SetNodeCapacity, SetPlacementPolicy,
+};
+use serde::{Deserialize, Serialize};
+use server::auth::{Action, Resource};
+use server::node::access::{audited, barred};
+use server::node::layout::Layout;
+use server::observe::codes;
+use utoipa::{IntoParams, ToSchema};
+
+use super::super::extract::{HubPath, Json, Params};
+use super::super::model::{Hub, whole_number};
+use super::super::problem::Problem;
+use super::super::{App, shapes};
+use super::routes::{NodePath, find, find_hub};
+use super::{ClusterNode, shaped};
+
+/// Where a task hub's replicas may be. A domain is a path like `/region/zone` and holds all below it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct HubPlacement {
+    /// Only in these; none: anywhere.
+    pub required_domains: Vec<String>,
+    /// Never in these.
+    pub invalid_domains: Vec<String>,
+    /// Where its partitions are led, as far as that is at the site that owns it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preferred_leader_domain: Option<String>,
+}
+
+impl From<HubPlacement> for PlacementPolicy {
+    fn from(shape: HubPlacement) -> Self {
+        let HubPlacement { required_domains, invalid_domains, preferred_leader_domain } = shape;
+        Self {
+            required: required_domains,
+            invalid: invalid_domains,
+            preferred_leader: preferred_leader_domain,
+        }
+    }
+}
+
+impl fmt::Display for HubPlacement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        PlacementPolicy::from(self.clone()).fmt(f)
+    }
+}
+
+impl HubPlacement {
+    /// `None` where nothing is wanted.
+    pub(in super::super) fn of(policy: &PlacementPolicy) -> Option<Self> {
+        (policy != PlacementPolicy::ANYWHERE).then(|| Self {
+            required_domains: policy.required.clone(),
+            invalid_domains: policy.invalid.clone(),
+            preferred_leader_domain: policy.preferred_leader.clone(),
+        })
+    }
+
+    /// The policy, if it is one.
+    pub(in super::super) fn parse(&self) -> Result<PlacementPolicy, Problem> {
+        let policy = PlacementPolicy::from(self.clone());
+        policy.complaint().map_or(Ok(policy), |why| Err(refused(why)))
+    }
+
+    /// Whether a new hub may begin with it.
+    pub(in super::super) fn validate(&self, layout: &Layout) -> Result<(), Problem> {
+        mistyped(layout, &self.parse()?).map_or(Ok(()), |why| Err(refused(why)))
+    }
+}
+
+fn refused(why: String) -> Problem {
+    Problem::new(&codes::PLACEMENT_POLICY_REFUSED, why)
+}
+
+/// An invalid domain with a slip in its name would keep the hub off nothing.
+fn mistyped(layout: &Layout, policy: &PlacementPolicy) -> Option<String> {
+    policy.empty_domain(&layout.nodes).map(|domain| format!("no node is in {domain}"))
+}
+
+/// What speaks against another policy for a hub.
+pub(in super::super) fn objection(
+    layout: &Layout,
+    hub: &HubView,
+    policy: &PlacementPolicy,
+) -> Option<String> {
+    if policy == PlacementPolicy::ANYWHERE {
+        return None;
+    }
+    mistyped(layout, policy).or_else(|| obstacle_to(layout.cluster(&BTreeSet::new()), hub, policy))
+}
+
+/// Whether a policy is to hold although something speaks against it.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+#[expect(clippy::struct_excessive_bools, reason = "parameters of a query")]
+pub(in super::super) struct Placing {
+    /// Also where a domain has no node, the hub survives less, or a replica has nowhere to go and stays.
+    #[serde(default)]
+    #[param(required = false)]
+    force: bool,
+    /// Change nothing, only say whether something speaks against it.
+    #[serde(default)]
+    #[param(required = false)]
+    dry_run: bool,
+}
+
+/// Says where a task hub's replicas may be from now on; those that are elsewhere move.
+#[utoipa::path(put, path = "/api/v1/hubs/{hub}/placement", tag = "cluster", operation_id = "placeHub", params(("hub" = String, Path), Placing), request_body = HubPlacement, responses((status = 200, body = Hub)))]
+pub(in super::super) async fn place(
+    State(app): State<App>,
+    HubPath(name): HubPath,
+    Params(Placing { force, dry_run }): Params<Placing>,
+    Json(wanted): Json<HubPlacement>,
+) -> Result<JsonBody<Hub>, Problem> {
+    app.allow(Action::Administer, Resource::Hub(&name))?;
+    let layout = app.backend.layout().await?;
+    let (hub, policy) = (find_hub(&layout, &name)?, wanted.parse()?);
+    if !force && let Some(why) = objection(&layout, hub, &policy) {
+        return Err(refused(why));
+    }
+    let after = HubView { placement: policy.clone(), ..hub.clone() };
+    if !dry_run {
+        let command =
+            audited(app.caller()?.name(), Command::SetPlacementPolicy(SetPlacementPolicy { name, policy }));
+        if let Reply::Refused(refusal) = app.backend.change_access(command).await? {
+            let code = if refusal == Refusal::NotFound { &codes::HUB_NOT_FOUND } else { barred(refusal) };
+            return Err(Problem::new(code, refusal.to_string()));
+        }
+    }
+    Ok(JsonBody(shapes::hub(&after, None)))
+}
+
+/// How much a node may hold.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NodeCapacity {
+    /// Replicas, the catalog's included; any number where absent.
+    #[schema(maximum = 4_294_967_295_u32)]
+    #[serde(default, deserialize_with = "whole_number")]
+    pub replicas: Option<u32>,
+}
+
+/// Says how many replicas a node may hold. It gets none beyond that, and gives away what it has too many wherever
+/// no partition survives less for it.
+#[utoipa::path(put, path = "/api/v1/nodes/{node}/capacity", tag = "cluster", operation_id = "limitNode", params(("node" = String, Path)), request_body = NodeCapacity, responses((status = 200, body = ClusterNode)))]
+pub(in super::super) async fn limit(
+    State(app): State<App>,
+    NodePath(node): NodePath,
+    Json(NodeCapacity { replicas }): Json<NodeCapacity>,
+) -> Result<JsonBody<ClusterNode>, Problem> {
+    app.allow(Action::Administer, Resource::Node)?;
+    let layout = app.backend.layout().await?;
+    let command =
+        Command::SetNodeCapacity(SetNodeCapacity { node: find(&layout, &node)?.id.0, capacity: replicas });
+    let changed = shaped::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
+    Ok(JsonBody(shaped::node(&changed, &layout, &loads(&layout.placements))))
+}

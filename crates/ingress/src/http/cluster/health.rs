@@ -1,0 +1,304 @@
+//! Health in the API: how the cluster and each of its parts is, and what watchdogs say of them.
+//!
+//! Not here: the verdict (`engine::catalog::health`). Where reports cannot be read the answer is an error, never
+//! "nothing is known against it": whoever waits for health before the next step is to wait.
+
+use std::collections::BTreeSet;
+
+use axum::Json as JsonBody;
+use axum::extract::State;
+use engine::catalog::health::{
+    self, About, Finding, Health, Kind, Policy, Report, SOURCE_OWN, Subject, Verdict,
+};
+use engine::catalog::placement::Cluster;
+use engine::catalog::{Command, EDITION, Refusal, Reply};
+use engine::id::PartitionId;
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use server::auth::{Action, Resource};
+use server::node::layout::{Layout, VotersOf};
+use server::observe::{codes, rfc3339};
+use utoipa::{IntoParams, ToSchema};
+
+use super::super::App;
+use super::super::extract::{Json, Params, parse_span};
+use super::super::model::{SCHEMA, whole_number};
+use super::super::problem::Problem;
+use super::super::shapes::time;
+use super::routes::{find, find_hub};
+use super::shaped;
+
+/// How something is.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(in super::super) enum HealthState {
+    /// Nothing is known against it.
+    Ok,
+    /// It works, and somebody should look.
+    Warning,
+    /// It does not work, or is about not to.
+    Error,
+}
+
+impl From<Health> for HealthState {
+    fn from(health: Health) -> Self {
+        match health {
+            Health::Ok => Self::Ok,
+            Health::Warning => Self::Warning,
+            Health::Error => Self::Error,
+        }
+    }
+}
+
+/// How the cluster is.
+#[derive(Debug, Serialize, ToSchema)]
+pub(in super::super) struct ClusterHealth {
+    /// Version of this shape.
+    schema: u32,
+    /// With all its parts.
+    health: HealthState,
+    /// The cluster first, and each subject right before its parts.
+    subjects: Vec<SubjectHealth>,
+    /// When the catalog said which there are, where it does not answer now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    heard_at: Option<String>,
+}
+
+/// How one subject is.
+#[derive(Debug, Serialize, ToSchema)]
+struct SubjectHealth {
+    /// `cluster`, `catalog`, `node/NAME`, `hub/NAME` or `hub/NAME/PARTITION`.
+    subject: String,
+    /// With its parts.
+    health: HealthState,
+    /// What is known of itself.
+    findings: Vec<HealthFinding>,
+}
+
+/// One thing that is known of a subject.
+#[derive(Debug, Serialize, ToSchema)]
+struct HealthFinding {
+    /// Who says so; `outlast`: the cluster itself.
+    source: String,
+    /// Which side of the subject is meant.
+    property: String,
+    /// What it counts as.
+    health: HealthState,
+    /// For people.
+    description: String,
+    /// Until when its report holds, or held; absent where it is observed at this moment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<String>,
+}
+
+/// How much is put up with. A share is a percentage, rounded up, that may be in error while the whole has a warning.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub(in super::super) struct HealthPolicy {
+    /// A finding that warns counts as an error.
+    warning_is_error: bool,
+    /// The percentage of nodes that may be in error.
+    #[param(maximum = 100)]
+    unhealthy_nodes: u8,
+    /// The percentage of task hubs that may.
+    #[param(maximum = 100)]
+    unhealthy_hubs: u8,
+    /// The percentage of each task hub's partitions that may.
+    #[param(maximum = 100)]
+    unhealthy_partitions: u8,
+}
+
+impl HealthPolicy {
+    fn parse(&self) -> Result<Policy, Problem> {
+        if self.unhealthy_nodes.max(self.unhealthy_hubs).max(self.unhealthy_partitions) > 100 {
+            return Err(Problem::new(&codes::PARAMETER_INVALID, "a percentage is 0 to 100"));
+        }
+        Ok(Policy {
+            warning_is_error: self.warning_is_error,
+            nodes_percent: self.unhealthy_nodes,
+            hubs_percent: self.unhealthy_hubs,
+            partitions_percent: self.unhealthy_partitions,
+        })
+    }
+}
+
+/// How the cluster, its nodes, task hubs and partitions are. Any node answers, with a majority or without.
+#[utoipa::path(get, path = "/api/v1/health", tag = "cluster", operation_id = "showHealth", params(HealthPolicy), responses((status = 200, body = ClusterHealth)))]
+pub(in super::super) async fn show(
+    State(app): State<App>,
+    Params(policy): Params<HealthPolicy>,
+) -> Result<JsonBody<ClusterHealth>, Problem> {
+    app.allow(Action::Read, Resource::Node)?;
+    let policy = policy.parse()?;
+    let (heard, reports) = tokio::join!(app.backend.layout_as_heard(VotersOf::All), app.backend.reports());
+    let (layout, heard_at) = heard?;
+    let (placements, changing) = (&shaped::voting(&layout), BTreeSet::new());
+    let led = layout.leaders.keys().copied().collect();
+    let mut found = health::observed(Cluster { placements, ..layout.cluster(&changing) }, &led);
+    // Replicas that are placed count as voters there, which they may not be yet.
+    for (hub, partition) in layout.leaders.keys().filter(|group| !layout.voters.contains_key(*group)) {
+        if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(*hub, *partition))) {
+            let told = "its leader has not said in time who votes".to_owned();
+            findings.push(Finding::own("voters", Health::Warning, told));
+        }
+    }
+    let (me, own) = app.backend.findings()?;
+    let me = layout.node(me).map_or(Kind::Cluster, |node| Kind::Node(node.id));
+    found.entry(me.into()).or_default().extend(own);
+    if reports.is_err() || heard_at.is_some() {
+        let told = "it does not answer, so what is reported is not known".to_owned();
+        found.entry(Kind::Catalog.into()).or_default().push(Finding::own(
+            codes::CATALOG_SILENT.id,
+            Health::Error,
+            told,
+        ));
+    }
+    if layout.charter.edition() < EDITION {
+        let told = "some nodes are of an older version: what only a node knows of itself may not be reported";
+        found.entry(Kind::Cluster.into()).or_default().push(Finding::own(
+            "versions",
+            Health::Warning,
+            told.to_owned(),
+        ));
+    }
+    let verdicts = health::judge(found, reports.unwrap_or_default(), policy, app.backend.wall());
+    let subjects: Vec<_> =
+        verdicts.into_iter().map(|(subject, verdict)| told(&layout, subject, verdict)).collect();
+    let health = subjects.first().map_or(HealthState::Error, |cluster| cluster.health);
+    Ok(JsonBody(ClusterHealth {
+        schema: SCHEMA,
+        health,
+        subjects,
+        heard_at: heard_at.map(rfc3339::since_1970),
+    }))
+}
+
+fn told(layout: &Layout, subject: Subject, verdict: Verdict) -> SubjectHealth {
+    let hub = |id| shaped::hub_name(layout, id).unwrap_or_default();
+    let subject = match subject.kind() {
+        Kind::Cluster => "cluster".to_owned(),
+        Kind::Catalog => "catalog".to_owned(),
+        Kind::Node(id) => format!("node/{}", layout.node(id).map_or("", |node| &node.name)),
+        Kind::Hub(id) => format!("hub/{}", hub(id)),
+        Kind::Partition(id, partition) => format!("hub/{}/{partition}", hub(id)),
+    };
+    let findings =
+        verdict.findings.into_iter().map(|Finding { source, property, health, description, expires }| {
+            HealthFinding {
+                source,
+                property,
+                health: health.into(),
+                description,
+                expires_at: expires.map(time),
+            }
+        });
+    SubjectHealth { subject, health: verdict.health.into(), findings: findings.collect() }
+}
+
+/// Which report is meant.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in super::super) struct ReportName {
+    /// `cluster`, `catalog`, `node/NAME`, `hub/NAME` or `hub/NAME/PARTITION`.
+    subject: String,
+    /// Who says so: any name but `outlast`.
+    source: String,
+    /// Which side of the subject is meant, such as `disk`.
+    property: String,
+}
+
+impl ReportName {
+    fn parse(self, layout: &Layout) -> Result<About, Problem> {
+        let Self { subject, source, property } = self;
+        if source.eq_ignore_ascii_case(SOURCE_OWN) {
+            return Err(Problem::new(
+                &codes::REPORT_REFUSED,
+                format!("only the cluster reports as {SOURCE_OWN:?}"),
+            ));
+        }
+        let none = || {
+            let told =
+                format!("{subject:?} is none of cluster, catalog, node/NAME, hub/NAME, hub/NAME/PARTITION");
+            Problem::new(&codes::REPORT_NOT_FOUND, told)
+        };
+        let kind = match subject.split('/').collect::<Vec<_>>()[..] {
+            ["cluster"] => Kind::Cluster,
+            ["catalog"] => Kind::Catalog,
+            ["node", node] => Kind::Node(find(layout, node)?.id),
+            ["hub", hub] => Kind::Hub(find_hub(layout, hub)?.id),
+            ["hub", hub, number] => {
+                Kind::Partition(find_hub(layout, hub)?.id, PartitionId(number.parse().map_err(|_| none())?))
+            }
+            _ => return Err(none()),
+        };
+        Ok(About { subject: kind.into(), source, property })
+    }
+}
+
+/// What a watchdog says.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(in super::super) struct NewReport {
+    /// How it is.
+    health: HealthState,
+    /// For how long that holds, such as `5m`; at most 30 days.
+    ttl: String,
+    /// For people; one line.
+    #[serde(default)]
+    description: String,
+    /// After its time it is forgotten. Otherwise it becomes an error: the watchdog should have spoken again.
+    #[serde(default)]
+    remove_when_expired: bool,
+    /// Where reports may overtake each other: one with a lower number than the last is refused.
+    #[schema(maximum = 4_294_967_295_u32)]
+    #[serde(default, deserialize_with = "whole_number")]
+    sequence: Option<u32>,
+}
+
+/// Says how something is, in place of what the same source said of the same property before.
+#[utoipa::path(put, path = "/api/v1/health/report", tag = "cluster", operation_id = "reportHealth", params(ReportName), request_body = NewReport, responses((status = 204, description = "Taken")))]
+pub(in super::super) async fn report(
+    State(app): State<App>,
+    Params(name): Params<ReportName>,
+    Json(new): Json<NewReport>,
+) -> Result<StatusCode, Problem> {
+    app.allow(Action::Administer, Resource::Node)?;
+    let health = match new.health {
+        HealthState::Ok => Health::Ok,
+        HealthState::Warning => Health::Warning,
+        HealthState::Error => Health::Error,
+    };
+    let report = Report {
+        about: name.parse(&app.backend.layout().await?)?,
+        health: health.into(),
+        description: new.description,
+        ttl_seconds: parse_span("ttl", &new.ttl, health::TTL_MAX)?.as_secs(),
+        remove_when_expired: new.remove_when_expired,
+        sequence: new.sequence.unwrap_or(0).into(),
+        ..Report::default()
+    };
+    change(&app, Command::ReportHealth(report)).await
+}
+
+/// Takes a report back, such as that of a watchdog that is no more.
+#[utoipa::path(delete, path = "/api/v1/health/report", tag = "cluster", operation_id = "withdrawReport", params(ReportName), responses((status = 204, description = "Withdrawn")))]
+pub(in super::super) async fn withdraw(
+    State(app): State<App>,
+    Params(name): Params<ReportName>,
+) -> Result<StatusCode, Problem> {
+    app.allow(Action::Administer, Resource::Node)?;
+    change(&app, Command::WithdrawReport(name.parse(&app.backend.layout().await?)?)).await
+}
+
+async fn change(app: &App, command: Command) -> Result<StatusCode, Problem> {
+    let Reply::Refused(refusal) = app.backend.change_layout(command).await? else {
+        return Ok(StatusCode::NO_CONTENT);
+    };
+    if refusal == Refusal::NotFound {
+        return Err(Problem::new(&codes::REPORT_NOT_FOUND, "there is no such partition, or no such report"));
+    }
+    let code = if refusal == Refusal::NodesOlder { &codes::NODES_OLDER } else { &codes::REPORT_REFUSED };
+    Err(Problem::new(code, refusal.to_string()))
+}

@@ -1,0 +1,303 @@
+//! Nodes and placements over HTTP, of a made-up cluster of three nodes.
+//!
+//! Not here: what the catalog does about a change (`engine`).
+
+use std::collections::BTreeMap;
+
+use axum::body::Body;
+use bytes::Bytes;
+use engine::catalog::placement::{Absence, Absent};
+use engine::catalog::{
+    Charter, Command, HubView, Mode, NodeState, NodeView, PlacementView, Refusal, ReplicaView, Reply, Survive,
+};
+use engine::id::{HubId, NodeId, PartitionId};
+use engine::time::Timestamp;
+use serde_json::{Value, json};
+use server::node::layout::Layout;
+
+use super::super::tests::{Api, Fake, request};
+use super::shaped::plan;
+
+/// Three nodes in two zones; of the hub `orders` partition 0 is on all three, partition 1 and the catalog
+/// on the first.
+pub(in super::super) fn layout() -> Layout {
+    let node = |id: u64, zone: &str| NodeView {
+        id: NodeId(id),
+        name: format!("n{id}"),
+        address: format!("10.0.0.{id}:4003"),
+        incarnation: 1,
+        fault_domain: format!("/eu/{zone}"),
+        upgrade_domain: String::new(),
+        site: String::new(),
+        labels: BTreeMap::new(),
+        state: NodeState::Active,
+        joined: Timestamp::ZERO,
+        witness: false,
+        capacity: None,
+    };
+    let placement = |hub, partition, nodes: &[u64]| PlacementView {
+        hub: HubId(hub),
+        partition: PartitionId(partition),
+        first: vec![1],
+        replicas: (1..).zip(nodes).map(|(replica, id)| ReplicaView { replica, node: NodeId(*id) }).collect(),
+        version: 0,
+        left: Vec::new(),
+    };
+    let hub = HubView {
+        id: HubId(1),
+        name: "orders".to_owned(),
+        partitions: 2,
+        key: Bytes::new(),
+        created: Timestamp::ZERO,
+        deleted: None,
+        mode: Mode::Conservative,
+        survive: Survive::Zone,
+        replicas_target: 3,
+        replicas_min: 2,
+        placement: Default::default(),
+    };
+    Layout {
+        charter: Charter::default(),
+        heard_at: std::time::Duration::ZERO,
+        absent: Absent::default(),
+        planned: Vec::new(),
+        is_kept: false,
+        voters: [((HubId(1), PartitionId(1)), vec![1])].into(),
+        lags: [((HubId(1), PartitionId(1)), [(1, 0)].into())].into(),
+        queued: BTreeMap::new(),
+        nodes: vec![node(1, "a"), node(2, "b"), node(3, "b")],
+        hubs: vec![hub],
+        placements: vec![placement(0, 0, &[1]), placement(1, 0, &[1, 2, 3]), placement(1, 1, &[1])],
+        leaders: [((HubId(1), PartitionId(1)), NodeId(1))].into(),
+    }
+}
+
+/// A version of the charter that the catalog has always left behind.
+const OUTDATED: u64 = 7;
+
+/// What the catalog would say.
+pub(in super::super) fn changed(layout: &Layout, command: &Command) -> Reply {
+    let Command::Audited(audited) = command else { panic!("{command:?} comes without a name") };
+    let (id, state) = match audited.command.as_ref().expect("it is a command") {
+        Command::SetNodeState(set) if set.version == Some(OUTDATED) => {
+            return Reply::Refused(Refusal::PlanOutdated);
+        }
+        Command::SetNodeState(set) => (set.node, set.state()),
+        Command::RemoveNode(remove) => (remove.node, NodeState::Removed),
+        other => panic!("{other:?} is no change of a node"),
+    };
+    let found = layout.nodes.iter().find(|node| node.id.0 == id);
+    found
+        .map_or(Reply::Refused(Refusal::NodeNotFound), |node| Reply::Node(NodeView { state, ..node.clone() }))
+}
+
+async fn ask(method: &str, path: &str) -> (u16, Value) {
+    let request = request(method, path).body(Body::empty()).expect("a request");
+    let reached = Api::new(Fake::default()).send(request).await;
+    (reached.status.as_u16(), reached.json())
+}
+
+#[tokio::test]
+async fn nodes_are_found_by_number_and_by_name() {
+    let (status, list) = ask("GET", "/api/v1/nodes").await;
+    assert_eq!((status, list["nodes"].as_array().map(Vec::len)), (200, Some(3)));
+    let expected = json!({
+        "id": 1, "name": "n1", "state": "active", "witness": false, "address": "10.0.0.1:4003", "fault_domain": "/eu/a",
+        "replicas": 3, "incarnation": 1, "joined_at": "1970-01-01T00:00:00.000000Z"
+    });
+    for node in ["1", "n1"] {
+        assert_eq!(ask("GET", &format!("/api/v1/nodes/{node}")).await, (200, expected.clone()));
+    }
+    let (status, problem) = ask("GET", "/api/v1/nodes/n9").await;
+    assert_eq!((status, &problem["code"]), (404, &json!("OL-2060")));
+}
+
+#[tokio::test]
+async fn without_a_catalog_what_was_heard_last_is_listed_with_its_time() {
+    for (path, items) in [("/api/v1/nodes", "nodes"), ("/api/v1/hubs/orders/partitions", "partitions")] {
+        let request = request("GET", path).body(Body::empty()).expect("a request");
+        let told = Api::new(Fake::without("seeds")).send(request).await.json();
+        assert_eq!(told["heard_at"], "1970-01-01T00:00:01.000Z", "{told}");
+        assert!(told[items].as_array().is_some_and(|items| !items.is_empty()), "{told}");
+        assert_eq!(ask("GET", path).await.1["heard_at"], Value::Null);
+    }
+}
+
+#[tokio::test]
+async fn a_node_is_drained_only_where_all_that_it_holds_can_leave() {
+    let (status, problem) = ask("POST", "/api/v1/nodes/n3/drain").await;
+    assert_eq!((status, &problem["code"]), (409, &json!("OL-2062")));
+    assert_eq!(
+        problem["detail"],
+        "1 replicas could not leave n3, such as partition 0 of hub orders: \
+         3 replicas need as many nodes, and 2 of 3 are left: \"n3\" is draining"
+    );
+    let (status, node) = ask("POST", "/api/v1/nodes/n3/drain?force=true").await;
+    assert_eq!((status, &node["state"]), (200, &json!("draining")));
+    let (status, node) = ask("POST", "/api/v1/nodes/3/resume").await;
+    assert_eq!((status, &node["state"]), (200, &json!("active")));
+}
+
+#[tokio::test]
+async fn a_node_that_holds_replicas_is_not_removed() {
+    let (status, problem) = ask("DELETE", "/api/v1/nodes/n1").await;
+    assert_eq!((status, &problem["code"]), (409, &json!("OL-2061")));
+    assert_eq!(problem["detail"], "3 replicas are placed on n1: of the catalog, orders/0, orders/1");
+}
+
+#[tokio::test]
+async fn a_node_is_removed_when_no_partition_counts_on_it_and_its_writes_are_sent() {
+    let mut layout = layout();
+    layout.placements[1].replicas.truncate(2);
+    let remove = async |layout: &Layout, query: &str| {
+        let mut fake = Fake::default();
+        fake.layout = layout.clone();
+        let request = request("DELETE", &format!("/api/v1/nodes/n3{query}")).body(Body::empty());
+        let reached = Api::new(fake).send(request.expect("a request")).await;
+        (reached.status.as_u16(), reached.json())
+    };
+    let needed = "may still count on a replica that is on n3: it has not said otherwise";
+    let (catalog, orders) = ((HubId(0), PartitionId(0)), (HubId(1), PartitionId(0)));
+    assert_eq!(
+        remove(&layout, "").await.1["detail"],
+        format!("the catalog {needed}"),
+        "nobody could be asked"
+    );
+    layout.voters.extend([(catalog, vec![1]), (orders, vec![1, 2, 3])]);
+    assert_eq!(remove(&layout, "?force=true").await.1["detail"], format!("orders/0 {needed}"));
+    layout.voters.insert(orders, vec![1, 2]);
+    layout.queued.insert(NodeId(3), 2);
+    let (status, problem) = remove(&layout, "").await;
+    assert_eq!((status, &problem["code"]), (409, &json!("OL-2061")));
+    assert_eq!(problem["detail"], "2 writes are queued on n3 and not sent yet");
+    let (status, removed) = remove(&layout, "?force=true").await;
+    assert_eq!((status, &removed["state"], &removed["queued"]), (200, &json!("removed"), &json!(2)));
+}
+
+#[tokio::test]
+async fn partitions_show_where_their_replicas_are_to_be() {
+    let (status, list) = ask("GET", "/api/v1/hubs/orders/partitions").await;
+    assert_eq!((status, list["partitions"].as_array().map(Vec::len)), (200, Some(2)));
+    let (_, one) = ask("GET", "/api/v1/hubs/orders/partitions/1").await;
+    let replicas = json!([{ "replica": 1, "node": 1, "node_name": "n1", "witness": false, "lag": 0 }]);
+    let shown = json!({ "partition": 1, "version": 0, "first": [1], "replicas": replicas, "voters": [1], "leader": 1 });
+    assert_eq!(one, shown);
+    assert_eq!(ask("GET", "/api/v1/hubs/orders/partitions/2").await.1["code"], "OL-2064");
+    assert_eq!(ask("GET", "/api/v1/hubs/orders/partitions/x").await.1["code"], "OL-2023");
+    assert_eq!(ask("GET", "/api/v1/hubs/bills/partitions").await.1["code"], "OL-2001");
+}
+
+#[tokio::test]
+async fn a_leader_moves_to_a_node_that_can_lead_and_to_no_other() {
+    let path = |partition: u32| format!("/api/v1/hubs/orders/partitions/{partition}/move-leader");
+    assert_eq!(ask("POST", &(path(0) + "?to=n1")).await.0, 200);
+    assert_eq!(ask("POST", &(path(0) + "?to=n9")).await.1["code"], "OL-2060");
+    assert_eq!(ask("POST", &path(0)).await.0, 400);
+    for (path, why) in [
+        (path(0) + "?to=n2", "n2 is not at the site that owns the task hub, \"east\""),
+        (path(1) + "?to=n2", "n2 has no replica of it; these have: n1"),
+        (path(1) + "?to=n1", "n1 does not take over: it lacks too much of the log, or does not answer"),
+    ] {
+        let (status, problem) = ask("POST", &path).await;
+        assert_eq!((status, &problem["code"], &problem["detail"]), (409, &json!("OL-2069"), &json!(why)));
+    }
+}
+
+#[test]
+fn a_replica_that_does_not_vote_yet_saves_nothing() {
+    let mut layout = layout();
+    layout.placements[0].replicas = layout.placements[1].replicas.clone();
+    for (voters, losses) in [(vec![1, 2, 3], 2), (vec![1, 3], 1)] {
+        layout.voters.insert((HubId(0), PartitionId(0)), voters);
+        let catalog = plan(&layout).hubs.into_iter().find(|hub| hub.hub.is_none());
+        assert_eq!(catalog.map(|it| it.losses), Some(losses));
+    }
+}
+
+#[tokio::test]
+async fn the_plan_says_what_is_survived_and_how_near_the_end_is() {
+    let (status, plan) = ask("GET", "/api/v1/cluster/plan").await;
+    assert_eq!(status, 200);
+    let levels: Vec<(&str, u64, u64)> = plan["levels"]
+        .as_array()
+        .expect("levels")
+        .iter()
+        .map(|level| {
+            let number = |name: &str| level[name].as_u64().expect("a number");
+            (level["level"].as_str().expect("a name"), number("survived"), number("pairs_survived"))
+        })
+        .collect();
+    // Node 1 has the catalog and partition 1; zone b has two of three replicas of partition 0.
+    assert_eq!(levels, [("node", 2, 0), ("zone", 0, 0), ("region", 0, 0)]);
+    assert_eq!(plan["levels"][0]["fatal_pairs"], json!([["n2", "n3"]]));
+    assert_eq!(
+        plan["hubs"],
+        json!([
+            { "replicas": 1, "losses": 1 },
+            { "hub": "orders", "survive": "zone", "replicas": 1, "losses": 1 }
+        ])
+    );
+    let moves: Vec<&Value> = plan["moves"].as_array().expect("moves").iter().map(|it| &it["why"]).collect();
+    assert_eq!(moves, ["missing", "missing"]);
+    assert_eq!(
+        plan["warnings"],
+        json!([
+            "hub orders: 1 replicas where there should be 3",
+            "hub orders: the loss of the zone /eu/a takes 1 of 1 replicas: no majority",
+            "hub orders: the loss of the zone /eu/b takes 2 of 3 replicas: no majority"
+        ])
+    );
+}
+
+#[test]
+fn a_text_that_is_one_nodes_number_and_anothers_name_finds_neither() {
+    let mut layout = layout();
+    layout.nodes[2].name = "2".to_owned();
+    let found = |text| super::routes::find(&layout, text).ok().map(|node| node.id.0);
+    assert_eq!(["2", "02", "03", "n2"].map(found), [None, Some(2), Some(3), Some(2)]);
+}
+
+#[tokio::test]
+async fn a_node_that_does_not_say_what_it_has_queued_is_removed_only_by_force() {
+    let mut layout = layout();
+    layout.placements[1].replicas.truncate(2);
+    layout.voters.extend([((HubId(0), PartitionId(0)), vec![1]), ((HubId(1), PartitionId(0)), vec![1, 2])]);
+    let remove = async |layout: &Layout, query: &str| {
+        let mut fake = Fake::default();
+        fake.layout = layout.clone();
+        Api::new(fake).plain("DELETE", &format!("/api/v1/nodes/n3{query}")).await.json()
+    };
+    let unknown = "n3 does not say whether writes are queued on it";
+    assert_eq!(remove(&layout, "").await["detail"], unknown, "it was never heard");
+    layout.queued.insert(NodeId(3), 0);
+    assert_eq!(remove(&layout, "").await["state"], "removed");
+    layout.absent.nodes.insert(NodeId(3), Absence { since: std::time::Duration::ZERO, replaced_at: None });
+    assert_eq!(remove(&layout, "").await["detail"], unknown, "it is not heard any more");
+    assert_eq!(remove(&layout, "?force=true").await["state"], "removed");
+}
+
+#[tokio::test]
+async fn a_partition_whose_leader_does_not_say_who_votes_is_not_ok() {
+    let group = (HubId(1), PartitionId(0));
+    for (voters, health) in [(Some(vec![1, 2, 3]), "ok"), (None, "warning")] {
+        let mut fake = Fake::default();
+        fake.layout.hubs[0].survive = Survive::Host;
+        fake.layout.leaders.insert(group, NodeId(1));
+        fake.layout.voters.extend(voters.map(|voters| (group, voters)));
+        let told = Api::new(fake).get("/api/v1/health").await.json();
+        let subjects = told["subjects"].as_array().expect("subjects");
+        let partition = subjects.iter().find(|it| it["subject"] == "hub/orders/0").expect("it is there");
+        assert_eq!(partition["health"], health, "{partition}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_is_not_drained_by_a_look_that_another_change_has_overtaken() {
+    for (version, query, status) in [(1, "", 200), (OUTDATED, "", 409), (OUTDATED, "?force=true", 200)] {
+        let mut fake = Fake::default();
+        fake.layout.placements[1].replicas.truncate(2);
+        fake.layout.charter = Charter { agreed: engine::catalog::EDITION, version, ..Charter::default() };
+        let reached = Api::new(fake).plain("POST", &format!("/api/v1/nodes/n3/drain{query}")).await;
+        assert_eq!(reached.status.as_u16(), status, "{}", reached.text);
+    }
+}

@@ -1,0 +1,102 @@
+//! The entities of all partitions of a hub as one list.
+//!
+//! Not here: how a page is bounded (`server::node`).
+
+use engine::id::{EntityId, PartitionId};
+use engine::partition::entities::waits;
+use engine::partition::view::{EntityView, LockedEntity};
+use server::node::{EntityPlace, Hub};
+use server::observe::codes;
+use server::partition::messages::Unavailable;
+
+use super::super::model::stored_json;
+use super::super::problem::Problem;
+use super::super::refused::unavailable;
+use super::super::shapes::time;
+use super::{Entity, EntityFilter, EntityLock, EntityPage, LockTrouble};
+
+/// A page of entities after a place that an earlier page named.
+pub(in super::super) async fn list(
+    hub: &Hub,
+    filter: EntityFilter,
+    after: Option<String>,
+    limit: usize,
+) -> Result<EntityPage, Problem> {
+    let from = after.as_deref().map(read_place).transpose()?;
+    let (entities, next) = if filter.locked {
+        locked(hub, &filter.entities.prefix, from, limit).await.map_err(unavailable)?
+    } else {
+        let listed = hub.list_entities(&filter.entities, from, limit, filter.states).await;
+        let (found, next) = listed.map_err(unavailable)?;
+        (found.into_iter().map(|view| shaped(hub, view)).collect(), next)
+    };
+    let next = next.map(|place| {
+        let after = place.after.as_ref().map_or("", EntityId::as_str);
+        format!("{} {after}", place.partition.0)
+    });
+    Ok(EntityPage { entities, next })
+}
+
+/// A page of those that are locked. Whether a lock is part of a circle depends on all others.
+async fn locked(
+    hub: &Hub,
+    prefix: &str,
+    from: Option<EntityPlace>,
+    limit: usize,
+) -> Result<(Vec<Entity>, Option<EntityPlace>), Unavailable> {
+    let locks = hub.all_locks().await?;
+    let circle = waits::circle(&locks);
+    let place = |id: &EntityId| (id.as_instance().partition(hub.partitions()), Some(id.clone()));
+    let from = from.map(|from| (from.partition, from.after));
+    let is_wanted = |id: &EntityId| id.as_str().starts_with(prefix) && Some(place(id)) > from;
+    let page: Vec<_> = locks.iter().filter(|lock| is_wanted(&lock.entity)).take(limit).collect();
+    let last = page.last().filter(|_| page.len() == limit).map(|last| place(&last.entity));
+    let mut entities = Vec::new();
+    for LockedEntity { entity, holder, waiters } in page {
+        let is_orphaned = hub.is_orphaned(&holder.section).await?;
+        // Afterwards: one that was given back meanwhile was no orphan.
+        let view = hub.entity(entity, false).await?.filter(|view| view.lock.as_ref() == Some(holder));
+        let Some(mut shown) = view.map(|view| shaped(hub, view)) else { continue };
+        if let Some(lock) = &mut shown.locked_by {
+            lock.waiting = waiters.iter().map(|waiter| waiter.section.instance.clone()).collect();
+            lock.troubles.extend(is_orphaned.then_some(LockTrouble::Orphaned));
+            lock.troubles.extend(circle.contains(&holder.section).then_some(LockTrouble::Deadlock));
+        }
+        entities.push(shown);
+    }
+    Ok((entities, last.map(|(partition, after)| EntityPlace { partition, after })))
+}
+
+fn read_place(place: &str) -> Result<EntityPlace, Problem> {
+    let parsed = place.split_once(' ').and_then(|(partition, after)| {
+        let after = if after.is_empty() { None } else { Some(EntityId::parse(after).ok()?) };
+        Some(EntityPlace { partition: PartitionId(partition.parse().ok()?), after })
+    });
+    parsed.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this list"))
+}
+
+/// An entity with its state.
+pub(in super::super) async fn show(hub: &Hub, id: &EntityId) -> Result<Option<Entity>, Problem> {
+    Ok(hub.entity(id, true).await.map_err(unavailable)?.map(|view| shaped(hub, view)))
+}
+
+fn shaped(hub: &Hub, view: EntityView) -> Entity {
+    Entity {
+        id: view.entity.as_str().to_owned(),
+        name: view.entity.name().to_owned(),
+        key: view.entity.key().to_owned(),
+        partition: view.entity.as_instance().partition(hub.partitions()).0,
+        modified_at: time(view.modified),
+        backlog: view.backlog,
+        locked_by: view.lock.map(|lock| EntityLock {
+            instance: lock.section.instance,
+            execution: lock.section.execution,
+            since: time(lock.since),
+            waiting: Vec::new(),
+            troubles: Vec::new(),
+        }),
+        stuck: view.stuck,
+        state_bytes: view.state_bytes,
+        state: view.state.as_deref().map(stored_json),
+    }
+}

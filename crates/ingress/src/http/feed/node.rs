@@ -1,0 +1,199 @@
+//! The feeds of all partitions of a hub as one.
+//!
+//! A place in the feed is one number for each partition; there is no order between partitions but
+//! that of time, by which a page is sorted.
+
+use std::collections::BTreeMap;
+
+use engine::id::PartitionId;
+use engine::limits::CASCADE_ROWS_MAX;
+use engine::partition::command::Command;
+use engine::partition::effect::Reply;
+use engine::partition::feed::command::ResendEvents;
+use engine::partition::feed::{LifecycleEvent, Standing};
+use engine::time::Timestamp;
+use serde_json::Value;
+use server::events::envelope::cloud_event;
+use server::node::Hub;
+use server::observe::codes;
+
+use super::super::problem::Problem;
+use super::super::refused::unavailable;
+use super::super::shapes::time;
+use super::{Letter, Resend, SubscriptionStatus};
+
+fn partitions(hub: &Hub) -> impl Iterator<Item = PartitionId> + use<> {
+    (0..hub.partitions()).map(PartitionId)
+}
+
+async fn standings(hub: &Hub) -> Result<Vec<Standing>, Problem> {
+    let mut standings = Vec::new();
+    for partition in partitions(hub) {
+        standings.push(hub.feed(partition).await.map_err(unavailable)?);
+    }
+    if standings.iter().all(|standing| standing.keep == 0) {
+        let detail = format!("task hub {:?} keeps no lifecycle events", hub.name());
+        return Err(Problem::new(&codes::EVENTS_OFF, detail));
+    }
+    Ok(standings)
+}
+
+/// A page of events beyond a place, and the place behind it.
+pub(in super::super) async fn page(
+    hub: &Hub,
+    after: Option<String>,
+    limit: usize,
+) -> Result<(Vec<Value>, String), Problem> {
+    let standings = standings(hub).await?;
+    // Numbers begin anew in another hub of the name, and in another history of a partition.
+    let of = standings.iter().fold(hub.id().0.to_string(), |of, it| format!("{of}.{}", it.lineage));
+    let mut places = match &after {
+        Some(text) => read_places(text, &of, standings.len())?,
+        None => standings.iter().map(|standing| standing.first.saturating_sub(1)).collect(),
+    };
+    let mut found: Vec<(Timestamp, PartitionId, LifecycleEvent)> = Vec::new();
+    for (partition, (standing, place)) in partitions(hub).zip(standings.iter().zip(&places)) {
+        let events = hub.feed_events(partition, *place, limit).await.map_err(unavailable)?;
+        // Some may have gone since the standing was read.
+        let first = events.first().filter(|_| after.is_some()).map_or(standing.first, |event| event.number);
+        if place.saturating_add(1) < first {
+            let detail = format!("events up to {} of partition {partition} are gone", first - 1);
+            return Err(Problem::new(&codes::EVENTS_GONE, detail));
+        }
+        // What is told of a lease has the catalog's time. A place is behind all events before it.
+        let mut latest = Timestamp::ZERO;
+        found.extend(events.into_iter().map(|event| {
+            latest = latest.max(event.at);
+            (latest, partition, event)
+        }));
+    }
+    found.sort_by_key(|(at, partition, event)| (*at, *partition, event.number));
+    found.truncate(limit);
+    let mut events = Vec::with_capacity(found.len());
+    for (_, partition, event) in found {
+        let at = usize::try_from(partition.0).unwrap_or(usize::MAX);
+        let lineage = standings.get(at).map_or(0, |standing| standing.lineage);
+        if let Some(place) = places.get_mut(at) {
+            *place = event.number;
+        }
+        events.push(cloud_event(&hub.event_origin(partition, lineage), &event));
+    }
+    let next: Vec<String> = places.iter().map(ToString::to_string).collect();
+    Ok((events, format!("{of} {}", next.join(" "))))
+}
+
+fn read_places(text: &str, of: &str, count: usize) -> Result<Vec<u64>, Problem> {
+    let mut words = text.split(' ');
+    if words.next().is_some_and(|its| its.contains('.') && its != of) {
+        return Err(Problem::new(&codes::EVENTS_GONE, "the feed has begun anew since that cursor"));
+    }
+    let places: Option<Vec<u64>> = words.map(|place| place.parse().ok()).collect();
+    places
+        .filter(|places| places.len() == count)
+        .ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this feed"))
+}
+
+/// How far each subscription is, over all partitions.
+pub(in super::super) async fn standing(hub: &Hub) -> Result<Vec<SubscriptionStatus>, Problem> {
+    let mut sums: BTreeMap<String, SubscriptionStatus> = BTreeMap::new();
+    for standing in standings(hub).await? {
+        for known in standing.subscriptions {
+            let sum = sums.entry(known.name.clone()).or_default();
+            sum.name = known.name;
+            sum.settled += known.upto;
+            sum.waiting += standing.last - known.upto;
+            sum.dead += known.letters;
+            sum.missed += known.missed;
+        }
+    }
+    Ok(sums.into_values().collect())
+}
+
+/// A page of letters beyond a place, and where the next begins.
+pub(in super::super) async fn letters(
+    hub: &Hub,
+    subscription: &str,
+    after: Option<String>,
+    limit: usize,
+) -> Result<(Vec<Letter>, Option<String>), Problem> {
+    let standings = standings(hub).await?;
+    must_be_known(&standings, subscription)?;
+    let place = after.as_deref().and_then(|text| text.split_once(' '));
+    let place = place.and_then(|(partition, number)| Some((partition.parse().ok()?, number.parse().ok()?)));
+    let (first, mut after): (u32, u64) = place.unwrap_or((0, 0));
+    let mut found = Vec::new();
+    for partition in partitions(hub).skip_while(|partition| partition.0 < first) {
+        let room = limit - found.len();
+        let page = hub.feed_letters(partition, subscription.to_owned(), after, room).await;
+        let page = page.map_err(unavailable)?;
+        let lineage = usize::try_from(partition.0).ok().and_then(|at| standings.get(at));
+        let origin = hub.event_origin(partition, lineage.map_or(0, |standing| standing.lineage));
+        let last = page.last().map(|letter| letter.event.number);
+        found.extend(page.into_iter().map(|letter| Letter {
+            id: origin.id(&letter.event),
+            event: cloud_event(&origin, &letter.event),
+            why: letter.why,
+            attempts: letter.attempts,
+            at: time(letter.at),
+            again: letter.again,
+        }));
+        if let (true, Some(last)) = (found.len() >= limit, last) {
+            return Ok((found, Some(format!("{} {last}", partition.0))));
+        }
+        after = 0;
+    }
+    Ok((found, None))
+}
+
+fn must_be_known(standings: &[Standing], subscription: &str) -> Result<(), Problem> {
+    let mut known = standings.iter().flat_map(|standing| &standing.subscriptions);
+    if known.any(|known| known.name == subscription) {
+        return Ok(());
+    }
+    let detail = format!("there is no subscription {subscription:?} to this task hub's events");
+    Err(Problem::new(&codes::SUBSCRIPTION_NOT_FOUND, detail))
+}
+
+/// Marks letters as wanted again; whether there was any that was not.
+pub(in super::super) async fn resend(hub: &Hub, resend: Resend) -> Result<bool, Problem> {
+    must_be_known(&standings(hub).await?, &resend.subscription)?;
+    let mut by_partition: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
+    for id in &resend.ids {
+        let (partition, number) = read_id(hub, id)?;
+        by_partition.entry(partition).or_default().push(number);
+    }
+    let again = async |partition, numbers| {
+        let command = ResendEvents { subscription: resend.subscription.clone(), request: None, numbers };
+        let asked = hub.ask_partition(partition, Command::ResendEvents(command)).await;
+        Ok::<_, Problem>(asked.map_err(unavailable)? == Reply::Done)
+    };
+    let mut changed = false;
+    for (partition, numbers) in by_partition {
+        changed |= again(PartitionId(partition), numbers).await?;
+    }
+    for partition in partitions(hub).filter(|_| resend.ids.is_empty()) {
+        let mut after = 0;
+        loop {
+            let page =
+                hub.feed_letters(partition, resend.subscription.clone(), after, CASCADE_ROWS_MAX).await;
+            let numbers: Vec<u64> = page.map_err(unavailable)?.iter().map(|it| it.event.number).collect();
+            let Some(last) = numbers.last() else { break };
+            after = *last;
+            changed |= again(partition, numbers).await?;
+        }
+    }
+    Ok(changed)
+}
+
+/// Partition and number in the id of one of the hub's events.
+fn read_id(hub: &Hub, id: &str) -> Result<(u32, u64), Problem> {
+    let mut parts = id.split('.');
+    let is_ours = parts.next().and_then(|text| text.parse().ok()) == Some(hub.id().0);
+    let partition = parts.next().and_then(|text| text.parse().ok());
+    let partition = partition.filter(|partition| is_ours && *partition < hub.partitions());
+    let number = parts.nth(1).and_then(|text| text.parse().ok());
+    let shown: String = id.chars().take(64).collect();
+    partition.zip(number).filter(|_| parts.next().is_none()).ok_or_else(|| {
+        Problem::new(&codes::BODY_INVALID, format!("{shown:?} is no id of this task hub's events"))
+    })
+}

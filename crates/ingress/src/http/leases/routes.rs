@@ -1,0 +1,109 @@
+//! The handlers about leases.
+//!
+//! Not here: shapes (`super`), and what speaks against a move (`plan`).
+
+use axum::Json as JsonBody;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use engine::catalog::{Command, NoteReturn, Ownership, SetLeasePolicy};
+use engine::id::HubId;
+use http::StatusCode;
+use server::auth::{Action, Resource};
+use server::node::cluster::leases::sight::Sight;
+use server::observe::codes;
+
+use super::super::App;
+use super::super::extract::{HubPath, Json, OptionalJson};
+use super::super::model::SCHEMA;
+use super::super::problem::Problem;
+use super::policy::{check_site, merged};
+use super::{HubLease, LeaseMoved, LeaseReceiptList, MoveMode, NewLeaseMove, NewLeasePolicy, moving, shaped};
+
+/// Which site owns a task hub.
+#[utoipa::path(get, path = "/api/v1/hubs/{hub}/lease", tag = "lease", operation_id = "showLease", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
+pub(in super::super) async fn show(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+) -> Result<JsonBody<HubLease>, Problem> {
+    app.allow(Action::Read, Resource::Hub(&hub))?;
+    let sight = app.backend.sight_of_lease(hub.clone()).await?;
+    Ok(JsonBody(shaped::lease(&sight.lease, &hub)))
+}
+
+/// The receipts of a task hub's changes of owner.
+#[utoipa::path(get, path = "/api/v1/hubs/{hub}/lease/changes", tag = "lease", operation_id = "listLeaseChanges", params(("hub" = String, Path)), responses((status = 200, body = LeaseReceiptList)))]
+pub(in super::super) async fn changes(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+) -> Result<JsonBody<LeaseReceiptList>, Problem> {
+    app.allow(Action::Read, Resource::Hub(&hub))?;
+    let sight = app.backend.sight_of_lease(hub.clone()).await?;
+    let (_, changes) = app.backend.lease_and_changes(HubId(sight.lease.hub)).await?;
+    let changes = changes.iter().map(shaped::receipt).collect();
+    Ok(JsonBody(LeaseReceiptList { schema: SCHEMA, hub, changes }))
+}
+
+/// Moves a task hub to another site or app, and answers when it is there; 202 where it is still on its way.
+#[utoipa::path(post, path = "/api/v1/hubs/{hub}/lease/move", tag = "lease", operation_id = "moveLease", request_body = NewLeaseMove, params(("hub" = String, Path)), responses((status = 200, body = LeaseMoved), (status = 202, body = LeaseMoved)))]
+pub(in super::super) async fn start(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+    OptionalJson(new): OptionalJson<NewLeaseMove>,
+) -> Result<Response, Problem> {
+    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    if new.seconds_max.is_some_and(|seconds| !(1..=3_600).contains(&seconds)) {
+        return Err(Problem::new(&codes::BODY_INVALID, "seconds_max is not 1 to 3600"));
+    }
+    let is_dry = new.mode == MoveMode::DryRun;
+    let moved = moving::move_lease(&app, &hub, new).await?;
+    let status = if is_dry || moved.receipt.is_some() { StatusCode::OK } else { StatusCode::ACCEPTED };
+    Ok((status, JsonBody(moved)).into_response())
+}
+
+/// Gives up a move that is under way: the task hub goes back to its owner.
+#[utoipa::path(delete, path = "/api/v1/hubs/{hub}/lease/move", tag = "lease", operation_id = "giveUpLeaseMove", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
+pub(in super::super) async fn give_up(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+) -> Result<JsonBody<HubLease>, Problem> {
+    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    let lease = moving::give_up(&app, &hub, String::new()).await?;
+    Ok(JsonBody(shaped::lease(&lease, &hub)))
+}
+
+/// Says what a task hub's operators want of its lease; what is left out stays as it is.
+#[utoipa::path(post, path = "/api/v1/hubs/{hub}/lease/policy", tag = "lease", operation_id = "setLeasePolicy", request_body = NewLeasePolicy, params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
+pub(in super::super) async fn policy(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+    Json(new): Json<NewLeasePolicy>,
+) -> Result<JsonBody<HubLease>, Problem> {
+    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    let Sight { mut lease, layout, .. } = app.backend.sight_of_lease(hub.clone()).await?;
+    new.drain.iter().try_for_each(|site| check_site(&layout, site))?;
+    let (is_dry, before) = (new.dry_run, lease.policy.clone());
+    lease.policy = merged(lease.policy, new, app.backend.wall())?;
+    // Where it is so already nothing is changed: a locked cluster refuses that, and whoever drains a site goes on.
+    if !is_dry && lease.policy != before {
+        if before.ownership() != Ownership::EverySite && lease.policy.ownership() == Ownership::EverySite {
+            app.note("let-every-site-work", &hub, String::new()).await?;
+        }
+        let command = SetLeasePolicy { hub: lease.hub, version: lease.version, policy: lease.policy };
+        lease = moving::change(&app, Command::SetLeasePolicy(command)).await?;
+    }
+    Ok(JsonBody(shaped::lease(&lease, &hub)))
+}
+
+/// Approves that a task hub goes back to the site that it prefers. It goes as soon as every other gate is open.
+#[utoipa::path(post, path = "/api/v1/hubs/{hub}/lease/approve", tag = "lease", operation_id = "approveLeaseReturn", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
+pub(in super::super) async fn approve(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+) -> Result<JsonBody<HubLease>, Problem> {
+    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    let lease = app.backend.sight_of_lease(hub.clone()).await?.lease;
+    let by = app.caller()?.name().to_owned();
+    let command = NoteReturn { hub: lease.hub, version: lease.version, is_approved: true, by };
+    let lease = moving::change(&app, Command::NoteReturn(command)).await?;
+    Ok(JsonBody(shaped::lease(&lease, &hub)))
+}

@@ -1,0 +1,183 @@
+//! Shapes of the API made from the catalog's leases.
+//!
+//! Not here: what the shapes mean (`super`).
+
+use engine::catalog::{
+    self, Lease, LeaseCause, LeaseChange, LeaseMove, LogPosition, OtherApps, Ownership, Refusal, Reply,
+};
+use engine::time::Timestamp;
+use server::dispatch::{Needed, NeededKind};
+use server::events::lease::cause;
+use server::node::access::barred;
+use server::node::cluster::leases::prospect::Prospect;
+use server::observe::codes;
+
+use super::super::model::SCHEMA;
+use super::super::problem::Problem;
+use super::super::shapes::time;
+use super::{
+    HubLease, HubLeaseMove, HubOtherApps, HubOwnership, HubReturn, HubWorkerGrant, LeaseLogPosition,
+    LeaseReceipt, MoveProspect, UnsettledWrite, policy,
+};
+
+pub(super) fn lease(lease: &Lease, hub: &str) -> HubLease {
+    let wanted = &lease.policy;
+    HubLease {
+        schema: SCHEMA,
+        hub: hub.to_owned(),
+        owner: lease.owner.clone(),
+        app: lease.app.clone(),
+        epoch: lease.epoch,
+        since: time(lease.since.into()),
+        cause: cause(lease.cause),
+        by: lease.by.clone(),
+        moving: lease.moving.as_ref().map(moving),
+        preferred: wanted.preferred.clone(),
+        ownership: ownership(lease),
+        other_apps: match wanted.other_apps() {
+            OtherApps::Refused => HubOtherApps::Refused,
+            OtherApps::StandBy => HubOtherApps::StandBy,
+        },
+        unowned_since: lease.unowned_since.map(|since| time(since.into())),
+        failover_paused_until: wanted.failover_paused_until.map(|until| time(until.into())),
+        activities: policy::places(wanted),
+        grants: wanted.grants.iter().cloned().map(HubWorkerGrant::from).collect(),
+        fail_back: wanted.fail_back.as_ref().map(policy::fail_back),
+        returning: lease.returning.as_ref().map(|proposed| HubReturn {
+            since: time(proposed.since.into()),
+            expires_at: time(proposed.expires.into()),
+            approved_by: proposed.approved_by.clone(),
+        }),
+        drained: wanted.drained.clone(),
+        silence_ms: Some(wanted.silence_ms).filter(|silence| *silence > 0),
+    }
+}
+
+/// Whose workers are given a hub's work.
+pub(in super::super) fn ownership(lease: &Lease) -> HubOwnership {
+    match lease.policy.ownership() {
+        Ownership::OneSite => HubOwnership::OneSite,
+        Ownership::EverySite => HubOwnership::EverySite,
+    }
+}
+
+fn moving(moving: &LeaseMove) -> HubLeaseMove {
+    HubLeaseMove {
+        to: moving.to.clone(),
+        app: moving.app.clone(),
+        epoch: moving.epoch,
+        cause: cause(moving.cause),
+        by: moving.by.clone(),
+        operation: moving.operation.clone(),
+        began_at: time(moving.began.into()),
+        expires_at: moving.expires.map(|expires| time(expires.into())),
+    }
+}
+
+pub(super) fn receipt(change: &LeaseChange) -> LeaseReceipt {
+    let (began, ended) = (Timestamp::from(change.began), Timestamp::from(change.ended));
+    LeaseReceipt {
+        epoch: change.epoch,
+        epoch_before: change.epoch_before,
+        from: change.from.clone(),
+        to: change.to.clone(),
+        from_app: change.from_app.clone(),
+        to_app: change.to_app.clone(),
+        cause: cause(change.cause),
+        by: change.by.clone(),
+        operation: change.operation.clone(),
+        began_at: time(began),
+        ended_at: time(ended),
+        pause_ms: change.pause_ms,
+        activities_open: change.open.map(|open| open.activities),
+        timers_open: change.open.map(|open| open.timers),
+        log_positions: (0..).zip(&change.positions).map(position).collect(),
+        unsettled: change.unsettled.iter().map(unsettled).collect(),
+        took_ms: u64::try_from(ended.since(began).as_millis()).unwrap_or(u64::MAX),
+    }
+}
+
+fn position((partition, at): (u32, &LogPosition)) -> LeaseLogPosition {
+    LeaseLogPosition { partition, term: at.term, index: at.index }
+}
+
+fn unsettled(write: &catalog::UnsettledWrite) -> UnsettledWrite {
+    let catalog::UnsettledWrite { verb, instance, at, node } = write.clone();
+    UnsettledWrite { verb, instance, at: time(at.into()), node }
+}
+
+/// What a hub would find at another site; `changes`: those before.
+pub(super) fn prospect(prospect: &Prospect, changes: &[LeaseChange]) -> MoveProspect {
+    let by_hand = |change: &&LeaseChange| {
+        use LeaseCause::{FailBack, HandOver, Release, TakeOver};
+        matches!(change.cause(), HandOver | TakeOver | Release | FailBack)
+    };
+    MoveProspect {
+        entries_behind: prospect.behind,
+        activities: prospect.activities,
+        has_workers: prospect.has_workers,
+        without_worker: prospect.untaken.iter().map(work).collect(),
+        pause_ms: changes.iter().rev().find(by_hand).and_then(|change| change.pause_ms),
+    }
+}
+
+/// Work of a name and version, in words.
+pub(super) fn work(needed: &Needed) -> String {
+    let kind = match needed.kind() {
+        NeededKind::Orchestration => "orchestration",
+        NeededKind::Activity => "activity",
+        NeededKind::Entity => "entity",
+    };
+    let version = Some(&needed.version).filter(|version| !version.is_empty());
+    let version = version.map_or_else(String::new, |version| format!(" version {version:?}"));
+    format!("{kind} {:?}{version}", needed.name)
+}
+
+/// What came of a change of a lease.
+pub(in super::super) fn changed(reply: Reply) -> Result<Lease, Problem> {
+    let refusal = match reply {
+        Reply::Lease(lease) => return Ok(lease),
+        Reply::Refused(refusal) => refusal,
+        Reply::Done(_)
+        | Reply::Unchanged(_)
+        | Reply::Removed(_)
+        | Reply::Node(_)
+        | Reply::Placement(_)
+        | Reply::Noted => {
+            return Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the catalog answered something else"));
+        }
+    };
+    let code = match refusal {
+        Refusal::NotFound => &codes::HUB_NOT_FOUND,
+        Refusal::Deleted => &codes::HUB_DELETED,
+        Refusal::LeaseChanged
+        | Refusal::LeaseMoving
+        | Refusal::LeaseThere
+        | Refusal::SiteUnknown
+        | Refusal::SiteDrained => &codes::LEASE_CANNOT_MOVE,
+        Refusal::ReturnNotProposed => &codes::NOTHING_TO_APPROVE,
+        Refusal::LeaseInvalid
+        | Refusal::Exists
+        | Refusal::NotDeleted
+        | Refusal::Invalid
+        | Refusal::NodeNotFound
+        | Refusal::NodeRemoved
+        | Refusal::NodeExists
+        | Refusal::NodesFull
+        | Refusal::ReportInvalid
+        | Refusal::ReportOutdated
+        | Refusal::ReportsFull
+        | Refusal::NodeInUse
+        | Refusal::NodeInvalid
+        | Refusal::WitnessInvalid
+        | Refusal::DomainInvalid
+        | Refusal::PlacementMoved
+        | Refusal::PlacementInvalid => &codes::BODY_INVALID,
+        Refusal::NodesOlder
+        | Refusal::Locked
+        | Refusal::PlanOutdated
+        | Refusal::NeedsApproval
+        | Refusal::ApprovedBySelf => barred(refusal),
+    };
+    Err(Problem::new(code, refusal.to_string()))
+}

@@ -1,0 +1,328 @@
+//! Leases over HTTP, of a made-up cluster of three sites whose catalog carries moves out at once.
+//!
+//! Not here: what the catalog refuses (`engine`).
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use axum::body::Body;
+use engine::catalog::{
+    Command, Lease, LeaseCause, LeaseChange, LeaseMove, LeaseReturn, Party, Refusal, Reply,
+};
+use engine::id::NodeId;
+use serde_json::{Value, json};
+use server::dispatch::{Needed, NeededKind};
+use server::node::cluster::leases::prospect::Prospect;
+use server::node::cluster::leases::sight::Sight;
+
+use super::super::cluster;
+use super::super::tests::{Api, Fake, request};
+use super::plan::{plan, successor};
+
+/// The lease of `orders`, and of `default`, which the first node's site `east` owns; the node that is asked is at `west`.
+#[derive(Debug)]
+pub(in super::super) struct Leased {
+    now: Mutex<(Lease, Vec<LeaseChange>)>,
+    /// How a move ends, if it does not arrive.
+    ends: Option<LeaseCause>,
+    /// What partitions say.
+    pub(in super::super) prospect: Prospect,
+}
+
+impl Default for Leased {
+    fn default() -> Self {
+        let lease = Lease { hub: 1, epoch: 1, owner: "east".to_owned(), version: 1, ..Lease::default() };
+        let prospect = Prospect { has_workers: true, ..Prospect::default() };
+        Self { now: Mutex::new((lease, Vec::new())), ends: None, prospect }
+    }
+}
+
+impl Leased {
+    pub(in super::super) fn now(&self) -> (Lease, Vec<LeaseChange>) {
+        self.now.lock().expect("no test panics with the lock").clone()
+    }
+
+    pub(in super::super) fn sight(&self, hub: &str) -> Option<Sight> {
+        let mut layout = cluster::tests::layout();
+        for (node, site) in layout.nodes.iter_mut().zip(["east", "west", "north"]) {
+            site.clone_into(&mut node.site);
+        }
+        let up = [NodeId(1), NodeId(2)].into();
+        ["orders", "default"].contains(&hub).then(|| Sight {
+            lease: self.now().0,
+            layout,
+            up,
+            here: "west".to_owned(),
+        })
+    }
+
+    /// What the catalog would say, and a controller that is done before anybody looks.
+    pub(in super::super) fn change(&self, command: &Command) -> Reply {
+        let Command::Audited(audited) = command else { panic!("{command:?} comes without a name") };
+        let command = audited.command.as_ref().expect("it is a command");
+        let mut now = self.now.lock().expect("no test panics with the lock");
+        let (lease, changes) = &mut *now;
+        match command {
+            Command::MoveLease(asked) if asked.cause() == LeaseCause::GivenUp => {
+                return Reply::Refused(Refusal::LeaseChanged);
+            }
+            Command::MoveLease(asked) => {
+                let (from, epoch_before) = (lease.owner.clone(), lease.epoch);
+                let from_app = lease.app.clone();
+                lease.app = asked.app.clone().unwrap_or_else(|| from_app.clone());
+                lease.epoch += if self.ends.is_some() { 2 } else { 1 };
+                let to = if self.ends.is_some() { from.clone() } else { asked.to.clone() };
+                lease.owner.clone_from(&to);
+                changes.push(LeaseChange {
+                    epoch: lease.epoch,
+                    epoch_before,
+                    from,
+                    to,
+                    from_app,
+                    to_app: lease.app.clone(),
+                    cause: self.ends.map_or(asked.cause, i32::from),
+                    by: asked.by.clone(),
+                    operation: asked.operation.clone(),
+                    ..LeaseChange::default()
+                });
+            }
+            Command::SetLeasePolicy(asked) => lease.policy = asked.policy.clone(),
+            Command::NoteReturn(asked) => match &mut lease.returning {
+                Some(returning) => returning.approved_by.clone_from(&asked.by),
+                None => return Reply::Refused(Refusal::ReturnNotProposed),
+            },
+            other => panic!("{other:?} is no change of a lease"),
+        }
+        lease.version += 1;
+        Reply::Lease(lease.clone())
+    }
+}
+
+async fn ask(api: &Api, method: &str, path: &str, body: Value) -> (u16, Value) {
+    let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
+    let request = request(method, path).header("content-type", "application/json").body(body);
+    let reached = api.send(request.expect("a request")).await;
+    (reached.status.as_u16(), reached.json())
+}
+
+#[tokio::test]
+async fn a_hub_is_handed_over_and_the_receipt_says_from_where_and_why() {
+    let api = Api::new(Fake::default());
+    let body = json!({ "to": "west", "by": "ann" });
+    let (status, moved) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", body).await;
+    assert_eq!((status, &moved["go"]), (200, &json!(true)), "{moved}");
+    let receipt = &moved["receipt"];
+    assert_eq!(
+        (&receipt["from"], &receipt["to"], &receipt["by"]),
+        (&json!("east"), &json!("west"), &json!("ann"))
+    );
+    assert_eq!((&receipt["epoch_before"], &receipt["epoch"]), (&json!(1), &json!(2)));
+    let (_, lease) = ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await;
+    assert_eq!((&lease["owner"], &lease["epoch"]), (&json!("west"), &json!(2)));
+    let (_, changes) = ask(&api, "GET", "/api/v1/hubs/orders/lease/changes", Value::Null).await;
+    assert_eq!(changes["changes"], json!([receipt]));
+}
+
+#[tokio::test]
+async fn a_hub_is_handed_over_to_another_app_where_it_is() {
+    let api = Api::new(Fake::default());
+    let path = "/api/v1/hubs/orders/lease/move";
+    let (status, moved) = ask(&api, "POST", path, json!({ "app": "shop" })).await;
+    assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("east")), "{moved}");
+    assert_eq!((&moved["receipt"]["from_app"], &moved["receipt"]["to_app"]), (&Value::Null, &json!("shop")));
+    let (status, problem) = ask(&api, "POST", path, json!({ "app": "shop" })).await;
+    assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")));
+    let detail = r#"orders does not go to site "east", app "shop": it is at site "east", app "shop" already"#;
+    assert_eq!(problem["detail"], detail);
+    let (_, moved) = ask(&api, "POST", path, json!({ "to": "west" })).await;
+    assert_eq!(moved["receipt"]["to_app"], "shop", "it keeps its app");
+    let policy = json!({ "other_apps": "stand_by" });
+    let (_, lease) = ask(&api, "POST", "/api/v1/hubs/orders/lease/policy", policy).await;
+    assert_eq!((&lease["app"], &lease["other_apps"]), (&json!("shop"), &json!("stand_by")));
+}
+
+#[tokio::test]
+async fn a_dry_run_says_what_speaks_against_a_move_and_changes_nothing() {
+    let api = Api::new(Fake::default());
+    let path = "/api/v1/hubs/orders/lease/move";
+    let (status, dry) = ask(&api, "POST", path, json!({ "to": "north", "mode": "dry_run" })).await;
+    assert_eq!((status, &dry["go"]), (200, &json!(false)));
+    assert_eq!(dry["against"], json!([r#"none of the 1 nodes at site "north" answers"#]));
+    assert_eq!(
+        dry["notes"],
+        json!([r#"1 of 2 partitions have no replica at site "north" and are led elsewhere"#])
+    );
+    let (status, problem) = ask(&api, "POST", path, json!({ "to": "south" })).await;
+    assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")));
+    assert_eq!(
+        problem["detail"],
+        r#"orders does not go to site "south": no node is at site "south"; there are site "east", site "north", site "west""#
+    );
+    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1["epoch"], 1);
+    assert_eq!(ask(&api, "POST", path, json!({ "to": "north", "mode": "forced" })).await.0, 200);
+}
+
+#[tokio::test]
+async fn a_hub_does_not_go_where_nobody_takes_its_work_unless_somebody_insists() {
+    let needed = |kind: NeededKind, name: &str, version: &str| Needed {
+        kind: kind.into(),
+        name: name.to_owned(),
+        version: version.to_owned(),
+    };
+    let untaken = [needed(NeededKind::Orchestration, "Order", "2"), needed(NeededKind::Activity, "Pay", "")];
+    let prospect = Prospect { untaken: untaken.into(), activities: 3, ..Prospect::default() };
+    let api = Api::new(Fake::leased(Leased { prospect, ..Leased::default() }));
+    let path = "/api/v1/hubs/orders/lease/move";
+    let why = r#"no worker at site "west" takes orchestration "Order" version "2", activity "Pay""#;
+    let (_, dry) = ask(&api, "POST", path, json!({ "to": "west", "mode": "dry_run" })).await;
+    assert_eq!((&dry["go"], &dry["against"]), (&json!(false), &json!([why])), "{dry}");
+    assert_eq!(dry["notes"][1], "3 activities go on where they are, and their results count");
+    assert_eq!(dry["prospect"]["without_worker"][0], r#"orchestration "Order" version "2""#);
+    let (status, problem) = ask(&api, "POST", path, json!({ "to": "west" })).await;
+    assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")), "what a dry run refuses is refused");
+    let (status, moved) = ask(&api, "POST", path, json!({ "to": "west", "mode": "forced" })).await;
+    assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("west")));
+    assert!(api.noted().contains("force-lease"), "{}", api.noted());
+}
+
+#[tokio::test]
+async fn a_move_that_does_not_arrive_is_no_success() {
+    let leased = Leased { ends: Some(LeaseCause::Expired), ..Leased::default() };
+    let api = Api::new(Fake::leased(leased));
+    let (status, problem) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", Value::Null).await;
+    assert_eq!((status, &problem["code"]), (409, &json!("OL-2066")));
+    assert_eq!(problem["detail"], r#"it took too long; the owner is site "east", epoch 3"#);
+}
+
+#[tokio::test]
+async fn makeprimary_answers_when_the_hub_is_here_and_says_why_it_cannot_be() {
+    let api = Api::new(Fake::default());
+    let path = |hub: &str| format!("/runtime/webhooks/durabletask/makeprimary?taskHub={hub}");
+    let reached = api.send(request("POST", &path("orders")).body(Body::empty()).expect("a request")).await;
+    assert_eq!(reached.status.as_u16(), 200);
+    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1["owner"], "west");
+    let again = api.send(request("POST", &path("orders")).body(Body::empty()).expect("a request")).await;
+    assert_eq!(again.status.as_u16(), 200);
+    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1["epoch"], 2, "it is here");
+    let leased = Leased { ends: Some(LeaseCause::GivenUp), ..Leased::default() };
+    let (status, problem) = ask(&Api::new(Fake::leased(leased)), "POST", &path("orders"), Value::Null).await;
+    assert_eq!((status, &problem["code"]), (400, &json!("OL-2066")));
+}
+
+#[tokio::test]
+async fn what_is_left_out_of_a_policy_stays_as_it_is() {
+    let api = Api::new(Fake::default());
+    let path = "/api/v1/hubs/orders/lease/policy";
+    ask(&api, "POST", path, json!({ "preferred": "west" })).await;
+    let (_, lease) = ask(&api, "POST", path, json!({ "failover_paused_for": "1h" })).await;
+    assert_eq!(lease["preferred"], "west");
+    assert_eq!(lease["failover_paused_until"], "1970-01-01T01:00:00.000000Z");
+    let (_, dry) = ask(&api, "POST", path, json!({ "failover_paused_for": "0", "dry_run": true })).await;
+    assert_eq!(dry["failover_paused_until"], Value::Null);
+    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1, lease);
+}
+
+#[tokio::test]
+async fn every_operation_answers_whoever_is_given_work() {
+    for ownership in ["one_site", "every_site"] {
+        let api = Api::new(Fake::default());
+        let path = |verb: &str| format!("/api/v1/hubs/orders/lease{verb}");
+        let policy = json!({ "ownership": ownership });
+        assert_eq!(ask(&api, "POST", &path("/policy"), policy).await.0, 200);
+        for body in [json!({ "to": "west" }), json!({ "app": "shop" }), json!({ "to": "east", "app": "" })] {
+            let (status, moved) = ask(&api, "POST", &path("/move"), body).await;
+            assert_eq!(status, 200, "{ownership}: {moved}");
+        }
+        assert_eq!(
+            ask(&api, "GET", &path("/changes"), Value::Null).await.1["changes"][2]["from_app"],
+            "shop"
+        );
+        let (status, problem) = ask(&api, "DELETE", &path("/move"), Value::Null).await;
+        let told = r#"orders is not on its way: its owner is site "east""#;
+        assert_eq!((status, &problem["detail"]), (409, &json!(told)));
+    }
+}
+
+#[tokio::test]
+async fn activities_are_placed_by_name() {
+    let api = Api::new(Fake::default());
+    let path = "/api/v1/hubs/orders/lease/policy";
+    let wanted = json!({ "mail": "every-site", "print": "site=west" });
+    ask(&api, "POST", path, json!({ "activities": wanted })).await;
+    let (_, lease) = ask(&api, "POST", path, json!({ "activities": { "mail": "prefer-owner" } })).await;
+    assert_eq!(lease["activities"], json!({ "mail": "prefer-owner", "print": "site=west" }));
+    let (status, problem) = ask(&api, "POST", path, json!({ "activities": { "mail": "moon" } })).await;
+    assert_eq!((status, &problem["code"]), (422, &json!("OL-2021")), "{problem}");
+}
+
+#[tokio::test]
+async fn a_way_back_is_approved_under_the_name_of_who_asks_and_only_if_one_is_proposed() {
+    let path = "/api/v1/hubs/orders/lease/approve";
+    let (status, problem) = ask(&Api::new(Fake::default()), "POST", path, Value::Null).await;
+    assert_eq!((status, &problem["code"]), (409, &json!("OL-2078")), "{problem}");
+    let leased = Leased::default();
+    leased.now.lock().expect("nobody has it").0.returning = Some(LeaseReturn::default());
+    let (status, lease) = ask(&Api::new(Fake::leased(leased)), "POST", path, Value::Null).await;
+    assert_eq!((status, &lease["returning"]["approved_by"]), (200, &json!("local")), "{lease}");
+}
+
+#[tokio::test]
+async fn a_drained_site_is_not_given_the_hub_until_it_is_resumed() {
+    let api = Api::new(Fake::default());
+    let (policy, to_west) = ("/api/v1/hubs/orders/lease/policy", json!({ "to": "west", "mode": "dry_run" }));
+    let (status, problem) = ask(&api, "POST", policy, json!({ "drain": "wset" })).await;
+    let why = r#"no node is at site "wset"; there are "east", "north", "west""#;
+    assert_eq!((status, &problem["detail"]), (422, &json!(why)));
+    let (_, lease) = ask(&api, "POST", policy, json!({ "drain": "west" })).await;
+    assert_eq!(lease["drained"], json!(["west"]));
+    let (_, dry) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", to_west.clone()).await;
+    let why = r#"site "west" is drained, until `outlast lease resume west`"#;
+    assert_eq!((&dry["go"], &dry["against"]), (&json!(false), &json!([why])));
+    let (_, lease) = ask(&api, "POST", policy, json!({ "resume": "west" })).await;
+    assert_eq!(lease["drained"], Value::Null);
+    assert_eq!(ask(&api, "POST", "/api/v1/hubs/orders/lease/move", to_west).await.1["go"], true);
+}
+
+#[tokio::test]
+async fn what_a_policy_says_of_workers_gates_and_silence_is_read_and_shown() {
+    let api = Api::new(Fake::default());
+    let path = "/api/v1/hubs/orders/lease/policy";
+    for site in ["west", "north"] {
+        ask(&api, "POST", path, json!({ "grant": { "site": site } })).await;
+    }
+    let back = json!({ "stable_seconds": 60, "times_a_day": 1, "ask": "https://probe.example/", "approved_first": true });
+    let said = json!({ "revoke": { "site": "north" }, "silence_max": "5s", "fail_back": back });
+    let (_, lease) = ask(&api, "POST", path, said).await;
+    assert_eq!((&lease["grants"], &lease["silence_ms"]), (&json!([{ "site": "west" }]), &json!(5_000)));
+    assert_eq!(lease["fail_back"], back);
+    ask(&api, "POST", path, json!({ "grant": { "site": "north", "app": "shop" } })).await;
+    let (_, lease) = ask(&api, "POST", path, json!({ "revoke": { "app": "shop" } })).await;
+    assert_eq!(lease["grants"], json!([{ "site": "west" }]));
+    let (status, _) = ask(&api, "POST", path, json!({ "revoke": { "site": "west", "app": "shop" } })).await;
+    assert_eq!(status, 422, "they would keep their work");
+    let elsewhere = json!({ "stable_seconds": 60, "times_a_day": 1, "ask": "http://10.0.0.1/" });
+    let (status, problem) = ask(&api, "POST", path, json!({ "fail_back": elsewhere })).await;
+    assert_eq!((status, &problem["code"]), (422, &json!("OL-2021")), "{problem}");
+}
+
+#[test]
+fn who_gives_a_hub_up_gives_it_to_a_site_that_answers() {
+    let mut sight = Leased::default().sight("orders").expect("a hub");
+    assert_eq!(successor(&sight).as_deref(), Some("west"));
+    sight.lease.policy.preferred = Some("north".to_owned());
+    assert_eq!(successor(&sight).as_deref(), Some("west"), "nobody answers in the north");
+    sight.up.insert(NodeId(3));
+    assert_eq!(successor(&sight).as_deref(), Some("north"));
+    sight.up = BTreeSet::new();
+    assert_eq!(successor(&sight), None);
+}
+
+#[test]
+fn one_move_at_a_time() {
+    let mut sight = Leased::default().sight("orders").expect("a hub");
+    sight.lease.moving = Some(LeaseMove { to: "north".to_owned(), ..LeaseMove::default() });
+    assert_eq!(
+        plan(&sight, Party { site: "west", app: "" }).against,
+        [r#"it is on its way to site "north" already"#]
+    );
+}

@@ -1,0 +1,111 @@
+//! Reads that this node answers from what it has, whoever leads: `Outlast-Age-Max`.
+//!
+//! A route that can be read so takes [`Looks`], and its answer has an [`AsOf`]. Without the header an answer
+//! is current, and has none. Not here: the replicas (`partition::replica::looking`).
+
+use std::time::Duration;
+
+use axum::extract::FromRequestParts;
+use http::request::Parts;
+use serde::Serialize;
+use server::observe::codes;
+use server::partition::replica::looking::{Looking, Seen, Unseen};
+use utoipa::{IntoParams, ToSchema};
+
+use super::backend::{Answer, Backend};
+use super::extract::parse_span;
+use super::problem::Problem;
+use super::shapes::time;
+
+/// The header.
+const AGE_MAX: &str = "outlast-age-max";
+/// The longest age that is read at all.
+const AGE_READABLE: Duration = Duration::from_secs(100_000_000);
+
+/// How far the data was that an answer was made from, where the leader was not asked.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub struct AsOf {
+    /// For how long at most it can have lacked something; absent where no leader has said so since the node
+    /// started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub age_ms: Option<u64>,
+    /// The partition that it is of; of several the one whose data is oldest.
+    pub partition: u32,
+    /// The consensus term of the last entry in it.
+    pub term: u64,
+    /// The place of that entry in the partition's log.
+    pub index: u64,
+    /// When the entry was written, by its leader's clock.
+    pub written_at: String,
+    /// Partitions of which the node has no replica: a list or a count is without what is in them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<u32>,
+}
+
+impl From<Seen> for AsOf {
+    fn from(Seen { as_of, age, missing }: Seen) -> Self {
+        Self {
+            age_ms: age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+            partition: as_of.partition.0,
+            term: as_of.entry.term,
+            index: as_of.entry.index,
+            written_at: time(as_of.written_at),
+            missing: missing.into_iter().map(|partition| partition.0).collect(),
+        }
+    }
+}
+
+/// The parameters that the header becomes.
+#[derive(Debug, IntoParams)]
+#[into_params(parameter_in = Header)]
+pub(super) struct AgeMax {
+    /// Answer from what this node has, without asking who leads: at most so old, such as `30s`, or `any`. The
+    /// answer says in `as_of` how old it is.
+    #[param(rename = "Outlast-Age-Max", example = "30s", pattern = "^(any|[0-9]{1,6}(ms|s)?)$")]
+    #[expect(dead_code, reason = "describes the header; `Looks` reads it")]
+    age_max: Option<String>,
+}
+
+/// What a caller wants to read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Looks {
+    /// The current state, from who leads.
+    Asks,
+    /// What is here, at most so old.
+    Here(Option<Duration>),
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Looks {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
+        let Some(value) = parts.headers.get(AGE_MAX) else { return Ok(Self::Asks) };
+        match value.to_str().unwrap_or("") {
+            "any" => Ok(Self::Here(None)),
+            text => parse_span("Outlast-Age-Max", text, AGE_READABLE).map(Some).map(Self::Here),
+        }
+    }
+}
+
+impl Looks {
+    /// Reads, and says how old it is where the leader was not asked.
+    pub(super) async fn read<T>(
+        self,
+        backend: &dyn Backend,
+        read: Answer<'_, T>,
+    ) -> Result<(T, Option<AsOf>), Problem> {
+        let Self::Here(age_max) = self else { return Ok((read.await?, None)) };
+        let looked = Looking::new(backend.clock(), age_max).around(read).await;
+        let (found, seen) = looked.map_err(unseen)?;
+        Ok((found?, seen.map(AsOf::from)))
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "fits `map_err` as it is")]
+fn unseen(why: Unseen) -> Problem {
+    let code = match &why {
+        Unseen::NoReplica(_) => &codes::NO_REPLICA_HERE,
+        Unseen::TooOld { .. } => &codes::DATA_TOO_OLD,
+    };
+    Problem::new(code, why.to_string())
+}

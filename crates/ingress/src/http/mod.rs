@@ -1,0 +1,165 @@
+//! HTTP: the API under `/api/v1`, that of Durable Functions, `/metrics`, `/healthz` and `/readyz`.
+//!
+//! A request passes `guard` (hosts, headers, counting), is parsed in `extract`, handled in `routes`
+//! and answered with a shape of `model` or a `problem`. `functions` serves the paths of Durable
+//! Functions. `backend` is what is needed of a node, `openapi` describes our own API.
+//!
+//! Not here: deciding anything. A handler turns a request into a command or a query, and an answer
+//! into JSON.
+
+#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
+mod access;
+mod backend;
+#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
+mod cluster;
+mod cursor;
+#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
+mod entities;
+mod extract;
+#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
+mod feed;
+mod functions;
+mod guard;
+mod leases;
+mod looks;
+mod model;
+mod node;
+#[cfg(test)]
+mod node_tests;
+mod openapi;
+pub(crate) mod permits;
+mod problem;
+mod queued;
+mod refused;
+#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
+mod routes;
+#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
+mod schedules;
+mod serve;
+mod shapes;
+#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
+mod singletons;
+mod specification;
+mod status;
+#[cfg(test)]
+mod tests;
+mod waiting;
+mod warnings;
+
+use std::fmt;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::DefaultBodyLimit;
+use axum::middleware::{from_fn, from_fn_with_state};
+use axum::routing::MethodRouter;
+use engine::catalog;
+
+pub use access::{
+    Approval, ApprovalList, Credential, CredentialCreated, CredentialList, Deed, DeedList, DeedMark,
+    NewCredential,
+};
+pub use backend::{Answer, Backend, Filter, Page, Wanted};
+pub use cluster::constraints::{HubPlacement, NodeCapacity};
+pub use cluster::{
+    ClusterNode, ClusterNodeList, ClusterPlan, DomainPlan, HubDistance, LevelPlan, Partition, PartitionList,
+    PlannedMove, Replica, StuckReplica,
+};
+pub use entities::{Entity, EntityFilter, EntityList, EntityLock, EntityPage, LockTrouble};
+pub use feed::{EventList, Letter, LetterList, Resend, Resent, SubscriptionList, SubscriptionStatus};
+pub use leases::{
+    HubFailBack, HubLease, HubLeaseMove, HubOtherApps, HubOwnership, HubReturn, HubWorkerGrant, LeaseMoved,
+    LeaseReceipt, LeaseReceiptList, MoveMode, MoveProspect, NewLeaseMove, NewLeasePolicy,
+};
+pub use looks::AsOf;
+pub use model::*;
+pub use node::{Addresses, NodeApi};
+pub use openapi::document;
+pub use problem::Problem;
+pub use queued::{QueuedWrite, QueuedWriteList, WriteQueued};
+pub use schedules::{CatchUp, NewSchedule, Overlap, Schedule, ScheduleList, ScheduleState, Triggered};
+pub use serve::serve;
+pub use singletons::{NewHolder, Singleton};
+pub use specification::{
+    NewPlan, Planned, PlannedChange, Specification, WantedHub, WantedLease, WantedNode, WantedNodeState,
+};
+
+use server::auth::access::Unproved;
+use server::auth::{Action, Principal, Resource, authorize};
+use server::config;
+use server::node::access::{audited, barred, deed};
+use server::observe::codes;
+use server::observe::metrics::Metrics;
+
+use crate::door::Door;
+
+/// What every handler has.
+#[derive(Clone)]
+struct App {
+    backend: Arc<dyn Backend>,
+    metrics: Arc<Metrics>,
+    http: Arc<config::Http>,
+    /// Whether callers must prove who they are.
+    asks_for_proof: bool,
+}
+
+tokio::task_local! {
+    /// Who makes the request that this task is about, where callers must prove it. Not an argument: a
+    /// handler that could forget it would let everybody in, and one that has none lets nobody in.
+    static CALLER: Principal;
+}
+
+impl App {
+    /// Asks whether the caller may; every handler but those about health and documentation does.
+    fn allow(&self, action: Action, resource: Resource<'_>) -> Result<(), Problem> {
+        Ok(authorize(&self.caller()?, action, resource)?)
+    }
+
+    /// Who makes this request.
+    fn caller(&self) -> Result<Principal, Problem> {
+        if !self.asks_for_proof {
+            return Ok(Principal::Local);
+        }
+        let nobody = |_| Problem::new(&codes::NOT_AUTHENTICATED, Unproved::Missing.to_string());
+        CALLER.try_with(Principal::clone).map_err(nobody)
+    }
+
+    /// Writes down what the caller is about to do, or what came of it.
+    async fn note(&self, verb: &str, on: &str, detail: String) -> Result<(), Problem> {
+        let noting = catalog::Command::NoteDeed(deed(verb, on, &detail));
+        match self.backend.change_access(audited(self.caller()?.name(), noting)).await? {
+            catalog::Reply::Noted => Ok(()),
+            catalog::Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
+            _ => Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the audit log did not take it")),
+        }
+    }
+}
+
+impl fmt::Debug for App {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("App").field("http", &self.http).finish_non_exhaustive()
+    }
+}
+
+/// Everything that is served over HTTP.
+pub fn router(
+    backend: Arc<dyn Backend>,
+    metrics: Arc<Metrics>,
+    settings: &config::Http,
+    door: &Door,
+) -> Router {
+    let asks_for_proof = matches!(door, Door::Proof(_));
+    let app = App { backend, metrics, http: Arc::new(settings.clone()), asks_for_proof };
+    let table = routes::table().into_iter().chain(functions::table());
+    table
+        .fold(Router::new(), |router, (path, methods): (&str, MethodRouter<App>)| router.route(path, methods))
+        .fallback(|| async { Problem::new(&codes::ROUTE_NOT_FOUND, "nothing is at this path") })
+        .method_not_allowed_fallback(|| async {
+            Problem::new(&codes::METHOD_NOT_ALLOWED, "the resource at this path has no such method")
+        })
+        .layer(DefaultBodyLimit::max(settings.body_bytes_max))
+        .layer(from_fn_with_state(app.clone(), queued::wish))
+        .layer(from_fn(guard::query))
+        .layer(from_fn_with_state(app.clone(), guard::guard))
+        .with_state(app)
+}

@@ -1,0 +1,590 @@
+//! The real node behind the API.
+//!
+//! Before the node is up every call but health answers "not ready"; while it drains, waits end early
+//! so that no caller holds the stop up.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use engine::catalog::health::{Finding, Report};
+use engine::catalog::{self, CredentialView, DeedsPage, HubView, Lease, LeaseChange, Mode, Party, Survive};
+use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
+use engine::partition::command::Command;
+use engine::partition::effect::Reply;
+use engine::partition::schedules::command::{ChangeSchedule, PutSchedule};
+use engine::partition::singletons::Singleton;
+use engine::partition::view::{InstanceView, InstancesFilter, Waiting};
+use platform::Clock;
+use prost::Message as _;
+use server::auth::access::Access;
+use server::config::Config;
+use server::node::cluster::leases::prospect::Prospect;
+use server::node::cluster::leases::sight::Sight;
+use server::node::layout::{Layout, ReplicasWanted, VotersOf};
+use server::node::{Hub, HubError, Node, Platform};
+use server::observe::codes;
+use server::observe::metrics::Metrics;
+use server::partition::messages::Unavailable;
+use server::partition::watch::Until;
+use server::queued::Queued;
+use tokio::sync::watch;
+
+use super::backend::{Answer, Backend, Filter, Page};
+use super::cursor;
+use super::entities::{self, Entity, EntityFilter, EntityPage};
+use super::feed::{self, Letter, Resend, SubscriptionStatus};
+use super::leases;
+use super::model::{self, NewHub, NodeStatus, SCHEMA, Status};
+use super::problem::Problem;
+use super::refused::{from_hub, unavailable};
+use super::schedules::{self, Schedule};
+use super::shapes;
+use super::status::{SOON, soon};
+
+/// How many pages of a partition one list request may look through for instances that match.
+const LOOKS_MAX: usize = 64;
+/// Bytes of values after which a page of instances ends.
+const PAGE_BYTES: usize = 3 << 20;
+
+/// How long the catalog may take to say what nodes and partitions there are, until what is known is shown.
+const LAYOUT_WITHIN: Duration = Duration::from_secs(2);
+/// Longer than an election; a hub that is not counted by then is shown without.
+const COUNTS_WITHIN: Duration = Duration::from_secs(3);
+
+/// Where a server listens.
+#[derive(Debug, Clone, Default)]
+pub struct Addresses {
+    /// For workers and clients.
+    pub grpc: Vec<SocketAddr>,
+    /// For this API.
+    pub http: Vec<SocketAddr>,
+}
+
+/// See the file's header.
+#[derive(Debug)]
+pub struct NodeApi {
+    pub(super) node: OnceLock<Arc<Node>>,
+    pub(super) config: Config,
+    pub(super) platform: Platform,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) addresses: Addresses,
+    pub(super) started: Duration,
+    draining: watch::Sender<bool>,
+    access: Arc<Access>,
+}
+
+impl NodeApi {
+    /// An API whose node is not up yet.
+    pub fn new(config: Config, platform: Platform, metrics: Arc<Metrics>, addresses: Addresses) -> Self {
+        let started = platform.clock.wall();
+        let draining = watch::channel(false).0;
+        let (node, access) = (OnceLock::new(), Arc::default());
+        Self { node, config, platform, metrics, addresses, started, draining, access }
+    }
+
+    /// The credentials that this node knows.
+    pub fn access(&self) -> &Arc<Access> {
+        &self.access
+    }
+
+    /// The node is up.
+    pub fn serve_node(&self, node: Arc<Node>) {
+        let is_first = self.node.set(node).is_ok();
+        assert!(is_first, "a server has one node");
+    }
+
+    /// The node is about to stop: waits end, nothing new is taken.
+    pub fn drain(&self) {
+        self.draining.send_replace(true);
+    }
+
+    pub(super) fn node(&self) -> Result<&Arc<Node>, Problem> {
+        if *self.draining.borrow() {
+            return Err(Problem::new(&codes::STOPPING, "the node is stopping"));
+        }
+        self.node.get().ok_or_else(|| Problem::new(&codes::NOT_READY, "the node is starting"))
+    }
+
+    /// A hub that exists: looking at a mistyped name must not create one.
+    async fn hub(&self, name: &str) -> Result<Arc<Hub>, Problem> {
+        self.node()?.known_hub(name).await.map_err(|error| from_hub(&error))
+    }
+
+    /// A hub that has just been changed.
+    async fn shown(&self, name: &str) -> Result<model::Hub, Problem> {
+        let node = self.node()?;
+        let view = node.hubs().await.map_err(unavailable)?.into_iter().find(|hub| hub.name == name);
+        let view = view.ok_or_else(|| from_hub(&HubError::NotFound(name.to_owned())))?;
+        Ok(self.with_counts(&view, &node.leases().await.map_err(unavailable)?).await)
+    }
+
+    /// Counts of a hub that cannot be asked are left out: a list must not fail because of one.
+    pub(super) async fn with_counts(&self, view: &HubView, leases: &[Lease]) -> model::Hub {
+        let open = match view.deleted {
+            Some(_) => None,
+            None => self.hub(&view.name).await.ok(),
+        };
+        let counts = match &open {
+            Some(hub) => tokio::time::timeout(COUNTS_WITHIN, counts(hub)).await.ok().and_then(Result::ok),
+            None => None,
+        };
+        let (instances, stuck) = counts.unzip();
+        let lease = leases.iter().find(|lease| lease.hub == view.id.0);
+        let now = self.platform.clock.monotonic();
+        let workers = open.zip(lease).map(|(hub, lease)| shapes::workers(&hub, lease, now));
+        let (owner, workers) = (lease.map(shapes::owner), workers.unwrap_or_default());
+        model::Hub { owner, workers, stuck, ..shapes::hub(view, instances) }
+    }
+
+    /// What the node's settings say of a new hub where nobody else does.
+    fn made_as(&self, new: &NewHub) -> ((u32, Mode), ReplicasWanted) {
+        let settings = &self.config.hubs;
+        let partitions = new.partitions.unwrap_or(settings.partitions);
+        let mode = new.mode.map_or(settings.mode, shapes::mode_of);
+        let wanted = ReplicasWanted {
+            survive: new.survive.map_or(Survive::Host, shapes::survive_of),
+            target: new.replicas,
+            min: new.replicas_min,
+            one_domain_is_fine: new.one_domain_is_fine,
+            policy: new.placement.clone().map(Into::into),
+        };
+        ((partitions, mode), wanted)
+    }
+
+    async fn all_hubs(&self) -> Result<Vec<model::Hub>, Problem> {
+        let node = self.node()?;
+        let (leases, views) = tokio::try_join!(biased; node.leases(), node.hubs()).map_err(unavailable)?;
+        Ok(futures_util::future::join_all(views.iter().map(|view| self.with_counts(view, &leases))).await)
+    }
+
+    async fn wait_until_ended(
+        &self,
+        hub: &Hub,
+        id: &InstanceId,
+        timeout: Duration,
+    ) -> Result<Option<InstanceView>, Problem> {
+        // Registered before the first look: an end in between is not missed.
+        let watch = hub.watch(id, Until::Ended);
+        let mut draining = self.draining.subscribe();
+        let mut deadline = std::pin::pin!(tokio::time::sleep(timeout));
+        loop {
+            let Some(view) = hub.instance(id, true).await.map_err(unavailable)? else { return Ok(None) };
+            if view.status.is_terminal() {
+                return Ok(Some(view));
+            }
+            tokio::select! {
+                biased;
+                () = watch.changed() => {}
+                () = &mut deadline => return Ok(Some(view)),
+                _drains = draining.wait_for(|draining| *draining) => return Ok(Some(view)),
+            }
+        }
+    }
+
+    async fn list(
+        &self,
+        hub: &Hub,
+        filter: Filter,
+        after: Option<String>,
+        limit: usize,
+    ) -> Result<Page, Problem> {
+        let shown = hub.partitions_shown();
+        let next = |from: u32| {
+            let mut shown = shown.iter().map(|partition| partition.0);
+            shown.find(|partition| *partition >= from).unwrap_or(hub.partitions())
+        };
+        let (first, mut after) = cursor::list_place(after.as_deref())?;
+        let mut partition = next(first);
+        if partition != first {
+            after = None;
+        }
+        let wanted = InstancesFilter {
+            statuses: filter.shown().into_iter().map(shapes::status_name).collect(),
+            created_from: filter.created_from,
+            created_to: filter.created_before,
+            prefix: filter.prefix.clone(),
+        };
+        let mut found = Vec::new();
+        for _ in 0..LOOKS_MAX {
+            if partition >= hub.partitions() {
+                return self.page(hub, found, &filter, None).await;
+            }
+            let room = limit.saturating_sub(found.len());
+            if room == 0 || found.iter().map(InstanceView::listed_bytes).sum::<usize>() >= PAGE_BYTES {
+                break;
+            }
+            let look = hub.instances(PartitionId(partition), wanted.clone(), after.take(), room).await;
+            let page = look.map_err(unavailable)?;
+            found.extend(page.instances.into_iter().filter(|view| is_meant(view, &filter)));
+            after = page.next;
+            if after.is_none() {
+                partition = next(partition + 1);
+            }
+        }
+        let place = format!("{partition} {}", after.as_ref().map_or("", InstanceId::as_str));
+        self.page(hub, found, &filter, Some(place)).await
+    }
+
+    async fn page(
+        &self,
+        hub: &Hub,
+        found: Vec<InstanceView>,
+        filter: &Filter,
+        next: Option<String>,
+    ) -> Result<Page, Problem> {
+        let (mut instances, mut bytes) = (Vec::with_capacity(found.len()), 0);
+        for view in found {
+            let id = view.instance.clone();
+            let view =
+                if filter.values { hub.instance(&id, true).await.map_err(unavailable)? } else { Some(view) };
+            let Some(view) = view.filter(|view| is_meant(view, filter)) else { continue };
+            bytes += [&view.input, &view.output].into_iter().flatten().map(String::len).sum::<usize>();
+            instances.push(shaped(hub, view));
+            if bytes > PAGE_BYTES {
+                let place = format!("{} {id}", id.partition(hub.partitions()).0);
+                return Ok(Page { instances, next: Some(place) });
+            }
+        }
+        Ok(Page { instances, next })
+    }
+}
+
+fn is_meant(view: &InstanceView, filter: &Filter) -> bool {
+    filter.includes(shapes::status(view.status), matches!(view.waiting, Waiting::Stuck { .. }))
+}
+
+fn shaped(hub: &Hub, view: InstanceView) -> model::Instance {
+    let standings = hub.dispatch().standings(&view.instance);
+    shapes::instance(view, hub.partitions(), &standings)
+}
+
+/// How many instances there are by status, and how many of them are stuck.
+async fn counts(hub: &Hub) -> Result<(BTreeMap<Status, u64>, u64), Unavailable> {
+    let mut sums: BTreeMap<Status, u64> = Status::ALL.into_iter().map(|status| (status, 0)).collect();
+    let mut stuck = 0;
+    let asked = hub.partitions_shown().into_iter().map(|partition| hub.counts(partition));
+    for counts in futures_util::future::try_join_all(asked).await? {
+        stuck += counts.stuck;
+        for (name, count) in counts.by_status {
+            *sums.entry(shapes::status(name)).or_default() += count;
+        }
+    }
+    Ok((sums, stuck))
+}
+
+impl Backend for NodeApi {
+    fn is_ready(&self) -> bool {
+        !*self.draining.borrow() && self.node.get().is_some_and(|node| node.is_ready())
+    }
+
+    fn serves(&self) -> bool {
+        self.node.get().is_none_or(|node| node.serves())
+    }
+
+    fn clock(&self) -> Arc<dyn Clock> {
+        self.node.get().map_or_else(|| Arc::clone(&self.platform.clock), |node| node.clock())
+    }
+
+    fn fresh_id(&self) -> String {
+        let mut bytes = [0; 16];
+        self.platform.entropy.fill(&mut bytes);
+        server::hex::encode(&bytes)
+    }
+
+    fn queued(&self) -> Result<&Arc<Queued>, Problem> {
+        Ok(self.node()?.queued())
+    }
+
+    fn status(&self) -> Answer<'_, NodeStatus> {
+        Box::pin(async { Ok(self.now().await) })
+    }
+
+    fn hubs(&self) -> Answer<'_, Vec<model::Hub>> {
+        Box::pin(self.all_hubs())
+    }
+
+    fn hub_as_heard(&self, name: String) -> Answer<'_, Option<model::Hub>> {
+        Box::pin(async move {
+            let node = self.node()?;
+            let known = Arc::clone(&node.known().borrow());
+            // A node without others has its catalog at hand.
+            let hubs = if node.is_one_of_several() {
+                known.hubs.clone()
+            } else {
+                node.hubs().await.map_err(unavailable)?
+            };
+            let Some(view) = hubs.into_iter().find(|hub| hub.name == name) else { return Ok(None) };
+            Ok(Some(self.with_counts(&view, &[]).await))
+        })
+    }
+
+    fn create_hub(&self, new: NewHub, by: String) -> Answer<'_, model::Hub> {
+        Box::pin(async move {
+            let (divided, wanted) = self.made_as(&new);
+            let created = self.node()?.create_hub_with(&new.name, divided, wanted, &by).await;
+            created.map_err(|error| from_hub(&error))?;
+            self.shown(&new.name).await.map_err(Problem::after_change)
+        })
+    }
+
+    fn new_hub(&self, new: NewHub, layout: Layout) -> Answer<'_, catalog::CreateHub> {
+        Box::pin(async move {
+            let (divided, wanted) = self.made_as(&new);
+            self.node()?.new_hub(&new.name, divided, (wanted, &layout)).await.map_err(|it| from_hub(&it))
+        })
+    }
+
+    fn apply_plan(&self, plan: catalog::ApplyPlan) -> Answer<'_, catalog::Reply> {
+        Box::pin(async move { self.node()?.apply_plan(plan).await.map_err(|error| from_hub(&error)) })
+    }
+
+    fn delete_hub(&self, name: String, by: String) -> Answer<'_, model::Hub> {
+        Box::pin(async move {
+            self.node()?.delete_hub(&name, &by).await.map_err(|error| from_hub(&error))?;
+            self.shown(&name).await.map_err(Problem::after_change)
+        })
+    }
+
+    fn undelete_hub(&self, name: String, by: String) -> Answer<'_, model::Hub> {
+        Box::pin(async move {
+            self.node()?.undelete_hub(&name, &by).await.map_err(|error| from_hub(&error))?;
+            self.shown(&name).await.map_err(Problem::after_change)
+        })
+    }
+
+    fn remove_hub(&self, name: String, by: String) -> Answer<'_, ()> {
+        Box::pin(async move { self.node()?.remove_hub(&name, &by).await.map_err(|error| from_hub(&error)) })
+    }
+
+    fn credentials(&self) -> Answer<'_, Vec<CredentialView>> {
+        Box::pin(async { self.node()?.credentials().await.map_err(unavailable) })
+    }
+
+    fn change_access(&self, command: catalog::Command) -> Answer<'_, catalog::Reply> {
+        Box::pin(async move { self.access.change(self.node()?, command).await.map_err(unavailable) })
+    }
+
+    fn approvals(&self) -> Answer<'_, Vec<catalog::Approval>> {
+        Box::pin(async { self.node()?.approvals().await.map_err(unavailable) })
+    }
+
+    fn deeds(&self, after: u64, limit: usize) -> Answer<'_, DeedsPage> {
+        Box::pin(async move { self.node()?.deeds(after, limit).await.map_err(unavailable) })
+    }
+
+    fn layout(&self) -> Answer<'_, Layout> {
+        Box::pin(async { self.node()?.layout().await.map_err(unavailable) })
+    }
+
+    fn layout_with(&self, voters: VotersOf) -> Answer<'_, Layout> {
+        Box::pin(async move { self.node()?.layout_with_voters(&voters, SOON).await.map_err(unavailable) })
+    }
+
+    fn layout_as_heard(&self, voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)> {
+        Box::pin(async move {
+            let node = self.node()?;
+            let asked = node.layout_with_voters(&voters, SOON);
+            if let Ok(Ok(layout)) = tokio::time::timeout(LAYOUT_WITHIN, asked).await {
+                return Ok((layout, None));
+            }
+            let mut layout = node.layout_heard_last();
+            if layout.nodes.is_empty() {
+                return Err(unavailable(Unavailable::NotLeading));
+            }
+            // Silence is told from now on back.
+            let heard_at = std::mem::replace(&mut layout.heard_at, self.platform.clock.wall());
+            Ok((layout, Some(heard_at)))
+        })
+    }
+
+    fn layout_heard_last(&self) -> Option<Layout> {
+        Some(self.node.get()?.layout_heard_last()).filter(|layout| layout.nodes.len() > 1)
+    }
+
+    fn await_other_leader(&self, group: (HubId, PartitionId), than: NodeId) -> Answer<'_, ()> {
+        Box::pin(async move {
+            self.node()?.gateway().route(group).await_other_than(than).await;
+            Ok(())
+        })
+    }
+
+    fn move_leader(&self, group: (HubId, PartitionId), to: NodeId) -> Answer<'_, bool> {
+        Box::pin(async move { Ok(self.node()?.move_leader(group, to).await) })
+    }
+
+    fn change_layout(&self, command: catalog::Command) -> Answer<'_, catalog::Reply> {
+        Box::pin(async move { self.node()?.change_layout(command).await.map_err(unavailable) })
+    }
+
+    fn reports(&self) -> Answer<'_, Vec<Report>> {
+        Box::pin(async {
+            soon(self.node()?.reports()).await.ok_or_else(|| unavailable(Unavailable::NotLeading))
+        })
+    }
+
+    fn findings(&self) -> Result<(NodeId, Vec<Finding>), Problem> {
+        self.node().map(|node| (node.gateway().me(), node.findings()))
+    }
+
+    fn sight_of_lease(&self, hub: String) -> Answer<'_, Sight> {
+        Box::pin(async move {
+            let sight = self.node()?.sight_of_lease(&hub).await.map_err(unavailable)?;
+            sight.ok_or_else(|| from_hub(&HubError::NotFound(hub)))
+        })
+    }
+
+    fn prospect(&self, hub: String, (site, app): (String, String)) -> Answer<'_, Prospect> {
+        Box::pin(async move {
+            let (node, open) = (self.node()?, self.hub(&hub).await?);
+            let layout = node.layout().await.map_err(unavailable)?;
+            Ok(node.prospect(&open, &layout, Party { site: &site, app: &app }).await)
+        })
+    }
+
+    fn lease_and_changes(&self, hub: HubId) -> Answer<'_, (Lease, Vec<LeaseChange>)> {
+        Box::pin(async move { self.node()?.lease_and_changes(hub).await.map_err(unavailable) })
+    }
+
+    fn change_lease(&self, command: catalog::Command) -> Answer<'_, Lease> {
+        Box::pin(
+            async move { leases::changed(self.node()?.change_lease(command).await.map_err(unavailable)?) },
+        )
+    }
+
+    fn ask(&self, hub: String, id: InstanceId, command: Command) -> Answer<'_, Reply> {
+        Box::pin(async move {
+            let hub = match &command {
+                Command::StartOrchestration(_) | Command::SignalEntity(_) => {
+                    self.node()?.hub(&hub).await.map_err(|error| from_hub(&error))?
+                }
+                _ => self.hub(&hub).await?,
+            };
+            hub.ask(&id, command).await.map_err(unavailable)
+        })
+    }
+
+    fn instance(&self, hub: String, id: InstanceId) -> Answer<'_, Option<model::Instance>> {
+        Box::pin(async move {
+            let hub = self.hub(&hub).await?;
+            let found = hub.instance(&id, true).await.map_err(unavailable)?;
+            Ok(found.map(|view| shaped(&hub, view)))
+        })
+    }
+
+    fn wait(&self, hub: String, id: InstanceId, timeout: Duration) -> Answer<'_, Option<model::Instance>> {
+        Box::pin(async move {
+            let hub = self.hub(&hub).await?;
+            let found = self.wait_until_ended(&hub, &id, timeout).await?;
+            Ok(found.map(|view| shaped(&hub, view)))
+        })
+    }
+
+    fn instances(
+        &self,
+        hub: String,
+        filter: Filter,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, Page> {
+        Box::pin(async move {
+            let hub = self.hub(&hub).await?;
+            self.list(&hub, filter, after, limit).await
+        })
+    }
+
+    fn singleton(&self, hub: String, id: InstanceId) -> Answer<'_, Option<Singleton>> {
+        Box::pin(async move { self.hub(&hub).await?.singleton(&id).await.map_err(unavailable) })
+    }
+
+    fn schedules(
+        &self,
+        hub: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, (Vec<Schedule>, Option<String>)> {
+        Box::pin(async move { schedules::list(&*self.hub(&hub).await?, after, limit).await })
+    }
+
+    fn schedule(&self, hub: String, name: String) -> Answer<'_, Option<Schedule>> {
+        Box::pin(async move { schedules::show(&*self.hub(&hub).await?, &name).await })
+    }
+
+    fn put_schedule(&self, hub: String, command: PutSchedule) -> Answer<'_, ()> {
+        Box::pin(async move { schedules::put(&*self.hub(&hub).await?, self.wall(), command).await })
+    }
+
+    fn change_schedule(&self, hub: String, command: ChangeSchedule) -> Answer<'_, ()> {
+        Box::pin(async move { schedules::change(&*self.hub(&hub).await?, self.wall(), command).await })
+    }
+
+    fn entity(&self, hub: String, id: EntityId) -> Answer<'_, Option<Entity>> {
+        Box::pin(async move { entities::show(&*self.hub(&hub).await?, &id).await })
+    }
+
+    fn entities(
+        &self,
+        hub: String,
+        filter: EntityFilter,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, EntityPage> {
+        Box::pin(async move { entities::list(&*self.hub(&hub).await?, filter, after, limit).await })
+    }
+
+    fn events(
+        &self,
+        hub: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, (Vec<serde_json::Value>, String)> {
+        Box::pin(async move { feed::page(&*self.hub(&hub).await?, after, limit).await })
+    }
+
+    fn subscriptions(&self, hub: String) -> Answer<'_, Vec<SubscriptionStatus>> {
+        Box::pin(async move { feed::standing(&*self.hub(&hub).await?).await })
+    }
+
+    fn letters(
+        &self,
+        hub: String,
+        subscription: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, (Vec<Letter>, Option<String>)> {
+        Box::pin(async move { feed::letters(&*self.hub(&hub).await?, &subscription, after, limit).await })
+    }
+
+    fn resend(&self, hub: String, resend: Resend) -> Answer<'_, bool> {
+        Box::pin(async move { feed::resend(&*self.hub(&hub).await?, resend).await })
+    }
+
+    fn history(
+        &self,
+        hub: String,
+        id: InstanceId,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, Option<model::History>> {
+        Box::pin(async move {
+            let hub = self.hub(&hub).await?;
+            let (place, before) = cursor::history_place(after.as_deref())?;
+            let Some(page) = hub.history(&id, place, limit).await.map_err(unavailable)? else {
+                return Ok(None);
+            };
+            let numbered = (before + 1..).zip(&page.events);
+            let events: Vec<_> = numbered
+                .map(|(number, recorded)| {
+                    let event =
+                        engine::event::HistoryEvent::decode(recorded.event.clone()).unwrap_or_default();
+                    shapes::event(number, event)
+                })
+                .collect();
+            let seen = events.last().map_or(before, |event| event.number);
+            let next = page.next.map(|place| format!("{place} {seen}"));
+            let execution = page.execution;
+            Ok(Some(model::History { schema: SCHEMA, execution, events, as_of: None, next }))
+        })
+    }
+}

@@ -1,0 +1,311 @@
+//! The HTTP API of a whole server: real partitions and listeners, a simulated disk.
+//!
+//! Not here: what each endpoint refuses (`tests`). No worker is connected, so instances stay
+//! pending and say why.
+
+use std::sync::Arc;
+
+use platform::fault::{SimDisk, SimEntropy};
+use serde_json::{Value, json};
+use server::config::{Config, Loader, Profile};
+use server::node::Platform;
+use server::observe::rfc3339;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::serve::Server;
+use crate::suites::Client;
+
+fn config() -> Config {
+    let loader = Loader::new(Profile::Serve)
+        .flag("test", "node.data_dir", "/data")
+        .flag("test", "grpc.listen", "127.0.0.1:0")
+        .flag("test", "http.listen", "127.0.0.1:0")
+        .flag("test", "hubs.partitions", "2")
+        .flag("test", "runner.threads", "1");
+    loader.load().expect("the settings are allowed").config
+}
+
+fn platform(disk: &SimDisk) -> Platform {
+    Platform { disk: Arc::new(disk.clone()), entropy: Arc::new(SimEntropy::new(7)), ..Platform::real() }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_started_instance_is_shown_listed_counted_held_ended_and_purged() {
+    let disk = SimDisk::new(1);
+    let server = Server::start(config(), platform(&disk)).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    assert_eq!(client.get("/readyz").await.0, 200);
+    assert_eq!(client.get("/api/v1/hubs/orders/instances/x").await.1["code"], "OL-2001");
+    let (status, hub) = client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
+    assert_eq!((status, hub["partitions"].as_u64()), (201, Some(2)), "{hub}");
+
+    let instances = "/api/v1/hubs/orders/instances";
+    let start = json!({"name": "Order", "id": "a/1", "input": {"n": 1}});
+    let (status, started) = client.call("POST", instances, Some(start.clone())).await;
+    assert_eq!((status, started["created"].as_bool()), (201, Some(true)), "{started}");
+    assert_eq!(client.call("POST", instances, Some(start)).await.1["code"], "OL-2011");
+
+    let one = format!("{instances}/a%2F1");
+    let (_, shown) = client.get(&one).await;
+    assert_eq!(
+        (shown["status"].as_str(), shown["input"]["n"].as_u64()),
+        (Some("pending"), Some(1)),
+        "{shown}"
+    );
+    assert_eq!(shown["waiting_for"]["kind"], "worker", "{shown}");
+    let (status, _) = client.get(&format!("{one}/wait?timeout=0")).await;
+    assert_eq!(status, 202);
+
+    assert_eq!(
+        client.call("POST", &format!("{one}/suspend"), Some(json!({"reason": "audit"}))).await.1["changed"],
+        true
+    );
+    assert_eq!(client.get(&one).await.1["waiting_for"]["detail"], "somebody who resumes it: audit");
+    assert_eq!(client.call("POST", &format!("{one}/resume"), None).await.1["changed"], true);
+    assert_eq!(client.call("DELETE", &one, None).await.1["code"], "OL-2013");
+    for id in ["b", "c"] {
+        client.call("POST", instances, Some(json!({"name": "Order", "id": id}))).await;
+    }
+    let (_, first) = client.get(&format!("{instances}?limit=2")).await;
+    let cursor = first["next"].as_str().expect("there is more").to_owned();
+    let (_, second) = client.get(&format!("{instances}?limit=2&cursor={cursor}")).await;
+    let count = |page: &Value| page["instances"].as_array().map_or(0, Vec::len);
+    assert_eq!(count(&first) + count(&second), 3, "{first} {second}");
+    let (_, hubs) = client.get("/api/v1/hubs").await;
+    assert_eq!(hubs["hubs"][0]["instances"]["pending"], 3, "{hubs}");
+
+    let ended = client.call("POST", &format!("{one}/terminate"), Some(json!({"output": "gone"}))).await;
+    assert_eq!(ended.1["changed"], true, "{ended:?}");
+    let (status, terminated) = client.get(&format!("{one}/wait?timeout=20")).await;
+    assert_eq!((status, terminated["status"].as_str()), (200, Some("terminated")), "{terminated}");
+    let (_, purged) = client.call("DELETE", &one, None).await;
+    assert_eq!(purged["purged"], 1, "{purged}");
+    assert_eq!(client.get(&one).await.1["code"], "OL-2010");
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_repeated_after_a_restart_starts_nothing_new() {
+    let disk = SimDisk::new(2);
+    let body = || Some(json!({"name": "Order", "id": "once"}));
+    for _ in 0..2 {
+        let server = Server::start(config(), platform(&disk)).await.expect("it starts");
+        let client = Client(server.http()[0]);
+        client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
+        let mut stream = TcpStream::connect(client.0).await.expect("the server listens");
+        let body = body().expect("there is one").to_string();
+        let request = format!(
+            "POST /api/v1/hubs/orders/instances HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
+             content-type: application/json\r\nidempotency-key: k1\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        stream.write_all(request.as_bytes()).await.expect("the server reads");
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.expect("the answer is text");
+        // A repeat gets the answer of the first.
+        assert!(answer.starts_with("HTTP/1.1 201 "), "{answer}");
+        let (_, hubs) = client.get("/api/v1/hubs").await;
+        assert_eq!(hubs["hubs"][0]["instances"]["pending"], 1, "{hubs}");
+        server.stop().await.expect("it stops");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_hub_is_brought_back_with_its_instances_or_removed() {
+    let disk = SimDisk::new(3);
+    let server = Server::start(config(), platform(&disk)).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
+    client.call("POST", "/api/v1/hubs/orders/instances", Some(json!({"name": "Order", "id": "x"}))).await;
+    let (_, deleted) = client.call("DELETE", "/api/v1/hubs/orders", None).await;
+    assert_eq!(
+        (deleted["state"].as_str(), deleted["kept_until"].is_string()),
+        (Some("deleted"), true),
+        "{deleted}"
+    );
+    assert_eq!(client.get("/api/v1/hubs/orders/instances/x").await.1["code"], "OL-2002");
+    let (_, back) = client.call("POST", "/api/v1/hubs/orders/undelete", None).await;
+    assert_eq!(back["state"], "active", "{back}");
+    assert_eq!(client.get("/api/v1/hubs/orders/instances/x").await.1["id"], "x");
+    let final_removal = "/api/v1/hubs/orders?final=true&confirm=orders";
+    assert_eq!(client.call("DELETE", final_removal, None).await.1["code"], "OL-2005");
+    client.call("DELETE", "/api/v1/hubs/orders", None).await;
+    assert_eq!(client.call("DELETE", final_removal, None).await.0, 204);
+    assert_eq!(client.get("/api/v1/hubs/orders").await.1["code"], "OL-2001");
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_does_not_wait_for_those_who_wait() {
+    let disk = SimDisk::new(4);
+    let server = Server::start(config(), platform(&disk)).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
+    client.call("POST", "/api/v1/hubs/orders/instances", Some(json!({"name": "Order", "id": "x"}))).await;
+    let waiting = client.get("/api/v1/hubs/orders/instances/x/wait?timeout=60");
+    // Polled until its request is out, so that the stop meets it in flight.
+    let mut waiting = std::pin::pin!(waiting);
+    tokio::select! {
+        biased;
+        answered = &mut waiting => panic!("{answered:?}"),
+        () = tokio::time::sleep(std::time::Duration::from_millis(300)) => {}
+    }
+    let (answer, stopped) = tokio::join!(waiting, server.stop());
+    stopped.expect("it stops");
+    assert_eq!(answer.0, 202, "{answer:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_alone_holds_everything_and_survives_no_zone() {
+    let disk = SimDisk::new(5);
+    let server = Server::start(config(), platform(&disk)).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    let new = json!({"name": "orders", "replicas": 5});
+    let (_, hub) = client.call("POST", "/api/v1/hubs", Some(new)).await;
+    assert_eq!((&hub["survive"], &hub["replicas"]), (&json!("host"), &json!(5)), "{hub}");
+    let (_, shown) = client.get("/api/v1/hubs/orders/partitions/1").await;
+    assert_eq!(shown["replicas"], json!([{"replica": 1, "node": 1, "witness": false, "lag": 0}]), "{shown}");
+    assert_eq!(shown["leader"], 1, "{shown}");
+    let zone = json!({"name": "zoned", "survive": "zone"});
+    let (status, refused) = client.call("POST", "/api/v1/hubs", Some(zone)).await;
+    assert_eq!((status, &refused["code"]), (409, &json!("OL-2063")), "{refused}");
+    let fine = json!({"name": "zoned", "survive": "zone", "one_domain_is_fine": true});
+    assert_eq!(client.call("POST", "/api/v1/hubs", Some(fine)).await.1["survive"], "zone");
+    let (_, status) = client.get("/api/v1/status").await;
+    let stands = status["warnings"].as_array().expect("a list").iter().find(|it| it["code"] == "OL-4014");
+    assert_eq!(stands.expect("it is told")["detail"], "hub zoned: all nodes are in one zone");
+    let (_, plan) = client.get("/api/v1/cluster/plan").await;
+    let losses: Vec<&Value> = plan["hubs"].as_array().expect("hubs").iter().map(|it| &it["losses"]).collect();
+    assert_eq!(losses, [1, 1, 1], "{plan}");
+    assert_eq!((&plan["moves"], &plan["blocked"]), (&json!([]), &json!([])), "{plan}");
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_creates_a_hub_is_in_the_audit_log() {
+    let server = Server::start(config(), platform(&SimDisk::new(10))).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    for code in [201, 409] {
+        assert_eq!(client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await.0, code);
+    }
+    let (_, log) = client.get("/api/v1/audit").await;
+    let deeds = log["deeds"].as_array().expect("a list");
+    let told = |deed: &Value| ["by", "verb", "on"].map(|field| deed[field].clone());
+    assert_eq!(
+        deeds.iter().map(told).collect::<Vec<_>>(),
+        [["local", "create-hub", "orders"].map(Value::from)]
+    );
+    server.stop().await.expect("everything is on disk");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_by_filter_is_in_the_audit_log_before_it_begins_and_with_its_outcome() {
+    let server = Server::start(config(), platform(&SimDisk::new(10))).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    assert_eq!(client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await.0, 201);
+    let all = "/runtime/webhooks/durabletask/instances?taskHub=orders&createdTimeFrom=2020-01-01T00:00:00Z";
+    assert_eq!(client.call("DELETE", all, None).await.0, 404, "nothing has ended");
+    let (_, log) = client.get("/api/v1/audit").await;
+    let verbs: Vec<&Value> =
+        log["deeds"].as_array().expect("a list").iter().map(|deed| &deed["verb"]).collect();
+    assert_eq!(verbs, ["create-hub", "purge", "purged"]);
+    server.stop().await.expect("everything is on disk");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plan_does_what_was_looked_at_or_nothing_and_a_locked_cluster_knows_no_other_way() {
+    let disk = SimDisk::new(1);
+    let server = Server::start(config(), platform(&disk)).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    let apply = async |specification: Value, plan: Option<&str>| {
+        let body = json!({"specification": specification, "plan": plan});
+        client.call("POST", "/api/v1/cluster/apply", Some(body)).await
+    };
+    let wanted = json!({"locked": true, "hubs": {"orders": {"lease": {"other_apps": "stand_by"}}}});
+    let (status, planned) = apply(wanted.clone(), None).await;
+    assert_eq!((status, &planned["applied"]), (200, &json!(false)), "{planned}");
+    let verbs = |planned: &Value| -> Vec<Value> {
+        planned["changes"].as_array().expect("a list").iter().map(|change| change["verb"].clone()).collect()
+    };
+    assert_eq!(verbs(&planned), ["create-hub", "set-charter"]);
+    assert_eq!(client.get("/api/v1/hubs/orders").await.0, 404, "a look changes nothing");
+    let plan = planned["plan"].as_str().expect("a name");
+
+    let other = json!({"hubs": {"orders": {"partitions": 3}}});
+    assert_eq!(apply(other.clone(), Some(plan)).await.1["code"], "OL-2081", "the plan is of another file");
+    let (status, done) = apply(wanted.clone(), Some(plan)).await;
+    assert_eq!((status, &done["applied"], verbs(&done).len()), (200, &json!(true), 2), "{done}");
+    assert_eq!(client.get("/api/v1/hubs/orders/lease").await.1["other_apps"], "stand_by");
+    let start = json!({"name": "Order", "id": "a"});
+    assert_eq!(client.call("POST", "/api/v1/hubs/orders/instances", Some(start)).await.0, 201, "it is open");
+    let (status, again) = apply(wanted, Some(plan)).await;
+    assert_eq!((status, &again["applied"], verbs(&again).len()), (200, &json!(true), 0), "{again}");
+    assert_eq!(apply(other, None).await.1["code"], "OL-2082", "a hub keeps its partitions");
+
+    let delete = json!({"hubs": {"orders": {"deleted": true}}});
+    let (_, planned) = apply(delete.clone(), None).await;
+    assert!(planned["changes"][0]["danger"].is_string(), "{planned}");
+    assert_eq!(client.call("DELETE", "/api/v1/hubs/orders", None).await.1["code"], "OL-2080");
+    assert_eq!(
+        client.call("POST", "/api/v1/hubs", Some(json!({"name": "mails"}))).await.1["code"],
+        "OL-2080"
+    );
+    let moved = client.call("POST", "/api/v1/hubs/orders/partitions/0/add-replica?on=1", None).await;
+    assert_eq!(moved.1["code"], "OL-2080");
+    let fire = Some(json!({"reason": "fire"}));
+    assert_eq!(client.call("POST", "/api/v1/cluster/break-lock", fire).await.0, 204);
+    assert_eq!(client.call("POST", "/api/v1/hubs", Some(json!({"name": "mails"}))).await.0, 201);
+    let (_, state) = client.get("/api/v1/status").await;
+    assert!(state["warnings"].to_string().contains("OL-4020"), "{state}");
+    let plan = planned["plan"].as_str();
+    assert_eq!(apply(delete.clone(), plan).await.1["code"], "OL-2081", "something has changed since");
+    let (_, planned) = apply(delete.clone(), None).await;
+    assert_eq!(planned["unnamed"], json!(["mails"]));
+    assert_eq!(apply(delete, planned["plan"].as_str()).await.0, 200);
+    assert_eq!(client.get("/api/v1/hubs/orders").await.1["state"], "deleted");
+    server.stop().await.expect("everything is on disk");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_locked_cluster_drains_pauses_and_trusts_as_its_file_says() {
+    let server = Server::start(config(), platform(&SimDisk::new(9))).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    let call = async |specification: &Value, plan: Option<&str>| {
+        let body = json!({"specification": specification, "plan": plan});
+        client.call("POST", "/api/v1/cluster/apply", Some(body)).await.1
+    };
+    let apply = async |specification: Value| {
+        let planned = call(&specification, None).await;
+        let done = call(&specification, planned["plan"].as_str()).await;
+        assert_eq!(done["applied"], true, "{done}");
+        assert_eq!(call(&specification, None).await["changes"], json!([]), "it means the same afterwards");
+    };
+    let now = server.node().platform().clock.wall().as_secs().cast_signed();
+    let until = |days: i64| rfc3339::format(now + days * 86_400, 0);
+    let lease = json!({
+        "drained": ["west", "north"], "failover_paused_until": until(2), "silence_max": "5s", "grants": [{"app": "shop"}],
+    });
+    apply(json!({"locked": true, "hubs": {"orders": {"lease": lease}}})).await;
+    let (_, shown) = client.get("/api/v1/hubs/orders/lease").await;
+    assert_eq!((&shown["drained"], &shown["silence_ms"]), (&json!(["north", "west"]), &json!(5_000)));
+    assert_eq!((&shown["grants"], &shown["failover_paused_until"]), (&lease["grants"], &json!(until(2))));
+
+    let policy =
+        async |body: Value| client.call("POST", "/api/v1/hubs/orders/lease/policy", Some(body)).await;
+    assert_eq!(policy(json!({"resume": "west"})).await.1["code"], "OL-2080");
+    assert_eq!(policy(json!({"drain": "west"})).await.0, 200, "whoever drains it can send away what it owns");
+    let none = json!({"drained": [], "failover_paused_until": "", "silence_max": "0", "grants": []});
+    apply(json!({"hubs": {"orders": {"lease": none}}})).await;
+    let (_, shown) = client.get("/api/v1/hubs/orders/lease").await;
+    for field in ["drained", "failover_paused_until", "silence_ms", "grants"] {
+        assert_eq!(shown[field], Value::Null, "{shown}");
+    }
+    let late = json!({"hubs": {"orders": {"lease": {"failover_paused_until": until(31)}}}});
+    assert_eq!(call(&late, None).await["code"], "OL-2021");
+
+    server.stop().await.expect("everything is on disk");
+}
+
+#[path = "entities/locks_tests.rs"]
+mod locks;

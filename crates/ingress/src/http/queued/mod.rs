@@ -1,0 +1,221 @@
+//! Writes that are queued where no leader is reached: the header `Outlast-When-Unreachable`, and what waits.
+//!
+//! The header is read around all routes, since what a write is queued for is the same everywhere. Not here: the
+//! queue (`server::queued`).
+
+use std::sync::Arc;
+
+use axum::Json as JsonBody;
+use axum::extract::{MatchedPath, Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use http::{HeaderValue, StatusCode};
+use serde::Serialize;
+use server::auth::{Action, Resource};
+use server::observe::{codes, rfc3339};
+use server::queued::{Ended, Queued, Receipt, Standing, Trouble, Wish, Write};
+use utoipa::{IntoParams, ToSchema};
+
+use super::extract::NumberPath;
+use super::model::{SCHEMA, Warning};
+use super::problem::Problem;
+use super::warnings::warning;
+use super::{App, functions};
+
+/// The parameters that the header becomes.
+#[derive(Debug, IntoParams)]
+#[into_params(parameter_in = Header)]
+pub(super) struct WhenUnreachable {
+    /// `queue`: where nobody is reached who leads the partition, the node that is asked keeps this write and sends
+    /// it later. It is answered with status 202 then.
+    #[param(rename = "Outlast-When-Unreachable", pattern = "^queue$")]
+    #[expect(dead_code, reason = "describes the header; `wish` reads it")]
+    when_unreachable: Option<String>,
+}
+
+/// A write is queued: it has not been carried out yet.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct WriteQueued {
+    /// Version of this shape.
+    pub schema: u32,
+    /// The instance or entity.
+    pub id: String,
+    /// The write's number on the node that was asked.
+    pub queued: u64,
+}
+
+/// The writes that a node has queued.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct QueuedWriteList {
+    /// Version of this shape.
+    pub schema: u32,
+    /// By number. Of those that have ended the last 1,000.
+    pub queued: Vec<QueuedWrite>,
+}
+
+/// A write that waits, or has ended.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct QueuedWrite {
+    /// Its number on this node.
+    pub number: u64,
+    /// The task hub.
+    pub hub: String,
+    /// The instance or entity.
+    pub id: String,
+    /// What is done to it: `start`, `raise`, `suspend`, `resume`, `terminate`, `purge` or `signal`.
+    pub verb: String,
+    /// `waiting` for its partition; `undecided`: it may have been carried out, and somebody has to find out;
+    /// `done`, `refused` or `dropped`.
+    pub state: &'static str,
+    /// Why it was refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused: Option<String>,
+    /// When it was queued.
+    pub queued_at: String,
+    /// The size of what was asked.
+    pub bytes: u64,
+}
+
+/// Around all routes: queues what the request writes, where the caller wants that.
+pub(super) async fn wish(State(app): State<App>, request: Request, next: Next) -> Response {
+    let Some(value) = request.headers().get("outlast-when-unreachable") else {
+        return next.run(request).await;
+    };
+    if value != "queue" {
+        let told = "Outlast-When-Unreachable is `queue` or left out";
+        return Problem::new(&codes::PARAMETER_INVALID, told).into_response();
+    }
+    let queued = match app.backend.queued() {
+        Ok(queued) => Arc::clone(queued),
+        Err(problem) => return problem.into_response(),
+    };
+    let path = request.extensions().get::<MatchedPath>().cloned();
+    let is_ours = path.is_none_or(|path| !path.as_str().starts_with(functions::BASE));
+    let wish = Wish::new(queued, app.backend.fresh_id());
+    match Box::pin(wish.around(next.run(request))).await {
+        Ok((response, None)) => response,
+        Ok((response, Some(Receipt { number, instance }))) => {
+            let body = WriteQueued { schema: SCHEMA, id: instance, queued: number };
+            // Clients of Durable Functions expect what they are answered always.
+            let mut response =
+                if is_ours { (StatusCode::ACCEPTED, JsonBody(body)).into_response() } else { response };
+            response.headers_mut().insert("outlast-queued", HeaderValue::from(number));
+            response
+        }
+        Err(trouble) => problem(&trouble).into_response(),
+    }
+}
+
+fn problem(trouble: &Trouble) -> Problem {
+    let code = match trouble {
+        Trouble::Full { .. } => &codes::QUEUE_FULL,
+        Trouble::File(_) => &codes::QUEUE_BROKEN,
+    };
+    Problem::new(code, trouble.to_string())
+}
+
+/// Writes that this node has queued, and what came of the last: those of task hubs that the caller may read.
+#[utoipa::path(get, path = "/api/v1/queued", tag = "node", operation_id = "listQueued", responses((status = 200, body = QueuedWriteList)))]
+pub(super) async fn list(State(app): State<App>) -> Result<JsonBody<QueuedWriteList>, Problem> {
+    let known = app.backend.queued()?.list().into_iter();
+    let may_see = |write: &Write| app.allow(Action::Read, Resource::Hub(&write.hub_name)).is_ok();
+    let queued = known.filter(|(_, write, _)| may_see(write)).map(shaped).collect();
+    Ok(JsonBody(QueuedWriteList { schema: SCHEMA, queued }))
+}
+
+/// Sends a write that was surely not carried out, though its leader was lost before it answered.
+#[utoipa::path(post, path = "/api/v1/queued/{number}/send", tag = "node", operation_id = "sendQueued", params(("number" = u64, Path)), responses((status = 200, body = QueuedWrite)))]
+pub(super) async fn send(
+    State(app): State<App>,
+    NumberPath(number): NumberPath,
+) -> Result<JsonBody<QueuedWrite>, Problem> {
+    decide(&app, number, ("send-queued", "queued-sent"), Queued::send).await
+}
+
+/// Sends a write no more.
+#[utoipa::path(delete, path = "/api/v1/queued/{number}", tag = "node", operation_id = "dropQueued", params(("number" = u64, Path)), responses((status = 200, body = QueuedWrite)))]
+pub(super) async fn drop_write(
+    State(app): State<App>,
+    NumberPath(number): NumberPath,
+) -> Result<JsonBody<QueuedWrite>, Problem> {
+    decide(&app, number, ("drop-queued", "queued-dropped"), Queued::drop_write).await
+}
+
+/// How long the audit log may take to hear of a decision: writes wait when the catalog may be away too.
+const AUDIT_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
+
+async fn decide(
+    app: &App,
+    number: u64,
+    (intent, outcome): (&str, &str),
+    how: fn(&Queued, u64) -> Result<bool, Trouble>,
+) -> Result<JsonBody<QueuedWrite>, Problem> {
+    let queued = app.backend.queued()?;
+    let missing = || Problem::new(&codes::QUEUED_NOT_FOUND, format!("no queued write {number} waits here"));
+    let found = || queued.list().into_iter().find(|known| known.0 == number).ok_or_else(missing);
+    let Write { hub_name: hub, verb, instance, .. } = found()?.1;
+    // Who is not shown it is not told whose it is.
+    app.allow(Action::Read, Resource::Hub(&hub)).map_err(|_| missing())?;
+    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    let what = format!("write {number}: {verb} {instance}");
+    let note = async |deed| {
+        if !matches!(tokio::time::timeout(AUDIT_WAIT, app.note(deed, &hub, what.clone())).await, Ok(Ok(()))) {
+            tracing::warn!(code = codes::CATALOG_SILENT.id, deed, hub, what, "the audit log may lack this");
+        }
+    };
+    note(intent).await;
+    if !how(queued, number).map_err(|trouble| problem(&trouble))? {
+        return Err(missing());
+    }
+    note(outcome).await;
+    found().map(shaped).map(JsonBody)
+}
+
+fn shaped((number, write, standing): (u64, Write, Standing)) -> QueuedWrite {
+    let state = match standing {
+        Standing::Waiting => "waiting",
+        Standing::Undecided => "undecided",
+        Standing::Ended(Ended::Done) => "done",
+        Standing::Ended(Ended::Refused) => "refused",
+        Standing::Ended(Ended::Dropped) => "dropped",
+    };
+    QueuedWrite {
+        number,
+        hub: write.hub_name,
+        id: write.instance,
+        verb: write.verb,
+        state,
+        refused: Some(write.refused).filter(|why| !why.is_empty()),
+        queued_at: rfc3339::since_1970(std::time::Duration::from_millis(write.queued_ms)),
+        bytes: write.bytes,
+    }
+}
+
+/// What somebody has to know of a node's queue.
+pub(super) fn of_queue(queued: &Queued) -> Vec<Warning> {
+    let broken = queued.trouble().map(|trouble| warning(&codes::QUEUE_BROKEN, trouble.to_string()));
+    let undecided = queued.list().into_iter().filter(|(.., standing)| *standing == Standing::Undecided);
+    let numbers: Vec<String> = undecided.map(|(number, ..)| number.to_string()).collect();
+    let told = || warning(&codes::QUEUED_UNDECIDED, format!("on this node: {}", numbers.join(", ")));
+    broken.into_iter().chain((!numbers.is_empty()).then(told)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+
+    use super::super::tests::{Api, Fake, request};
+
+    #[tokio::test]
+    async fn a_wish_is_one_that_is_known_and_what_is_not_queued_cannot_be_sent() {
+        let api = Api::new(Fake::default());
+        for (wish, status) in [("queue", 200), ("drop", 400)] {
+            let suspend = request("POST", "/api/v1/hubs/orders/instances/x/suspend");
+            let suspend = suspend.header("outlast-when-unreachable", wish).body(Body::empty());
+            assert_eq!(api.send(suspend.expect("a request")).await.status, status, "{wish}");
+        }
+        assert_eq!(api.get("/api/v1/queued").await.json()["queued"], serde_json::json!([]));
+        let send = request("POST", "/api/v1/queued/1/send").body(Body::empty());
+        assert_eq!(api.send(send.expect("a request")).await.code().as_deref(), Some("OL-2087"));
+    }
+}

@@ -1,0 +1,42 @@
+//! What a node says when it does not do something, as problems.
+//!
+//! Not here: mistakes in a request (`extract`).
+
+use server::node::HubError;
+use server::node::access::barred;
+use server::observe::codes;
+use server::partition::messages::Unavailable;
+
+use super::problem::Problem;
+
+/// A partition's silence as a problem.
+#[expect(clippy::needless_pass_by_value, reason = "fits `map_err` as it is")]
+pub(super) fn unavailable(error: Unavailable) -> Problem {
+    let code = match &error {
+        Unavailable::NotLeading => &codes::UNAVAILABLE,
+        Unavailable::NotServing => &codes::NOT_SERVING,
+        Unavailable::Overloaded => &codes::OVERLOADED,
+        Unavailable::Halted(_) => &codes::PARTITION_HALTED,
+        Unavailable::DiskFull => &codes::DISK_FULL,
+        Unavailable::TooLarge { .. } => &codes::PAYLOAD_TOO_LARGE,
+        Unavailable::Unknown => &codes::OUTCOME_UNKNOWN,
+    };
+    Problem::new(code, error.to_string())
+}
+
+/// Why a task hub is not there, as a problem.
+pub(super) fn from_hub(error: &HubError) -> Problem {
+    let code = match error {
+        HubError::NotFound(_) => &codes::HUB_NOT_FOUND,
+        HubError::Deleted(_) => &codes::HUB_DELETED,
+        HubError::Exists(_) => &codes::HUB_EXISTS,
+        HubError::NotDeleted(_) => &codes::HUB_NOT_DELETED,
+        HubError::InvalidName(_) => &codes::HUB_NAME_INVALID,
+        HubError::InvalidPartitions(_) => &codes::BODY_INVALID,
+        HubError::NotPlaced(..) | HubError::Unplaceable(..) => &codes::HUB_NOT_PLACEABLE,
+        HubError::Barred(refusal) => barred(*refusal),
+        HubError::Unavailable(inner) => return unavailable(inner.clone()),
+        HubError::Open(..) => &codes::PARTITION_HALTED,
+    };
+    Problem::new(code, error.to_string())
+}

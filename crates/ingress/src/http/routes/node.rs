@@ -1,0 +1,130 @@
+//! The node itself: health, metrics, status, the API's own description.
+//!
+//! `/healthz` says that the process answers; `/readyz` that queries work.
+
+use axum::Json as JsonBody;
+use axum::extract::{Path, State};
+use axum::response::{Html, IntoResponse, Response};
+use http::{HeaderMap, header};
+use server::auth::{Action, Resource};
+use server::observe::codes;
+use server::observe::metrics::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
+
+use super::super::model::{NodeStatus, Status};
+use super::super::problem::Problem;
+use super::super::{App, openapi};
+
+/// Whether the process answers.
+#[utoipa::path(get, path = "/healthz", tag = "node", operation_id = "health", responses((status = 200, body = String, content_type = "text/plain")))]
+pub(in super::super) async fn healthz() -> &'static str {
+    "ok\n"
+}
+
+/// Whether the node is ready: queries and commands work.
+#[utoipa::path(get, path = "/readyz", tag = "node", operation_id = "ready", responses((status = 200, body = String, content_type = "text/plain")))]
+pub(in super::super) async fn readyz(State(app): State<App>) -> Result<&'static str, Problem> {
+    match (app.backend.is_ready(), app.backend.serves()) {
+        (true, true) => Ok("ready\n"),
+        (true, false) => Err(Problem::new(&codes::NOT_SERVING, "the node hears no majority of the seeds")),
+        (false, _) => Err(Problem::new(&codes::NOT_READY, "the node is starting or stopping")),
+    }
+}
+
+/// Metrics for Prometheus.
+#[utoipa::path(get, path = "/metrics", tag = "node", operation_id = "metrics", responses((status = 200, body = String, content_type = "text/plain")))]
+pub(in super::super) async fn metrics(
+    State(app): State<App>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    app.allow(Action::Read, Resource::Node)?;
+    // A scrape of a node that is not ready still gets everything else.
+    if app.backend.is_ready()
+        && let Ok(status) = app.backend.status().await
+    {
+        set_instances(&app, &status);
+    }
+    let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or("");
+    Ok(if accepted.contains("application/openmetrics-text") {
+        ([(header::CONTENT_TYPE, OPEN_METRICS_TYPE)], app.metrics.open_metrics()).into_response()
+    } else {
+        ([(header::CONTENT_TYPE, CLASSIC_TYPE)], app.metrics.classic()).into_response()
+    })
+}
+
+fn set_instances(app: &App, status: &NodeStatus) {
+    for hub in &status.hubs {
+        app.metrics.set_stuck(&hub.name, hub.stuck);
+        for word in Status::ALL {
+            match &hub.instances {
+                Some(counts) => {
+                    let count = counts.get(&word).copied().unwrap_or(0);
+                    app.metrics.set_instances(&hub.name, word.word(), count);
+                }
+                None => app.metrics.forget_instances(&hub.name, word.word()),
+            }
+        }
+    }
+}
+
+/// The node's state.
+#[utoipa::path(get, path = "/api/v1/status", tag = "node", operation_id = "status", responses((status = 200, body = NodeStatus)))]
+pub(in super::super) async fn status(State(app): State<App>) -> Result<JsonBody<NodeStatus>, Problem> {
+    app.allow(Action::Read, Resource::Node)?;
+    app.backend.status().await.map(JsonBody)
+}
+
+/// This description.
+#[utoipa::path(get, path = "/api/v1/openapi.json", tag = "node", operation_id = "openapi", responses((status = 200, body = serde_json::Value)))]
+pub(in super::super) async fn openapi() -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], openapi::document()).into_response()
+}
+
+/// The description as a page.
+#[utoipa::path(get, path = "/api/v1/docs", tag = "node", operation_id = "docs", responses((status = 200, body = String, content_type = "text/html")))]
+pub(in super::super) async fn docs() -> Html<String> {
+    Html(openapi::page())
+}
+
+/// What a code means.
+#[utoipa::path(get, path = "/api/v1/errors/{code}", tag = "node", operation_id = "explainCode", params(("code" = String, Path)), responses((status = 200, body = String, content_type = "text/plain")))]
+pub(in super::super) async fn explain(code: Option<Path<String>>) -> Result<String, Problem> {
+    let text = code.map(|Path(text)| text).unwrap_or_default();
+    let found = codes::find(&text).map(codes::Code::explain);
+    found.ok_or_else(|| Problem::new(&codes::ROUTE_NOT_FOUND, "there is no such code"))
+}
+
+#[cfg(test)]
+mod tests {
+    use http::StatusCode;
+
+    use crate::http::Status;
+    use crate::http::tests::{Api, Fake};
+
+    #[tokio::test]
+    async fn readiness_is_the_node_s_and_health_is_the_process_s() {
+        for (lacks, code) in [("data", "OL-4004"), ("seeds", "OL-4009")] {
+            let api = Api::new(Fake::without(lacks));
+            assert_eq!(api.get("/healthz").await.status, StatusCode::OK);
+            let reached = api.get("/readyz").await;
+            let said = (reached.status, reached.code());
+            assert_eq!(said, (StatusCode::SERVICE_UNAVAILABLE, Some(code.to_owned())));
+        }
+        assert_eq!(Api::with(&[]).get("/readyz").await.status, StatusCode::OK);
+    }
+
+    #[tokio::test]
+    async fn metrics_count_requests_by_route_and_instances_by_status() {
+        let api = Api::with(&[("x", Status::Running)]);
+        api.get("/api/v1/hubs/orders/instances/x").await;
+        let reached = api.get("/metrics").await;
+        let route = "route=\"/api/v1/hubs/{hub}/instances/{id}\"";
+        assert!(reached.text.contains(route), "{}", reached.text);
+        assert!(
+            reached.text.contains("outlast_instances{hub=\"orders\",status=\"running\"} 3"),
+            "{}",
+            reached.text
+        );
+        assert!(reached.text.contains("outlast_instances_stuck{hub=\"orders\"} 2"), "{}", reached.text);
+        assert!(!reached.text.contains("instances/x"), "no id is a label");
+    }
+}

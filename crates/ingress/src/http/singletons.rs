@@ -1,0 +1,182 @@
+//! Singletons in the API: one program at a time holds a right under a name, with a number that fences others.
+//!
+//! Not here: who gets it (`engine::partition::singletons`).
+
+use axum::Json as JsonBody;
+use axum::extract::State;
+use engine::partition::command::{Command, HoldSingleton};
+use engine::partition::singletons;
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use server::auth::{Action, Resource};
+use server::observe::codes;
+use utoipa::{IntoParams, ToSchema};
+
+use super::App;
+use super::extract::{InstancePath, Json, Params, Repeat};
+use super::model::{SCHEMA, required_whole_number};
+use super::problem::Problem;
+use super::routes::actions::Idempotency;
+use super::shapes::time;
+
+/// Longer than this nobody holds one without saying so again: a day.
+const SECONDS_MAX: u32 = 24 * 60 * 60;
+/// Bytes of a holder's name.
+const HOLDER_CHARS_MAX: usize = 256;
+
+/// Who holds a singleton.
+#[derive(Debug, Clone, Serialize, ToSchema)]
+pub struct Singleton {
+    /// Version of this shape.
+    pub schema: u32,
+    /// Its name.
+    pub name: String,
+    /// Who.
+    pub holder: String,
+    /// Higher than that of every holder before. Give it along wherever the holder writes, and refuse lower ones.
+    pub number: u64,
+    /// Since when.
+    pub since: String,
+    /// Until when, unless it is held for longer.
+    pub until: String,
+}
+
+/// Who wants a singleton.
+#[derive(Debug, Clone, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewHolder {
+    /// A name that no other program has.
+    #[schema(min_length = 1, max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]+$")]
+    pub holder: String,
+    /// For how many seconds from now on.
+    #[schema(minimum = 1, maximum = 86_400)]
+    #[serde(deserialize_with = "required_whole_number")]
+    pub seconds: u32,
+}
+
+/// Who lets a singleton go.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Holder {
+    /// Who holds it.
+    #[param(min_length = 1, max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]+$")]
+    holder: String,
+}
+
+fn checked(holder: String, code: &'static codes::Code) -> Result<String, Problem> {
+    let is_name =
+        (1..=HOLDER_CHARS_MAX).contains(&holder.chars().count()) && !holder.chars().any(char::is_control);
+    let invalid = || Problem::new(code, "`holder` has 1 to 256 characters that can be printed");
+    is_name.then_some(holder).ok_or_else(invalid)
+}
+
+/// Who holds a singleton now.
+#[utoipa::path(get, path = "/api/v1/hubs/{hub}/singletons/{id}", tag = "singletons", operation_id = "showSingleton", params(("hub" = String, Path), ("id" = String, Path)), responses((status = 200, body = Singleton)))]
+pub(super) async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Singleton>, Problem> {
+    app.allow(Action::Read, Resource::Hub(&path.hub))?;
+    let name = path.id.as_str().to_owned();
+    let held = app.backend.singleton(path.hub, path.id).await?;
+    let nobody = || Problem::new(&codes::SINGLETON_FREE, format!("nobody holds {name:?}"));
+    held.map(|held| JsonBody(shaped(name.clone(), held))).ok_or_else(nobody)
+}
+
+/// Holds a singleton if nobody else does, or for longer. Ask again well before its time is over.
+#[utoipa::path(post, path = "/api/v1/hubs/{hub}/singletons/{id}", tag = "singletons", operation_id = "holdSingleton", params(("hub" = String, Path), ("id" = String, Path), Idempotency), request_body = NewHolder, responses((status = 200, body = Singleton)))]
+pub(super) async fn hold(
+    State(app): State<App>,
+    path: InstancePath,
+    repeat: Repeat,
+    Json(new): Json<NewHolder>,
+) -> Result<JsonBody<Singleton>, Problem> {
+    app.allow(Action::Write, Resource::Hub(&path.hub))?;
+    if !(1..=SECONDS_MAX).contains(&new.seconds) {
+        return Err(Problem::new(&codes::BODY_INVALID, "`seconds` is 1 to 86400"));
+    }
+    let (name, holder) = (path.id.as_str().to_owned(), checked(new.holder, &codes::BODY_INVALID)?);
+    let command = HoldSingleton {
+        name: name.clone(),
+        request: repeat.request,
+        holder: holder.clone(),
+        seconds: new.seconds,
+    };
+    app.backend.ask(path.hub.clone(), path.id.clone(), Command::HoldSingleton(command)).await?;
+    // What the log says after it, whoever was first.
+    match app.backend.singleton(path.hub, path.id).await.map_err(Problem::after_change)? {
+        Some(held) if held.holder == holder => Ok(JsonBody(shaped(name, held))),
+        Some(held) => {
+            let until = time(held.until.into());
+            let detail = format!("{:?} holds {name:?} until {until}", held.holder);
+            Err(Problem::new(&codes::SINGLETON_HELD, detail))
+        }
+        None => Err(Problem::new(&codes::SINGLETON_HELD, format!("{name:?} was held a moment ago"))),
+    }
+}
+
+/// Lets a singleton go before its time is over.
+#[utoipa::path(delete, path = "/api/v1/hubs/{hub}/singletons/{id}", tag = "singletons", operation_id = "releaseSingleton", params(("hub" = String, Path), ("id" = String, Path), Holder), responses((status = 204, description = "Whoever was named does not hold it")))]
+pub(super) async fn release(
+    State(app): State<App>,
+    path: InstancePath,
+    Params(who): Params<Holder>,
+    repeat: Repeat,
+) -> Result<StatusCode, Problem> {
+    app.allow(Action::Write, Resource::Hub(&path.hub))?;
+    let command = HoldSingleton {
+        name: path.id.as_str().to_owned(),
+        request: repeat.request,
+        holder: checked(who.holder, &codes::PARAMETER_INVALID)?,
+        seconds: 0,
+    };
+    app.backend.ask(path.hub, path.id, Command::HoldSingleton(command)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn shaped(name: String, held: singletons::Singleton) -> Singleton {
+    let singletons::Singleton { holder, number, since, until } = held;
+    Singleton { schema: SCHEMA, name, holder, number, since: time(since.into()), until: time(until.into()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+    use serde_json::{Value, json};
+
+    use super::super::tests::{Api, Fake, request};
+
+    /// Asks an API whose singletons are all held by "a", but for one.
+    async fn ask(method: &str, path: &str, body: Value) -> (u16, Value) {
+        let path = format!("/api/v1/hubs/default/singletons/{path}");
+        let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
+        let request = request(method, &path).header("content-type", "application/json").body(body);
+        let reached = Api::new(Fake::default()).send(request.expect("a request")).await;
+        let status = reached.status.as_u16();
+        (status, if status == 204 { Value::Null } else { reached.json() })
+    }
+
+    #[tokio::test]
+    async fn whoever_holds_a_singleton_is_told_its_number_and_others_who_that_is() {
+        let (status, held) = ask("POST", "cron", json!({ "holder": "a", "seconds": 9 })).await;
+        assert_eq!((status, &held["holder"], &held["number"]), (200, &json!("a"), &json!(3)));
+        let (status, problem) = ask("POST", "cron", json!({ "holder": "b", "seconds": 9 })).await;
+        assert_eq!((status, &problem["code"]), (409, &json!("OL-2067")));
+        assert_eq!(problem["detail"], r#""a" holds "cron" until 1970-01-01T00:00:00.000000Z"#);
+        assert_eq!(ask("GET", "cron", Value::Null).await.1["holder"], "a");
+        assert_eq!(ask("GET", "free", Value::Null).await.0, 404);
+        assert_eq!(ask("DELETE", "cron?holder=a", Value::Null).await.0, 204);
+    }
+
+    #[tokio::test]
+    async fn a_whole_number_may_be_written_with_a_point() {
+        assert_eq!(ask("POST", "cron", json!({ "holder": "a", "seconds": 30.0 })).await.0, 200);
+        assert_eq!(ask("POST", "cron", json!({ "holder": "a", "seconds": 30.5 })).await.0, 422);
+    }
+
+    #[tokio::test]
+    async fn nobody_holds_a_singleton_without_a_name_or_for_ever() {
+        for wrong in [json!({ "holder": "", "seconds": 9 }), json!({ "holder": "a", "seconds": 0 })] {
+            assert_eq!(ask("POST", "cron", wrong).await.0, 422);
+        }
+        assert_eq!(ask("DELETE", "cron?holder=", Value::Null).await.0, 400);
+    }
+}

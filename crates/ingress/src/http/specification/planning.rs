@@ -1,0 +1,264 @@
+//! Compares what is wanted of the cluster with what is.
+//!
+//! Not here: shapes (`super`), and who may ask (`routes`).
+
+use std::collections::BTreeSet;
+
+use engine::catalog::{
+    Charter, Command, DeleteHub, HubView, LeasePolicy, Lock, NodeState, NodeView, Ownership, PlacementPolicy,
+    SetCharter, SetLeasePolicy, SetNodeCapacity, SetNodeState, SetPlacementPolicy, UndeleteHub, WorkerGrant,
+};
+use engine::time::Timestamp;
+use server::node::access::deed;
+use server::node::layout::Layout;
+use server::observe::codes;
+
+use super::super::App;
+use super::super::cluster::constraints::objection;
+use super::super::cluster::routes::{find, has_room};
+use super::super::extract::parse_time;
+use super::super::leases::{NewLeasePolicy, PAUSE_MAX, check_site, merged};
+use super::super::model::NewHub;
+use super::super::problem::Problem;
+use super::super::shapes;
+use super::{PlannedChange, Specification, WantedHub, WantedLease, WantedNodeState};
+
+/// A change for people, and the commands that make it.
+pub(super) type Step = (PlannedChange, Vec<Command>);
+
+/// What has to change so that everything is as it is wanted.
+pub(super) async fn plan(app: &App, layout: &Layout, wanted: &Specification) -> Result<Vec<Step>, Problem> {
+    // A step is made, and what is dangerous about it is judged, with the room and the nodes that the others leave.
+    let (mut after, mut of_nodes, mut steps) = (layout.clone(), Vec::new(), Vec::new());
+    for (name, node) in &wanted.nodes {
+        let (known, Some(capacity)) = (find(layout, name)?, node.capacity) else { continue };
+        of_nodes.extend(plan_capacity(known, capacity.replicas));
+        after.nodes.iter_mut().filter(|it| it.id == known.id).for_each(|it| it.capacity = capacity.replicas);
+    }
+    for (name, node) in &wanted.nodes {
+        let (known, Some(state)) = (find(layout, name)?, node.state) else { continue };
+        of_nodes.extend(plan_state(&after, known, state));
+        after.nodes.iter_mut().filter(|it| it.id == known.id).for_each(|it| it.state = state_of(state).0);
+    }
+    for (name, hub) in &wanted.hubs {
+        steps.extend(plan_hub(app, &mut after, (name, hub)).await?);
+    }
+    steps.extend(of_nodes);
+    steps.extend(plan_charter(&layout.charter, wanted));
+    Ok(steps)
+}
+
+fn step((verb, on): (&'static str, &str), detail: String, danger: Option<String>, command: Command) -> Step {
+    (PlannedChange { verb, on: on.to_owned(), detail, danger }, vec![command])
+}
+
+async fn plan_hub(
+    app: &App,
+    layout: &mut Layout,
+    (name, wanted): (&String, &WantedHub),
+) -> Result<Vec<Step>, Problem> {
+    let known = layout.hubs.iter().find(|hub| hub.name == *name);
+    let is_there = known.is_some_and(|hub| hub.deleted.is_none());
+    if wanted.deleted {
+        let danger = Some("its work stops; until it is removed for good it can be brought back".to_owned());
+        let delete = Command::DeleteHub(DeleteHub { name: name.clone() });
+        return Ok(is_there
+            .then(|| step(("delete-hub", name), String::new(), danger, delete))
+            .into_iter()
+            .collect());
+    }
+    let Some(known) = known else { return Ok(vec![create(app, layout, (name, wanted)).await?]) };
+    stays_as_made(known, wanted)?;
+    let mut steps = Vec::new();
+    if !is_there {
+        let undelete = Command::UndeleteHub(UndeleteHub { name: name.clone() });
+        steps.push(step(("undelete-hub", name), String::new(), None, undelete));
+    } else if let Some(lease) = &wanted.lease {
+        steps.extend(plan_lease(app, layout, (name, lease)).await?);
+    }
+    if let Some(placement) = &wanted.placement {
+        steps.extend(plan_placement(layout, known, placement.parse()?));
+    }
+    Ok(steps)
+}
+
+fn plan_placement(layout: &Layout, hub: &HubView, policy: PlacementPolicy) -> Option<Step> {
+    if policy == hub.placement {
+        return None;
+    }
+    let (detail, danger) = (policy.to_string(), objection(layout, hub, &policy));
+    let set = Command::SetPlacementPolicy(SetPlacementPolicy { name: hub.name.clone(), policy });
+    Some(step(("set-placement", &hub.name), detail, danger, set))
+}
+
+async fn create(
+    app: &App,
+    layout: &mut Layout,
+    (name, wanted): (&String, &WantedHub),
+) -> Result<Step, Problem> {
+    wanted.placement.iter().try_for_each(|placement| placement.validate(layout))?;
+    let new = NewHub {
+        name: name.to_owned(),
+        partitions: wanted.partitions,
+        mode: wanted.mode,
+        survive: wanted.survive,
+        replicas: wanted.replicas,
+        replicas_min: wanted.replicas_min,
+        one_domain_is_fine: wanted.one_domain_is_fine,
+        placement: wanted.placement.clone(),
+    };
+    new.validate_replicas().map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
+    let mut hub = app.backend.new_hub(new, layout.clone()).await?;
+    layout.planned.extend(hub.placements.iter().cloned());
+    let mut detail = format!("{} partitions", hub.partitions);
+    detail.extend(hub.placement.iter().map(|policy| format!(", {policy}")));
+    if let Some(lease) = &wanted.lease {
+        let before = hub.policy.take().unwrap_or_default();
+        hub.policy = Some(policy(layout, before, lease, app.backend.wall())?);
+        detail += &format!(", lease {}", told(lease));
+    }
+    let alone = (hub.replicas_target == 1).then(|| "one replica: it stops with its node".to_owned());
+    let is_opened = hub.policy.as_ref().is_some_and(|policy| policy.ownership() == Ownership::EverySite);
+    let step = step(("create-hub", name), detail, alone, Command::CreateHub(hub));
+    Ok(if is_opened { to_every_site(name, step) } else { step })
+}
+
+/// A step that lets every site work is dangerous, and may need a second person.
+fn to_every_site(hub: &str, (mut change, mut commands): Step) -> Step {
+    let danger = "workers of every site get its work: nothing keeps them apart";
+    change.danger =
+        Some(change.danger.map_or_else(|| danger.to_owned(), |other| format!("{other}; {danger}")));
+    commands.insert(0, Command::NoteDeed(deed("let-every-site-work", hub, "")));
+    (change, commands)
+}
+
+/// A hub keeps for all its life what it was created with.
+fn stays_as_made(known: &HubView, wanted: &WantedHub) -> Result<(), Problem> {
+    let others = [
+        ("partitions", wanted.partitions.is_some_and(|wanted| wanted != known.partitions)),
+        ("replicas", wanted.replicas.is_some_and(|wanted| wanted != known.replicas_target)),
+        ("replicas_min", wanted.replicas_min.is_some_and(|wanted| wanted != known.replicas_min)),
+        ("mode", wanted.mode.is_some_and(|wanted| shapes::mode_of(wanted) != known.mode)),
+        ("survive", wanted.survive.is_some_and(|wanted| shapes::survive_of(wanted) != known.survive)),
+    ];
+    let others: Vec<&str> = others.into_iter().filter(|(_, is)| *is).map(|(what, _)| what).collect();
+    if others.is_empty() {
+        return Ok(());
+    }
+    let detail = format!("task hub {} was created with another value of: {}", known.name, others.join(", "));
+    Err(Problem::new(&codes::SPECIFICATION_CONTRADICTED, detail))
+}
+
+async fn plan_lease(
+    app: &App,
+    layout: &Layout,
+    (hub, wanted): (&str, &WantedLease),
+) -> Result<Option<Step>, Problem> {
+    let lease = app.backend.sight_of_lease(hub.to_owned()).await?.lease;
+    let policy = policy(layout, lease.policy.clone(), wanted, app.backend.wall())?;
+    if policy == lease.policy {
+        return Ok(None);
+    }
+    let is_opened =
+        policy.ownership() == Ownership::EverySite && lease.policy.ownership() != Ownership::EverySite;
+    let set = Command::SetLeasePolicy(SetLeasePolicy { hub: lease.hub, version: lease.version, policy });
+    let step = step(("set-lease-policy", hub), told(wanted), None, set);
+    Ok(Some(if is_opened { to_every_site(hub, step) } else { step }))
+}
+
+/// What is to hold of a lease. A file says lists as a whole and times as such: it is to mean the same tomorrow.
+fn policy(
+    layout: &Layout,
+    before: LeasePolicy,
+    wanted: &WantedLease,
+    now: Timestamp,
+) -> Result<LeasePolicy, Problem> {
+    let WantedLease { preferred, ownership, other_apps, activities, fail_back, silence_max, .. } =
+        wanted.clone();
+    let new = NewLeasePolicy {
+        preferred,
+        ownership,
+        other_apps,
+        activities,
+        fail_back,
+        silence_max,
+        ..NewLeasePolicy::default()
+    };
+    let mut policy = merged(before, new, now)?;
+    if let Some(sites) = &wanted.drained {
+        sites.iter().try_for_each(|site| check_site(layout, site))?;
+        policy.drained = sites.iter().cloned().collect::<BTreeSet<String>>().into_iter().collect();
+    }
+    if let Some(grants) = &wanted.grants {
+        let grants = grants.iter().cloned().map(WorkerGrant::from);
+        policy.grants = grants.collect::<BTreeSet<WorkerGrant>>().into_iter().collect();
+    }
+    if let Some(text) = &wanted.failover_paused_until {
+        let until = if text.is_empty() { None } else { Some(parse_time("failover_paused_until", text)?) };
+        if until.is_some_and(|until| until > now.plus(PAUSE_MAX)) {
+            let detail = format!("failover_paused_until: {text} is more than 30 days ahead");
+            return Err(Problem::new(&codes::BODY_INVALID, detail));
+        }
+        policy.failover_paused_until = until.filter(|until| *until > now).map(Into::into);
+    }
+    Ok(policy)
+}
+
+/// What was written of a lease, in one line.
+fn told(wanted: &WantedLease) -> String {
+    let all = serde_json::json!(wanted);
+    let said =
+        all.as_object().into_iter().flatten().filter(|(_, value)| {
+            !value.is_null() && value.as_object().is_none_or(|object| !object.is_empty())
+        });
+    said.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
+}
+
+fn plan_capacity(node: &NodeView, capacity: Option<u32>) -> Option<Step> {
+    let detail =
+        capacity.map_or_else(|| "any number of replicas".to_owned(), |count| format!("{count} replicas"));
+    let set = Command::SetNodeCapacity(SetNodeCapacity { node: node.id.0, capacity });
+    (node.capacity != capacity).then(|| step(("set-capacity", &node.name), detail, None, set))
+}
+
+/// With the verb that leads to it.
+fn state_of(wanted: WantedNodeState) -> (NodeState, &'static str) {
+    match wanted {
+        WantedNodeState::Active => (NodeState::Active, "resume-node"),
+        WantedNodeState::Draining => (NodeState::Draining, "drain-node"),
+    }
+}
+
+fn plan_state(layout: &Layout, node: &NodeView, wanted: WantedNodeState) -> Option<Step> {
+    let (state, verb) = state_of(wanted);
+    if node.state == state {
+        return None;
+    }
+    let danger = match wanted {
+        WantedNodeState::Active => None,
+        WantedNodeState::Draining => has_room(layout, node).err().map(|problem| problem.detail().to_owned()),
+    };
+    let set = Command::SetNodeState(SetNodeState { node: node.id.0, state: state.into(), version: None });
+    Some(step((verb, &node.name), String::new(), danger, set))
+}
+
+fn plan_charter(charter: &Charter, wanted: &Specification) -> Option<Step> {
+    let was_locked = charter.lock() == Lock::Locked;
+    let is_locked = wanted.locked.unwrap_or(was_locked);
+    let needs_approval = wanted.second_person.unwrap_or(charter.needs_approval);
+    // A broken lock is mended or taken off, whichever is wanted.
+    let is_mended = charter.lock() == Lock::Broken && wanted.locked.is_some();
+    if (is_locked, needs_approval) == (was_locked, charter.needs_approval) && !is_mended {
+        return None;
+    }
+    let dangers = [
+        (was_locked && !is_locked, "whoever may change task hubs and nodes does so without a plan"),
+        (charter.needs_approval && !needs_approval, "one person alone can do what cannot be undone"),
+    ];
+    let dangers: Vec<&str> = dangers.into_iter().filter(|(is, _)| *is).map(|(_, danger)| danger).collect();
+    let danger = (!dangers.is_empty()).then(|| dangers.join("; "));
+    let lock = if is_locked { Lock::Locked } else { Lock::Open };
+    let detail = format!("locked={is_locked} second_person={needs_approval}");
+    let set = Command::SetCharter(SetCharter { lock: lock.into(), needs_approval });
+    Some(step(("set-charter", "cluster"), detail, danger, set))
+}

@@ -1,0 +1,133 @@
+//! What a node says of itself and of what it hears: within two seconds, whoever is down.
+//!
+//! Not here: the words of single warnings (`warnings`).
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::catalog::Lock;
+use server::observe::{codes, health, rfc3339};
+use server::partition::messages::Unavailable;
+
+use super::backend::Backend as _;
+use super::model::{self, NodeStatus, SCHEMA, Warning};
+use super::node::NodeApi;
+use super::queued::of_queue;
+use super::shapes;
+use super::warnings::{
+    catalog_silent, clock_wrong, degraded, ending, not_serving, of_work, one_domain, owner_missed, removed,
+    silent, stuck, warning,
+};
+
+/// How long one part of the status may take; there are two, one after the other.
+pub(super) const SOON: Duration = Duration::from_millis(800);
+
+impl NodeApi {
+    /// All hubs, soon, whoever is down: what does not answer in time is shown as it was heard last or left
+    /// out, and warnings say so.
+    async fn hubs_soon(&self) -> (Vec<model::Hub>, Vec<Warning>) {
+        let Ok(node) = self.node() else { return Default::default() };
+        let mut warnings = Vec::new();
+        // All at once: each may take its time.
+        let (views, leases, charter, credentials) = tokio::join!(
+            soon(node.hubs()),
+            soon(node.leases()),
+            soon(node.charter()),
+            soon(node.credentials())
+        );
+        let views = match views {
+            Some(views) => views,
+            None => {
+                let known = Arc::clone(&node.known().borrow());
+                warnings.push(catalog_silent(known.heard_at));
+                known.hubs.clone()
+            }
+        };
+        warnings.extend(removed(node));
+        warnings.extend(not_serving(node));
+        warnings.extend(clock_wrong(node));
+        warnings.extend(of_queue(node.queued()));
+        let nodes = Arc::clone(&node.known().borrow());
+        let absent = node.absent(&nodes.nodes);
+        warnings.extend(nodes.nodes.iter().filter_map(|node| silent(node, &absent)));
+        warnings.extend(views.iter().filter_map(|hub| one_domain(hub, &nodes.nodes)));
+        for (hub, partitions) in node.leaderless() {
+            let list = partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            let detail = format!("hub {hub}: nobody leads partitions {list}");
+            warnings.push(warning(&codes::PARTITION_LEADERLESS, detail));
+        }
+        let charter = charter.unwrap_or_else(|| node.known().borrow().charter);
+        if charter.lock() == Lock::Broken {
+            warnings.push(warning(&codes::LOCK_BROKEN, "the audit log says who and why".to_owned()));
+        }
+        let now = self.wall();
+        warnings.extend(credentials.iter().flatten().filter_map(|credential| ending(credential, now)));
+        let leases = leases.unwrap_or_default();
+        warnings.extend(leases.iter().flat_map(|lease| {
+            let view = views.iter().find(|view| view.id.0 == lease.hub && view.deleted.is_none());
+            view.map(|view| owner_missed(&view.name, lease)).unwrap_or_default()
+        }));
+        let counted = views.iter().map(async |view| {
+            let counted = tokio::time::timeout(SOON, self.with_counts(view, &leases)).await;
+            counted.unwrap_or_else(|_| shapes::hub(view, None))
+        });
+        (futures_util::future::join_all(counted).await, warnings)
+    }
+
+    /// What the node says of itself.
+    pub(super) async fn now(&self) -> NodeStatus {
+        self.set_gauges();
+        let (hubs, silent) = self.hubs_soon().await;
+        let texts = |addresses: &[SocketAddr]| addresses.iter().map(ToString::to_string).collect();
+        let ending = health::ending(&self.metrics, self.platform.clock.wall());
+        let standing = health::standing(&self.config, &self.metrics);
+        let standing =
+            standing.into_iter().chain(ending).map(|standing| warning(standing.code, standing.detail));
+        let stuck = hubs.iter().filter_map(stuck);
+        let warnings = standing.chain(self.work_that_waits()).chain(stuck).chain(silent);
+        let warnings: Vec<Warning> = warnings.collect();
+        NodeStatus {
+            schema: SCHEMA,
+            node: self.name(),
+            version: outlast_proto::VERSION.to_owned(),
+            started_at: rfc3339::since_1970(self.started),
+            as_of: rfc3339::since_1970(self.platform.clock.wall()),
+            ready: self.is_ready() && self.serves(),
+            data_dir: self.config.node.data_dir.display().to_string(),
+            grpc: texts(&self.addresses.grpc),
+            http: texts(&self.addresses.http),
+            degraded: degraded(&warnings),
+            warnings,
+            hubs,
+        }
+    }
+
+    fn name(&self) -> String {
+        let Some(node) = self.node.get() else { return String::new() };
+        let (me, known) = (node.gateway().me(), node.known());
+        let name = known.borrow().node(me).map(|node| node.name.clone());
+        name.unwrap_or_else(|| me.to_string())
+    }
+
+    /// Gauges that are read where they are kept, before each scrape.
+    fn set_gauges(&self) {
+        let open = self.node.get().map(|node| node.open_hub_list()).unwrap_or_default();
+        let partitions: i64 = open.iter().map(|hub| i64::from(hub.partitions())).sum();
+        self.metrics.partitions.open.set(partitions);
+        open.iter().for_each(|hub| hub.measure());
+        self.node.get().inspect(|node| node.measure());
+    }
+
+    /// Work that no connected worker takes, or that workers keep giving back, by hub and name.
+    fn work_that_waits(&self) -> Vec<Warning> {
+        let open = self.node.get().map(|node| node.open_hub_list()).unwrap_or_default();
+        let now = self.platform.clock.monotonic();
+        open.iter().flat_map(|hub| of_work(hub, now)).collect()
+    }
+}
+
+/// What comes in time.
+pub(super) async fn soon<T>(answer: impl Future<Output = Result<T, Unavailable>>) -> Option<T> {
+    tokio::time::timeout(SOON, answer).await.ok()?.ok()
+}

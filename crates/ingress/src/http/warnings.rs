@@ -1,0 +1,246 @@
+//! Warnings of a node's status, each a code with the values of this case.
+//!
+//! Not here: finding out what is wrong (`node`).
+
+use std::time::Duration;
+
+use engine::catalog::placement::{Absence, Absent, all_in_one};
+use engine::catalog::{CredentialView, HubView, Lease, NodeView, Ownership, Party};
+use engine::time::Timestamp;
+use server::dispatch::{GivenBack, Kind, Queue};
+use server::node::{Hub, Node};
+use server::observe::{codes, rfc3339};
+
+use super::model::{self, Degraded, Warning};
+
+/// So long before its end a credential is worth a warning.
+const ENDS_SOON: Duration = Duration::from_secs(14 * 24 * 3_600);
+/// So often given back, work is worth a warning: once or twice is a worker that stops.
+const GIVEN_BACK_OFTEN: u32 = 3;
+
+pub(super) fn warning(code: &codes::Code, detail: String) -> Warning {
+    Warning { code: code.id.to_owned(), detail, next: code.next.to_owned() }
+}
+
+/// What each trouble of a cluster stops, and what it does not.
+const DEGRADED: [(&codes::Code, &str, &str); 3] = [
+    (
+        &codes::NOT_SERVING,
+        "orchestrations that this node leads, and all calls to it",
+        "nodes that hear most of the seeds",
+    ),
+    (
+        &codes::CATALOG_SILENT,
+        "changes of task hubs, nodes, leases and credentials; replacing lost replicas; failover to another site",
+        "orchestrations, while most of the seeds run",
+    ),
+    (
+        &codes::PARTITION_LEADERLESS,
+        "instances of the partitions that the warning names",
+        "all other instances",
+    ),
+];
+
+/// What does not work because of what is warned of.
+pub(super) fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
+    let is_told = |code: &codes::Code| warnings.iter().any(|warning| warning.code == code.id);
+    let now = DEGRADED.into_iter().filter(|(code, ..)| is_told(code));
+    now.map(|(code, stops, goes_on)| Degraded { because: code.id, stops, goes_on }).collect()
+}
+
+/// What waits although it could be done: nobody takes it, or workers keep giving it back; and who came in vain.
+pub(super) fn of_work(hub: &Hub, now: Duration) -> Vec<Warning> {
+    let queues = hub.dispatch().queues().into_iter().filter(|queue| !queue.taken);
+    let returned = hub.dispatch().given_back(GIVEN_BACK_OFTEN);
+    let returned = returned.iter().map(|returned| given_back(hub.name(), returned));
+    let owner = hub.lease().borrow().as_ref().map_or_else(String::new, |lease| lease.party().to_string());
+    let refused = hub.strangers().lately(now).into_iter().map(|((site, app), ago)| {
+        let who =
+            if app.is_empty() { "no app".to_owned() } else { Party { site: &site, app: &app }.to_string() };
+        let detail = format!(
+            "hub {} is owned by {owner}; a worker of {who} was refused {} ago",
+            hub.name(),
+            span(ago)
+        );
+        warning(&codes::WORKER_OF_ANOTHER_APP, detail)
+    });
+    queues.map(|queue| no_worker(hub.name(), &queue)).chain(returned).chain(refused).collect()
+}
+
+fn no_worker(hub: &str, queue: &Queue) -> Warning {
+    let what = work_of(queue.waiting, queue.kind, &queue.name, &queue.version);
+    warning(&codes::NO_WORKER, format!("hub {hub}: no worker takes {what}"))
+}
+
+fn given_back(hub: &str, returned: &GivenBack) -> Warning {
+    let GivenBack { kind, name, version, items, most } = returned;
+    let what = work_of(*items, *kind, name, version);
+    let detail = format!("hub {hub}: workers gave back {what}, up to {most} times");
+    warning(&codes::GIVEN_BACK, detail)
+}
+
+/// That instances of a hub are stuck, if any are.
+pub(super) fn stuck(hub: &model::Hub) -> Option<Warning> {
+    let count = hub.stuck.filter(|count| *count > 0)?;
+    let (name, are) = (&hub.name, if count == 1 { "instance is" } else { "instances are" });
+    let listed = format!("`outlast instance list --status stuck --hub {name}`");
+    Some(warning(&codes::INSTANCE_STUCK, format!("hub {name}: {count} {are} stuck; {listed} says why")))
+}
+
+/// What is wrong with who owns a hub.
+pub(super) fn owner_missed(hub: &str, lease: &Lease) -> Vec<Warning> {
+    let is_gone = lease.unowned_since.is_some().then(|| {
+        warning(&codes::LEASE_UNOWNED, format!("hub {hub}: site {:?} owns it and is gone", lease.owner))
+    });
+    let is_everybodys = (lease.policy.ownership() == Ownership::EverySite)
+        .then(|| warning(&codes::OWNED_BY_EVERY_SITE, format!("hub {hub}")));
+    let drained = &lease.policy.drained;
+    let is_drained = (!drained.is_empty())
+        .then(|| warning(&codes::SITE_DRAINED, format!("hub {hub}: not to {}", drained.join(", "))));
+    is_gone.into_iter().chain(is_everybodys).chain(is_drained).collect()
+}
+
+/// That the catalog does not answer; what is shown was heard then, or never since the node began.
+pub(super) fn catalog_silent(heard_at: Duration) -> Warning {
+    let detail = match heard_at {
+        Duration::ZERO => "no hub is known yet".to_owned(),
+        heard_at => format!("hubs are shown as of {}", rfc3339::since_1970(heard_at)),
+    };
+    warning(&codes::CATALOG_SILENT, detail)
+}
+
+/// That the others have taken a node out of the cluster, if they say so.
+pub(super) fn removed(node: &Node) -> Option<Warning> {
+    let detail = || "the other nodes say that it is this one, and do not speak with it".to_owned();
+    node.gateway().is_removed().then(|| warning(&codes::PEER_REMOVED, detail()))
+}
+
+/// That a credential ends soon. One that was made for a short time is meant to.
+pub(super) fn ending(credential: &CredentialView, now: Timestamp) -> Option<Warning> {
+    let expires = credential.expires.filter(|expires| *expires > now)?;
+    let left = expires.since(now);
+    let is_short = expires < credential.created.plus(2 * ENDS_SOON);
+    let detail = format!("{} ends in {}", credential.name, span(left));
+    (left < ENDS_SOON && !is_short).then(|| warning(&codes::CREDENTIAL_ENDS, detail))
+}
+
+/// That one fault domain has all of a hub, if that is known to be so.
+pub(super) fn one_domain(hub: &HubView, nodes: &[NodeView]) -> Option<Warning> {
+    let level = all_in_one(nodes, hub.survive).filter(|_| hub.deleted.is_none())?;
+    Some(warning(&codes::ONE_DOMAIN, format!("hub {}: all nodes are in one {level}", hub.name)))
+}
+
+/// That a node serves nobody, if that is so.
+pub(super) fn not_serving(node: &Node) -> Option<Warning> {
+    (!node.serves()).then(|| without_seeds(&node.seeds_missing()))
+}
+
+fn without_seeds((missing, seeds): &(Vec<String>, usize)) -> Warning {
+    let detail = match seeds {
+        0 => "it does not know its seeds yet".to_owned(),
+        seeds => format!("of {seeds} seeds these are missing: {}", missing.join(", ")),
+    };
+    warning(&codes::NOT_SERVING, detail)
+}
+
+/// That a node's clock is wrong, if it is.
+pub(super) fn clock_wrong(node: &Node) -> Option<Warning> {
+    let (by, ahead) = node.clock_error()?;
+    let way = if ahead { "ahead of" } else { "behind" };
+    Some(warning(&codes::CLOCK_WRONG, format!("it is {} {way} that of most seeds", span(by))))
+}
+
+/// A node that nobody hears, if it is one.
+pub(super) fn silent(node: &NodeView, absent: &Absent) -> Option<Warning> {
+    let Absence { since, replaced_at } = absent.nodes.get(&node.id)?;
+    let then = match replaced_at {
+        None => "its replicas stay, because half of all nodes or more are silent".to_owned(),
+        Some(at) if *at <= absent.at => "others take the place of its replicas".to_owned(),
+        Some(at) => format!("its replicas are replaced in {}", span(*at - absent.at)),
+    };
+    let detail = format!("{} silent for {}, {then}", node.name, span(absent.at - *since));
+    Some(warning(&codes::NODE_SILENT, detail))
+}
+
+fn span(span: Duration) -> String {
+    match span.as_secs() {
+        seconds @ 0..120 => format!("{seconds} s"),
+        seconds @ 120..7_200 => format!("{} min", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+fn work_of(count: usize, kind: Kind, name: &str, version: &str) -> String {
+    let what = match (kind, count) {
+        (Kind::Turn, 1) => "turn of orchestration",
+        (Kind::Turn, _) => "turns of orchestration",
+        (Kind::Activity, 1) => "activity",
+        (Kind::Activity, _) => "activities",
+        (Kind::Batch, 1) => "batch of entity",
+        (Kind::Batch, _) => "batches of entity",
+    };
+    let version = if version.is_empty() { String::new() } else { format!(" {version:?}") };
+    format!("{count} {what} {name:?}{version}")
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::id::NodeId;
+
+    use super::super::cluster::tests::layout;
+    use super::*;
+
+    #[test]
+    fn what_stops_is_told_with_what_goes_on() {
+        assert_eq!(degraded(&[]), []);
+        let warnings = [&codes::NODE_SILENT, &codes::CATALOG_SILENT].map(|code| warning(code, String::new()));
+        let found = degraded(&warnings);
+        assert_eq!(found.iter().map(|it| it.because).collect::<Vec<_>>(), [codes::CATALOG_SILENT.id]);
+        assert!(found[0].goes_on.contains("orchestrations"));
+    }
+
+    #[test]
+    fn a_node_that_has_just_begun_says_what_it_does_not_know_yet() {
+        assert_eq!(catalog_silent(Duration::ZERO).detail, "no hub is known yet");
+        let heard = catalog_silent(Duration::from_secs(1_700_000_000)).detail;
+        assert_eq!(heard, "hubs are shown as of 2023-11-14T22:13:20.000Z");
+        assert_eq!(without_seeds(&(vec![], 0)).detail, "it does not know its seeds yet");
+        let missing = vec!["n2".to_owned(), "n3".to_owned()];
+        assert_eq!(without_seeds(&(missing, 3)).detail, "of 3 seeds these are missing: n2, n3");
+    }
+
+    #[test]
+    fn a_credential_is_warned_of_two_weeks_before_its_end_unless_it_was_made_for_a_short_time() {
+        let day = |day: i64| Timestamp::new(day * 86_400, 0);
+        let made_for = |days: i64| CredentialView {
+            name: "shop".to_owned(),
+            secret_hash: Vec::new().into(),
+            roles: Vec::new(),
+            hubs: Vec::new(),
+            created: day(0),
+            expires: Some(day(days)),
+            app: "shop".to_owned(),
+        };
+        assert_eq!(ending(&made_for(90), day(75)), None);
+        let told = ending(&made_for(90), day(80)).expect("it is soon");
+        assert_eq!((told.code.as_str(), told.detail.as_str()), ("OL-4023", "shop ends in 10 days"));
+        assert_eq!((ending(&made_for(90), day(91)), ending(&made_for(1), day(0))), (None, None));
+    }
+
+    #[test]
+    fn a_silent_node_is_named_with_what_becomes_of_its_replicas() {
+        let minutes = |count: u64| Duration::from_secs(60 * count);
+        let told = |replaced_at: Option<Duration>| {
+            let absence = Absence { since: minutes(7), replaced_at };
+            let absent = Absent { at: minutes(10), nodes: [(NodeId(2), absence)].into() };
+            let warnings: Vec<Warning> =
+                layout().nodes.iter().filter_map(|node| silent(node, &absent)).collect();
+            assert_eq!(warnings.len(), 1);
+            warnings[0].detail.clone()
+        };
+        assert_eq!(told(Some(minutes(17))), "n2 silent for 3 min, its replicas are replaced in 7 min");
+        assert_eq!(told(Some(minutes(9))), "n2 silent for 3 min, others take the place of its replicas");
+        assert!(told(None).ends_with("its replicas stay, because half of all nodes or more are silent"));
+    }
+}

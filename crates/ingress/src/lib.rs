@@ -1,0 +1,23 @@
+//! Ways in: each turns requests into commands and queries, and answers into its own format.
+//!
+//! [`serve`] starts a node with its listeners, [`door`] looks at who comes, [`grpc`] and [`http`] speak with them.
+//! Not here: deciding; and the node that carries commands out (`server`), which knows nothing of this crate.
+
+use engine::partition::command::RequestId;
+
+pub mod bind;
+pub mod door;
+pub mod grpc;
+pub mod http;
+mod membership;
+pub mod serve;
+#[cfg(test)]
+mod suites;
+
+/// By what a repeat of a request is known: the caller's key, for this call and what it is about. The same key with
+/// anything else is another request.
+fn request_id(about: &str, key: &str) -> RequestId {
+    let whole = format!("{about}\n{key}");
+    // The prefix keeps callers' keys apart from the ids that gateways give to calls.
+    RequestId { source: format!("key:{}", blake3::hash(whole.as_bytes()).to_hex()), counter: 0 }
+}

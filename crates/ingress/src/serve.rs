@@ -1,0 +1,353 @@
+//! A whole server: a node and its listeners, started in the order in which they need each other and
+//! stopped in the reverse.
+//!
+//! Not here: signals, arguments, and where the chosen addresses are written down (the binary's).
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use server::auth::access::Access;
+use server::config::Config;
+use server::node::cluster::{Place, leases};
+use server::node::{Node, Platform, StartError};
+use server::observe::metrics::{Certificate, Metrics};
+use server::observe::{codes, health};
+use server::peers::Refusal;
+use server::{events, queued, schedules};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::bind::{BindError, bind, bind_if_free};
+use crate::door::tls::{Certificates, Protocol};
+use crate::door::{Door, HANDSHAKE_MAX, Porter};
+use crate::grpc::{self, Phase};
+use crate::http::{self, Addresses, NodeApi};
+use crate::membership::Membership;
+
+/// Why a server did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// An address cannot be listened on.
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    /// The node did not come up.
+    #[error(transparent)]
+    Node(#[from] StartError),
+    /// It is part of a cluster, and cannot be.
+    #[error(transparent)]
+    Cluster(#[from] Refusal),
+    /// It cannot show a certificate.
+    #[error(transparent)]
+    Tls(Refusal),
+}
+
+/// A server that takes calls.
+#[derive(Debug)]
+pub struct Server {
+    node: Arc<Node>,
+    api: Arc<NodeApi>,
+    addresses: Addresses,
+    phase: watch::Sender<Phase>,
+    listeners: JoinSet<()>,
+    /// Where the node is one of a cluster.
+    membership: Option<Membership>,
+}
+
+/// How often it is said that the node is open to others.
+const WARN_EVERY: Duration = Duration::from_secs(60);
+
+/// How often it is said that a certificate ends soon.
+const ENDS_EVERY: Duration = Duration::from_secs(3_600);
+
+/// How often dispatch is told the time while something of it waits for a time.
+const DISPATCH_TICK: Duration = Duration::from_millis(100);
+
+impl Server {
+    /// Takes the addresses, brings up the node, then takes calls. Addresses come first, because a
+    /// server that nobody can reach should not touch data; HTTP answers from then on, so that
+    /// `/readyz` says "not yet" while the node replays.
+    pub async fn start(config: Config, platform: Platform) -> Result<Self, Error> {
+        let listening = Listening::open(&config).await?;
+        let addresses = listening.addresses();
+        let mut membership = Membership::open(&config, &platform).await?;
+        let place =
+            membership.as_ref().map_or_else(|| Place::alone(&config.location.site), Membership::place);
+        let metrics = Arc::new(Metrics::new(outlast_proto::VERSION, platform.clock.wall()));
+        let (phase, _) = watch::channel(Phase::Serving);
+        let mut listeners = JoinSet::new();
+        let api = NodeApi::new(config.clone(), platform.clone(), Arc::clone(&metrics), addresses.clone());
+        let api = Arc::new(api);
+        let doors = Doors::new(&config, &platform, api.access())?;
+        for listener in listening.http {
+            let stopped = reached(phase.subscribe(), Phase::Stopped);
+            let door = doors.of(&listener, Protocol::Http);
+            let router = http::router(api.clone(), Arc::clone(&metrics), &config.http, &door);
+            listeners.spawn(http::serve(listener, router, door, stopped));
+        }
+        let node = Node::start(config, platform, metrics, place).await?;
+        if let Some(membership) = &mut membership {
+            let stopped = reached(phase.subscribe(), Phase::Stopped);
+            membership.begin(&node, &mut listeners, stopped).await?;
+        } else {
+            let stopped = reached(phase.subscribe(), Phase::Stopped);
+            listeners.spawn(leases::run_alone(Arc::clone(&node), stopped));
+            let stopped = reached(phase.subscribe(), Phase::Stopped);
+            listeners.spawn(server::node::follow_late_changes(Arc::clone(&node), stopped));
+        }
+        api.serve_node(Arc::clone(&node));
+        for listener in listening.grpc {
+            let door = doors.of(&listener, Protocol::Grpc);
+            listeners.spawn(serve_grpc(Arc::clone(&node), listener, phase.subscribe(), door));
+        }
+        doors.watch(&node, &mut listeners, &phase);
+        listeners.spawn(tick_dispatch(Arc::clone(&node), phase.subscribe()));
+        let stopped = reached(phase.subscribe(), Phase::Stopped);
+        listeners.spawn(events::run(Arc::clone(&node), stopped));
+        let stopped = reached(phase.subscribe(), Phase::Draining);
+        listeners.spawn(schedules::run(Arc::clone(&node), stopped));
+        let stopped = reached(phase.subscribe(), Phase::Draining);
+        listeners.spawn(queued::run(Arc::clone(&node), stopped));
+        let (told, stopped) = (Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped));
+        listeners.spawn(repeat(ENDS_EVERY, stopped, move || warn_ends(&told)));
+        if let Some(open) = health::open_to_others(node.config()) {
+            let stopped = reached(phase.subscribe(), Phase::Stopped);
+            listeners.spawn(repeat(WARN_EVERY, stopped, move || warn_open(&open)));
+        }
+        Ok(Self { node, api, addresses, phase, listeners, membership })
+    }
+
+    /// The node behind the listeners.
+    pub fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    /// Whether nobody can come in: whoever calls has to prove who he is, and there is no credential, nor anybody who
+    /// could make one. Other nodes of a cluster may let somebody make one later.
+    pub async fn locks_everybody_out(&self) -> bool {
+        let config = self.node.config();
+        let is_closed = self.grpc().iter().chain(self.http()).all(|address| config.asks_for_proof(address));
+        let is_only_one = self.membership.as_ref().is_none_or(Membership::is_only_one);
+        is_closed && is_only_one && self.node.credentials().await.is_ok_and(|known| known.is_empty())
+    }
+
+    /// Where gRPC is served.
+    pub fn grpc(&self) -> &[SocketAddr] {
+        &self.addresses.grpc
+    }
+
+    /// Where HTTP is served.
+    pub fn http(&self) -> &[SocketAddr] {
+        &self.addresses.http
+    }
+
+    /// Where other nodes of its cluster come in, if it has one.
+    pub fn peers(&self) -> Option<SocketAddr> {
+        self.membership.as_ref().and_then(Membership::listens)
+    }
+
+    /// Returns when a bug has ended one of its tasks, with what that said. The node would still say that it is ready,
+    /// but no longer follow the catalog, say, or take connections: whoever runs it is to stop it.
+    pub async fn broken(&mut self) -> String {
+        while let Some(ended) = self.listeners.join_next().await {
+            if let Err(why) = ended {
+                return why.to_string();
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Drains and stops: workers are sent away, what is in flight is answered, everything
+    /// acknowledged is on disk.
+    pub async fn stop(mut self) -> Result<(), storage::Error> {
+        self.api.drain();
+        self.phase.send_replace(Phase::Draining);
+        let patience = self.node.config().node.drain_timeout;
+        let drained = async {
+            while self.node.busy() {
+                tokio::time::sleep(DISPATCH_TICK).await;
+            }
+        };
+        if tokio::time::timeout(patience, drained).await.is_err() {
+            tracing::warn!(
+                code = codes::DRAIN_TIMED_OUT.id,
+                "some calls were still open when the time to drain was over"
+            );
+        }
+        self.node.hand_over().await;
+        self.phase.send_replace(Phase::Stopped);
+        let ended = async { while self.listeners.join_next().await.is_some() {} };
+        if tokio::time::timeout(patience, ended).await.is_err() {
+            self.listeners.shutdown().await;
+        }
+        if let Some(membership) = &self.membership {
+            membership.stop().await;
+        }
+        self.node.stop().await
+    }
+}
+
+/// How often the files of the certificate are looked at.
+const RELOAD_EVERY: Duration = Duration::from_secs(5);
+
+/// The doors of all listeners; `None`: nobody has to prove anything.
+struct Doors {
+    config: Config,
+    guarded: Option<[Arc<Porter>; 2]>,
+}
+
+impl Doors {
+    fn new(config: &Config, platform: &Platform, access: &Arc<Access>) -> Result<Self, Error> {
+        let (disk, clock) = (Arc::clone(&platform.disk), Arc::clone(&platform.clock));
+        let certificates = config.tls.as_ref().map(|tls| Certificates::open(tls, disk, clock));
+        let certificates = certificates.transpose().map_err(Error::Tls)?.map(Arc::new);
+        let failures = Arc::default();
+        let guarded = certificates.map(|certificates| {
+            [Protocol::Grpc, Protocol::Http].map(|protocol| {
+                Arc::new(Porter {
+                    protocol,
+                    access: Arc::clone(access),
+                    certificates: Arc::clone(&certificates),
+                    failures: Arc::clone(&failures),
+                    newcomers: Arc::default(),
+                    clock: Arc::clone(&platform.clock),
+                    patience: HANDSHAKE_MAX,
+                })
+            })
+        });
+        Ok(Self { config: config.clone(), guarded })
+    }
+
+    fn of(&self, listener: &TcpListener, protocol: Protocol) -> Door {
+        let asks = listener.local_addr().is_ok_and(|address| self.config.asks_for_proof(&address));
+        let porters = self.guarded.iter().flatten();
+        let porter = porters.filter(|_| asks).find(|porter| porter.protocol == protocol);
+        porter.map_or(Door::Open, |porter| Door::Proof(Arc::clone(porter)))
+    }
+
+    /// Keeps certificates and credentials as they are elsewhere, where anybody asks for them.
+    fn watch(self, node: &Arc<Node>, tasks: &mut JoinSet<()>, phase: &watch::Sender<Phase>) {
+        let Some([porter, _]) = self.guarded else { return };
+        let certificates = Arc::clone(&porter.certificates);
+        let stopped = reached(phase.subscribe(), Phase::Stopped);
+        let metrics = Arc::clone(node.metrics());
+        tasks.spawn(repeat(RELOAD_EVERY, stopped, move || {
+            certificates.reload();
+            metrics.certificates.ends(Certificate::Clients, certificates.ends());
+        }));
+        let (node, stopped) = (Arc::clone(node), reached(phase.subscribe(), Phase::Stopped));
+        tasks.spawn(async move { porter.access.follow(&node, stopped).await });
+    }
+}
+
+#[derive(Debug, Default)]
+struct Listening {
+    grpc: Vec<TcpListener>,
+    http: Vec<TcpListener>,
+}
+
+impl Listening {
+    async fn open(config: &Config) -> Result<Self, BindError> {
+        let mut listening = Self::default();
+        for address in &config.grpc.listen {
+            listening.grpc.push(bind(*address, "grpc.listen").await?);
+        }
+        for address in &config.grpc.listen_if_free {
+            listening.grpc.extend(bind_if_free(*address, "grpc.listen_if_free").await);
+        }
+        for address in &config.http.listen {
+            listening.http.push(bind(*address, "http.listen").await?);
+        }
+        Ok(listening)
+    }
+
+    /// The addresses as they are, where the settings asked for any free port.
+    fn addresses(&self) -> Addresses {
+        let of = |listeners: &[TcpListener]| {
+            listeners.iter().filter_map(|listener| listener.local_addr().ok()).collect()
+        };
+        Addresses { grpc: of(&self.grpc), http: of(&self.http) }
+    }
+}
+
+/// A caller that has begun a call sends its message at once; one whose line is slow sends some of it.
+const MESSAGE_WAIT: Duration = Duration::from_secs(30);
+
+async fn serve_grpc(node: Arc<Node>, listener: TcpListener, phase: watch::Receiver<Phase>, door: Door) {
+    let settings = &node.config().grpc;
+    let options = grpc::Options {
+        message_bytes_max: settings.message_bytes_max,
+        keepalive: settings.keepalive,
+        message_wait: MESSAGE_WAIT,
+        reflection: settings.reflection,
+    };
+    if let Err(error) = grpc::serve(node, listener, options, phase, door).await {
+        tracing::error!(code = codes::LISTENER_ENDED.id, %error, "a gRPC listener has ended");
+    }
+}
+
+fn warn_open(addresses: &str) {
+    tracing::warn!(
+        code = codes::INSECURE.id,
+        addresses,
+        "others can reach this node without encryption or proof"
+    );
+}
+
+fn warn_ends(node: &Node) {
+    for soon in health::ending(node.metrics(), node.platform().clock.wall()) {
+        tracing::warn!(code = soon.code.id, "{}", soon.detail);
+    }
+}
+
+/// Says something now and then until `stop`.
+async fn repeat(every: Duration, stop: impl Future<Output = ()>, mut say: impl FnMut()) {
+    let mut interval = tokio::time::interval(every);
+    let mut stop = std::pin::pin!(stop);
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut stop => return,
+            _ = interval.tick() => say(),
+        }
+    }
+}
+
+/// Returns once the server is at `phase` or beyond.
+async fn reached(mut phases: watch::Receiver<Phase>, phase: Phase) {
+    // A sender that is gone means that the server is.
+    drop(phases.wait_for(|now| *now >= phase).await.map(drop));
+}
+
+/// Tells dispatch the time where an item waits for one: a redelivery after a pause, a slow turn.
+async fn tick_dispatch(node: Arc<Node>, phases: watch::Receiver<Phase>) {
+    let ticking = async {
+        let alarm = node.gateway().alarm();
+        loop {
+            alarm.notified().await;
+            tokio::time::sleep(DISPATCH_TICK).await;
+            node.gateway().catch_up();
+            let now = node.platform().clock.monotonic();
+            for hub in node.open_hub_list() {
+                match hub.dispatch().due() {
+                    Some(due) if due <= now => hub.dispatch().tick(now),
+                    Some(_) => alarm.notify_one(),
+                    None => {}
+                }
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = reached(phases, Phase::Stopped) => {}
+        () = ticking => {}
+    }
+}
+
+#[cfg(test)]
+#[path = "serve_access_tests.rs"]
+mod access_tests;
+#[cfg(test)]
+#[path = "serve_tests.rs"]
+mod tests;

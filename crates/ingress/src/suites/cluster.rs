@@ -1,0 +1,99 @@
+//! What a node tells of itself and of its hubs where it lacks the seeds, or some partitions.
+//!
+//! Not here: how it comes to that (`server::node::cluster`).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::catalog::Mode;
+use engine::id::PartitionId;
+use engine::partition::effect::Reply;
+use server::node::layout::ReplicasWanted;
+use server::observe::metrics::Metrics;
+use server::partition::replica::looking::Looking;
+use server::testing::cluster::{Member, Net, begin, instance, start, three};
+
+use crate::http::{Addresses, Backend as _, Filter, NodeApi};
+
+/// What is told of it.
+fn api(member: &Member) -> NodeApi {
+    let (config, platform) = (member.node.config().clone(), member.node.platform().clone());
+    let metrics = Arc::new(Metrics::new("test", Duration::ZERO));
+    let api = NodeApi::new(config, platform, metrics, Addresses::default());
+    api.serve_node(Arc::clone(&member.node));
+    api
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_hears_too_few_seeds_serves_nobody_until_it_hears_them_again() {
+    let net = Net::with_leases(Duration::from_secs(1));
+    let mut members = three(&net).await;
+    // Its partition is on one node, whose group needs nobody else.
+    let wanted = ReplicasWanted { target: Some(1), ..ReplicasWanted::default() };
+    let hub = members[0].node.create_hub_with("lonely", (1, Mode::Conservative), wanted, "ann").await;
+    let id = hub.expect("it is created").id();
+    let layout = members[0].node.layout().await.expect("the catalog answers");
+    let at = layout.placement(id, PartitionId(0)).expect("it is placed").replicas[0].node;
+    let alone = members.remove(members.iter().position(|member| member.id == at).expect("one of them"));
+    let hub = alone.node.hub("lonely").await.expect("the hub opens");
+    assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
+    assert!(api(&alone).status().await.expect("it says how it is").ready);
+    let mut disks = Vec::new();
+    for member in members {
+        disks.push((member.id.0, member.end(&net).await));
+    }
+    alone.serves(false).await;
+    assert!(!api(&alone).status().await.expect("it says how it is").ready);
+    // Whoever asks now is held until somebody leads again.
+    let waiting = Arc::clone(&hub);
+    let asked = tokio::spawn(async move { begin(&waiting, "order-2").await });
+    let (other, disk) = disks.remove(0);
+    let back = start(&net, other, disk).await;
+    assert!(matches!(asked.await.expect("no panic"), Reply::Started { .. }));
+    assert!(alone.node.serves());
+    assert!(hub.instance(&instance("order-1"), false).await.expect("an answer").is_some());
+    drop(hub);
+    for member in [alone, back] {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_node_has_is_listed_and_what_it_lacks_is_named() {
+    let net = Net::new();
+    let members = three(&net).await;
+    let node = &members[0].node;
+    let wanted = ReplicasWanted { target: Some(1), ..ReplicasWanted::default() };
+    let hub = node.create_hub_with("spread", (6, Mode::Conservative), wanted, "ann").await;
+    let hub = hub.expect("it is created");
+    for number in 0..12 {
+        assert!(matches!(begin(&hub, &format!("order-{number}")).await, Reply::Started { .. }));
+    }
+    let placements = node.placements(hub.id()).await.expect("the catalog answers");
+    let away = placements.iter().filter(|placement| placement.replicas[0].node != members[0].id);
+    let away: Vec<PartitionId> = away.map(|placement| placement.partition).collect();
+    assert!((1..6).contains(&away.len()), "they are spread: {away:?}");
+
+    let api = api(&members[0]);
+    let looking = || Looking::new(Arc::clone(&node.platform().clock), None);
+    let listed = api.instances("spread".to_owned(), Filter::default(), None, 100);
+    let (page, seen) = looking().around(listed).await.expect("some are here");
+    let page = page.expect("a page");
+    assert_eq!((seen.expect("it was seen").missing, page.next), (away.clone(), None));
+    let is_here = |id: &String| !away.contains(&instance(id).partition(6));
+    let here: BTreeSet<String> = (0..12).map(|number| format!("order-{number}")).filter(is_here).collect();
+    assert_eq!(page.instances.into_iter().map(|it| it.id).collect::<BTreeSet<_>>(), here);
+
+    let shown = looking().around(api.hub_as_heard("spread".to_owned())).await;
+    let (shown, seen) = shown.expect("some partitions are here");
+    let counts = shown.expect("an answer").expect("it is known").instances.expect("they are counted");
+    assert_eq!(counts.values().sum::<u64>(), here.len() as u64);
+    assert_eq!(seen.expect("it was seen").missing, away);
+    drop((hub, api));
+    for member in members {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}

@@ -1,0 +1,230 @@
+//! The credentials of the cluster, as this node heard them last.
+//!
+//! A node that cannot ask the catalog goes on with what it knows, also after a restart: a lost control plane stops no work. Each
+//! node asks every two seconds and whenever somebody says that the catalog has changed, so a credential
+//! that is revoked is worth nothing a moment later. Not here: connections (`door`).
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use engine::catalog::{self, CredentialView};
+use engine::time::Timestamp;
+use futures_util::future::join;
+use platform::Clock;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::ParsedCertificate;
+use tokio::sync::{Mutex, watch};
+
+use crate::node::Node;
+use crate::node::cluster::OnDisk;
+use crate::partition::messages::Unavailable;
+
+/// A token begins so, which tells people and programs that look for lost secrets what it is.
+pub const TOKEN_PREFIX: &str = "olt_";
+/// How often the catalog is asked.
+const ASK_EVERY: Duration = Duration::from_secs(2);
+/// Bytes of a secret's hash by which a credential is found, before the whole hash is compared.
+const PLACE_BYTES: usize = 8;
+
+/// Why a proof is none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Unproved {
+    /// The catalog has not been heard yet: nobody can be known.
+    #[error("this node does not know yet who may come in")]
+    NotReady,
+    /// There was none.
+    #[error("the call has no proof of who makes it")]
+    Missing,
+    /// No credential has it.
+    #[error("the token or certificate is none that this cluster knows; it may have been revoked")]
+    Unknown,
+    /// Its time is over.
+    #[error("the time of the credential is over")]
+    Expired,
+}
+
+/// The hash of a token that is kept in its place.
+pub fn token_hash(token: &str) -> [u8; 32] {
+    *blake3::hash(token.as_bytes()).as_bytes()
+}
+
+/// See the file's header.
+#[derive(Debug, Default)]
+pub struct Access {
+    known: watch::Sender<Option<Arc<Credentials>>>,
+    /// Who asks the catalog: one after the other, so that no older answer comes last, here or on disk.
+    asks: Mutex<OnDisk>,
+    /// That of the node which told of them: they end by the cluster's time.
+    pub clock: OnceLock<Arc<dyn Clock>>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Credentials {
+    by_token: BTreeMap<[u8; PLACE_BYTES], Arc<CredentialView>>,
+    by_certificate: Vec<Arc<CredentialView>>,
+}
+
+impl Credentials {
+    fn of(credentials: Vec<CredentialView>) -> Self {
+        let mut new = Self { by_token: BTreeMap::new(), by_certificate: Vec::new() };
+        for credential in credentials.into_iter().map(Arc::new) {
+            match credential.secret_hash.first_chunk() {
+                Some(place) => drop(new.by_token.insert(*place, credential)),
+                None => new.by_certificate.push(credential),
+            }
+        }
+        new
+    }
+}
+
+impl Access {
+    /// These are the credentials now.
+    pub fn learn(&self, credentials: Vec<CredentialView>) {
+        let new = Credentials::of(credentials);
+        // Streams wake up only when there is something to look at.
+        self.known.send_if_modified(|known| {
+            let is_new = known.as_deref() != Some(&new);
+            if is_new {
+                *known = Some(Arc::new(new));
+            }
+            is_new
+        });
+    }
+
+    /// Asks the catalog.
+    pub async fn ask(&self, node: &Node) -> Result<(), Unavailable> {
+        self.clock.get_or_init(|| node.clock());
+        self.learn_from(node.unless_older(node.credentials()), |on_disk, now| {
+            node.keep_credentials(on_disk, now)
+        })
+        .await
+    }
+
+    async fn learn_from(
+        &self,
+        asked: impl Future<Output = Result<Vec<CredentialView>, Unavailable>>,
+        keep: impl FnOnce(&mut OnDisk, &[CredentialView]),
+    ) -> Result<(), Unavailable> {
+        let mut on_disk = self.asks.lock().await;
+        let credentials = asked.await?;
+        self.learn(credentials.clone());
+        keep(&mut on_disk, &credentials);
+        Ok(())
+    }
+
+    /// Changes who may come in: at once here, and soon on the other nodes.
+    pub async fn change(
+        &self,
+        node: &Node,
+        command: catalog::Command,
+    ) -> Result<catalog::Reply, Unavailable> {
+        let reply = node.change_layout(command).await?;
+        if reply == catalog::Reply::Noted {
+            node.catalog_moved();
+            // It is changed all the same, and `follow` asks again.
+            let _not_yet_here = self.ask(node).await;
+        }
+        Ok(reply)
+    }
+
+    /// Follows the catalog until `stop`.
+    pub async fn follow(&self, node: &Node, stop: impl Future<Output = ()>) {
+        let mut moved = node.known();
+        let following = async {
+            loop {
+                if let Err(why) = self.ask(node).await {
+                    tracing::debug!(%why, "the catalog does not say who may come in");
+                }
+                // Either way it is asked again.
+                drop(tokio::time::timeout(ASK_EVERY, moved.changed()).await);
+            }
+        };
+        let remembering = async {
+            if let Some(kept) = node.credentials_as_kept().await {
+                // The catalog may have been heard meanwhile.
+                self.known.send_modify(|known| {
+                    known.get_or_insert_with(|| Arc::new(Credentials::of(kept)));
+                });
+            }
+        };
+        tokio::select! {
+            biased;
+            () = stop => {}
+            _never = join(following, remembering) => {}
+        }
+    }
+
+    /// Whose token this is. The hash is compared as a whole, in the same time wherever it differs.
+    pub fn by_token(&self, token: &str, now: Timestamp) -> Result<Arc<CredentialView>, Unproved> {
+        let hash = blake3::hash(token.as_bytes());
+        let known = self.known.borrow();
+        let known = known.as_ref().ok_or(Unproved::NotReady)?;
+        let place = hash.as_bytes().first_chunk().ok_or(Unproved::Unknown)?;
+        let found = known.by_token.get(place).filter(|found| hash == *found.secret_hash.as_ref());
+        in_time(found.ok_or(Unproved::Unknown)?, now)
+    }
+
+    /// The first credential, by name, whose name is in the certificate. That its authority is the right one
+    /// was seen when the connection was made.
+    pub fn by_certificate(
+        &self,
+        certificate: &CertificateDer<'_>,
+        now: Timestamp,
+    ) -> Result<Arc<CredentialView>, Unproved> {
+        let known = self.known.borrow();
+        let known = known.as_ref().ok_or(Unproved::NotReady)?;
+        let parsed = ParsedCertificate::try_from(certificate).map_err(|_| Unproved::Unknown)?;
+        let names = |credential: &&Arc<CredentialView>| {
+            ServerName::try_from(credential.name.as_str())
+                .is_ok_and(|name| rustls::client::verify_server_name(&parsed, &name).is_ok())
+        };
+        in_time(known.by_certificate.iter().find(names).ok_or(Unproved::Unknown)?, now)
+    }
+
+    /// Returns once `credential` is no more, or another.
+    pub async fn until_revoked(&self, credential: &CredentialView) {
+        let is_gone = |known: &Option<Arc<Credentials>>| {
+            known.as_ref().is_some_and(|known| {
+                let mut all = known.by_token.values().chain(&known.by_certificate);
+                !all.any(|found| **found == *credential)
+            })
+        };
+        // The sender lives as long as the listeners do.
+        drop(self.known.subscribe().wait_for(is_gone).await);
+    }
+}
+
+fn in_time(found: &Arc<CredentialView>, now: Timestamp) -> Result<Arc<CredentialView>, Unproved> {
+    if found.expires.is_some_and(|expires| expires <= now) {
+        return Err(Unproved::Expired);
+    }
+    Ok(Arc::clone(found))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_late_answer_does_not_bring_a_revoked_credential_back() {
+        let ann = CredentialView {
+            app: String::new(),
+            name: "ann".to_owned(),
+            secret_hash: token_hash("ann").to_vec().into(),
+            roles: Vec::new(),
+            hubs: Vec::new(),
+            expires: None,
+            created: Timestamp::ZERO,
+        };
+        let (access, (answer, late)) = (Access::default(), oneshot::channel());
+        let before = access.learn_from(async { Ok(late.await.expect("it is answered")) }, |_, _| {});
+        let after = access.learn_from(async { Ok(Vec::new()) }, |_, _| {});
+        let (before, after, ()) =
+            tokio::join!(before, after, async { answer.send(vec![ann]).expect("it waits") });
+        assert_eq!((before, after), (Ok(()), Ok(())));
+        assert_eq!(access.by_token("ann", Timestamp::ZERO), Err(Unproved::Unknown));
+    }
+}
