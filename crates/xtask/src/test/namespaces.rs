@@ -12,7 +12,7 @@ use super::tally::Tally;
 use super::{debian, sdks};
 use crate::process::program;
 
-const LIMIT: Duration = Duration::from_secs(10 * 60);
+const LIMIT: Duration = Duration::from_secs(20 * 60);
 /// Whoever runs this is root there, with a network and mounts that nobody else sees.
 const INSIDE: &[&str] = &["--map-root-user", "--net", "--mount"];
 

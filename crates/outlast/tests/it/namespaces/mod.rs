@@ -34,6 +34,12 @@ fn cluster(weather: Weather) -> (Wires, Cluster) {
     (wires, cluster)
 }
 
+/// Tests begin in the order of their names, and this is the longest.
+#[test]
+fn a_cluster_ends_all_orders_once_through_five_minutes_of_faults() {
+    smoke::run();
+}
+
 #[test]
 fn orders_end_once_over_bad_links_while_a_node_stands_still_and_another_is_killed() {
     let (wires, mut cluster) = cluster(bad_weather());

@@ -117,8 +117,7 @@ impl Round {
     }
 }
 
-#[test]
-fn all_orders_end_once_through_five_minutes_of_faults() {
+pub(super) fn run() {
     let seed = std::env::var("OUTLAST_SMOKE_SEED").unwrap_or_default();
     let (began, (wires, mut cluster)) = (Instant::now(), cluster(bad_weather()));
     for number in (0..).take_while(|_| began.elapsed() < LASTS) {

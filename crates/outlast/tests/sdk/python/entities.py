@@ -311,6 +311,9 @@ def until_answered(call):
     while True:
         try:
             return call()
+        except TimeoutError:
+            # What the SDK makes of DEADLINE_EXCEEDED where it waits for an instance.
+            assert time.monotonic() < deadline, "it does not end"
         except grpc.RpcError as error:
             if error.code() == grpc.StatusCode.ALREADY_EXISTS:
                 return None
