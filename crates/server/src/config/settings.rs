@@ -281,7 +281,7 @@ pub const SETTINGS: &[Setting] = &[
         "log.level",
         Kind::Text,
         "info",
-        "Which log lines are written: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as `info,server::dispatch=debug`.",
+        "Which log lines are written: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as `info,server::dispatch=debug,ingress=debug`.",
     ),
     setting(
         "log.color",

@@ -139,7 +139,7 @@ pub(in super::super) async fn show(
     // Replicas that are placed count as voters there, which they may not be yet.
     for (hub, partition) in layout.leaders.keys().filter(|group| !layout.voters.contains_key(*group)) {
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(*hub, *partition))) {
-            let told = "its leader has not said in time who votes".to_owned();
+            let told = "it is not known which of its replicas vote".to_owned();
             findings.push(Finding::own("voters", Health::Warning, told));
         }
     }

@@ -198,7 +198,7 @@ async fn set(app: &App, node: NodeId, state: NodeState, version: Option<u64>) ->
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(in super::super) struct Removing {
-    /// Remove it all the same: nobody sends them.
+    /// Remove it all the same, also where it does not answer: nobody sends them.
     #[serde(default)]
     #[param(required = false)]
     force: bool,

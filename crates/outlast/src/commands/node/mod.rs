@@ -175,7 +175,7 @@ async fn remove_when_empty(api: &Api, node: &str, within: Duration) -> Result<Va
                     format!("after {} s the node is not empty: {}", within.as_secs(), why.happened());
                 return Err(Failed::new(Exit::OutcomeUnknown, &codes::NODE_IN_USE, happened)
                     .not_happened("it was not removed, and stays drained")
-                    .next("give the same command again, or `outlast node resume NODE`"));
+                    .next("give it again, with --force if the node is gone for good; or `outlast node resume NODE`"));
             }
             Err(why) if why.is(&codes::NODE_IN_USE) => tokio::time::sleep(LOOK_EVERY).await,
             told => {
