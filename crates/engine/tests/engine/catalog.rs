@@ -127,8 +127,8 @@ impl<'a> Line<'a> {
                 witness: self.value("witness") == "yes",
                 ..RegisterNode::default()
             }),
-            "drain" => set_state(node, NodeState::Draining),
-            "resume" => set_state(node, NodeState::Active),
+            "drain" => set_state(node, NodeState::Draining, self.value("version").parse().ok()),
+            "resume" => set_state(node, NodeState::Active, None),
             "remove-node" => Command::RemoveNode(RemoveNode { node }),
             "place" => Command::PlaceReplicas(PlaceReplicas {
                 hub: u32::try_from(node).unwrap(),
@@ -358,7 +358,7 @@ pub(crate) fn tell(text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 17] = [
+pub(crate) const TRANSCRIPTS: [&str; 18] = [
     "nodes.txt",
     "placement.txt",
     "lost-on-the-way.txt",
@@ -376,6 +376,7 @@ pub(crate) const TRANSCRIPTS: [&str; 17] = [
     "witness.txt",
     "health.txt",
     "constraints.txt",
+    "drains.txt",
 ];
 
 fn path_of(transcript: &str) -> PathBuf {
@@ -477,6 +478,6 @@ fn a_thousand_nodes_and_no_more() {
     assert_eq!(machine.apply(register("last".to_owned())), Reply::Refused(Refusal::NodesFull));
 }
 
-fn set_state(node: u64, state: NodeState) -> Command {
-    Command::SetNodeState(SetNodeState { node, state: state.into(), version: None })
+fn set_state(node: u64, state: NodeState, version: Option<u64>) -> Command {
+    Command::SetNodeState(SetNodeState { node, state: state.into(), version })
 }

@@ -242,6 +242,7 @@ fn the_catalogs_rows_of_version_1_are_read_as_they_were_written() {
         ("catalog-health.txt", "health.txt"),
         ("catalog-plans.txt", "plans.txt"),
         ("catalog-approvals.txt", "approvals.txt"),
+        ("catalog-drains.txt", "drains.txt"),
     ];
     for (file, transcript) in transcripts {
         let (mut now, mut store) = (String::new(), BTreeMap::new());
@@ -251,4 +252,16 @@ fn the_catalogs_rows_of_version_1_are_read_as_they_were_written() {
         }
         assert_eq!(golden(file, &now), now);
     }
+}
+
+#[test]
+fn a_purge_with_a_filter_is_read_as_it_was_written() {
+    let at = |seconds| Timestamp::new(seconds, 7).into();
+    let only = PurgeFilter { statuses: vec![1, 3], created_from: Some(at(1)), created_to: Some(at(2)) };
+    let purge = Purge { instance: "a".to_owned(), request: None, recursive: true, only: Some(only) };
+    let entry = Entry { at: at(3), command: Some(Command::Purge(purge)) };
+    let now = format!("{}\n", hex(&entry.encode_to_vec()));
+    let written = golden("entries-purge-filter.txt", &now);
+    assert_eq!(written, now);
+    assert_eq!(Entry::decode(unhex(written.trim_end()).as_slice()).unwrap(), entry);
 }
