@@ -186,7 +186,7 @@ impl Walk {
     fn take(&mut self, frame: &Found) -> bool {
         let header = &frame.header;
         let at_start = self.steps.is_empty() && self.open.is_empty();
-        if at_start && header.place.is_first() && frame.offset == 0 {
+        if at_start && header.place.is_first() && (frame.ordinal, frame.offset) == (self.ordinal, 0) {
             // The oldest segment there is begins the log; what came before is not needed.
             self.believe(frame);
             return true;

@@ -556,3 +556,21 @@ fn that_a_group_may_be_missing_is_known_at_every_start() {
         }
     }
 }
+
+#[test]
+fn an_oldest_segment_of_which_nothing_is_left_is_never_silent() {
+    let (disk, quiet, busy) = (SimDisk::new(1), group(1), group(2));
+    let (mut log, _) = open(&disk).unwrap();
+    let entry = |group, first| Record::Entries { group, first, entries: vec![vec![1; 900].into()] };
+    one_by_one(&mut log, [Record::Opened { group: quiet }, entry(quiet, 1), entry(quiet, 2)]);
+    one_by_one(
+        &mut log,
+        [Record::Opened { group: busy }].into_iter().chain((1..25).map(|at| entry(busy, at))),
+    );
+    one_by_one(&mut log, [Record::Compacted { group: quiet, upto: 1 }]);
+    assert_eq!((log.usage().segments, log.usage().recycled), (2, 0));
+    log.close().unwrap();
+    disk.open(&segment(1), platform::Mode::ReadWrite).unwrap().set_len(0).unwrap();
+    let (_log, found) = open(&disk).unwrap();
+    assert!(found.quarantined.contains_key(&quiet) && !found.damage.is_empty(), "{found:?}");
+}
