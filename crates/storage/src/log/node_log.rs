@@ -94,9 +94,7 @@ impl NodeLog {
         // vote, compact and be destroyed; entries wait until there is room again.
         if self.spare.is_none() && adds_entries && self.prepare_spare().is_err() {
             // What they have let go meanwhile may be that room, and no roll would come to look.
-            self.check_alive()?;
-            let recycled = self.recycle(0);
-            self.fatal("recycle", recycled)?;
+            self.make_room()?;
             self.prepare_spare()?;
             append = compose(self)?;
         }
@@ -260,7 +258,7 @@ impl NodeLog {
         &*self.disk
     }
 
-    fn check_alive(&self) -> Result<(), Error> {
+    pub(super) fn check_alive(&self) -> Result<(), Error> {
         match &self.poison {
             Some(why) => Err(Error::Poisoned { why: why.clone() }),
             None => Ok(()),
@@ -321,6 +319,13 @@ impl NodeLog {
 
     /// Ends this segment, durable, and begins the next with room for `needed` bytes.
     fn roll(&mut self, needed: u64) -> Result<(), Error> {
+        match self.try_roll(needed) {
+            Err(Error::Full { .. }) => self.make_room().and_then(|()| self.try_roll(needed)),
+            rolled => rolled,
+        }
+    }
+
+    fn try_roll(&mut self, needed: u64) -> Result<(), Error> {
         if self.spare.is_none() {
             self.prepare_spare()?;
         }

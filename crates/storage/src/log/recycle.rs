@@ -22,6 +22,9 @@ use crate::error::Error;
 use crate::format::v1::{self, Append, Carried, Fact};
 use crate::mutants;
 
+/// A log of more segments than these is worth carrying much forward.
+const LONG: u64 = 6;
+
 /// What one segment holds of a group, later records over earlier ones. Each with the sequence of its append: where a
 /// later one has rotted, this is what it had replaced.
 #[derive(Debug, Default)]
@@ -34,9 +37,20 @@ impl NodeLog {
     /// Lets go of old segments as long as that is cheap. While a group is quarantined nothing is
     /// let go: the segments are evidence. `reserved` bytes of the newest segment are spoken for.
     pub(super) fn recycle(&mut self, reserved: u64) -> Result<(), Error> {
+        self.recycle_beyond(LONG, reserved)
+    }
+
+    /// The same where the disk is full: a short log may be all that it has room for.
+    pub(super) fn make_room(&mut self) -> Result<(), Error> {
+        self.check_alive()?;
+        let recycled = self.recycle_beyond(2, 0);
+        self.fatal("recycle", recycled)
+    }
+
+    fn recycle_beyond(&mut self, long: u64, reserved: u64) -> Result<(), Error> {
         while self.oldest < self.segment()?.ordinal && !self.index.is_damaged() {
             let (groups, bytes) = self.index.live(self.oldest);
-            if !self.is_worthwhile(bytes)? {
+            if !self.is_worthwhile(bytes, long)? {
                 return Ok(());
             }
             // What cannot be read back intact stays where it is, until its group has written it again.
@@ -60,15 +74,15 @@ impl NodeLog {
         Ok(())
     }
 
-    /// Cheap is a quarter of a segment; more where the log is long and mostly dead.
-    fn is_worthwhile(&self, bytes: u64) -> Result<bool, Error> {
+    /// Cheap is a quarter of a segment; more where the log has more than `long` segments and is mostly dead.
+    fn is_worthwhile(&self, bytes: u64, long: u64) -> Result<bool, Error> {
         if bytes <= self.options.segment_bytes / 4 {
             return Ok(true);
         }
         let newest = self.segment()?.ordinal;
         let count = newest + 1 - self.oldest;
         let live: u64 = (self.oldest..=newest).map(|ordinal| self.index.live(ordinal).1).sum();
-        Ok(count > 6 && live <= count * self.options.segment_bytes / 2)
+        Ok(count > long && live <= count * self.options.segment_bytes / 2)
     }
 
     /// The records that carry forward what `groups` need of the oldest segment; none if any of it

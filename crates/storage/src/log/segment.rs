@@ -116,7 +116,11 @@ impl Spare {
     pub(super) fn grow(&mut self, dir: &Path, size: u64) -> Result<(), Error> {
         if size > self.size {
             let path = spare_path(dir);
-            self.file.allocate(0, size).map_err(full("reserve", &path, size))?;
+            if let Err(error) = self.file.allocate(0, size) {
+                // What it got before it failed would be missing for checkpoints.
+                let _stays = self.file.set_len(self.size);
+                return Err(full("reserve", &path, size)(error));
+            }
             self.file.sync_all().map_err(Error::io("sync", &path))?;
             self.size = size;
         }

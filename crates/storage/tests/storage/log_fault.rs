@@ -222,3 +222,30 @@ fn an_append_and_its_sync_are_one_write_and_one_sync() {
     assert_eq!((after.writes - before.writes, after.syncs - before.syncs), (1, 1));
     assert_eq!(after.ios - before.ios, 2, "and nothing else");
 }
+
+#[test]
+fn a_full_disk_carries_forward_more_than_is_cheap() {
+    let (disk, busy) = (SimDisk::new(4), group(2));
+    let (mut log, _) = open(&disk).unwrap();
+    log.append(&[Record::Opened { group: group(1) }, entry(1, 6000), Record::Opened { group: busy }])
+        .unwrap();
+    disk.set_capacity(Some(70 << 10));
+    for first in 1..200 {
+        log.append(&[Record::Entries { group: busy, first, entries: vec![vec![1; 900].into()] }]).unwrap();
+        log.append(&[Record::Compacted { group: busy, upto: first }]).unwrap();
+    }
+    log.close().unwrap();
+    assert_eq!(open(&disk).unwrap().1.groups[&group(1)].entries.len(), 1, "what was carried is there");
+}
+
+#[test]
+fn an_append_larger_than_a_segment_gets_the_room_of_dead_ones() {
+    let disk = SimDisk::new(4);
+    let (mut log, _) = open(&disk).unwrap();
+    log.append(&[Record::Opened { group: group(1) }]).unwrap();
+    (1..=63).for_each(|first| log.append(&[entry(first, 1000)]).unwrap());
+    log.append(&[Record::Compacted { group: group(1), upto: 63 }]).unwrap();
+    assert!(disk.exists(&Path::new(DIR).join("spare")).unwrap());
+    disk.set_capacity(Some((log.usage().segments + 2) * (16 << 10)));
+    log.append(&[entry(64, 40_000)]).unwrap();
+}

@@ -128,8 +128,9 @@ impl World {
         if self.halted { Err(halted()) } else { Ok(()) }
     }
 
+    /// A file that is removed takes no room once no power cut can bring it back.
     fn used(&self) -> u64 {
-        self.inodes.values().map(Inode::len).sum()
+        self.names.inodes().iter().filter_map(|inode| self.inodes.get(inode)).map(Inode::len).sum()
     }
 
     pub(super) fn free(&self) -> u64 {
