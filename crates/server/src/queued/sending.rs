@@ -108,7 +108,7 @@ pub(super) fn settle(
             (Ended::Done, String::new())
         }
         Err(why @ Unavailable::TooLarge { .. }) => (Ended::Refused, why.to_string()),
-        Err(Unavailable::Unknown) => return Ok(false),
+        Err(Unavailable::Unknown) => return store.doubt(number).map(|()| false),
         Err(
             Unavailable::NotLeading
             | Unavailable::NotServing

@@ -297,6 +297,15 @@ impl Store {
         self.change(number, |write| write.unsure_ms = None)
     }
 
+    /// An attempt may have succeeded, also if a person has decided otherwise while it was under way.
+    pub(super) fn doubt(&mut self, number: u64) -> Result<(), Trouble> {
+        if self.writes.get(&number).is_some_and(|write| write.unsure_ms.is_none()) {
+            // It was too old to be repeated when the person was asked.
+            self.change(number, |write| write.unsure_ms = Some(0))?;
+        }
+        Ok(())
+    }
+
     /// A person has found that out. It is not said of an attempt that may still be under way.
     pub(super) fn decide(&mut self, number: u64) -> Result<bool, Trouble> {
         match self.writes.get(&number).map(|write| write.standing(self.now_ms())) {
@@ -529,6 +538,19 @@ mod tests {
         assert_eq!(store.end(1, Ended::Refused, String::new()), Ok(true));
         assert_eq!(store.end(2, Ended::Done, String::new()), Ok(true));
         assert_eq!((standings(&store)[0], store.list().len()), (Standing::Ended(Ended::Refused), ENDED_MAX));
+    }
+
+    #[test]
+    fn an_attempt_that_outlasts_a_decision_still_counts() {
+        let world = World::new();
+        let mut store = world.open(9);
+        store.push(write("a"), event("one")).expect("there is room");
+        assert!(next(&mut store).is_some());
+        world.clock.advance(Duration::from_millis(KNOWN_MS));
+        assert_eq!(store.decide(1), Ok(true));
+        let unknown = Err(crate::partition::messages::Unavailable::Unknown);
+        assert_eq!(crate::queued::sending::settle(&mut store, 1, false, unknown), Ok(false));
+        assert_eq!(standings(&store), [Standing::Undecided]);
     }
 
     #[test]
