@@ -293,7 +293,7 @@ pub const SETTINGS: &[Setting] = &[
         "runner.threads",
         Kind::Count { min: 0, max: 256 },
         "0",
-        "Threads that run partitions. 0: as many as the machine has cores, at most 16.",
+        "Threads that run partitions. 0: one for every two cores of the machine, at most 8.",
     ),
     setting(
         "storage.cache_bytes",
@@ -329,7 +329,7 @@ pub const SETTINGS: &[Setting] = &[
         "work.redeliveries_max",
         Kind::Count { min: 1, max: 1_000 },
         "10",
-        "How often a work item is handed out again after the worker that had it went away. Beyond it an instance is held as stuck, an activity fails, with the reason.",
+        "How often a work item is handed out, the first time included, to workers that go away with it. Beyond it an instance is held as stuck, an activity fails, with the reason.",
     ),
     setting(
         "work.termination_wait",

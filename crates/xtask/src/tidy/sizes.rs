@@ -53,6 +53,9 @@ pub(super) fn check(repository: &Repository) -> Vec<String> {
 pub(crate) fn lower_ratchet() -> Result<()> {
     let repository = Repository::load()?;
     let (before, sizes) = (ratchet(&repository)?, sizes(&repository));
+    if before.is_empty() {
+        return Ok(());
+    }
     let mut text =
         String::from("# What is still over the bounds, with its lines of today. It may only shrink.\n");
     for (name, allowed) in before {
