@@ -19,7 +19,7 @@ use crate::partition::outstanding::{self, outbox_page};
 use crate::partition::state::activities::{ActivityRow, DETACHED};
 use crate::partition::state::dedup::OrphanRow;
 use crate::partition::state::finished::FinishedRow;
-use crate::partition::state::history::{Audience, event_in_full, past, read_chunk};
+use crate::partition::state::history::{Audience, event_in_full, events_in_full, past, read_chunk};
 use crate::partition::state::inbox::InboxItem;
 use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::keys;
@@ -319,8 +319,7 @@ fn inbox_page(tx: &Transaction, instance: &Instance, room: usize) -> Loaded<(u32
         }
         item.goes_with_others()
     })?;
-    let events = events.into_iter().map(|event| event_in_full(tx, event)).collect::<Loaded<_>>()?;
-    Ok((delivered, events))
+    Ok((delivered, events_in_full(tx, events)?))
 }
 
 /// The activity, if it is still to be run.

@@ -6,7 +6,7 @@ use engine::event::{Action, ActionKind, CompleteOrchestration, ScheduleTask};
 use engine::id::{InstanceId, PartitionId};
 use engine::limits::{NOTE_BYTES_MAX, REWIND_BYTES_MAX};
 use engine::partition::StatusName;
-use engine::partition::command::{Command, Message, ReceiveMessages, Rewind, Suspend};
+use engine::partition::command::*;
 use engine::partition::effect::{Effect, Refusal, Reply};
 use engine::partition::view;
 
@@ -71,4 +71,33 @@ fn a_page_of_instances_with_long_reasons_ends_early_and_the_next_goes_on() {
         let second = machine.ask(|rows| view::instances(rows, &filter, first.next.as_ref(), 100));
         assert_eq!((first.instances.len(), second.instances.len(), second.next), (3, 2, None), "{filter:?}");
     }
+}
+
+#[test]
+fn a_long_inbox_is_not_loaded_chunk_by_chunk() {
+    let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
+    machine.apply(start("a", "1"));
+    let event = RaiseEvent { instance: "a".into(), input: Some("x".repeat(5_000)), ..Default::default() };
+    (0..200).for_each(|_| drop(machine.apply(Command::RaiseEvent(event.clone()))));
+    let due = turn(&mut machine, &id, 4 << 20);
+    let answer = CompleteOrchestrationTurn {
+        instance: "a".into(),
+        execution: due.execution,
+        epoch: machine.epoch(),
+        turn: due.turn,
+        delivered: due.delivered,
+        ..Default::default()
+    };
+    let rounds = machine.rounds_of(&Command::CompleteOrchestrationTurn(answer));
+    assert!(due.delivered == 201 && rounds < 30, "{rounds}");
+}
+
+#[test]
+fn a_page_of_new_children_is_not_begun_again_for_each() {
+    let child = |number| StartChild { instance: format!("c{number}"), ..Default::default() };
+    let messages =
+        (0..256).map(|number| Message { body: Some(MessageBody::StartChild(child(number))) }).collect();
+    let page = ReceiveMessages { from: 0, from_lineage: LINEAGE, to_lineage: LINEAGE, first: 1, messages };
+    let rounds = Machine::led(Memory::Keeps).rounds_of(&Command::ReceiveMessages(page));
+    assert!(rounds < 10, "{rounds}");
 }

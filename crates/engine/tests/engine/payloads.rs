@@ -214,3 +214,17 @@ fn an_entry_that_names_what_is_not_here_changes_nothing() {
     assert!(!told(&mut machine, &command), "all of it is here, and the refusals were not remembered");
     machine.check();
 }
+
+#[test]
+fn the_large_texts_of_a_turn_are_loaded_together() {
+    let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
+    machine.apply(start("a", "1"));
+    for letter in 1..=100 {
+        machine.apply(store(letter, 1, 0..1, 60_000));
+        let input = Some(reference(letter, 1).to_text());
+        machine.apply(Command::RaiseEvent(RaiseEvent { instance: "a".into(), input, ..Default::default() }));
+    }
+    let (epoch, now) = (Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(1), term: 1 }, machine.at);
+    let rounds = machine.rounds(|rows| view::turn(rows, &id, epoch, now, 4 << 20));
+    assert!(turn(&mut machine, &id, 4 << 20).delivered == 101 && rounds < 20, "{rounds}");
+}

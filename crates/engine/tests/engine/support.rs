@@ -86,6 +86,24 @@ impl Machine {
         panic!("needs without end");
     }
 
+    /// How often a question is asked where nothing is in memory: each time it begins again.
+    pub(crate) fn rounds<T>(&self, question: impl Fn(&WorkingSet) -> Result<T, Needs>) -> usize {
+        let count = std::cell::Cell::new(0);
+        self.clone().ask(|rows| {
+            count.set(count.get() + 1);
+            question(rows)
+        });
+        count.get()
+    }
+
+    /// The same of a command.
+    pub(crate) fn rounds_of(&self, command: &Command) -> usize {
+        self.rounds(|rows| {
+            let needs = partition::needs(command, self.at, rows);
+            if needs.is_empty() { Ok(()) } else { Err(needs) }
+        })
+    }
+
     pub(crate) fn apply(&mut self, command: Command) -> (Effects, WriteSet) {
         self.apply_entry(Some(command))
     }

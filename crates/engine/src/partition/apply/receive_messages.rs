@@ -20,7 +20,7 @@ use crate::partition::state::State;
 use crate::partition::state::dedup::{OrphanRow, ReceivedRow};
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::{Birth, Instance};
-use crate::partition::state::keys::TaskKey;
+use crate::partition::state::keys::{self, TaskKey};
 use crate::rows::Loaded;
 
 const EXISTS: &str = "SubOrchestrationExists";
@@ -32,6 +32,8 @@ pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> 
     let strange = other_sender || command.to_lineage != state.meta.lineage;
     let mut cursor = known.unwrap_or(ReceivedRow { lineage: command.from_lineage, last: 0 });
     let mut upto = cursor.last;
+    // A new instance is never in memory, and each that is missed would begin the whole page again.
+    state.tx.want(command.messages.iter().filter_map(started).map(|id| keys::instance(&id)))?;
     for (offset, message) in (0_u64..).zip(&command.messages) {
         let sequence = command.first.saturating_add(offset);
         if !other_sender && sequence <= cursor.last {
@@ -57,6 +59,15 @@ pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> 
     }
     state.effect(Effect::Acknowledge { to: from, upto });
     Ok(())
+}
+
+/// The instance that a message starts.
+fn started(message: &Message) -> Option<InstanceId> {
+    if let Some(MessageBody::StartChild(start)) = &message.body {
+        return InstanceId::parse(&start.instance).ok();
+    }
+    let Some(MessageBody::StartDetached(start)) = &message.body else { return None };
+    InstanceId::parse(&start.instance).ok()
 }
 
 fn park(state: &mut State, command: &ReceiveMessages, sequence: u64, message: &Message) -> Loaded<()> {

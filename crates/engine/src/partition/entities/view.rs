@@ -9,7 +9,7 @@ use crate::limits;
 use crate::partition::command::Section;
 use crate::partition::state::entities::locks::LockRequestRow;
 use crate::partition::state::entities::{Entity, EntityRow};
-use crate::partition::state::history::event_in_full;
+use crate::partition::state::history::events_in_full;
 use crate::partition::state::keys;
 use crate::partition::state::meta::MetaRow;
 use crate::partition::state::payloads::put_in_place;
@@ -127,7 +127,7 @@ pub fn batch(rows: &WorkingSet, id: &EntityId, epoch: Epoch) -> Result<Option<Ba
         operations.push(event);
         Look::Further
     })?;
-    let operations = operations.into_iter().map(|event| event_in_full(&tx, event)).collect::<Loaded<_>>()?;
+    let operations = events_in_full(&tx, operations)?;
     let state = state(&tx, &entity)?;
     let Entity { id, row } = entity;
     Ok(Some(Batch { entity: id, execution: row.execution, turn: row.turn, state, operations }))

@@ -4,6 +4,8 @@
 //! `OrchestratorRequest` (`pastEvents`), so it goes into a work item as it is. Events for people
 //! only are field 15, which that message does not have; the head says whether there are any.
 
+use std::collections::BTreeSet;
+
 use bytes::{Buf, Bytes};
 use prost::Message;
 use prost::encoding::{decode_varint, encode_varint};
@@ -11,7 +13,7 @@ use prost::encoding::{decode_varint, encode_varint};
 use crate::event::{HistoryEvent, visit_event};
 use crate::limits;
 use crate::partition::state::instances::{Instance, InstanceRow};
-use crate::partition::state::payloads::put_in_place;
+use crate::partition::state::payloads::{PayloadRow, put_in_place};
 use crate::partition::state::{State, keys};
 use crate::payload::{has_reference, whole_bytes};
 use crate::rows::{Key, Loaded, Transaction};
@@ -195,6 +197,7 @@ pub(crate) fn past(tx: &Transaction, row: &InstanceRow, bytes_max: usize) -> Loa
         past.push(chunk);
     }
     if head.naming > 0 && bytes <= bytes_max {
+        want_named(tx, &past)?;
         for chunk in &mut past {
             if has_reference(chunk) {
                 *chunk = chunk_in_full(tx, chunk)?;
@@ -212,6 +215,25 @@ fn chunk_in_full(tx: &Transaction, chunk: &Bytes) -> Loaded<Bytes> {
         put_event(&mut full, audience, &event_in_full(tx, event)?);
     }
     Ok(Bytes::from(full))
+}
+
+/// Asks for all large texts that these name at once, so that they are not missed one by one.
+fn want_named(tx: &Transaction, stored: &[Bytes]) -> Loaded<()> {
+    let named: BTreeSet<_> =
+        stored.iter().flat_map(|it| crate::payload::references(it)).map(|it| it.hash).collect();
+    tx.want(named.iter().map(|hash| keys::payload(*hash)))?;
+    let mut parts = Vec::new();
+    for hash in named {
+        let row: PayloadRow = tx.get(&keys::payload(hash))?.unwrap_or_default();
+        parts.extend((0..row.parts).map(|part| keys::payload_part(hash, part)));
+    }
+    tx.want(parts)
+}
+
+/// [`event_in_full`] for each.
+pub(crate) fn events_in_full(tx: &Transaction, events: Vec<Bytes>) -> Loaded<Vec<Bytes>> {
+    want_named(tx, &events)?;
+    events.into_iter().map(|event| event_in_full(tx, event)).collect()
 }
 
 /// An encoded event with its large texts in their places.

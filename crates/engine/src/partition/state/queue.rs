@@ -10,6 +10,8 @@ use crate::limits;
 use crate::partition::state::{State, keys};
 use crate::rows::{Key, Loaded, Row, Transaction, decode};
 
+/// Chunks that are asked for before they are needed: one may hold a failure of 1 MiB.
+const AHEAD_MAX: u32 = 64;
 /// The number of the first chunk of an empty queue: in the middle, so that both ends can grow.
 const MIDDLE: u32 = 1 << 31;
 
@@ -93,6 +95,19 @@ impl Queue<'_> {
         (!chunks.is_empty()).then(|| self.chunk(chunks.end - 1))
     }
 
+    /// Asks for as many chunks as were read before `number`: whoever misses a row begins again, and must not do so
+    /// for each chunk.
+    fn want_ahead(&self, tx: &Transaction, chunks: std::ops::Range<u32>, number: u32) -> Loaded<()> {
+        let read = number - chunks.start;
+        if !read.is_power_of_two() && !read.is_multiple_of(AHEAD_MAX) {
+            return Ok(());
+        }
+        tx.want(
+            (number..chunks.end.min(number.saturating_add(read.min(AHEAD_MAX))))
+                .map(|number| self.chunk(number)),
+        )
+    }
+
     /// Looks at the waiting items in order, until `visit` says that it has seen enough.
     pub(crate) fn look(
         &self,
@@ -103,6 +118,7 @@ impl Queue<'_> {
         let Some(head) = head else { return Ok(()) };
         let mut skip = usize::try_from(head.skip).unwrap_or(usize::MAX);
         for number in head.chunks() {
+            self.want_ahead(tx, head.chunks(), number)?;
             let chunk: QueueChunk = tx.get(&self.chunk(number))?.unwrap_or_default();
             for item in chunk.items.into_iter().skip(std::mem::take(&mut skip)) {
                 if visit(item) == Look::Enough {
@@ -203,8 +219,9 @@ impl State<'_> {
         count: u32,
     ) -> Loaded<Vec<Bytes>> {
         let mut left = count.min(head.length);
-        let mut taken = Vec::new();
+        let (mut taken, chunks) = (Vec::new(), head.chunks());
         while left > 0 && head.first < head.next {
+            queue.want_ahead(&self.tx, chunks.clone(), head.first)?;
             let key = queue.chunk(head.first);
             let chunk: QueueChunk = decode(&self.tx.bytes(&key)?.expect("InboxIsWhole: each chunk exists"));
             let waiting = u32::try_from(chunk.items.len()).unwrap_or(u32::MAX).saturating_sub(head.skip);
