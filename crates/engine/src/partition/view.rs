@@ -276,7 +276,8 @@ pub fn turn(
     let (past, past_bytes) = past(&tx, row, bytes_max)?;
     let follows = row.started_at.map(Timestamp::from);
     let started_at = follows.map_or(now, |last| now.max(last.plus(std::time::Duration::from_micros(1))));
-    let room = bytes_max.saturating_sub(past_bytes.saturating_add(ENVELOPE_BYTES));
+    // A past that fits no work item is read apart, and takes no room in it.
+    let room = bytes_max.checked_sub(past_bytes).unwrap_or(bytes_max).saturating_sub(ENVELOPE_BYTES);
     let (delivered, waiting) = inbox_page(&tx, &instance, room)?;
     let mut new_events = Vec::with_capacity(waiting.len() + 1);
     let started = EventKind::OrchestratorStarted(OrchestratorStarted {});

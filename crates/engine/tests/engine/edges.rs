@@ -101,3 +101,14 @@ fn a_page_of_new_children_is_not_begun_again_for_each() {
     let rounds = Machine::led(Memory::Keeps).rounds_of(&Command::ReceiveMessages(page));
     assert!(rounds < 10, "{rounds}");
 }
+
+#[test]
+fn a_turn_after_a_past_that_is_read_apart_has_all_that_waits() {
+    let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
+    machine.apply(start("a", &"x".repeat(5 << 20)));
+    let first = turn(&mut machine, &id, 4 << 20);
+    answer(&mut machine, &first, Vec::new());
+    let event = RaiseEvent { instance: "a".into(), ..Default::default() };
+    (0..10).for_each(|_| drop(machine.apply(Command::RaiseEvent(event.clone()))));
+    assert_eq!(turn(&mut machine, &id, 4 << 20).delivered, 10);
+}
