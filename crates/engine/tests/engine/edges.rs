@@ -112,3 +112,18 @@ fn a_turn_after_a_past_that_is_read_apart_has_all_that_waits() {
     (0..10).for_each(|_| drop(machine.apply(Command::RaiseEvent(event.clone()))));
     assert_eq!(turn(&mut machine, &id, 4 << 20).delivered, 10);
 }
+
+#[test]
+fn an_instance_whose_children_would_be_too_much_for_one_entry_is_not_rewound() {
+    let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
+    let Command::StartOrchestration(mut begin) = start("a", "1") else { panic!("it is a start") };
+    (begin.name, begin.version) = ("n".repeat(1_024), Some("v".repeat(1_024)));
+    machine.apply(Command::StartOrchestration(begin));
+    let fails = CompleteOrchestration { orchestration_status: 3, ..Default::default() };
+    let children = std::iter::repeat_n(ActionKind::CreateSubOrchestration(Default::default()), 8_000);
+    let kinds = children.chain([ActionKind::CompleteOrchestration(fails)]);
+    let first = turn(&mut machine, &id, 4 << 20);
+    answer(&mut machine, &first, (1..).zip(kinds).map(|(id, it)| Action { id, kind: Some(it) }).collect());
+    let (effects, _) = machine.apply(Command::Rewind(Rewind { instance: "a".into(), ..Default::default() }));
+    assert!(effects.into_iter().any(|it| it == Effect::Reply(Reply::Refused(Refusal::HistoryTooLarge))));
+}

@@ -73,8 +73,8 @@ pub(super) fn note(what: &str, text: Option<String>) -> Result<Option<String>, S
     bounded(what, text, limits::NOTE_BYTES_MAX)
 }
 
-/// The reason of a rewind is short: each child that is awaited is sent a copy, all in one step.
-pub(super) fn rewind_reason(text: Option<String>) -> Result<Option<String>, Status> {
+/// A reason that is copied often: that of a rewind for each child, that of a suspension with each timer and event.
+pub(super) fn short_reason(text: Option<String>) -> Result<Option<String>, Status> {
     bounded("the reason", text, limits::NAME_BYTES_MAX)
 }
 

@@ -244,7 +244,7 @@ pub(super) async fn suspend(
     let command = Command::Suspend(Suspend {
         instance: instance.as_str().to_owned(),
         request: call.request_id(&instance)?,
-        reason: check::note("the reason", request.reason)?,
+        reason: check::short_reason(request.reason)?,
     });
     change(&call, &instance, command).await?;
     Ok(proto::SuspendResponse {})

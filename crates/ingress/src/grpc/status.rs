@@ -112,7 +112,7 @@ pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
         ),
         Refusal::PayloadMissing => invalid(&codes::TEXT_RESERVED, text_reserved()),
         Refusal::HistoryTooLarge => {
-            let why = format!("has a history of more than {REWIND_BYTES_MAX} bytes");
+            let why = format!("has a history of more than {REWIND_BYTES_MAX} bytes, or too many children");
             not_allowed(&codes::REWIND_IMPOSSIBLE, instance, &why, "rewind")
         }
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use engine::id::PartitionId;
-use engine::partition::command::{Command, FireTimers, ForceTerminate, ReceiveMessages};
+use engine::partition::command::{Command, FireTimers, ForceTerminate, MessageBody, ReceiveMessages};
 use engine::partition::view;
 use engine::time::Timestamp;
 use prost::Message as _;
@@ -16,6 +16,9 @@ use super::messages::{Outputs, Perform, Request};
 use super::mutants;
 use super::owner::Owner;
 use crate::node::payloads::part_of;
+
+/// Children that one entry rewinds: a small message writes a whole history again.
+const REWINDS_MAX: usize = 8;
 
 /// Follow-ups proposed in one round. Of timers that are due together each fires a page
 /// ([`engine::limits::CASCADE_ROWS_MAX`]); those of one round have one time.
@@ -125,6 +128,11 @@ impl Partition {
         });
         let count = fits.count();
         found.truncate(count);
+        let mut rewinds = 0;
+        found.retain(|(_, message)| {
+            rewinds += usize::from(matches!(message.body, Some(MessageBody::RewindChild(_))));
+            rewinds <= REWINDS_MAX
+        });
         if let (Some(first), Some(last)) = (found.first(), found.last()) {
             let upto = self.provide(to, (first.0, last.0), outputs)?;
             found.retain(|(sequence, _)| *sequence <= upto);

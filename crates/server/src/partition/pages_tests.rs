@@ -3,6 +3,7 @@
 //! Not here: that each arrives once, whatever gets lost (`sim`).
 
 use engine::event::{OrchestrationInstance, SendEvent};
+use engine::partition::command::Rewind;
 
 use super::*;
 
@@ -52,4 +53,18 @@ fn a_message_that_is_lost_is_sent_again_although_others_keep_following_it() {
     }
     let is_first = |it: &&Perform| matches!(it, Perform::Deliver { messages, .. } if messages.first == 1);
     assert_eq!(solo.performed.iter().filter(is_first).count(), 2);
+}
+
+#[test]
+fn a_page_rewinds_only_a_few_children() {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    solo.start_order();
+    let child = |id| action(id, ActionKind::CreateSubOrchestration(Default::default()));
+    solo.complete_turn((1..=10).map(child).collect());
+    solo.ask(Command::RaiseEvent(RaiseEvent { instance: "order-1".into(), ..Default::default() }));
+    let fails =
+        CompleteOrchestration { orchestration_status: StatusName::Failed.wire(), ..Default::default() };
+    solo.complete_turn(vec![action(11, ActionKind::CompleteOrchestration(fails))]);
+    solo.ask(Command::Rewind(Rewind { instance: "order-1".into(), ..Default::default() }));
+    assert_eq!(pages(&solo), [10, 8]);
 }

@@ -31,12 +31,21 @@ pub(super) fn apply(state: &mut State, command: &Rewind) -> Loaded<Reply> {
     Ok(rewound.map_or_else(Reply::Refused, |()| Reply::Done))
 }
 
+/// About how many bytes are written for its children: a row and a message for each, which both name their parent.
+fn for_children(instance: &Instance, reason: Option<&str>) -> u64 {
+    let row = &instance.row;
+    let parent = instance.id.as_str().len() + row.name.len() + row.version.as_ref().map_or(0, String::len);
+    let each = u64::try_from(2 * parent + reason.map_or(0, str::len) + 256).unwrap_or(u64::MAX);
+    each.saturating_mul(row.children.into())
+}
+
 /// `Err`: it cannot be, and nothing has changed.
 fn rewind(state: &mut State, mut instance: Instance, reason: Option<&str>) -> Loaded<Result<(), Refusal>> {
     if !matches!(instance.status(), Status::Failed(_)) {
         return Ok(Err(Refusal::NotFailed));
     }
-    if instance.row.history.is_some_and(|history| history.bytes() > limits::REWIND_BYTES_MAX) {
+    let history = instance.row.history.map_or(0, |history| history.bytes());
+    if history > limits::REWIND_BYTES_MAX || for_children(&instance, reason) > 2 * limits::REWIND_BYTES_MAX {
         return Ok(Err(Refusal::HistoryTooLarge));
     }
     let children = state.children(&instance)?;

@@ -236,8 +236,20 @@ fn fails_of_an_earlier_failure(history: &History, reading: &Reading) -> bool {
         }
         Standing::Failed { .. } | Standing::Open | Standing::Succeeded => None,
     });
-    let mut quotes = in_silence.map(|met| met.error_message.chars().take(QUOTED_CHARS).collect::<String>());
-    quotes.any(|quote| texts().any(|own| own.error_message.contains(&quote)))
+    let quotes = in_silence.map(|met| met.error_message.chars().take(QUOTED_CHARS).collect()).collect();
+    quotes_any(texts().map(|own| own.error_message.as_str()), quotes)
+}
+
+/// Whether any text has any of the quotes in it, without going through the texts once for each.
+fn quotes_any<'a>(mut texts: impl Iterator<Item = &'a str>, mut quotes: Vec<String>) -> bool {
+    quotes.sort();
+    quotes.dedup_by(|longer, shorter| longer.starts_with(shorter.as_str()));
+    // None begins another now, so only the last that is not greater can begin this.
+    let is_quote = |rest: &str| {
+        let before = quotes.partition_point(|quote| quote.as_str() <= rest).checked_sub(1);
+        before.and_then(|at| quotes.get(at)).is_some_and(|quote| rest.starts_with(quote.as_str()))
+    };
+    texts.any(|text| (0..=text.len()).filter_map(|at| text.get(at..)).any(is_quote))
 }
 
 /// Whether it has failed in its first turn after a rewind: then it was of one that was left, though it does not say so.
@@ -280,4 +292,20 @@ fn empty_turns(history: &History, turns: &[usize], gone: &BTreeSet<usize>) -> BT
         })
     };
     turns.iter().zip(ends).filter(|(from, to)| is_empty(**from, *to)).map(|(from, _)| *from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn quotes_are_found_as_if_each_were_looked_for() {
+        let words = ["", "a", "ab", "abc", "b", "bä", "ä", "cab"];
+        for text in ["", "c", "ac", "cabd", "xbäx", "ä"] {
+            for chosen in 0..1_u32 << words.len() {
+                let quotes = (0..).zip(words).filter(|(bit, _)| chosen >> bit & 1 == 1);
+                let quotes: Vec<String> = quotes.map(|(_, word)| word.to_owned()).collect();
+                let is_there = quotes.iter().any(|quote| text.contains(quote.as_str()));
+                assert_eq!(super::quotes_any([text].into_iter(), quotes), is_there, "{text} {chosen:b}");
+            }
+        }
+    }
 }

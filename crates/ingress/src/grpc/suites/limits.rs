@@ -351,13 +351,15 @@ async fn an_answer_that_is_crowded_with_empty_messages_is_not_decoded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_reason_of_a_rewind_is_short() {
+async fn the_reason_of_a_rewind_or_a_suspension_is_short() {
     let bench = Bench::new().await;
     let mut client = bench.client.clone();
     for (bytes, code) in [(NAME_BYTES_MAX, Code::NotFound), (NAME_BYTES_MAX + 1, Code::InvalidArgument)] {
         let request =
             proto::RewindInstanceRequest { instance_id: "a".into(), reason: Some("x".repeat(bytes)) };
         assert_eq!(Bench::refusal(client.rewind_instance(request)).await.code(), code);
+        let request = proto::SuspendRequest { instance_id: "a".into(), reason: Some("x".repeat(bytes)) };
+        assert_eq!(Bench::refusal(client.suspend_instance(request)).await.code(), code);
     }
     bench.stop().await;
 }

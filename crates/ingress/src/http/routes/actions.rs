@@ -223,7 +223,9 @@ pub(in super::super) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
             "a name or a reason holds U+10FFFF and 72 digits, which name a large value",
         ),
         Refusal::HistoryTooLarge => {
-            let why = format!("the history of instance {id:?} has more than {REWIND_BYTES_MAX} bytes");
+            let why = format!(
+                "instance {id:?} has a history of more than {REWIND_BYTES_MAX} bytes, or too many children"
+            );
             Problem::new(&codes::REWIND_IMPOSSIBLE, why)
         }
     }

@@ -69,7 +69,7 @@ super::codes! { REQUEST_CODES
         "Leave the character out. In inputs, results and event data it is allowed."
     }
     Error PAYLOAD_TOO_LARGE "OL-2020" "a value or message is too large" {
-        "One value (an input, a result, an event's data, an entity's state) is at most 10 MiB, a custom status or a reason 1 MiB, one turn's answer at most 16 MiB, one HTTP body at most `http.body_bytes_max`."
+        "One value (an input, a result, an event's data, an entity's state) is at most 10 MiB, a custom status or a reason 1 MiB (that of a suspension or a rewind 1,024 bytes), one turn's answer at most 16 MiB, one HTTP body at most `http.body_bytes_max`."
         "Nothing was changed."
         "Send a reference to the data instead of the data."
     }
@@ -154,7 +154,7 @@ super::codes! { REQUEST_CODES
         "Look at its status (`outlast instance show ID`)."
     }
     Error REWIND_IMPOSSIBLE "OL-2042" "the instance cannot be rewound" {
-        "The orchestration failed while it held locks on entities, which have been given to others; or while it waited for an entity, which would do the operation twice; or its history has more than 16 MiB."
+        "The orchestration failed while it held locks on entities, which have been given to others; or while it waited for an entity, which would do the operation twice; or its history has more than 16 MiB; or more than 32 MiB would be written for its children, each with a copy of the reason."
         "Nothing was changed; the instance stays failed."
         "Restart it (`outlast instance restart ID`): it begins again with its input, and every step runs again."
     }
