@@ -30,7 +30,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
 
 use super::*;
-use crate::door::newcomers::NEWCOMERS_MAX;
+use crate::door::NEWCOMERS_MAX;
 use crate::grpc::Rpc;
 use crate::http::permits::{Need, PERMITS};
 

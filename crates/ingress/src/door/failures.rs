@@ -4,9 +4,11 @@
 //! pause. Whoever has a proof does not wait, also where others behind the same address have none.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+use server::auth::newcomers::network;
 
 /// What the first "no" takes; each further one twice as long.
 const FIRST: Duration = Duration::from_millis(20);
@@ -47,14 +49,6 @@ impl Failures {
     }
 }
 
-/// Whoever has one address of IPv6 has all of its network.
-pub(super) fn network(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.into(),
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,7 +67,7 @@ mod tests {
     #[test]
     fn addresses_of_one_network_count_together_and_only_so_many_are_remembered() {
         let failures = Failures::default();
-        let of = |host: u128| IpAddr::from(Ipv6Addr::from_bits(0x2001_0db8_u128 << 96 | host));
+        let of = |host: u128| IpAddr::from(std::net::Ipv6Addr::from_bits(0x2001_0db8_u128 << 96 | host));
         failures.note(of(1), SECOND);
         assert_eq!(failures.note(of(2), SECOND), FIRST * 2);
         for network in 0..u128::try_from(ADDRESSES_MAX).unwrap() * 2 {

@@ -4,7 +4,6 @@
 //! there counts. Not here: what the caller may do (`authorize`).
 
 pub mod failures;
-pub mod newcomers;
 pub mod tls;
 
 use std::net::IpAddr;
@@ -18,6 +17,7 @@ use http::{HeaderMap, header};
 use platform::Clock;
 use rustls::pki_types::CertificateDer;
 use server::auth::access::{Access, Unproved};
+use server::auth::newcomers::{Newcomer, Newcomers};
 use server::partition::clock::timestamp;
 use tokio::io::AsyncBufReadExt as _;
 use tokio::net::TcpStream;
@@ -25,9 +25,11 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use self::failures::Failures;
-use self::newcomers::{Newcomer, Newcomers};
 use self::tls::{Certificates, Protocol};
 
+/// Connections of one address that have proved nothing: a quarter of what an HTTP listener has, and enough for many
+/// behind one balancer.
+pub const NEWCOMERS_MAX: usize = 256;
 /// How long a connection may take until it is encrypted and says something.
 pub const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// So many times as long it may stay without a proof, to ask for health: longer than one that makes no call
@@ -69,7 +71,7 @@ impl Porter {
         stream: TcpStream,
     ) -> Option<(TlsStream<TcpStream>, Arc<Visitor>)> {
         let address = stream.peer_addr().ok()?.ip();
-        let newcomer = Mutex::new(Some(self.newcomers.admit(address)?));
+        let newcomer = Mutex::new(Some(self.newcomers.admit(address, NEWCOMERS_MAX)?));
         let encrypting = async {
             let acceptor = TlsAcceptor::from(self.certificates.offered(self.protocol));
             let mut stream = acceptor.accept(stream).await?;

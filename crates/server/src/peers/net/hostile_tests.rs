@@ -143,3 +143,19 @@ async fn nodes_alone_are_carried_and_only_to_one_that_is_heard() {
     }
     check_alive(&world, &node).await;
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn one_address_does_not_keep_the_others_out() {
+    let mut world = World::new();
+    // Nobody is thrown out while the test waits.
+    world.silence_max *= 120;
+    let node = world.node(1, 11).await;
+    let mut idle = Vec::new();
+    for _ in 0..140 {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+        idle.push(socket.connect(node.address).await.unwrap());
+    }
+    check_alive(&world, &node).await;
+}

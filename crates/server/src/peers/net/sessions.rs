@@ -25,6 +25,7 @@ use super::table::Table;
 use super::tls;
 use super::way::Way;
 use crate::accept::accept;
+use crate::auth::newcomers::{Newcomer, Newcomers};
 use crate::observe::codes;
 use crate::peers::Refusal;
 use crate::peers::edition::Agreed;
@@ -35,6 +36,8 @@ use crate::peers::links::{Carrier, Hears, Lane, Peer};
 
 /// Connections at once that have not said who they are. More wait in the system's queue.
 const STRANGERS_MAX: usize = 128;
+/// Those of one address. More are closed at once, or it could keep all nodes out.
+const STRANGERS_OF_ONE_MAX: usize = 32;
 /// A greeting takes a few round trips and two signatures of each side.
 const GREETING: u32 = 2;
 
@@ -201,6 +204,7 @@ struct Keeper {
 impl Keeper {
     async fn run(mut self, listener: TcpListener, mut stopping: watch::Receiver<bool>) {
         let strangers = Arc::new(Semaphore::new(STRANGERS_MAX));
+        let newcomers = Arc::new(Newcomers::default());
         self.know();
         loop {
             tokio::select! {
@@ -215,8 +219,10 @@ impl Keeper {
                     }
                 }
                 (stream, permit) = accept(&listener, &strangers) => {
+                    let Ok(from) = stream.peer_addr() else { continue };
+                    let Some(newcomer) = newcomers.admit(from.ip(), STRANGERS_OF_ONE_MAX) else { continue };
                     let known = self.known.clone();
-                    self.tasks.spawn(hear(Arc::clone(&self.shared), known, stream, permit));
+                    self.tasks.spawn(hear(Arc::clone(&self.shared), known, stream, (permit, newcomer)));
                 }
             }
         }
@@ -259,7 +265,7 @@ async fn hear(
     shared: Arc<Shared>,
     known: watch::Receiver<Addresses>,
     stream: TcpStream,
-    permit: OwnedSemaphorePermit,
+    permit: (OwnedSemaphorePermit, Newcomer),
 ) {
     let from = stream.peer_addr().map_or(IpAddr::from([0, 0, 0, 0]), |address| address.ip());
     let patience = shared.settings.greeting_max();

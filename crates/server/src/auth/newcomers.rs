@@ -1,16 +1,11 @@
 //! Connections on which nothing has been proved yet, by address: one address has only so many.
 //!
 //! Each takes the place of another, so without this anybody could keep all others out. Who has proved who he
-//! is counts no more. Not here: how long they may stay (`door`).
+//! is counts no more. Not here: how long they may stay (`ingress::door`, `peers::net`).
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, PoisonError};
-
-use super::failures::network;
-
-/// Of one address: a quarter of what an HTTP listener has, and enough for many behind one balancer.
-pub const NEWCOMERS_MAX: usize = 256;
 
 /// See the file's header. Invariant: no count is 0.
 #[derive(Debug, Default)]
@@ -18,17 +13,17 @@ pub struct Newcomers(Mutex<BTreeMap<IpAddr, usize>>);
 
 /// One that counts until it is dropped.
 #[derive(Debug)]
-pub(super) struct Newcomer {
+pub struct Newcomer {
     among: Arc<Newcomers>,
     network: IpAddr,
 }
 
 impl Newcomers {
-    /// One more; `None`: its address has enough.
-    pub(super) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Newcomer> {
+    /// One more; `None`: its address has `max`.
+    pub fn admit(self: &Arc<Self>, address: IpAddr, max: usize) -> Option<Newcomer> {
         let (mut counts, network) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), network(address));
         let count = counts.entry(network).or_default();
-        if *count >= NEWCOMERS_MAX {
+        if *count >= max {
             return None;
         }
         *count += 1;
@@ -45,6 +40,14 @@ impl Drop for Newcomer {
     }
 }
 
+/// Whoever has one address of IPv6 has all of its network.
+pub fn network(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.into(),
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
@@ -56,9 +59,9 @@ mod tests {
         let newcomers = Arc::new(Newcomers::default());
         // As a listener for both kinds of addresses sees them.
         let of = |host| IpAddr::V6(Ipv4Addr::new(10, 0, 0, host).to_ipv6_mapped());
-        let held: Vec<Newcomer> = (0..=NEWCOMERS_MAX).filter_map(|_| newcomers.admit(of(1))).collect();
-        assert_eq!(held.len(), NEWCOMERS_MAX);
-        assert!(newcomers.admit(of(2)).is_some());
+        let held: Vec<Newcomer> = (0..=3).filter_map(|_| newcomers.admit(of(1), 3)).collect();
+        assert_eq!(held.len(), 3);
+        assert!(newcomers.admit(of(2), 3).is_some());
         drop(held);
         assert!(newcomers.0.lock().unwrap().is_empty());
     }
