@@ -151,6 +151,10 @@ impl Joins {
         let is_node = !request.certificate.is_empty();
         let admitted = if is_node { self.renew(&request, &nodes) } else { self.admit(request).await };
         let answer = match &admitted {
+            // Anybody can show a node's certificate.
+            Ok((_, certificate)) if is_node => {
+                Answer { certificate: certificate.clone(), ..Answer::default() }
+            }
             Ok((node, certificate)) => self.answer(*node, certificate.clone(), nodes),
             Err(refusal) => {
                 Answer { code: refusal.code.id.to_owned(), text: refusal.text.clone(), ..Answer::default() }
@@ -183,7 +187,7 @@ impl Joins {
         let certificate = self.authority.sign(node, &request.public_key, self.clock.wall());
         let certificate =
             certificate.map_err(|error| Refusal::new(&codes::JOIN_REFUSED, error.to_string()))?;
-        tracing::info!(node = node.0, "a node was given a new certificate");
+        tracing::debug!(node = node.0, "a node was given a new certificate");
         Ok((node, certificate))
     }
 

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::admitting::Request;
 use super::files::{Files, Kept};
 use super::joining::{ANSWERED_WITHIN, ask, refusal};
-use super::validity::{begins_after, end_of, has_key};
+use super::validity::{begins_after, end_of, is_signed};
 use super::{Identity, certificate, is_for};
 use crate::observe::codes;
 use crate::observe::metrics::{Certificate, Metrics};
@@ -143,11 +143,12 @@ impl Renewing {
     }
 
     /// Keeps a new certificate, and shows it from now on.
-    fn take(&self, pem: &str, public_key: &[u8]) -> Result<(), Refusal> {
+    pub(super) fn take(&self, pem: &str, public_key: &[u8]) -> Result<(), Refusal> {
         let nonsense = |why: &str| Refusal::new(&codes::PEER_NONSENSE, format!("the new certificate {why}"));
         let new = certificate("the new certificate", pem).map_err(|why| nonsense(&why.to_string()))?;
-        if !is_for(&new, self.kept.cluster, self.kept.node) || !has_key(&new, public_key) {
-            return Err(nonsense("is not for this node"));
+        if !is_for(&new, self.kept.cluster, self.kept.node) || !is_signed(&new, &self.identity.ca, public_key)
+        {
+            return Err(nonsense("is not for this node, or not of its authority"));
         }
         if end_of(&new) <= Some(self.ends()) && !self.is_of_the_future() {
             return Err(nonsense("ends no later than the old one"));

@@ -139,3 +139,28 @@ async fn a_certificate_that_was_signed_while_the_clock_was_years_ahead_is_signed
         node.sessions.stop().await;
     }
 }
+
+#[tokio::test]
+async fn a_new_certificate_of_another_authority_is_not_kept() {
+    let clock = Arc::new(SimClock::new(NOW));
+    let [_, (two, second)] = two(&clock).await;
+    let (node, key) = (start(&two, &second, &clock).await, two.own_key().unwrap());
+    let other = super::authority::Authority::found(second.cluster, NOW).unwrap();
+    let forged = other.sign(second.node, &key.public, NOW + YEAR).unwrap();
+    assert!(node.renewing.take(&forged, &key.public).is_err());
+}
+
+#[tokio::test]
+async fn who_shows_a_certificate_is_not_told_where_the_nodes_are() {
+    let clock = Arc::new(SimClock::new(NOW));
+    let [(one, first), (two, second)] = two(&clock).await;
+    let running = start(&one, &first, &clock).await;
+    let request = super::admitting::Request {
+        public_key: two.own_key().unwrap().public,
+        certificate: two.identity(&second).unwrap().shown.now().to_vec(),
+        ..Default::default()
+    };
+    let (authority, way) = (running.identity.fingerprint(), Way::default());
+    let answer = super::joining::ask(&first.address, authority, &request, &way, clock.clone()).await.unwrap();
+    assert!(answer.code.is_empty() && answer.nodes.is_empty());
+}

@@ -19,6 +19,7 @@ use super::tls;
 use super::wire::{Detour, GREETING_BYTES_MAX, Incoming, Verdict, say};
 use crate::observe::codes;
 use crate::peers::Refusal;
+use crate::peers::identity::is_for;
 
 /// Nodes that are asked one after the other. Of many the next attempt asks others.
 const ASKED_MAX: usize = 3;
@@ -69,8 +70,11 @@ pub(super) async fn carry(
     mut stream: server::TlsStream<TcpStream>,
     addresses: &Addresses,
 ) -> Result<(), Trouble> {
-    if stream.get_ref().1.peer_certificates().is_none_or(<[_]>::is_empty) {
-        return Err(Trouble::Refused(tls::no_certificate()));
+    let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let shown = shown.ok_or_else(|| Trouble::Refused(tls::no_certificate()))?;
+    if let Some(node) = shared.table.find_expelled(|node| is_for(shown, shared.own.identity.cluster, node)) {
+        let text = format!("node {node} was removed from the cluster");
+        return Err(Trouble::Refused(Refusal::new(&codes::PEER_REMOVED, text)));
     }
     let patience = shared.settings.greeting_max();
     let connecting = async {

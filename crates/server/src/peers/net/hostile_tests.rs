@@ -141,6 +141,10 @@ async fn nodes_alone_are_carried_and_only_to_one_that_is_heard() {
         let verdict = Incoming::new(GREETING_BYTES_MAX).hear::<Verdict>(&mut stream).await;
         assert_eq!(verdict.ok().map(|verdict| verdict.code).as_deref(), code, "to node {wanted}");
     }
+    node.sessions.expel(NodeId(3));
+    let mut stream = dial_with(mine, &node).await;
+    drop(say(&mut stream, &Detour { node: 2 }).await);
+    assert!(Incoming::new(GREETING_BYTES_MAX).hear::<Verdict>(&mut stream).await.is_err(), "it is removed");
     check_alive(&world, &node).await;
 }
 

@@ -144,6 +144,11 @@ impl Table {
         self.expelled.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
     }
 
+    /// The first of those of which this holds.
+    pub(super) fn find_expelled(&self, is_it: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        self.expelled.read().unwrap_or_else(PoisonError::into_inner).iter().copied().find(|node| is_it(*node))
+    }
+
     /// Keeps these processes out, and no others.
     pub(super) fn refuse(&self, peers: BTreeSet<Peer>) {
         *self.twins.write().unwrap_or_else(PoisonError::into_inner) = peers;

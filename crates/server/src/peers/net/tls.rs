@@ -207,6 +207,14 @@ impl ServerCertVerifier for OfCluster {
             now,
             self.algorithms.all,
         )?;
+        // No greeting follows a join that would ask for a node's name. What is signed for clients is for servers only.
+        if matches!(self.trust, Trust::Fingerprint(_)) {
+            let roots = Arc::new(self.trust.roots(intermediates)?.into_owned());
+            let of_nodes =
+                WebPkiClientVerifier::builder_with_provider(roots, Arc::new(ring::default_provider()));
+            let of_nodes = of_nodes.build().map_err(|error| rustls::Error::General(error.to_string()))?;
+            of_nodes.verify_client_cert(end_entity, intermediates, now)?;
+        }
         Ok(ServerCertVerified::assertion())
     }
 
@@ -296,5 +304,28 @@ fn alerted(alert: AlertDescription) -> Refusal {
             format!("the other side does not trust this node's certificate ({alert:?})"),
         ),
         other => Refusal::new(&codes::PEER_NONSENSE, format!("the other side ended TLS ({other:?})")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_joins_does_not_take_a_certificate_for_clients_for_a_nodes() {
+        use rustls::pki_types::pem::PemObject as _;
+
+        use crate::peers::identity::ClusterId;
+        use crate::peers::identity::authority::Authority;
+        use crate::peers::net::testing::NOW;
+
+        let authority = Authority::found(ClusterId([7; 16]), NOW).unwrap();
+        let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+        let ca = der(authority.certificate_pem());
+        let (shown, _) = authority.sign_for_clients(&["orders.example".to_owned()], NOW).unwrap();
+        let trust = Trust::Fingerprint(Fingerprint::of(&ca));
+        let verifier = OfCluster { trust, algorithms: algorithms(&ring::default_provider()) };
+        let now = UnixTime::since_unix_epoch(NOW);
+        assert!(verifier.verify_server_cert(&der(&shown), &[ca], &any_name(), &[], now).is_err());
     }
 }
