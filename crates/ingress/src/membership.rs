@@ -207,25 +207,31 @@ fn where_others_are(node: &Node, kept: &Kept) -> impl Fn() -> BTreeMap<NodeId, S
     }
 }
 
+/// Numbers are given in order and never twice: those up to the `last` that are missing are of nodes that are gone.
+fn gone(kept: &Kept, nodes: &BTreeMap<NodeId, String>, last: u64) -> BTreeSet<NodeId> {
+    let highest = nodes.keys().next_back().map_or(0, |node| node.0).max(last);
+    let given = (1..=highest).map(NodeId).chain(kept.nodes.keys().chain(&kept.gone).copied());
+    given.filter(|node| !nodes.contains_key(node) && *node != kept.node).collect()
+}
+
 /// Tells the sessions which nodes there are, and keeps that for the next start.
 async fn know(node: Arc<Node>, sessions: Arc<Sessions>, (files, mut kept): (Files, Kept)) {
     let mut known = node.known();
     drop(node);
     kept.gone.iter().for_each(|node| sessions.expel(*node));
     while known.changed().await.is_ok() {
-        let nodes: BTreeMap<NodeId, String> = {
+        let (nodes, last): (BTreeMap<NodeId, String>, _) = {
             let layout = known.borrow_and_update();
             if layout.is_kept {
                 // It may lack nodes that have joined since.
                 continue;
             }
-            layout.nodes.iter().map(|node| (node.id, node.address.clone())).collect()
+            (
+                layout.nodes.iter().map(|node| (node.id, node.address.clone())).collect(),
+                layout.charter.last_node,
+            )
         };
-        // Numbers are given in order and never twice: those that are missing were given to nodes that are gone.
-        let highest = nodes.keys().next_back().map_or(0, |node| node.0);
-        let given = (1..=highest).map(NodeId).chain(kept.nodes.keys().chain(&kept.gone).copied());
-        let gone: BTreeSet<NodeId> =
-            given.filter(|node| !nodes.contains_key(node) && *node != kept.node).collect();
+        let gone = gone(&kept, &nodes, last);
         gone.difference(&kept.gone).for_each(|node| sessions.expel(*node));
         sessions.know(nodes.clone());
         if (&kept.nodes, &kept.gone) != (&nodes, &gone) {
@@ -278,5 +284,25 @@ impl Admits for Admitting {
                 Err(why) => Err(refused(why.to_string())),
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_came_and_went_unheard_is_gone() {
+        let nodes: BTreeMap<_, _> = (1..=3).map(|node| (NodeId(node), "h:1".to_owned())).collect();
+        let kept = Kept {
+            cluster: server::peers::identity::ClusterId([1; 16]),
+            node: NodeId(3),
+            name: "c".to_owned(),
+            address: "h:1".to_owned(),
+            nodes: nodes.clone(),
+            gone: BTreeSet::new(),
+        };
+        assert_eq!(gone(&kept, &nodes, 4), [NodeId(4)].into());
+        assert!(gone(&kept, &nodes, 0).is_empty(), "an older catalog does not say");
     }
 }

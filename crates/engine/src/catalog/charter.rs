@@ -41,6 +41,9 @@ pub struct Charter {
     /// Whether the gravest deeds need a second person.
     #[prost(bool, tag = "4")]
     pub needs_approval: bool,
+    /// The last number that a node was given. In answers only, and 0 in those of an older node.
+    #[prost(uint64, tag = "5")]
+    pub last_node: u64,
 }
 
 /// Whether hubs and nodes are changed only by plans. Numbers are never used again.
@@ -183,5 +186,5 @@ impl State<'_> {
 /// What holds for the whole cluster.
 pub fn charter(rows: &WorkingSet) -> Result<Charter, Needs> {
     let meta: CatalogRow = Transaction::new(rows).get(&meta_key())?.unwrap_or_default();
-    Ok(meta.charter.unwrap_or_default())
+    Ok(Charter { last_node: meta.nodes, ..meta.charter.unwrap_or_default() })
 }

@@ -97,6 +97,8 @@ fn hub() -> HubView {
     }
 }
 
+const CHARTER: Charter = Charter { agreed: 2, version: 7, lock: 1, needs_approval: true, last_node: 9 };
+
 fn node() -> NodeView {
     NodeView {
         id: NodeId(4),
@@ -311,7 +313,7 @@ fn answers() -> Vec<Answer> {
         Answer::FeedLetters(vec![letter()]),
         Answer::Meta(meta),
         Answer::Hubs(vec![hub()]),
-        Answer::Nodes(Charter { agreed: 2, version: 7, lock: 1, needs_approval: true }, vec![node()]),
+        Answer::Nodes(CHARTER, vec![node()]),
         Answer::Placements(vec![placement()]),
         Answer::Leases(vec![lease()]),
         Answer::LeaseChanges(vec![LeaseChange {
