@@ -309,7 +309,7 @@ fn everything_is_told(world: &mut World) -> Result<(), Violation> {
 /// Every partition is led, has the members that it should have, and these are up and have committed
 /// the same.
 /// What each replica is, for whoever has to find out which one lags.
-fn positions(world: &World) -> String {
+pub(crate) fn positions(world: &World) -> String {
     let of_node = |(node, state): (usize, &Node)| {
         let residents = state.process.iter().flat_map(|process| &process.residents);
         let groups = residents.map(move |(partition, resident)| {

@@ -59,7 +59,9 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
 fn settles(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
     while let Some(why) = world.unsettled() {
-        require(world.now < until, "ClusterSettles", || why)?;
+        require(world.now < until, "ClusterSettles", || {
+            format!("{why}: {}", crate::scenario::positions(world))
+        })?;
         world.run(world.now + LOOK_EVERY, |_| false)?;
     }
     world.look_at_all()
