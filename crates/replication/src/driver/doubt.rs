@@ -47,11 +47,12 @@ impl Ballot {
 ///
 /// A majority without doubt shares a voter with every majority that once acknowledged something, and
 /// that voter has kept it. Otherwise every majority has to share two voters with these: one of them
-/// may have lost it, and the other has it.
+/// may have lost it, and the other has it. One voter has no other, and its word must do. It is in doubt only as a half
+/// of a joint membership, and what that commits the other half has too.
 fn elects(voters: usize, votes: usize, firm: usize) -> bool {
     let majority = voters / 2 + 1;
     let shares_two_with_any_majority = voters + 2 - majority;
-    firm >= majority || votes >= shares_two_with_any_majority.max(majority)
+    firm >= majority || votes >= shares_two_with_any_majority.clamp(majority, voters.max(majority))
 }
 
 impl Doubt {
@@ -135,6 +136,13 @@ impl Driver {
 #[cfg(test)]
 mod tests {
     use super::elects;
+
+    #[test]
+    fn all_voters_together_elect_however_few_they_are() {
+        for voters in 1..=9 {
+            assert!(elects(voters, voters, 0) && !elects(voters, voters / 2, voters / 2), "{voters}");
+        }
+    }
 
     #[test]
     fn a_majority_without_doubt_elects_and_so_does_one_that_shares_two_with_any_other() {
