@@ -106,7 +106,7 @@ fn each_mutant(arguments: &Arguments) -> ExitCode {
     }
     // Many a seeded bug ends in an assertion; that is a find, not something to shout about.
     std::panic::set_hook(Box::new(|_| {}));
-    let all = mutants::all();
+    let all = mutants::sought();
     let missed = Mutex::new(Vec::new());
     let count = u64::try_from(all.len()).unwrap_or(u64::MAX);
     let _all = cores::first(0..count, |number| {

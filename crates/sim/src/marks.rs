@@ -76,6 +76,10 @@ pub const ALL: &[&str] = &[
     "doubt is over",
     "rotted replica refused to open",
     "rows of another replica took the place of a log",
+    "process ends while other rows take a log's place",
+    "last append rotted right after a vote",
+    "lease claimed for another owner",
+    "members change while rows are on their way",
     "leader stopped for long",
     "site cut off",
     "links left in a ring",
@@ -86,6 +90,7 @@ pub const ALL: &[&str] = &[
     "what a lying disk lost is noticed",
     "replica left its node",
     "hub handed over",
+    "hand-over given up",
     "lease granted",
     "lease leaves a site that is gone",
     "leader sent to the owner's site",
@@ -100,6 +105,7 @@ pub const ALL: &[&str] = &[
 
 /// Those of them that take a whole cluster.
 pub const WHOLE: &[&str] = &[
+    "members change while rows are on their way",
     "leader stopped for long",
     "site cut off",
     "links left in a ring",
@@ -110,6 +116,7 @@ pub const WHOLE: &[&str] = &[
     "what a lying disk lost is noticed",
     "replica left its node",
     "hub handed over",
+    "hand-over given up",
     "lease granted",
     "lease leaves a site that is gone",
     "leader sent to the owner's site",

@@ -23,6 +23,11 @@ impl Mutant {
     }
 }
 
+/// The seeded bugs that runs must find.
+pub fn sought() -> Vec<Mutant> {
+    all().into_iter().filter(|mutant| !ELSEWHERE.contains(&mutant.name)).collect()
+}
+
 /// All seeded bugs of all crates.
 pub fn all() -> Vec<Mutant> {
     let of = |of, names: &[&'static str]| -> Vec<Mutant> {
@@ -32,11 +37,10 @@ pub fn all() -> Vec<Mutant> {
     all.extend(of("storage", storage::mutants::ALL));
     all.extend(of("replication", replication::mutants::ALL));
     all.extend(of("server", server::partition::mutants::ALL));
-    all.retain(|mutant| !ELSEWHERE.contains(&mutant.name));
     all
 }
 
-/// Seeded bugs of what a catalog says and what follows from it: whole clusters find them.
+/// Seeded bugs of what a catalog says and what follows from it, such as replicas that move: whole clusters find them.
 const CLUSTERS: &[&str] = &[
     "replica-number-given-again",
     "lease-granted-before-all-are-raised",
@@ -46,49 +50,40 @@ const CLUSTERS: &[&str] = &[
     "lease-looked-at-when-asked",
     "time-of-one-clock",
     "lost-entries-go-unnoticed",
+    "decided-before-it-stood-still",
+    "drained-without-another",
+    "installed-before-durable",
+    "copy-left-at-start",
+    "domains-ignored",
+    "silent-chosen",
+    "lease-epoch-given-again",
+    "lease-granted-by-an-older-move",
+    "node-lease-by-the-wall-clock",
+    "node-lease-without-margin",
+    "node-lease-from-the-answer",
 ];
 
-/// Seeded bugs that take more accidents in a row than random runs have, or members that come and go, or
-/// that sit between nodes of a server: tests of their own crates play these.
+/// Seeded bugs that take more accidents in a row than random runs have, or sit in what is not simulated, such as
+/// salvage, routing and the audit log: tests of their own crates play these.
 const ELSEWHERE: &[&str] = &[
-    "vouched-without-sync",
     "blank-replica-votes-below-its-floor",
     "blank-replica-is-a-candidate",
-    "vote-leaves-unvouched",
-    "change-forgotten-at-compaction",
     "change-written-before-the-commit-of-the-last",
-    "installed-before-durable",
-    "members-of-snapshot-forgotten",
-    "left-before-the-change-is-kept",
     "log-let-go-while-a-state-is-carried",
-    "witness-lets-go-as-others-do",
     "witness-takes-more-than-it-may",
     "witness-filled-to-the-brim",
-    "witness-keeps-its-office",
     "dozes-before-the-others",
-    "copy-left-at-start",
     "cut-taken-for-a-compaction",
     "salvaged-without-its-end",
     "salvaged-without-its-state",
     "replaced-record-carried-forward",
     "explained-loss-clears-earlier-ones",
-    "domains-ignored",
     "placed-where-it-is-barred",
-    "drained-without-another",
     "half-replaced",
-    "silent-chosen",
-    "lease-epoch-given-again",
-    "lease-granted-by-an-older-move",
-    "lease-of-two-owners",
-    "lease-of-two-apps",
     "lease-told-again",
     "singleton-taken-early",
     "deed-without-the-one-before",
     "overtaken-report-counts",
-    "decided-before-it-stood-still",
-    "node-lease-by-the-wall-clock",
-    "node-lease-without-margin",
-    "node-lease-from-the-answer",
     "node-lease-before-its-news",
     "seed-forgets-what-it-granted",
     "refused-work-forgotten",

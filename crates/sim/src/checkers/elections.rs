@@ -25,10 +25,10 @@ impl Elections {
         })
     }
 
-    /// Everything a replica wrote while it was in `term` is durable.
-    pub fn on_durable(&mut self, partition: PartitionId, replica: u64, term: u64) {
+    /// Everything a replica wrote while it was in `term` is durable; whether that term is a new one.
+    pub fn on_durable(&mut self, partition: PartitionId, replica: u64, term: u64) -> bool {
         let durable = self.durable.entry((partition, replica)).or_default();
-        *durable = term.max(*durable);
+        std::mem::replace(durable, term.max(*durable)) < term
     }
 
     /// What was called durable so far may not be.

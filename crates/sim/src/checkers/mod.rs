@@ -7,6 +7,9 @@
 //! | CommittedImmutable       | `committed`    |
 //! | ReadsAreFresh            | `committed`    |
 //! | AgesAreHonest            | `committed`    |
+//! | MembersAreOfTheLog       | `members`      |
+//! | SettledIsKept            | `members`      |
+//! | WitnessHasWhatIsLacked   | `members`      |
 //! | StateIsFunctionOfLog     | `digests`      |
 //! | ActivitiesAreCommitted   | `ahead`        |
 //! | OneResultPerTask         | `results`      |
@@ -37,6 +40,8 @@
 //! | DamageIsNeverSilent      | `scenario`     |
 //! | LostLeaderIsMissed       | `scenario`     |
 //! | ClusterComesUp           | `control::operating` |
+//! | MovesAreHeard            | `control::placing` |
+//! | ReplicasAreSpread        | `control::settled` |
 //! | ClusterSettles           | `control::settled` |
 //!
 //! Not here: the runs. A checker is told what happened, reports, and changes nothing.
@@ -48,6 +53,7 @@ pub mod digests;
 pub mod elections;
 pub mod grants;
 pub mod histories;
+pub mod members;
 pub mod outcomes;
 pub mod owners;
 pub mod results;
@@ -65,6 +71,8 @@ pub struct Checkers {
     pub committed: committed::Committed,
     /// Lifecycle events at the receiver.
     pub deliveries: deliveries::Deliveries,
+    /// Who takes part in groups.
+    pub members: members::Members,
     /// State at each position.
     pub digests: digests::Digests,
     /// Results of tasks.

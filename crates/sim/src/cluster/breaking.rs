@@ -54,6 +54,10 @@ impl World {
                 self.network.isolate(lacks, self.nodes.len());
                 ms * MS
             }
+            Fault::RotVote => {
+                self.vote_rots = Some(self.now);
+                return Ok(());
+            }
             Fault::Isolate { node, ms } => {
                 self.network.isolate(node, self.nodes.len());
                 ms * MS
@@ -76,17 +80,23 @@ impl World {
                 ms * MS
             }
             Fault::PauseLeader { partition, ms } => {
-                let Some(node) = self.leader(PartitionId(partition)) else { return Ok(()) };
-                self.marks.reach("leader stood still");
-                let until = self.now + ms * MS;
-                if let Some(machine) = self.nodes.get_mut(node) {
-                    machine.paused_until = until;
-                }
+                self.pause_leader(PartitionId(partition), ms);
                 return Ok(());
             }
         };
         self.queue.push(self.now + ends_after, Happening::FaultEnds(number));
         Ok(())
+    }
+
+    /// At once, or every second time when it has next decided on an answer and not sent it yet.
+    fn pause_leader(&mut self, partition: PartitionId, ms: u64) {
+        let Some(machine) = self.leader(partition).and_then(|node| self.nodes.get_mut(node)) else { return };
+        self.marks.reach("leader stood still");
+        if ms.is_multiple_of(2) {
+            machine.paused_until = self.now + ms * MS;
+        } else {
+            machine.pause_due = Some(ms * MS);
+        }
     }
 
     fn want_members(&mut self, partition: PartitionId, nodes: BTreeSet<u64>) -> Result<(), Violation> {
@@ -143,7 +153,10 @@ impl World {
                 self.on_disk(node, |disk| disk.slow_syncs(0, Duration::ZERO))
             }
             Some(Fault::FullDisk { node, .. }) => self.on_disk(node, |disk| disk.set_capacity(None)),
-            Some(Fault::LeaseMoves { .. }) => self.raise_lease(),
+            Some(Fault::LeaseMoves { .. }) => {
+                self.claim_lease();
+                self.raise_lease();
+            }
             Some(Fault::Whole(fault)) => self.mend_whole(&fault),
             Some(Fault::Isolate { .. } | Fault::IsolateLeader { .. } | Fault::HandOverInVain { .. }) => {
                 self.network.mend();
@@ -155,6 +168,7 @@ impl World {
             Some(
                 Fault::Kill { .. }
                 | Fault::PowerCut
+                | Fault::RotVote
                 | Fault::FailSync { .. }
                 | Fault::ClockJump { .. }
                 | Fault::Members { .. }
@@ -163,6 +177,14 @@ impl World {
             | None => {}
         }
         Ok(())
+    }
+
+    /// A replica on this node has made a new term durable.
+    pub(super) fn voted(&mut self, node: usize) {
+        if self.vote_rots.take().is_some() && !self.healed && self.rotted.is_none() {
+            self.marks.reach("last append rotted right after a vote");
+            self.rot_tail(node, node, 0);
+        }
     }
 
     /// All lose power; what one of them had made durable last is damaged where nothing vouches for it.
@@ -259,6 +281,7 @@ impl World {
         self.healed = true;
         self.catalog_mute_until = 0;
         self.network.heal();
+        self.nodes.iter_mut().for_each(|machine| machine.pause_due = None);
         for node in 0..self.nodes.len() {
             self.on_disk(node, |disk| {
                 disk.set_capacity(None);

@@ -20,6 +20,8 @@ use crate::violation::Violation;
 
 /// How long a leader waits before it sends the rows again.
 const AGAIN: u64 = 300 * MS;
+/// Within so many I/Os the log says that the rows count, and their file has taken its place.
+const INSTALLATION_IOS: u64 = 8;
 
 /// A replica's rows on their way.
 #[derive(Debug, Clone)]
@@ -73,12 +75,26 @@ impl World {
         {
             return Ok(());
         }
-        let written = write(&Arc::new(disk), partition, carried);
+        let written = write(&Arc::new(disk.clone()), partition, carried);
         self.look_at_disk(to);
         // A copy that could not be written is sent again; nothing of this replica has changed.
         let Ok(tables) = written else { return Ok(()) };
+        if !self.healed && self.random.chance(150) {
+            self.marks.reach("process ends while other rows take a log's place");
+            disk.crash_at_io(disk.counters().ios + self.random.below(INSTALLATION_IOS));
+        }
+        if self.is_changing(partition, &carried.members) {
+            self.marks.reach("members change while rows are on their way");
+        }
         let members = carried.members.clone();
         self.feed(life, partition, Event::Brought { tables: Arc::new(tables), members })
+    }
+
+    /// Whether whoever leads a partition has other members than these by now.
+    fn is_changing(&mut self, partition: PartitionId, members: &replication::Membership) -> bool {
+        let life = self.leader(partition).and_then(|node| self.life(node));
+        let leader = life.and_then(|life| self.resident(life, partition));
+        leader.is_some_and(|leader| leader.core.group().members() != members)
     }
 
     /// The rows count from now on: their file takes the place of this replica's.

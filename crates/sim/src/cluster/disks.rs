@@ -53,8 +53,9 @@ impl World {
 
     fn log_written(&mut self, life: Life, jobs: &[Job], took: u64) {
         let owners: Vec<_> = jobs.iter().map(|job| (job.partition, job.number)).collect();
+        let mut has_voted = false;
         for job in jobs {
-            self.checkers.elections.on_durable(job.partition, job.replica, job.term);
+            has_voted |= self.checkers.elections.on_durable(job.partition, job.replica, job.term);
         }
         let at = self.soon(80, 400) + took;
         let was_full = self.process(life).is_some_and(|process| process.writer == LogWriter::Full);
@@ -68,6 +69,9 @@ impl World {
         }
         self.trace.line(format_args!("{} node {} wrote {} of the log", self.now, life.node, jobs.len()));
         self.queue.push(at, Happening::LogDone(life, owners));
+        if has_voted {
+            self.voted(life.node);
+        }
     }
 
     fn log_full(&mut self, life: Life, jobs: Vec<Job>) -> Result<(), Violation> {

@@ -11,7 +11,7 @@ use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 use platform::Clock;
 use platform::fault::Restart;
-use replication::{ReplicaId, Role};
+use replication::{Group, ReplicaId, Role};
 use server::partition::messages::{Event, Outputs};
 use server::partition::replica::freshness::{AsOf, Whole};
 use server::partition::replica::{MembersWanted, Pace};
@@ -20,6 +20,7 @@ use super::World;
 use super::node::{EPOCH_SECONDS, Node};
 use super::process::{CATALOG, Process, StartError};
 use super::queue::{Happening, Life, MS};
+use crate::checkers::members::Members;
 use crate::violation::{self, Violation, require};
 
 /// Clocks jump by less, unless one is an hour off.
@@ -94,6 +95,10 @@ impl World {
             self.marks.reach("replica in doubt of what it acknowledged");
         }
         self.checkers.elections.on_opened(partition, replica, term)?;
+        if let Some(group) = group_on(&self.nodes, life.node, partition).filter(|_| self.is_honest(life.node))
+        {
+            self.checkers.members.on_opened(partition, group)?;
+        }
         self.feed(life, partition, Event::Woke)
     }
 
@@ -207,6 +212,10 @@ impl World {
         }
         resident.core.step(event, stamp, &mut resident.outputs);
         let settles = !std::mem::replace(&mut resident.settling, true);
+        let has_answered = !resident.outputs.settled.is_empty();
+        if let Some(pause) = machine.pause_due.take_if(|_| has_answered) {
+            machine.paused_until = now + pause;
+        }
         if settles {
             let at = self.soon(0, 60);
             self.queue.push(at, Happening::Settle(life, partition));
@@ -423,9 +432,34 @@ impl World {
             self.trace.line(format_args!("{} node {node} leads {partition:?} in term {term}", self.now));
         }
         self.checkers.committed.on_committed(partition, node, committed)?;
+        self.look_at_members(node, partition, committed.index)?;
         if leads.is_some() && led != leads && partition != CATALOG {
             self.ask_older_leaders(partition);
         }
         Ok(())
     }
+
+    fn look_at_members(&mut self, node: usize, partition: PartitionId, index: u64) -> Result<(), Violation> {
+        let Some(group) = group_on(&self.nodes, node, partition) else { return Ok(()) };
+        self.checkers.members.on_applied(partition, group, index)?;
+        if !group.replica().is_witness() {
+            return Ok(());
+        }
+        let honest = (0..self.nodes.len()).filter(|node| self.is_honest(*node));
+        honest
+            .filter_map(|node| group_on(&self.nodes, node, partition))
+            .filter(|other| {
+                !other.replica().is_witness() && group.members().voters.contains(&other.replica())
+            })
+            .try_for_each(|voter| Members::on_witness(partition, group, voter))
+    }
+
+    /// Whether a node's disk has kept all that it called durable.
+    fn is_honest(&self, node: usize) -> bool {
+        ![self.rotted, self.liar].contains(&Some(node))
+    }
+}
+
+fn group_on(nodes: &[Node], node: usize, partition: PartitionId) -> Option<&Group> {
+    Some(nodes.get(node)?.process.as_ref()?.residents.get(&partition)?.core.group())
 }

@@ -80,4 +80,26 @@ impl World {
         }
         self.checkers.owners.on_owned(partition, term, owner)
     }
+
+    /// Partitions that have committed the last epoch are told that it is another site's or app's, as by a catalog that
+    /// was put back.
+    pub(super) fn claim_lease(&mut self) {
+        for partition in (0..self.setup.partitions).map(PartitionId) {
+            let Some(life) = self.leader(partition).and_then(|node| self.life(node)) else { continue };
+            let Some(core) = self.resident(life, partition).map(|resident| &mut resident.core) else {
+                continue;
+            };
+            let Some(meta) = core.meta().ok().filter(|meta| meta.applied == core.committed()) else {
+                continue;
+            };
+            let Owner { epoch, mut site, mut app } = Owner::from(&meta);
+            if epoch == self.lease.epoch {
+                self.marks.reach("lease claimed for another owner");
+                let other = if self.random.chance(500) { &mut site } else { &mut app };
+                other.push_str("other");
+                let command = RaiseEpoch { lease: epoch.0, owner: site, app, ..RaiseEpoch::default() };
+                self.tell_peer(partition, Command::RaiseEpoch(command));
+            }
+        }
+    }
 }

@@ -86,6 +86,8 @@ pub struct World {
     pub plan: Vec<(Micros, Fault)>,
     /// The node whose disk has lost what it had acknowledged; never two.
     pub rotted: Option<usize>,
+    /// Since when it is the next vote that rots.
+    pub vote_rots: Option<Micros>,
     /// A machine that is gone for good; never two.
     pub lost: Option<usize>,
     /// The machine whose disk has lied.
@@ -127,6 +129,7 @@ impl World {
             lease: Owner { epoch: LeaseEpoch(1), site: "site-0".to_owned(), app: String::new() },
             plan,
             rotted: None,
+            vote_rots: None,
             lost: None,
             liar: None,
             operator: None,
@@ -213,10 +216,7 @@ impl World {
             }
             Happening::Follow(life) => self.follow(life),
             Happening::LookAtLeases(life) => self.look_at_leases(life),
-            Happening::AskForLease(life) => {
-                self.ask_for_lease(life);
-                Ok(())
-            }
+            Happening::AskForLease(life) => self.ask_for_lease(life),
             Happening::LeaseAsked { seed, by, asked, mark } => {
                 self.lease_asked(seed, by, (asked, mark));
                 Ok(())

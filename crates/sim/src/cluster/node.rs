@@ -33,6 +33,8 @@ pub struct Node {
     pub restart: Restart,
     /// Its process stands still until then, and does not know it.
     pub paused_until: Micros,
+    /// It will stand still for so long between its next answer and the end of that batch.
+    pub pause_due: Option<Micros>,
     /// It is down and will be started.
     pub restarting: bool,
     /// What was durable last has rotted, there, and it has not started since: it may refuse to.
@@ -59,6 +61,7 @@ impl Node {
             lives: 0,
             restart: Restart::ProcessKilled,
             paused_until: 0,
+            pause_due: None,
             restarting: false,
             rotted: None,
             failed_before: 0,

@@ -50,6 +50,10 @@ impl World {
                 self.hand_hub_over(site, seconds_max);
                 None
             }
+            Fault::GiveUp => {
+                self.give_up();
+                None
+            }
             Fault::StopSeeds { ms } => {
                 let seeds = self.seeds_now();
                 for seed in seeds.iter().take(seeds.len() / 2 + 1) {
@@ -105,6 +109,7 @@ impl World {
             Fault::Drain { node, .. } => self.drain(node, NodeState::Active),
             Fault::StopLeader { .. }
             | Fault::HandOver { .. }
+            | Fault::GiveUp
             | Fault::StopSeeds { .. }
             | Fault::LoseNode { .. }
             | Fault::HourOff { .. }

@@ -186,6 +186,10 @@ impl World {
             Some(Raised::All) => {
                 let command = steps::grant(&raising.lease, &raising.moving);
                 control.raising = None;
+                // At the last moment: which of the two the catalog hears first is open.
+                if !self.healed && self.random.chance(150) {
+                    self.give_up();
+                }
                 self.change(life, catalog::Command::GrantLease(command), Call::Grant);
             }
             Some(Raised::Over) => {

@@ -175,8 +175,7 @@ impl World {
                     Ok(Answer::Members(members, _)) => Some(members),
                     Ok(_) | Err(_) => None,
                 };
-                self.settles(life, partition, members.as_ref());
-                Ok(())
+                self.settles(life, partition, members.as_ref())
             }
             (Some(Call::Raise(partition)), Settled::Reply(reply)) => {
                 let reply = match reply {

@@ -10,6 +10,7 @@ use engine::catalog::{
 };
 use engine::id::{NodeId, PartitionId};
 use engine::rows::WorkingSet;
+use server::node::cluster::leases::steps;
 use server::partition::messages::{Outcome, Request, Settled};
 
 use super::leases::site;
@@ -112,6 +113,14 @@ impl World {
         self.tell_catalog(catalog::Command::MoveLease(command), Asker::Peer);
     }
 
+    /// A hand-over that is under way is to be given up.
+    pub(super) fn give_up(&mut self) {
+        let Some(lease) = self.lease_now().filter(Lease::is_leaving) else { return };
+        self.marks.reach("hand-over given up");
+        let back = steps::send(&lease, lease.owner.clone(), LeaseCause::GivenUp, 0);
+        self.tell_catalog(catalog::Command::MoveLease(back), Asker::Peer);
+    }
+
     /// The hub is to be kept off a node, and led at the next one; `None`: it may be anywhere again.
     pub(super) fn bar(&mut self, node: Option<usize>) {
         let domain = |node: usize| fault_domain(node % self.nodes.len(), self.setup.sites);
@@ -155,7 +164,7 @@ impl World {
 }
 
 fn fault_domain(node: usize, sites: u64) -> String {
-    format!("/{}/n{}", site(node, sites), node + 1)
+    format!("/{}/rack-{}/n{}", site(node, sites), node / 2 % 3, node + 1)
 }
 
 fn set_state(NodeId(node): NodeId, state: NodeState) -> catalog::Command {

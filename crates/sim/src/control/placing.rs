@@ -10,12 +10,14 @@ use engine::catalog::placement::Move;
 use engine::id::{HubId, PartitionId};
 use replication::{Membership, ReplicaId};
 use server::node::cluster::placing::{has_settled, is_given_up, moves, place};
+use server::node::layout::Layout;
 use server::partition::messages::{Question, Request};
 
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;
 use crate::cluster::process::CATALOG;
 use crate::cluster::queue::Life;
+use crate::violation::{Violation, require};
 
 /// Moves that are thought of.
 #[derive(Debug, Default)]
@@ -44,9 +46,14 @@ impl World {
     }
 
     /// A group says who takes part in it. When all have, the moves are begun, or others thought of.
-    pub(super) fn settles(&mut self, life: Life, partition: PartitionId, members: Option<&Membership>) {
+    pub(super) fn settles(
+        &mut self,
+        life: Life,
+        partition: PartitionId,
+        members: Option<&Membership>,
+    ) -> Result<(), Violation> {
         self.trace.line(format_args!("{} node {} hears of {partition:?}: {members:?}", self.now, life.node));
-        let Some(control) = self.control(life) else { return };
+        let Some(control) = self.control(life) else { return Ok(()) };
         let placing = &mut control.placing;
         let settled = members.is_some_and(|members| has_settled(&control.layout, group(partition), members));
         placing.voters.extend(members.iter().flat_map(|members| &members.voters));
@@ -55,13 +62,15 @@ impl World {
             placing.is_over = true;
         }
         if !placing.unsure.remove(&partition) || !placing.unsure.is_empty() {
-            return;
+            return Ok(());
         }
         let Placing { moves, changing, is_over, voters, .. } = std::mem::take(placing);
         if is_over {
-            return self.place(life, changing);
+            self.place(life, changing);
+            return Ok(());
         }
         let layout = &control.layout;
+        moves.iter().try_for_each(|step| is_heard(layout, step))?;
         let has_silent = |group: &(HubId, PartitionId)| {
             let replicas = || layout.placement(group.0, group.1).into_iter().flat_map(|it| &it.replicas);
             replicas().any(|it| is_given_up(layout, it.node))
@@ -74,5 +83,14 @@ impl World {
             self.trace.line(format_args!("{} node {} asks for {step:?}", self.now, life.node));
             self.ask_group(life, CATALOG, Asked::Request(Request::Catalog(command)), Call::Change);
         }
+        Ok(())
     }
+}
+
+/// MovesAreHeard: no replica is sent to a node that is known to be silent.
+fn is_heard(layout: &Layout, step: &Move) -> Result<(), Violation> {
+    let placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
+    let holders: BTreeSet<_> = placed.map(|replica| replica.node).collect();
+    let silent = step.nodes.iter().find(|node| !holders.contains(node) && layout.absent.is_silent(**node));
+    require(silent.is_none(), "MovesAreHeard", || format!("{step:?}, and nobody hears {silent:?}"))
 }

@@ -16,6 +16,7 @@ use server::node::cluster::serving::now;
 use crate::cluster::World;
 use crate::cluster::process::node_id;
 use crate::cluster::queue::{Happening, Life, MS, Micros};
+use crate::violation::Violation;
 
 /// How long a node serves without the seeds.
 pub(crate) const LEASE: Micros = 500 * MS;
@@ -55,10 +56,10 @@ impl World {
     }
 
     /// A node asks every seed.
-    pub(crate) fn ask_for_lease(&mut self, life: Life) {
+    pub(crate) fn ask_for_lease(&mut self, life: Life) -> Result<(), Violation> {
         let at = self.soon(RENEW_EVERY / 2, RENEW_EVERY);
         let asked = self.lease_clock(life.node);
-        let Some(process) = self.process(life) else { return };
+        let Some(process) = self.process(life) else { return Ok(()) };
         let lasts = process.serving.lasts();
         let had = std::mem::replace(&mut process.control.served, lasts);
         let (seeds, mark) = (process.control.lease.seeds().clone(), process.control.lease.mark());
@@ -71,6 +72,15 @@ impl World {
                 self.queue.push(self.now + delay, Happening::LeaseAsked { seed, by: life, asked, mark });
             }
         }
+        self.look_at_lease(life, asked)
+    }
+
+    /// If a node heard of nobody any more, it would serve until its lease ends by its own clock, which shows `now`.
+    fn look_at_lease(&mut self, life: Life, now: Duration) -> Result<(), Violation> {
+        let Some(until) = self.control(life).map(|control| control.lease.until()) else { return Ok(()) };
+        let left = u64::try_from(until.saturating_sub(now).as_micros()).unwrap_or(0);
+        let Some(machine) = self.nodes.get(life.node).filter(|_| left > 0) else { return Ok(()) };
+        self.checkers.serving.on_served(life, "the last of its lease", self.now + machine.takes(left) - 1)
     }
 
     fn between(&self, from: usize, to: usize) -> Vec<Micros> {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use engine::catalog::{self, Lease};
+use engine::catalog::{self, Lease, NodeView};
 use engine::id::PartitionId;
 use server::node::cluster::placing::{has_settled, moves};
 use server::node::layout::Layout;
@@ -14,6 +14,7 @@ use server::partition::owner::Owner;
 use super::group;
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, Resident};
+use crate::violation::{Violation, require};
 
 impl World {
     /// What is not yet as the catalog says, for people; `None`: nothing.
@@ -31,6 +32,24 @@ impl World {
         }
         let mut all = (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
         all.find_map(|partition| self.unsettled_in(&layout, &lease, partition))
+    }
+
+    /// ReplicasAreSpread: a partition is at as many sites, and in as many racks, as there are or as it has replicas.
+    pub fn look_at_spread(&self) -> Result<(), Violation> {
+        let Some(layout) = self.layout_now() else { return Ok(()) };
+        for placement in layout.placements.iter().filter(|placement| placement.hub == HUB) {
+            let holds = |node: &&NodeView| placement.replicas.iter().any(|replica| replica.node == node.id);
+            for level in 1..=2 {
+                let domain =
+                    |node: &NodeView| node.fault_domain.split('/').take(level + 1).collect::<String>();
+                let all: BTreeSet<_> = layout.nodes.iter().map(domain).collect();
+                let used: BTreeSet<_> = layout.nodes.iter().filter(holds).map(domain).collect();
+                require(used.len() == all.len().min(placement.replicas.len()), "ReplicasAreSpread", || {
+                    format!("{placement:?} is in {used:?} of {all:?}")
+                })?;
+            }
+        }
+        Ok(())
     }
 
     fn layout_now(&self) -> Option<Layout> {

@@ -78,6 +78,8 @@ pub enum Fault {
         /// For so long; the late one is as late again.
         ms: u64,
     },
+    /// All lose power right after the next replica has made a new term durable, and what that one wrote last rots.
+    RotVote,
     /// A node's links to the others are cut for a while.
     Isolate {
         /// This node's.
@@ -138,6 +140,10 @@ pub fn plan(seed: u64, nodes: usize, partitions: u32, end: Micros) -> Vec<(Micro
         let partition = u32::try_from(random.below(u64::from(partitions))).unwrap_or(0);
         let ms = 200 + random.below(600);
         plan.push((20 * MS + random.below(end / 2), Fault::HandOverInVain { partition, heir, ms }));
+    }
+    let random = SimEntropy::new(seed ^ 0x766f_7465_0000);
+    if nodes > 1 && random.chance(200) {
+        plan.push((20 * MS + random.below(end / 2), Fault::RotVote));
     }
     plan.sort_by_key(|(at, _)| *at);
     plan

@@ -42,6 +42,8 @@ pub enum Fault {
         /// So many seconds later it may be given up; 0: never.
         seconds_max: u32,
     },
+    /// Whoever runs the cluster wants the hub to stay where it is after all.
+    GiveUp,
     /// More than half of the nodes that hold the catalog end, and come back late.
     StopSeeds {
         /// So late.
@@ -128,6 +130,7 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
             0 => plan.push((later, Any::Whole(Fault::StopLeader { partition: CATALOG.0, ms }))),
             1 => plan.push((later, Any::IsolateLeader { partition: CATALOG.0, ms })),
             2 => plan.push((later, Any::PauseLeader { partition: CATALOG.0, ms })),
+            3 => plan.push((at + ms % 100 * MS, Any::Whole(Fault::GiveUp))),
             _ => {}
         }
     }

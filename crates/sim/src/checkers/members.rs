@@ -1,0 +1,60 @@
+//! MembersAreOfTheLog: whoever has a log up to an entry knows the same members as of it, also after a restart, a
+//! compaction, or with another's rows in its place.
+//!
+//! SettledIsKept: a replica comes back with the members that it has called settled, or with newer ones; on its word
+//! others have removed theirs.
+//!
+//! WitnessHasWhatIsLacked: a witness has every entry that a voter with rows lacks.
+//!
+//! Not here: which members there should be (`grants`, `control::settled`). Positions are sampled at the end of batches.
+
+use std::collections::BTreeMap;
+
+use engine::id::PartitionId;
+use replication::{Group, Membership};
+
+use crate::violation::{Violation, require};
+
+/// Who took part in each group, and what replicas have said of it.
+#[derive(Debug, Default)]
+pub struct Members {
+    seen: BTreeMap<(PartitionId, u64), Membership>,
+    /// What each replica has called settled last, and an index as of which there were others still.
+    settled: BTreeMap<(PartitionId, u64), (Membership, u64)>,
+}
+
+impl Members {
+    /// A replica has applied its log up to `index`.
+    pub fn on_applied(&mut self, partition: PartitionId, group: &Group, index: u64) -> Result<(), Violation> {
+        let Some(members) = group.members_at(index).filter(|_| index > 0) else { return Ok(()) };
+        let replica = group.replica().0;
+        let first = self.seen.entry((partition, index)).or_insert_with(|| members.clone());
+        require(first == members, "MembersAreOfTheLog", || {
+            format!("replica {replica} of {partition:?} has {members:?} as of {index}, others {first:?}")
+        })?;
+        let is_said = self.settled.get(&(partition, replica)).is_some_and(|(said, _)| said == members);
+        if !is_said && group.settled_members() == members {
+            let mut before = self.seen.range((partition, 0)..(partition, index)).rev();
+            let others = before.find(|(_, others)| *others != members).map(|((_, index), _)| *index);
+            self.settled.insert((partition, replica), (members.clone(), others.map_or(0, |index| index + 1)));
+        }
+        Ok(())
+    }
+
+    /// A replica was opened with a disk that has kept its word.
+    pub fn on_opened(&self, partition: PartitionId, group: &Group) -> Result<(), Violation> {
+        let (replica, commit) = (group.replica().0, group.commit());
+        let Some((members, least)) = self.settled.get(&(partition, replica)) else { return Ok(()) };
+        require(commit >= *least, "SettledIsKept", || {
+            format!("replica {replica} of {partition:?} is back at {commit}, before {members:?} of {least}")
+        })
+    }
+
+    /// A witness, and a voter of its group whose disk has kept its word.
+    pub fn on_witness(partition: PartitionId, witness: &Group, voter: &Group) -> Result<(), Violation> {
+        let (gone, last) = (witness.first_index().saturating_sub(1), voter.last().index);
+        require(gone <= last, "WitnessHasWhatIsLacked", || {
+            format!("the witness of {partition:?} has let go of {gone}, and {:?} has {last}", voter.replica())
+        })
+    }
+}
