@@ -467,13 +467,9 @@ impl Partition {
     }
 
     /// When what rides is written at the latest, with one more record. One that need not be durable has to be in
-    /// the end, where there are other replicas: they let go only of what the logs of all vouch for.
+    /// the end: replicas let go only of what their logs vouch for, and the node log only of what it was told.
     fn rides_until(&self, is_urgent: bool, now: Timestamp) -> Option<Timestamp> {
-        let patience = match is_urgent {
-            true => self.tuning.ride_along,
-            false if self.group.is_lone_voter() => return self.ride_until,
-            false => self.tuning.checkpoint_age,
-        };
+        let patience = if is_urgent { self.tuning.ride_along } else { self.tuning.checkpoint_age };
         let until = now.plus(patience);
         Some(self.ride_until.map_or(until, |before| before.min(until)))
     }

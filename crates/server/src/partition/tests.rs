@@ -582,3 +582,15 @@ fn who_waits_on_a_full_disk_is_told_and_the_work_goes_on_when_there_is_room() {
     solo.feed(Event::DiskFull(false));
     assert_eq!(solo.status(), Some(StatusName::Pending));
 }
+
+#[test]
+fn a_lone_voter_has_its_compaction_written_although_no_commit_follows() {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    solo.start_order();
+    solo.now = solo.now.plus(Duration::from_secs(1));
+    solo.feed(Event::Woke);
+    assert!(solo.tables.applied().expect("a position").index > 0, "there was a checkpoint");
+    let mut outputs = Outputs::default();
+    solo.partition.settle(solo.now.plus(Duration::from_secs(1)), &mut outputs);
+    assert!(outputs.flush);
+}
