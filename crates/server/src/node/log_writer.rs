@@ -6,7 +6,7 @@
 //! finds the same and tells it. Not here: which records there are (`replication`) and their bytes
 //! (`storage`), and when a runner has nothing else to do (`partition::runner`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Duration;
@@ -214,9 +214,16 @@ pub fn run(shared: &SharedLog, calm: fn()) {
 type Close = Option<SyncSender<Result<(), storage::Error>>>;
 
 /// What is written and synced together.
+#[derive(Default)]
 struct Batch {
+    /// Those that are not in a portion yet.
     records: Vec<Record>,
+    /// How many entries there are in all.
+    entries: u64,
     vouch: bool,
+    owners: Vec<(Address, u64)>,
+    /// Of each owner.
+    groups: Vec<Option<GroupKey>>,
 }
 
 struct Writer<'a> {
@@ -240,23 +247,26 @@ impl Writer<'_> {
         })
     }
 
-    fn work(&mut self, jobs: Vec<Job>) {
-        let mut owners = Vec::with_capacity(jobs.len());
-        let mut records = Vec::with_capacity(jobs.len() * 2);
-        let mut groups = Vec::with_capacity(jobs.len());
-        let mut vouches = false;
+    /// Puts jobs behind what a batch has.
+    fn gather(&mut self, jobs: Vec<Job>, batch: &mut Batch) {
         for job in jobs {
             match job {
-                Job::Append { owner, number, records: more, vouch } => {
-                    vouches |= vouch;
-                    owners.push((owner, number));
-                    groups.push(more.first().map(Record::group));
-                    records.extend(more);
+                Job::Append { owner, number, records, vouch } => {
+                    batch.vouch |= vouch;
+                    batch.entries += entries(&records);
+                    batch.owners.push((owner, number));
+                    batch.groups.push(records.first().map(Record::group));
+                    batch.records.extend(records);
                 }
                 Job::Watch => {}
                 Job::Close { done } => self.close = Some(done),
             }
         }
+    }
+
+    fn work(&mut self, jobs: Vec<Job>) {
+        let mut batch = Batch::default();
+        self.gather(jobs, &mut batch);
         // Runners find the log busy until all of this is done, and send their records here.
         let mut open = self.shared.lock();
         let Some(open) = open.as_mut() else { return };
@@ -264,9 +274,9 @@ impl Writer<'_> {
             open.watch = Watch::Awake;
         }
         let mut faults = BTreeMap::new();
-        match self.commit(open, Batch { records, vouch: vouches }, &owners, &mut faults) {
+        match self.commit(open, &mut batch, &mut faults) {
             Ok(()) => {
-                for ((owner, number), group) in owners.iter().zip(groups) {
+                for ((owner, number), group) in batch.owners.iter().zip(&batch.groups) {
                     owner.send(match group.and_then(|group| faults.get(&group)) {
                         None => Event::Persisted { number: *number },
                         Some(why) => Event::Failed { why: String::clone(why) },
@@ -278,7 +288,7 @@ impl Writer<'_> {
             Err(error @ storage::Error::Full { .. }) => {
                 tracing::warn!(code = error.code(), %error, "stopped while the disk is full; what was not acknowledged is not kept");
             }
-            Err(error) => failed(open, &owners, &error),
+            Err(error) => failed(open, &batch.owners, &error),
         }
         open.count();
     }
@@ -287,29 +297,35 @@ impl Writer<'_> {
     fn commit(
         &mut self,
         open: &mut OpenLog,
-        batch: Batch,
-        owners: &[(Address, u64)],
+        batch: &mut Batch,
         faults: &mut BTreeMap<GroupKey, String>,
     ) -> Result<(), storage::Error> {
         if batch.records.is_empty() {
             return Ok(());
         }
-        let entries = entries(&batch.records);
-        for mut portion in portions(batch.records) {
-            while let Err(error) = self.with_room(open, owners, |log| log.append(&portion)) {
-                // The log is as it was: what contradicts one group's records is that group's trouble alone.
-                let (storage::Error::Refused { group, .. } | storage::Error::Quarantined { group }) = error
-                else {
-                    return Err(error);
-                };
+        let mut rest = VecDeque::from(portions(std::mem::take(&mut batch.records)));
+        while let Some(mut portion) = rest.pop_front() {
+            let Err(error) = open.log.append(&portion) else { continue };
+            // The log is as it was: what contradicts one group's records is that group's trouble alone.
+            if let storage::Error::Refused { group, .. } | storage::Error::Quarantined { group } = error {
                 tracing::error!(code = error.code(), %error, "the log takes nothing more of a partition, which halts");
                 portion.retain(|record| record.group() != group);
                 faults.insert(group, error.to_string());
+                rest.push_front(portion);
+                continue;
             }
+            self.wait_if_full(open, &batch.owners, error)?;
+            // What has come meanwhile is tried with it, in order: a compaction among that may be the room.
+            batch.records = portion.into_iter().chain(rest.into_iter().flatten()).collect();
+            let waiting = std::mem::take(&mut self.waiting);
+            self.gather(waiting, batch);
+            rest = portions(std::mem::take(&mut batch.records)).into();
         }
-        open.sync(entries)?;
-        if batch.vouch {
-            self.with_room(open, owners, NodeLog::vouch)?;
+        open.sync(batch.entries)?;
+        while batch.vouch
+            && let Err(error) = open.log.vouch()
+        {
+            self.wait_if_full(open, &batch.owners, error)?;
         }
         if !self.refused.is_empty() {
             tracing::info!("the disk has room again; work is accepted");
@@ -320,30 +336,26 @@ impl Writer<'_> {
     }
 
     /// A full disk is waited for: nothing of this was promised, and the log goes on once there is
-    /// room. Only a stop does not wait.
-    fn with_room(
+    /// room. Only a stop does not wait. `Ok`: it is to be tried again.
+    fn wait_if_full(
         &mut self,
-        open: &mut OpenLog,
+        open: &OpenLog,
         owners: &[(Address, u64)],
-        write: impl Fn(&mut NodeLog) -> Result<(), storage::Error>,
+        error: storage::Error,
     ) -> Result<(), storage::Error> {
-        loop {
-            match write(&mut open.log) {
-                Ok(()) => return Ok(()),
-                Err(error @ storage::Error::Full { .. }) => {
-                    open.metrics.disk_full.set(1);
-                    if self.refused.is_empty() {
-                        tracing::error!(code = error.code(), %error, "the disk is full; no new work is accepted");
-                        owners.iter().for_each(|(owner, _)| self.refuse(owner));
-                    }
-                    if self.close.is_some() {
-                        return Err(error);
-                    }
-                    self.wait_for_room();
-                }
-                Err(error) => return Err(error),
-            }
+        if !matches!(error, storage::Error::Full { .. }) {
+            return Err(error);
         }
+        open.metrics.disk_full.set(1);
+        if self.refused.is_empty() {
+            tracing::error!(code = error.code(), %error, "the disk is full; no new work is accepted");
+            owners.iter().for_each(|(owner, _)| self.refuse(owner));
+        }
+        if self.close.is_some() {
+            return Err(error);
+        }
+        self.wait_for_room();
+        Ok(())
     }
 
     fn wait_for_room(&mut self) {
@@ -531,6 +543,37 @@ mod tests {
         disk.set_capacity(None);
         let (_log, found) = open().expect("the log opens");
         assert!(found.was_clean && found.groups[&GROUP].entries.is_empty());
+    }
+
+    #[test]
+    fn a_compaction_behind_entries_that_wait_for_room_makes_it() {
+        let (disk, options) = (SimDisk::new(1), storage::log::Options::small());
+        let (mut log, _) =
+            NodeLog::open(Arc::new(disk.clone()), Path::new("/log"), options).expect("a new log");
+        log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
+        disk.set_capacity(Some(100 << 10));
+        let long = |first| Record::Entries { group: GROUP, first, entries: vec![vec![1; 1000].into()] };
+        let upto = (1..200).take_while(|first| log.append(&[long(*first)]).is_ok()).last().expect("some fit");
+        let ((shared, metrics), owner) = (shared(log), Tray::default());
+        let job = |number, record| Job::Append {
+            owner: Address::new(owner.clone(), 1),
+            number,
+            vouch: false,
+            records: vec![record],
+        };
+        shared.send(job(2, Record::Compacted { group: GROUP, upto }));
+        // So that it does not wait for ever where no room is made.
+        shared.send(Job::Close { done: std::sync::mpsc::sync_channel(1).0 });
+        let mut writer = Writer { shared: &shared, waiting: Vec::new(), refused: Vec::new(), close: None };
+        writer.work(vec![job(1, long(upto + 1))]);
+        assert_eq!((metrics.commits.get(), metrics.disk_full.get()), (1, 0));
+        let mut heard = Vec::new();
+        owner.mail().receive(&mut heard, || None);
+        let last = heard.last();
+        assert!(
+            matches!(last, Some(Delivery::Event { event: Event::Persisted { number: 2 }, .. })),
+            "{heard:?}"
+        );
     }
 
     #[test]

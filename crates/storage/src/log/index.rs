@@ -63,7 +63,7 @@ pub(super) struct Group {
 }
 
 /// All groups of the log.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Index {
     pub(super) groups: BTreeMap<GroupKey, Group>,
 }

@@ -95,8 +95,12 @@ impl NodeLog {
         if self.spare.is_none() && adds_entries && self.prepare_spare().is_err() {
             // What they have let go meanwhile may be that room, and no roll would come to look.
             self.make_room()?;
-            self.prepare_spare()?;
             append = compose(self)?;
+            match self.prepare_spare() {
+                // A group's records keep their order, so its compaction may be behind its entries.
+                Err(Error::Full { .. }) if self.frees_oldest(&append)? => {}
+                made => made?,
+            }
         }
         let needed = self.framed_len(append.encoded_len());
         if needed > len_u64(self.options.append_bytes_max) {

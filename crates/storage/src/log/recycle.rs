@@ -11,7 +11,7 @@ use bytes::Bytes;
 use platform::Mode;
 use prost::Message as _;
 
-use super::index::Group;
+use super::index::{At, Group};
 use super::node_log::NodeLog;
 use super::open::len_u64;
 use super::scan::{Found, scan};
@@ -47,6 +47,24 @@ impl NodeLog {
         self.fatal("recycle", recycled)
     }
 
+    /// Whether this append makes the oldest segment cheap to let go, and leaves room in the newest for doing so.
+    pub(super) fn frees_oldest(&self, append: &Append) -> Result<bool, Error> {
+        let (ordinal, cheap) = (self.segment()?.ordinal, self.cheap_bytes());
+        let is_held = self.oldest < ordinal && self.index.live(self.oldest).1 > cheap;
+        if !is_held || self.index.is_damaged() || !self.fits(self.framed_len(append.encoded_len()) + cheap)? {
+            return Ok(false);
+        }
+        let mut after = self.index.clone();
+        for record in &append.records {
+            after.note(record, At { ordinal, sequence: self.sequence + 1 });
+        }
+        Ok(after.live(self.oldest).1 <= cheap)
+    }
+
+    fn cheap_bytes(&self) -> u64 {
+        self.options.segment_bytes / 4
+    }
+
     fn recycle_beyond(&mut self, long: u64, reserved: u64) -> Result<(), Error> {
         while self.oldest < self.segment()?.ordinal && !self.index.is_damaged() {
             let (groups, bytes) = self.index.live(self.oldest);
@@ -76,7 +94,7 @@ impl NodeLog {
 
     /// Cheap is a quarter of a segment; more where the log has more than `long` segments and is mostly dead.
     fn is_worthwhile(&self, bytes: u64, long: u64) -> Result<bool, Error> {
-        if bytes <= self.options.segment_bytes / 4 {
+        if bytes <= self.cheap_bytes() {
             return Ok(true);
         }
         let newest = self.segment()?.ordinal;

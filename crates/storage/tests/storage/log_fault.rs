@@ -141,6 +141,22 @@ fn a_log_that_has_filled_its_disk_goes_on_once_it_may_let_go() {
 }
 
 #[test]
+fn entries_get_the_reserve_only_with_a_compaction_that_frees_a_segment() {
+    let disk = SimDisk::new(4);
+    let (mut log, _) = open(&disk).unwrap();
+    log.append(&[Record::Opened { group: group(1) }]).unwrap();
+    disk.set_capacity(Some(100 << 10));
+    let last = (1..200).take_while(|index| log.append(&[entry(*index, 1000)]).is_ok()).last().unwrap();
+    let with = |bytes, upto| [entry(last + 1, bytes), Record::Compacted { group: group(1), upto }];
+    assert!(matches!(log.append(&with(1000, 1)), Err(Error::Full { .. })), "it frees nothing");
+    assert!(matches!(log.append(&with(13_000, last)), Err(Error::Full { .. })), "it leaves no room to carry");
+    log.append(&with(1000, last)).unwrap();
+    log.append(&[entry(last + 2, 1000)]).unwrap();
+    log.close().unwrap();
+    assert_eq!(open(&disk).unwrap().1.groups[&group(1)].entries.len(), 2);
+}
+
+#[test]
 pub(crate) fn the_vote_of_an_idle_group_outlives_every_segment() {
     let disk = SimDisk::new(5);
     let (mut log, _) = open(&disk).unwrap();
