@@ -329,12 +329,7 @@ async fn purge_filtered(
         created_to: filter.created_time_to.map(check::time),
         prefix: String::new(),
     };
-    let only = PurgeFilter {
-        statuses: filter.statuses.iter().map(|status| status.wire()).collect(),
-        created_from: filter.created_from.map(Into::into),
-        created_to: filter.created_to.map(Into::into),
-    };
-    let like = Purge { recursive, only: Some(only), ..Purge::default() };
+    let like = Purge { recursive, only: Some(PurgeFilter::from(&filter)), ..Purge::default() };
     let mut listing = Listing::new(hub, filter, None);
     let mut count = 0;
     loop {

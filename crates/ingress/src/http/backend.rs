@@ -16,6 +16,7 @@ use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::partition::schedules::command::{ChangeSchedule, PutSchedule};
 use engine::partition::singletons::Singleton;
+use engine::partition::view::InstancesFilter;
 use engine::time::Timestamp;
 use platform::Clock;
 use server::node::cluster::leases::prospect::Prospect;
@@ -29,6 +30,7 @@ use super::feed::{Letter, Resend, SubscriptionStatus};
 use super::model::{History, Hub, Instance, NewHub, NodeStatus, Status};
 use super::problem::Problem;
 use super::schedules::Schedule;
+use super::shapes::status_name;
 
 /// An answer to come.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send + 'a>>;
@@ -85,6 +87,16 @@ impl Filter {
             Wanted::Stuck => vec![Status::Pending, Status::Running],
         });
         shown.collect()
+    }
+
+    /// What the partitions are asked for.
+    pub(super) fn of_partitions(&self) -> InstancesFilter {
+        InstancesFilter {
+            statuses: self.shown().into_iter().map(status_name).collect(),
+            created_from: self.created_from,
+            created_to: self.created_before,
+            prefix: self.prefix.clone(),
+        }
     }
 
     /// Whether an instance of this status is meant.

@@ -15,7 +15,7 @@ use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::partition::schedules::command::{ChangeSchedule, PutSchedule};
 use engine::partition::singletons::Singleton;
-use engine::partition::view::{InstanceView, InstancesFilter, Waiting};
+use engine::partition::view::{InstanceView, Waiting};
 use platform::Clock;
 use prost::Message as _;
 use server::auth::access::Access;
@@ -200,12 +200,7 @@ impl NodeApi {
         if partition != first {
             after = None;
         }
-        let wanted = InstancesFilter {
-            statuses: filter.shown().into_iter().map(shapes::status_name).collect(),
-            created_from: filter.created_from,
-            created_to: filter.created_before,
-            prefix: filter.prefix.clone(),
-        };
+        let wanted = filter.of_partitions();
         let mut found = Vec::new();
         for _ in 0..LOOKS_MAX {
             if partition >= hub.partitions() {

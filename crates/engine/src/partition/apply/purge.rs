@@ -26,6 +26,17 @@ pub(super) fn apply(state: &mut State, command: &Purge) -> Loaded<Reply> {
     Ok(Reply::Purged { count: 1 })
 }
 
+/// The prefix is left out: an id stays what it is.
+impl From<&InstancesFilter> for PurgeFilter {
+    fn from(filter: &InstancesFilter) -> Self {
+        Self {
+            statuses: filter.statuses.iter().map(|status| status.wire()).collect(),
+            created_from: filter.created_from.map(Into::into),
+            created_to: filter.created_to.map(Into::into),
+        }
+    }
+}
+
 fn passes(instance: &Instance, only: &PurgeFilter) -> bool {
     let filter = InstancesFilter {
         statuses: only.statuses.iter().copied().filter_map(StatusName::from_wire).collect(),

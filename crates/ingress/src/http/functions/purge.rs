@@ -22,7 +22,6 @@ use super::super::model::Status;
 use super::super::problem::Problem;
 use super::super::routes::actions::refused;
 use super::super::routes::instances::not_found;
-use super::super::shapes::status_name;
 use super::Refused;
 use super::call::Call;
 use super::instances::filter;
@@ -99,11 +98,7 @@ async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> 
     if filter.statuses.is_empty() {
         return Ok(0);
     }
-    let only = PurgeFilter {
-        statuses: filter.shown().into_iter().map(|status| status_name(status).wire()).collect(),
-        created_from: filter.created_from.map(Into::into),
-        created_to: filter.created_before.map(Into::into),
-    };
+    let only = PurgeFilter::from(&filter.of_partitions());
     let (mut count, mut after) = (0, None);
     let begun = app.backend.monotonic();
     loop {
