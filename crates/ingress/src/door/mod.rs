@@ -7,7 +7,6 @@ pub mod failures;
 pub mod tls;
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -82,8 +81,7 @@ impl Porter {
         let stream = tokio::time::timeout(self.patience, encrypting).await.ok()?.ok()?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let certificate = certificate.map(|certificate| certificate.clone().into_owned());
-        let has_proved = AtomicBool::new(false);
-        Some((stream, Arc::new(Visitor { porter: self, address, certificate, has_proved, newcomer })))
+        Some((stream, Arc::new(Visitor { porter: self, address, certificate, newcomer })))
     }
 
     fn now(&self) -> Timestamp {
@@ -97,8 +95,7 @@ pub struct Visitor {
     pub(super) porter: Arc<Porter>,
     pub(super) address: IpAddr,
     pub(super) certificate: Option<CertificateDer<'static>>,
-    has_proved: AtomicBool,
-    /// Until he has.
+    /// Until he has proved who he is.
     newcomer: Mutex<Option<Newcomer>>,
 }
 
@@ -106,7 +103,7 @@ impl Visitor {
     /// Who makes a call with these headers. A "no" takes its time.
     pub(crate) async fn identify(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, Unproved> {
         let found = self.look(headers);
-        if found.is_ok() && !self.has_proved.swap(true, Ordering::Relaxed) {
+        if found.is_ok() {
             *self.newcomer.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }
         if matches!(found, Err(Unproved::Missing | Unproved::Unknown | Unproved::Expired)) {
@@ -138,7 +135,7 @@ impl Visitor {
         let mut connection = std::pin::pin!(connection);
         let has_ended =
             tokio::time::timeout(UNPROVED_STAY * self.porter.patience, &mut connection).await.is_ok();
-        if !has_ended && self.has_proved.load(Ordering::Relaxed) {
+        if !has_ended && self.newcomer.lock().unwrap_or_else(PoisonError::into_inner).is_none() {
             connection.await;
         }
     }
