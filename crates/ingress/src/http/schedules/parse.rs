@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use engine::catalog::is_node_name;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::{self as stored, Spec};
 use server::observe::codes;
@@ -29,8 +30,7 @@ const GRACE_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 
 /// A schedule's name: it begins the ids of its runs, so it is short and plain.
 pub(super) fn name(text: &str) -> Result<String, Problem> {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-    if !(1..=64).contains(&text.len()) || !text.bytes().all(plain) {
+    if !is_node_name(text) {
         let detail = "a schedule's name has 1 to 64 letters, digits, `-`, `_` or `.`";
         return Err(Problem::new(&codes::SCHEDULE_INVALID, detail));
     }
