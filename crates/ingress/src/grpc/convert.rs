@@ -9,10 +9,15 @@ use engine::time::Timestamp;
 use outlast_proto::durable_task as proto;
 use prost::Message;
 
-/// A trace context as it came.
+/// A trace context as it came, if it may be kept.
 #[expect(deprecated, reason = "the old form of the span's id is passed through too")]
-pub(super) fn trace(trace: proto::TraceContext) -> TraceContext {
-    TraceContext { trace_parent: trace.trace_parent, span_id: trace.span_id, trace_state: trace.trace_state }
+pub(super) fn trace(trace: proto::TraceContext) -> Option<TraceContext> {
+    let trace = TraceContext {
+        trace_parent: trace.trace_parent,
+        span_id: trace.span_id,
+        trace_state: trace.trace_state,
+    };
+    trace.is_sound().then_some(trace)
 }
 
 /// A time for the wire.

@@ -64,7 +64,7 @@ pub(super) async fn start(
             None if left.is_some() => None,
             None => reuse_unsaid(call.shared.node.config().hubs.id_reuse_policy),
         },
-        trace: request.parent_trace_context.map(convert::trace).filter(engine::event::TraceContext::is_sound),
+        trace: request.parent_trace_context.and_then(convert::trace),
     });
     match call.ask(&instance, command).await? {
         // A start that is sent again is known by its execution id, and its caller has given that to another too.

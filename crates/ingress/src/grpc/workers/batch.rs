@@ -164,11 +164,7 @@ fn start_detached(start: &proto::StartNewOrchestrationAction) -> Result<StartDet
         version: start.version.clone(),
         input: start.input.clone(),
         scheduled_start: check::scheduled_start(start.scheduled_time),
-        trace: start
-            .parent_trace_context
-            .clone()
-            .map(convert::trace)
-            .filter(engine::event::TraceContext::is_sound),
+        trace: start.parent_trace_context.clone().and_then(convert::trace),
         tags: BTreeMap::new(),
     })
 }
