@@ -23,7 +23,7 @@ mod replicas;
 pub(crate) mod rows;
 
 use crate::catalog::rows::{CatalogRow, HubRow, hub_key, meta_key};
-use crate::id::LogId;
+use crate::id::{HubId, LogId};
 use crate::rows::{Changes, KeyBuilder, Loaded, Needs, Range, Transaction, Value, WorkingSet, decode};
 use crate::time::Timestamp;
 
@@ -51,6 +51,8 @@ pub use nodes::{are_labels, is_address, is_domain_path, is_node_name, node, node
 pub use plan::ApplyPlan;
 pub use replicas::{placement, placements, placements_by_name};
 
+/// The hub of the catalog's own group, which every cluster has.
+pub const CATALOG: HubId = HubId(0);
 /// How long a deleted hub can be brought back, in seconds: 7 days.
 pub const TOMBSTONE_SECONDS: u64 = 7 * 24 * 60 * 60;
 /// Bytes of a hub's signing key.

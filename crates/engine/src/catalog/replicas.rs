@@ -11,15 +11,12 @@ use crate::catalog::rows::{
     self, HubRow, PlacedRow, PlacementRow, ReplicaPart, hub_key, placed_key, placement_key,
 };
 use crate::catalog::{
-    CreateHub, PlaceReplicas, Placed, PlacementPolicy, PlacementView, REPLICAS_MAX, REPLICAS_MIN,
+    CATALOG, CreateHub, PlaceReplicas, Placed, PlacementPolicy, PlacementView, REPLICAS_MAX, REPLICAS_MIN,
     REPLICAS_TARGET, Refusal, Reply, State, Survive, WITNESSES_FROM,
 };
 use crate::id::{HubId, PartitionId};
 use crate::mutants;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
-
-/// The group that every cluster has: the catalog's own.
-const CATALOG: HubId = HubId(0);
 
 /// Nodes that are kept in mind of those which a partition left.
 const LEFT_MAX: usize = 2;

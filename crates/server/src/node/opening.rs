@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+pub(in crate::node) use engine::catalog::CATALOG;
 use engine::catalog::Mode;
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use engine::partition::effect::Durability;
@@ -31,8 +32,6 @@ const FIRST_LINEAGE: Lineage = Lineage(1);
 pub(super) const PAGES_PART: usize = 4;
 /// What a table file has at least: the way to a row, and what a transaction writes.
 const PAGES_MIN: usize = 128 << 10;
-/// The catalog's own hub.
-pub(in crate::node) const CATALOG: HubId = HubId(0);
 /// Where steps do not wait for the log, their records wait so long for the last one: a short orchestration ends within
 /// it. Elsewhere it is less, since a worker that does one thing at a time waits that long for each result to be taken.
 const RIDE_ALONG_SPECULATIVE: Duration = Duration::from_millis(5);

@@ -7,12 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::catalog::PlacementView;
 use crate::catalog::placement::Group;
+use crate::catalog::{CATALOG, PlacementView};
 use crate::id::{HubId, NodeId};
 
-/// The hub of the catalog's own group.
-const CATALOG: HubId = HubId(0);
 /// Of so many partitions of a hub, one changes its leader at a time for evenness alone.
 const ONE_IN: usize = 8;
 

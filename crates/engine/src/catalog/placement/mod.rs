@@ -20,7 +20,7 @@ mod silence;
 
 use std::collections::BTreeMap;
 
-use crate::catalog::{HubView, NodeState, NodeView, PlacementPolicy, PlacementView, Survive};
+use crate::catalog::{CATALOG, HubView, NodeState, NodeView, PlacementPolicy, PlacementView, Survive};
 use crate::id::{HubId, NodeId, PartitionId};
 
 use choose::{Field, Order, Sought};
@@ -38,9 +38,6 @@ const SEEDS_MIN: usize = 3;
 
 /// With so many nodes a partition has more than one replica: of two, both would be needed.
 const THIRD: usize = 3;
-
-/// The hub of the catalog's own group.
-const CATALOG: HubId = HubId(0);
 
 /// What a partition should have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
