@@ -17,7 +17,6 @@ pub use crate::partition::entities::view::*;
 use crate::partition::listing;
 use crate::partition::outstanding::{self, outbox_page};
 use crate::partition::state::activities::{ActivityRow, DETACHED};
-use crate::partition::state::dedup::OrphanRow;
 use crate::partition::state::finished::FinishedRow;
 use crate::partition::state::history::{Audience, event_in_full, events_in_full, past, read_chunk};
 use crate::partition::state::inbox::InboxItem;
@@ -218,23 +217,6 @@ pub struct Meta {
     pub digest: u64,
     /// Messages ever parked because their lineage was unknown.
     pub orphans: u64,
-}
-
-/// A message that was parked because its lineage was unknown.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Orphan {
-    /// The sending partition.
-    pub from: PartitionId,
-    /// Its lineage.
-    pub from_lineage: Lineage,
-    /// The lineage it believed we have.
-    pub to_lineage: Lineage,
-    /// Its number.
-    pub sequence: u64,
-    /// What it says.
-    pub message: Message,
-    /// When it arrived.
-    pub at: Timestamp,
 }
 
 /// A large text that is held apart.
@@ -555,24 +537,6 @@ pub fn payloads(
         Some(PayloadView { hash, bytes, stored, references })
     };
     Ok(page.iter().filter_map(view).collect())
-}
-
-/// Parked messages, the first `limit`.
-pub fn orphans(rows: &WorkingSet, limit: usize) -> Result<Vec<Orphan>, Needs> {
-    let page = Transaction::new(rows).range(&Range::all(KeyBuilder::room(keys::ORPHAN), limit))?;
-    let orphan = |(key, bytes): &(Key, Bytes)| {
-        let row: OrphanRow = decode(bytes);
-        let parts = key.as_bytes().get(1..)?;
-        Some(Orphan {
-            from: PartitionId(u32::from_be_bytes(*parts.first_chunk()?)),
-            from_lineage: Lineage(u64::from_be_bytes(*parts.get(4..)?.first_chunk()?)),
-            to_lineage: Lineage(row.to_lineage),
-            sequence: u64::from_be_bytes(*parts.get(12..)?.first_chunk()?),
-            message: row.message,
-            at: row.at.into(),
-        })
-    };
-    Ok(page.iter().filter_map(orphan).collect())
 }
 
 /// How many instances there are, by status.

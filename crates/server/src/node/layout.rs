@@ -240,11 +240,6 @@ impl Node {
         hubs.filter(|(_, partitions)| !partitions.is_empty()).collect()
     }
 
-    /// Every node that joined and was not removed.
-    pub async fn cluster_nodes(&self) -> Result<Vec<NodeView>, Unavailable> {
-        Ok(self.chartered().await?.1)
-    }
-
     /// What holds for the whole cluster.
     pub async fn charter(&self) -> Result<Charter, Unavailable> {
         Ok(self.chartered().await?.0)
