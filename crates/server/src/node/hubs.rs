@@ -203,10 +203,16 @@ impl Node {
             None => {}
         }
         let new = self.new_hub(name, divided, (wanted, &self.layout().await?)).await?;
-        self.change_catalog(name, audited(by, catalog::Command::CreateHub(new))).await?;
-        let view = self.hubs().await?.into_iter().find(|hub| hub.name == name);
-        let view = view.ok_or_else(|| HubError::NotFound(name.to_owned()))?;
-        self.open_hub(&view).await
+        self.change_and_open(name, audited(by, catalog::Command::CreateHub(new))).await
+    }
+
+    /// Opens a hub as the catalog's answer has it: no second question can fail after the change.
+    async fn change_and_open(&self, name: &str, command: catalog::Command) -> Result<Arc<Hub>, HubError> {
+        let opened = match self.change_catalog(name, command).await? {
+            catalog::Reply::Done(view) | catalog::Reply::Unchanged(view) => self.open_hub(&view).await,
+            _ => Err(mismatch().into()),
+        };
+        opened.map_err(after_change)
     }
 
     /// Carries a plan out, and opens and closes the hubs that it is about.
@@ -255,11 +261,7 @@ impl Node {
     pub async fn undelete_hub(self: &Arc<Self>, name: &str, by: &str) -> Result<Arc<Hub>, HubError> {
         let command = catalog::Command::UndeleteHub(catalog::UndeleteHub { name: name.to_owned() });
         let (node, name, command) = (Arc::clone(self), name.to_owned(), audited(by, command));
-        to_its_end(async move {
-            node.change_catalog(&name, command).await?;
-            node.hub(&name).await.map_err(after_change)
-        })
-        .await
+        to_its_end(async move { node.change_and_open(&name, command).await }).await
     }
 
     /// Removes a deleted hub for good, with everything in it.
@@ -318,52 +320,49 @@ impl Node {
         open.chain(closed).chain(recovered).chain(unopened).filter(|hub| *hub != CATALOG).collect()
     }
 
-    async fn change_catalog(&self, name: &str, command: catalog::Command) -> Result<(), HubError> {
+    async fn change_catalog(
+        &self,
+        name: &str,
+        command: catalog::Command,
+    ) -> Result<catalog::Reply, HubError> {
+        let reply = self.change_layout(command).await?;
+        let catalog::Reply::Refused(refusal) = reply else {
+            self.catalog_moved();
+            return Ok(reply);
+        };
         let name = name.to_owned();
-        match self.change_layout(command).await? {
-            catalog::Reply::Refused(refusal) => Err(match refusal {
-                catalog::Refusal::NotFound => HubError::NotFound(name),
-                catalog::Refusal::Exists => HubError::Exists(name),
-                catalog::Refusal::Deleted => HubError::Deleted(name),
-                catalog::Refusal::NotDeleted => HubError::NotDeleted(name),
-                catalog::Refusal::Invalid => HubError::InvalidName(name),
-                catalog::Refusal::NodeNotFound
-                | catalog::Refusal::NodeRemoved
-                | catalog::Refusal::NodeExists
-                | catalog::Refusal::NodesFull
-                | catalog::Refusal::ReportInvalid
-                | catalog::Refusal::ReportOutdated
-                | catalog::Refusal::ReportsFull
-                | catalog::Refusal::NodeInUse
-                | catalog::Refusal::NodeInvalid
-                | catalog::Refusal::WitnessInvalid
-                | catalog::Refusal::DomainInvalid
-                | catalog::Refusal::PlacementMoved
-                | catalog::Refusal::PlacementInvalid
-                | catalog::Refusal::LeaseChanged
-                | catalog::Refusal::LeaseMoving
-                | catalog::Refusal::LeaseThere
-                | catalog::Refusal::LeaseInvalid
-                | catalog::Refusal::SiteUnknown
-                | catalog::Refusal::SiteDrained
-                | catalog::Refusal::ReturnNotProposed => HubError::NotPlaced(name, refusal),
-                catalog::Refusal::NodesOlder
-                | catalog::Refusal::Locked
-                | catalog::Refusal::PlanOutdated
-                | catalog::Refusal::NeedsApproval
-                | catalog::Refusal::ApprovedBySelf => HubError::Barred(refusal),
-            }),
-            catalog::Reply::Done(_)
-            | catalog::Reply::Unchanged(_)
-            | catalog::Reply::Removed(_)
-            | catalog::Reply::Node(_)
-            | catalog::Reply::Placement(_)
-            | catalog::Reply::Lease(_)
-            | catalog::Reply::Noted => {
-                self.catalog_moved();
-                Ok(())
-            }
-        }
+        Err(match refusal {
+            catalog::Refusal::NotFound => HubError::NotFound(name),
+            catalog::Refusal::Exists => HubError::Exists(name),
+            catalog::Refusal::Deleted => HubError::Deleted(name),
+            catalog::Refusal::NotDeleted => HubError::NotDeleted(name),
+            catalog::Refusal::Invalid => HubError::InvalidName(name),
+            catalog::Refusal::NodeNotFound
+            | catalog::Refusal::NodeRemoved
+            | catalog::Refusal::NodeExists
+            | catalog::Refusal::NodesFull
+            | catalog::Refusal::ReportInvalid
+            | catalog::Refusal::ReportOutdated
+            | catalog::Refusal::ReportsFull
+            | catalog::Refusal::NodeInUse
+            | catalog::Refusal::NodeInvalid
+            | catalog::Refusal::WitnessInvalid
+            | catalog::Refusal::DomainInvalid
+            | catalog::Refusal::PlacementMoved
+            | catalog::Refusal::PlacementInvalid
+            | catalog::Refusal::LeaseChanged
+            | catalog::Refusal::LeaseMoving
+            | catalog::Refusal::LeaseThere
+            | catalog::Refusal::LeaseInvalid
+            | catalog::Refusal::SiteUnknown
+            | catalog::Refusal::SiteDrained
+            | catalog::Refusal::ReturnNotProposed => HubError::NotPlaced(name, refusal),
+            catalog::Refusal::NodesOlder
+            | catalog::Refusal::Locked
+            | catalog::Refusal::PlanOutdated
+            | catalog::Refusal::NeedsApproval
+            | catalog::Refusal::ApprovedBySelf => HubError::Barred(refusal),
+        })
     }
 
     /// The catalog has changed because of this node: it and all others ask it again.

@@ -28,7 +28,8 @@ use replication::Membership;
 
 use super::placing;
 use crate::auth::access::{Access, token_hash};
-use crate::node::{Hub, Node, StartError};
+use crate::node::{Hub, HubError, Node, StartError};
+use crate::partition::messages::Unavailable;
 use crate::testing::cluster::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -258,6 +259,26 @@ async fn a_replica_that_did_not_open_is_not_made_anew() {
     );
     drop(hub);
     node.end(&net).await;
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_has_created_a_hub_that_does_not_open_yet_is_not_told_that_nothing_was_changed() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    first.has_voters(1).await;
+    // It does not hear that the hub of this name goes, as when that is done through another node.
+    drop(first.stop);
+    first.following.await.expect("no panic");
+    let delete = catalog::Command::DeleteHub(catalog::DeleteHub { name: "orders".to_owned() });
+    let remove = catalog::Command::RemoveHub(catalog::RemoveHub { name: "orders".to_owned() });
+    for command in [delete, remove] {
+        first.node.change_layout(command).await.expect("the catalog answers");
+    }
+    let told = first.node.create_hub("orders", (1, Mode::Conservative), "ann").await.err();
+    assert!(matches!(told, Some(HubError::Unavailable(Unavailable::Unknown))), "{told:?}");
+    assert_eq!(first.node.hubs().await.expect("the catalog answers").len(), 1);
+    first.node.stop().await.expect("an orderly stop");
     net.cable.unplug();
 }
 
