@@ -190,6 +190,27 @@ async fn a_state_that_cannot_be_read_is_left_as_it_is() {
     assert_eq!((result.results.len(), result.entity_state), (0, None));
 }
 
+#[derive(Default, Serialize, Deserialize)]
+struct Pot {
+    share: f64,
+}
+
+#[crate::entity]
+impl Pot {
+    fn split(&mut self, among: f64) -> f64 {
+        self.share /= among;
+        self.share
+    }
+}
+
+#[tokio::test]
+async fn an_operation_fails_that_leaves_a_state_which_cannot_be_read_again() {
+    let operations = batch(Some("{\"share\":8.0}"), &[("split", "0"), ("fly", "1"), ("split", "2")]);
+    let result = batch::run::<Pot>(operations, Resources::default()).await;
+    assert_eq!(told(&result), ["Serialization", "NoSuchOperation", "4.0"]);
+    assert_eq!(result.entity_state.as_deref(), Some("{\"share\":4.0}"));
+}
+
 #[tokio::test]
 async fn whoever_observes_a_worker_is_told_of_turns_activities_and_batches() {
     use std::sync::{Arc, Mutex};

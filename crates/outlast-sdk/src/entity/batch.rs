@@ -184,6 +184,8 @@ impl<N: Entity> Held<N> {
     }
 
     /// Keeps what an operation has done, and gives what it asked for.
+    ///
+    /// The next operation gets the state as it is read back, whether it is of this batch or of another.
     fn keep(
         &mut self,
         ctx: EntityContext,
@@ -192,13 +194,13 @@ impl<N: Entity> Held<N> {
         if is_deleted {
             *self = Self { state: N::default(), written: None };
         } else {
-            self.written = Some(value::write(&self.state)?);
+            *self = Self::new(Some(value::write(&self.state)?))?;
         }
         Ok(actions)
     }
 
     fn roll_back(&mut self) {
-        // What was written can be read: it was when the batch came, or this type wrote it.
+        // What was written can be read: it was, when the batch came or when it was kept.
         self.state =
             self.written.as_deref().and_then(|text| value::read(Some(text)).ok()).unwrap_or_default();
     }
