@@ -8,8 +8,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::task::{Context as Poller, Poll, Wake, Waker};
 
 use outlast_proto::durable_task as pb;
@@ -17,6 +17,7 @@ use pb::history_event::EventType as Event;
 use pb::orchestrator_action::OrchestratorActionType as Action;
 use prost_types::Timestamp;
 use tracing::Dispatch;
+use tracing::subscriber::NoSubscriber;
 
 use super::confirm::{confirm, ended_early};
 use super::context::Context;
@@ -28,6 +29,10 @@ use crate::failure::{FOREIGN_AWAIT, Failure, PANIC};
 
 /// Code may wake itself (combinators do, to be fair to each other), but not for ever.
 const POLLS_MAX: u32 = 100_000;
+
+/// Where logs go in a replay. Not `Dispatch::none()`: `tracing` does not count that among its subscribers, and would take
+/// a line that is first met under it for one that nobody ever wants.
+static SILENCE: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
 
 /// Runs the turn that the server asks for.
 pub(crate) fn run(
@@ -146,7 +151,7 @@ impl<'a> Replay<'a> {
 
     /// Goes over what is committed. What the code logs on the way has been logged before.
     fn feed_past(&mut self, past: Vec<pb::HistoryEvent>) {
-        let _silence = tracing::dispatcher::set_default(&Dispatch::none());
+        let _silence = tracing::dispatcher::set_default(&SILENCE);
         past.into_iter().for_each(|event| self.see(event));
     }
 

@@ -552,7 +552,7 @@ fn a_patch_that_was_first_met_in_the_failed_turn_is_taken_after_the_rewind() {
 }
 
 #[test]
-fn code_logs_nothing_while_it_replays() {
+fn code_logs_nothing_while_it_replays_and_all_else() {
     use std::sync::atomic::{AtomicU32, Ordering};
     static LOGGED: AtomicU32 = AtomicU32::new(0);
     struct Count;
@@ -572,14 +572,19 @@ fn code_logs_nothing_while_it_replays() {
         fn exit(&self, _: &tracing::span::Id) {}
     }
     tracing::subscriber::with_default(Count, || {
-        let (mut script, _) = Script::start(async |ctx, _| {
+        let logs = async |ctx: Context, _| {
             tracing::info!("begins");
             call::<u32>(&ctx, "a", 1).await?;
             tracing::info!("goes on");
             call::<u32>(&ctx, "b", 1).await
-        });
+        };
+        // As in a worker that has just started, the first line is first met in a replay.
+        let (mut script, _) = Script::start(async |ctx, _| call::<u32>(&ctx, "a", 1).await);
+        script.deploy(functions(logs));
         script.turn(vec![completed(1, "1")]);
         script.turn(vec![completed(2, "1")]);
+        assert_eq!(LOGGED.load(Ordering::Relaxed), 1);
+        Script::start(logs);
     });
     assert_eq!(LOGGED.load(Ordering::Relaxed), 2);
 }
