@@ -23,6 +23,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_fraction_is_read_as_it_was_written() {
+        let sent = 985.690_694_632_869_5_f64;
+        assert_eq!(read::<f64>(Some(&write(&sent).unwrap())).unwrap().to_bits(), sent.to_bits());
+    }
+
+    #[test]
     fn unset_reads_as_nothing() {
         assert_eq!(read::<Option<u32>>(None).unwrap(), None);
         assert_eq!(read::<Option<u32>>(Some("null")).unwrap(), None);
