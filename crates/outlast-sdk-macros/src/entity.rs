@@ -10,7 +10,7 @@ use syn::{
     Visibility,
 };
 
-use crate::function::{Inputs, owned, pattern};
+use crate::function::{Inputs, owned, pattern, unraw};
 use crate::options::Name;
 
 /// One operation.
@@ -151,7 +151,7 @@ fn returned(method: &ImplItemFn) -> (TokenStream, bool) {
 /// The arm that performs an operation.
 fn perform(operation: &Operation<'_>) -> TokenStream {
     let method = &operation.method.sig.ident;
-    let name = method.to_string();
+    let name = unraw(method);
     let names = operation.inputs.names();
     let pattern = pattern(&names);
     let one_type = operation.inputs.one_type();
@@ -175,7 +175,7 @@ fn perform(operation: &Operation<'_>) -> TokenStream {
 fn ask(operation: &Operation<'_>) -> TokenStream {
     let method = operation.method;
     let (vis, ident) = (&method.vis, &method.sig.ident);
-    let name = ident.to_string();
+    let name = unraw(ident);
     let docs: Vec<&Attribute> =
         method.attrs.iter().filter(|attribute| attribute.path().is_ident("doc")).collect();
     let (names, types) = (&operation.names, &operation.inputs.0);

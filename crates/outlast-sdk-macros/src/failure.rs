@@ -8,6 +8,8 @@ use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 use syn::{Attribute, Data, DeriveInput, Error, Field, Fields, Ident, LitStr, Type, Variant};
 
+use crate::function::unraw;
+
 /// What a variant says about itself.
 struct Shape<'a> {
     variant: &'a Variant,
@@ -122,7 +124,7 @@ fn fields(variant: &Variant) -> Vec<(TokenStream, Ident, String, &Field)> {
     let numbered = variant.fields.iter().enumerate();
     numbered
         .map(|(number, field)| match &field.ident {
-            Some(name) => (quote!(#name), format_ident!("field_{number}"), name.to_string(), field),
+            Some(name) => (quote!(#name), format_ident!("field_{number}"), unraw(name), field),
             None => {
                 let place = syn::Index::from(number);
                 (quote!(#place), format_ident!("field_{number}"), number.to_string(), field)

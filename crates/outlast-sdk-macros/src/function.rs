@@ -149,6 +149,7 @@ fn attributes(item: &ItemFn, wanted: impl Fn(&syn::Path) -> bool) -> Vec<&Attrib
     item.attrs.iter().filter(|attribute| wanted(attribute.path())).collect()
 }
 
-fn unraw(name: &syn::Ident) -> String {
+/// A name as others see it: `r#type` is `type`.
+pub(crate) fn unraw(name: &syn::Ident) -> String {
     name.to_string().trim_start_matches("r#").to_owned()
 }

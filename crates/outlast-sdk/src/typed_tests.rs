@@ -15,6 +15,8 @@ enum Bank {
     #[error("declined: {reason}, {cents} cents")]
     #[failure(non_retriable)]
     Declined { reason: String, cents: u64 },
+    #[error("no such card")]
+    Card { r#type: String },
     #[error("busy")]
     #[failure(kind = "BankBusy")]
     Busy,
@@ -126,6 +128,11 @@ impl Stock {
         ctx.delete();
     }
 
+    fn r#use(&mut self) -> u32 {
+        self.left -= 1;
+        self.left
+    }
+
     fn boom(&mut self) {
         self.left = 99;
         panic!("boom");
@@ -171,6 +178,14 @@ async fn operations_are_performed_in_order_and_failed_ones_leave_nothing() {
     assert_eq!(result.entity_state.as_deref(), Some("{\"left\":4}"));
     assert_eq!(result.actions.len(), 2, "a signal and a start of the one that succeeded");
     assert_eq!(result.operation_infos.len(), 7);
+}
+
+#[tokio::test]
+async fn a_name_that_is_a_keyword_of_rust_is_a_plain_one_for_others() {
+    let used = batch(Some("{\"left\":4}"), &[("use", "null")]);
+    assert_eq!(told(&batch::run::<Stock>(used, Resources::default()).await), ["3"]);
+    let card = Failure::new("Bank::Card", "").property("type", "debit");
+    assert_eq!(Bank::from(card), Bank::Card { r#type: "debit".to_owned() });
 }
 
 #[tokio::test]
