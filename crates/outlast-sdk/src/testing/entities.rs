@@ -31,11 +31,18 @@ impl Line {
     /// Which of those that wait may go, if any.
     fn next(&self) -> Option<usize> {
         let Some((_, holder)) = &self.lock else { return (!self.waiting.is_empty()).then_some(0) };
-        self.waiting.iter().position(|event| match event {
-            Event::EntityOperationCalled(call) => call.parent_instance_id.as_ref() == Some(holder),
-            _ => false,
-        })
+        self.waiting.iter().position(|event| is_call_of(event, holder))
     }
+
+    /// Ends the lock, if it is the one meant. What its holder has called still goes before all others.
+    fn unlock(&mut self, is_meant: impl FnOnce(&mut (String, String)) -> bool) {
+        let Some((_, holder)) = self.lock.take_if(is_meant) else { return };
+        self.waiting.make_contiguous().sort_by_key(|event| !is_call_of(event, &holder));
+    }
+}
+
+fn is_call_of(event: &Event, instance: &str) -> bool {
+    matches!(event, Event::EntityOperationCalled(call) if call.parent_instance_id.as_deref() == Some(instance))
 }
 
 impl Entities {
@@ -66,7 +73,7 @@ impl Entities {
     /// An instance has ended: it holds no lock and waits for none.
     pub(super) fn release(&mut self, instance: &str) {
         for line in self.0.values_mut() {
-            line.lock.take_if(|(_, holder)| holder == instance);
+            line.unlock(|(_, holder)| holder == instance);
             line.waiting.retain(|event| match event {
                 Event::EntityLockRequested(lock) => lock.parent_instance_id.as_deref() != Some(instance),
                 _ => true,
@@ -99,7 +106,7 @@ impl Server {
                 let entity = unlock.target_instance_id.unwrap_or_default();
                 if let Some(line) = self.entities.0.get_mut(&entity) {
                     let section = (unlock.critical_section_id, sender.to_owned());
-                    line.lock.take_if(|lock| *lock == section);
+                    line.unlock(|lock| *lock == section);
                     line.waiting.retain(|event| match event {
                         Event::EntityLockRequested(lock) => lock.critical_section_id != section.0,
                         _ => true,

@@ -149,6 +149,23 @@ async fn audit(ctx: Context) -> Result<(), Failure> {
 }
 
 #[orchestration]
+async fn pays_last(ctx: Context) -> Result<i64, Failure> {
+    let guard = ctx.lock([EntityId::of::<Account>("ann")]).await;
+    ctx.timer(Duration::from_secs(1)).await;
+    let added = ctx.entity::<Account>("ann").add(5);
+    drop(guard);
+    added.await
+}
+
+#[tokio::test]
+async fn what_was_called_under_a_lock_goes_before_those_who_waited_as_on_a_server() {
+    let mut hub = TestHub::new().orchestration(pays_last).orchestration(deposit).entity::<Account>();
+    hub.start(pays_last, ());
+    hub.settle().await;
+    assert_eq!(hub.run(deposit, 100).await, Ended::Completed(105));
+}
+
+#[orchestration]
 async fn impatient(ctx: Context) -> Result<i64, Failure> {
     let wanted = ctx.lock(["ann", "zoe"].map(EntityId::of::<Account>));
     let late = ctx.timeout(Duration::from_secs(1), wanted).await.is_err();
