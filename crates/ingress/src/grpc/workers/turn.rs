@@ -48,6 +48,10 @@ pub(in crate::grpc) fn check(mut answer: TurnAnswer, bytes: usize) -> Result<Tur
         // It had asked for the rest before it came to its termination, which was acknowledged long ago.
         answer.actions.retain(is_terminated);
     }
+    if answer.actions.iter().any(is_mismatch) {
+        // The worker has not read the history to its end: the rest may have been done long ago.
+        answer.actions.retain(is_mismatch);
+    }
     answer.trace.take_if(|trace| trace.span_id.as_deref().is_some_and(|id| short("a span", id).is_err()));
     if let Some(mut failure) = failure {
         // It may quote what was too long.
@@ -61,6 +65,18 @@ pub(in crate::grpc) fn check(mut answer: TurnAnswer, bytes: usize) -> Result<Tur
 fn is_terminated(action: &Action) -> bool {
     let terminated = OrchestrationStatus::Terminated as i32;
     matches!(&action.kind, Some(ActionKind::CompleteOrchestration(it)) if it.orchestration_status == terminated)
+}
+
+/// Whether an orchestration fails because its code does not fit its history, in the words of its SDK.
+fn is_mismatch(action: &Action) -> bool {
+    let Some(FailureDetails { error_type, error_message, .. }) = failure(action) else { return false };
+    match error_type.rsplit('.').next() {
+        // Python and JavaScript; Java
+        Some("NonDeterminismError" | "NonDeterministicOrchestratorException") => true,
+        // Go
+        Some("errorString") => error_message.starts_with("a previous execution called "),
+        Some(_) | None => false,
+    }
 }
 
 /// What an orchestration fails with.

@@ -119,6 +119,22 @@ fn who_was_terminated_does_nothing_more() {
 }
 
 #[test]
+fn code_that_does_not_fit_its_history_does_nothing_but_fail() {
+    for (error_type, message, left) in [
+        ("durabletask.task.NonDeterminismError", "Failed to restore orchestration state", 1),
+        ("NonDeterminismError", "A previous execution called callActivity with ID=1", 1),
+        ("com.microsoft.durabletask.NonDeterministicOrchestratorException", "", 1),
+        ("*errors.errorString", "a previous execution called CallActivity for 'reserve'", 1),
+        ("*errors.errorString", "the card was declined", 2),
+        ("durabletask.task.TaskFailedError", "a previous execution called a child", 2),
+    ] {
+        let fails = failed(FailureDetails::new(error_type, message.to_owned()));
+        let checked = checked(vec![task("charge", "1"), fails.clone()], 10).expect("usable");
+        assert_eq!((checked.len(), checked.last()), (left, Some(&fails)), "{error_type}: {message}");
+    }
+}
+
+#[test]
 fn nothing_is_taken_that_could_keep_a_later_message_from_arriving() {
     assert_eq!(failure_of(task("ends like a reference \u{10FFFF}0", "1")), INVALID);
     let huge = "\x1f".repeat(6 << 20);
