@@ -67,6 +67,50 @@ fn cancelled_lock_requests_are_passed_over_a_page_at_a_time() {
     assert_eq!(locks[0].holder.section, section(count));
 }
 
+/// What waits for an entity that got stuck with the first of so many calls of its lock's holder, after
+/// each entry. `then` arrives while that batch is out.
+fn backlogs_when_stuck(calls: usize, then: Option<MessageBody>) -> Vec<usize> {
+    let mut peer = Peer { machine: Machine::led(Memory::Forgets), sent: 0 };
+    let id = EntityId::parse("@lock@1").unwrap();
+    let entity = id.as_str().to_owned();
+    let kind = Some(EventKind::EntityOperationCalled(EntityOperationCalled {
+        parent_instance_id: Some(section(0).instance),
+        parent_execution_id: Some(section(0).execution),
+        ..EntityOperationCalled::default()
+    }));
+    let event = Box::new(HistoryEvent { event_id: -1, timestamp: None, kind });
+    let call = MessageBody::EntityOperation(EntityOperation { entity: entity.clone(), event });
+    peer.send([MessageBody::LockEntities(request(0)), call.clone()].into_iter());
+    let epoch = Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(LEASE), term: 1 };
+    let batch = peer.machine.ask(|rows| view::batch(rows, &id, epoch)).unwrap();
+    peer.send(std::iter::repeat_n(call, calls - 1).chain(then));
+    let (execution, turn, reason) = (batch.execution, batch.turn, "no worker".to_owned());
+    let stuck = MarkEntityStuck { entity, execution, turn, delivered: 1, reason };
+    let (mut next, mut backlogs) = (Some(Command::MarkEntityStuck(stuck)), Vec::new());
+    while let Some(command) = next {
+        next = peer.machine.apply(command).0.into_iter().find_map(|effect| match effect {
+            Effect::FollowUp(advance @ Command::AdvanceEntity(_)) => Some(advance),
+            _ => None,
+        });
+        peer.machine.check();
+        let found = peer.machine.ask(|rows| view::entity(rows, &id, false));
+        backlogs.push(found.map_or(0, |found| usize::try_from(found.backlog).unwrap()));
+    }
+    backlogs
+}
+
+#[test]
+fn the_calls_of_a_stuck_entitys_holder_fail_a_page_at_a_time() {
+    let page = limits::CASCADE_ROWS_MAX;
+    assert_eq!(backlogs_when_stuck(1 + 2 * page + 5, None), [page + 5, 5, 0]);
+}
+
+#[test]
+fn calls_of_a_stuck_entity_fail_also_where_their_author_has_given_the_lock_back() {
+    let unlock = UnlockEntity { entity: "@lock@1".to_owned(), section: section(0) };
+    assert_eq!(backlogs_when_stuck(2, Some(MessageBody::UnlockEntity(unlock))).last(), Some(&0));
+}
+
 fn signal(bytes: usize) -> Command {
     let kind = EventKind::EntityOperationSignaled(EntityOperationSignaled {
         operation: "add".to_owned(),

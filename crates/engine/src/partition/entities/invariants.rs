@@ -62,8 +62,7 @@ pub(crate) fn mailbox_is_whole(all: &Everything) -> Option<Violation> {
                 miscounted = Some(entity.id.clone());
             }
         }
-        // Sifting is for what waits of a stuck entity that nobody holds.
-        if row.sifting && (row.stuck.is_none() || row.lock.is_some()) {
+        if row.sifting && row.stuck.is_none() {
             miscounted = Some(entity.id.clone());
         }
     }

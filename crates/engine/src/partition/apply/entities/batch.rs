@@ -17,7 +17,7 @@ use crate::partition::command::{
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
 use crate::partition::state::entities::mailbox::{MailKind, caller_of, read_operation};
-use crate::partition::state::entities::{AnsweredBatch, Entity, length};
+use crate::partition::state::entities::{AnsweredBatch, Entity};
 use crate::rows::Loaded;
 
 pub(in crate::partition::apply) fn complete(
@@ -122,9 +122,7 @@ pub(in crate::partition::apply) fn mark_stuck(state: &mut State, command: &MarkE
     });
     let Some(mut entity) = found else { return Ok(Reply::Unchanged) };
     let mut signals: Vec<Bytes> = Vec::new();
-    // What the holder of its lock has called since is not among what waits, and would never be sifted.
-    let of_holder = if entity.row.lock.is_some() { length(entity.row.ahead) } else { 0 };
-    for event in state.take_operations(&mut entity, command.delivered.max(of_holder))? {
+    for event in state.take_operations(&mut entity, command.delivered)? {
         match caller_of(&read_operation(event.clone())) {
             Some(caller) => reply(state, &caller, failed(STUCK, command.reason.clone()))?,
             None => signals.push(event),
@@ -133,7 +131,7 @@ pub(in crate::partition::apply) fn mark_stuck(state: &mut State, command: &MarkE
     state.put_operations_back(&mut entity, signals)?;
     entity.row.turn += 1;
     entity.row.stuck = Some(command.reason.clone());
-    entity.row.sifting = entity.row.lock.is_none();
+    entity.row.sifting = fail_calls_ahead(state, &mut entity)? || entity.row.lock.is_none();
     state.settle(entity)?;
     Ok(Reply::Done)
 }
@@ -149,10 +147,25 @@ pub(in crate::partition::apply) fn advance(state: &mut State, command: &AdvanceE
     state.settle(entity)
 }
 
+/// Fails a page of the calls that the holder of a stuck entity's lock has made, whether it holds it
+/// still or not. True: there may be more.
+fn fail_calls_ahead(state: &mut State, entity: &mut Entity) -> Loaded<bool> {
+    let callers = state.take_calls_ahead(entity, limits::CASCADE_ROWS_MAX)?;
+    let reason = entity.row.stuck.clone().unwrap_or_default();
+    for caller in &callers {
+        reply(state, caller, failed(STUCK, reason.clone()))?;
+    }
+    Ok(callers.len() >= limits::CASCADE_ROWS_MAX)
+}
+
 /// Fails a page of the calls that wait for a stuck entity. What nobody waits for goes, in its order,
 /// to the end of what is ahead, which comes before all that still waits. A lock request cannot fail,
 /// so it ends the sifting unless it was cancelled: whoever waits behind it waits for its holder.
 fn sift(state: &mut State, entity: &mut Entity) -> Loaded<()> {
+    entity.row.sifting = fail_calls_ahead(state, entity)?;
+    if entity.row.sifting || entity.row.lock.is_some() {
+        return Ok(());
+    }
     let waiting = state.take_waiting_operations(entity, limits::CASCADE_ROWS_MAX)?;
     entity.row.sifting = waiting.len() >= limits::CASCADE_ROWS_MAX || state.drop_cancelled_request(entity)?;
     let reason = entity.row.stuck.clone().unwrap_or_default();

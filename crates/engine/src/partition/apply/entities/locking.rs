@@ -36,7 +36,7 @@ pub(in crate::partition::apply) fn receive_cancellation(
     let Some(id) = target(request) else { return Ok(()) };
     if let Some(mut entity) = state.entity(&id)? {
         if state.end_lock_request(&entity, &request.section)? {
-            entity.row.sifting = entity.row.stuck.is_some() && entity.row.lock.is_none();
+            entity.row.sifting |= entity.row.stuck.is_some() && entity.row.lock.is_none();
             return state.settle(entity);
         }
         state.release_lock(&mut entity, &request.section)?;

@@ -172,6 +172,20 @@ impl State<'_> {
         Ok(operations)
     }
 
+    /// Takes at most `count` of the calls that are ahead. They are before all signals there: only a
+    /// holder's calls go ahead, and nobody gets the lock while anything is ahead.
+    pub(crate) fn take_calls_ahead(&mut self, entity: &mut Entity, count: usize) -> Loaded<Vec<Caller>> {
+        let mut callers = Vec::new();
+        entity.ahead_queue().look(&self.tx, entity.row.ahead, |item| {
+            let MailKind::Operation(event) = MailKind::read(item) else { return Look::Enough };
+            let Some(caller) = caller_of(&read_operation(event)) else { return Look::Enough };
+            callers.push(caller);
+            if callers.len() < count { Look::Further } else { Look::Enough }
+        })?;
+        self.take_operations(entity, u32::try_from(callers.len()).unwrap_or(u32::MAX))?;
+        Ok(callers)
+    }
+
     /// Takes the first `count` operations out.
     pub(crate) fn take_operations(&mut self, entity: &mut Entity, count: u32) -> Loaded<Vec<Bytes>> {
         let from_ahead = count.min(length(entity.row.ahead));

@@ -60,7 +60,7 @@ pub(crate) struct EntityRow {
     /// Cancelled lock requests at the head are still to be passed over.
     #[prost(bool, tag = "12")]
     pub(crate) advancing: bool,
-    /// Calls that wait are still to be failed. Invariant: only of a stuck entity that is not locked.
+    /// Calls are still to be failed: of a locked entity only its holder's. Invariant: it is stuck.
     #[prost(bool, tag = "13")]
     pub(crate) sifting: bool,
 }
