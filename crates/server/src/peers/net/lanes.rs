@@ -1,7 +1,8 @@
 //! Frames that wait to be written to one session.
 //!
 //! Putting one in never waits: where there is no room, it is refused. Urgent ones go first; of the bulk
-//! one at a time goes between them, so that an urgent frame waits for at most one part of rows.
+//! one at a time goes between them, so that an urgent frame waits for at most one part of rows. That holds also
+//! where urgent ones never end: a copy that does not get on is given up, and its group stays a replica short.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -27,6 +28,8 @@ const URGENT: Room = Room { bytes: 64 << 20, frames: 32_768 };
 const BULK: Room = Room { bytes: 16 << 20, frames: 1_024 };
 /// Bytes that are written at once.
 const BATCH_BYTES: usize = 256 << 10;
+/// Full writes of urgent frames that go before one of the bulk, at most.
+const OVERTAKEN_MAX: u32 = 4;
 
 /// How it goes on with a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,6 +75,8 @@ impl Queue {
 struct Inner {
     urgent: Queue,
     bulk: Queue,
+    /// Writes that had no room for the first of the bulk.
+    overtaken: u32,
     phase: Phase,
 }
 
@@ -85,7 +90,8 @@ pub(super) struct Lanes {
 
 impl Lanes {
     pub(super) fn new() -> Self {
-        let inner = Inner { urgent: Queue::new(URGENT), bulk: Queue::new(BULK), phase: Phase::Open };
+        let inner =
+            Inner { urgent: Queue::new(URGENT), bulk: Queue::new(BULK), overtaken: 0, phase: Phase::Open };
         Self { inner: Mutex::new(inner), changed: Notify::new(), cut: Notify::new() }
     }
 
@@ -146,10 +152,12 @@ impl Lanes {
         {
             put(&frame, bytes, into);
         }
-        if into.len() < BATCH_BYTES
+        inner.overtaken += u32::from(!inner.bulk.frames.is_empty());
+        if (into.len() < BATCH_BYTES || inner.overtaken >= OVERTAKEN_MAX)
             && let Some((bytes, frame)) = inner.bulk.pop()
         {
             put(&frame, bytes, into);
+            inner.overtaken = 0;
         }
         let is_done = inner.urgent.frames.is_empty() && inner.bulk.frames.is_empty();
         match inner.phase {
@@ -191,6 +199,19 @@ mod tests {
         assert!(lanes.push(Lane::Bulk, rows(1, BULK.bytes + 1)));
         assert!(!lanes.push(Lane::Bulk, moved(1)));
         assert!(!lanes.push(Lane::Urgent, rows(1, FRAME_BYTES_MAX)));
+    }
+
+    #[test]
+    fn bulk_gets_on_where_urgent_frames_fill_every_write() {
+        let lanes = Lanes::new();
+        for at in 0..3 {
+            assert!(lanes.push(Lane::Bulk, rows(at, 1)));
+        }
+        for at in 0..2 * OVERTAKEN_MAX {
+            assert!(lanes.push(Lane::Urgent, rows(at, BATCH_BYTES)));
+            assert_eq!(lanes.fill(&mut BytesMut::new()), Phase::Open);
+        }
+        assert_eq!(lanes.lock().bulk.frames.len(), 1);
     }
 
     #[tokio::test]
