@@ -4,6 +4,7 @@
 //! for, and can be given up like that. Every node watches for how long sites have been there, so that a new
 //! leader of the catalog does not begin to count. Only that leader asks anybody.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,8 @@ use engine::catalog::{
 };
 use engine::id::{HubId, PartitionId};
 use engine::time::Timestamp;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -56,33 +59,51 @@ async fn watch_sites(node: &Node, there: watch::Sender<BTreeMap<String, Duration
 }
 
 async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, Duration>>) {
+    // When each may be asked about again; never while it is.
     let mut asked: BTreeMap<HubId, Duration> = BTreeMap::new();
     let mut closed: BTreeMap<HubId, Gate> = BTreeMap::new();
-    while seen.changed().await.is_ok() {
-        let (there, now) = (seen.borrow_and_update().clone(), node.platform.clock.monotonic());
-        if !node.leads_catalog() {
-            closed.clear();
-            continue;
-        }
-        asked.retain(|_, at| *at + ASK_EVERY > now);
-        let hubs = node.open_hub_list().into_iter().filter(|hub| !asked.contains_key(&hub.id()));
-        let ready: Vec<_> = hubs.filter_map(|hub| Some((node.ready(&hub, &there, now)?, hub))).collect();
-        // All at once; the next round waits for the slowest.
-        let sent = ready.into_iter().map(async |((lease, facts), hub)| {
-            let gate = node.send_back(&hub, &lease, facts, &seen).await;
-            (hub, gate, node.platform.clock.monotonic())
-        });
-        for (hub, gate, ended) in futures_util::future::join_all(sent).await {
+    // Each at its own pace: one may take minutes.
+    let mut under_way = FuturesUnordered::new();
+    loop {
+        let looked: Option<(Option<Gate>, Arc<Hub>, Duration)> = tokio::select! {
+            biased;
+            Some(looked) = under_way.next() => Some(looked),
+            changed = seen.changed() => if changed.is_ok() { None } else { return },
+        };
+        let now = node.platform.clock.monotonic();
+        if let Some((gate, hub, began)) = looked {
+            note_gate(&mut closed, &hub, gate);
             // It rests for as long again as it took: a look at very many instances is not cheap.
-            asked.insert(hub.id(), ended + ended.saturating_sub(now));
-            let Some(gate) = gate else {
-                closed.remove(&hub.id());
-                continue;
-            };
-            if closed.insert(hub.id(), gate) != Some(gate) {
-                tracing::info!(hub = hub.name(), %gate, "a task hub does not go back yet");
+            asked.insert(hub.id(), now + now.saturating_sub(began) + ASK_EVERY);
+        } else if node.leads_catalog() {
+            let there = seen.borrow_and_update().clone();
+            asked.retain(|_, again| *again > now);
+            for hub in node.open_hub_list() {
+                if let Entry::Vacant(again) = asked.entry(hub.id())
+                    && let Some((lease, facts)) = node.ready(&hub, &there, now)
+                {
+                    again.insert(Duration::MAX);
+                    let seen = seen.clone();
+                    under_way.push(async move {
+                        let gate = node.send_back(&hub, &lease, facts, &seen).await;
+                        (gate, hub, now)
+                    });
+                }
             }
+        } else {
+            closed.clear();
         }
+    }
+}
+
+/// Says which gate keeps a hub where it is, when that is another than before.
+fn note_gate(closed: &mut BTreeMap<HubId, Gate>, hub: &Hub, gate: Option<Gate>) {
+    let Some(gate) = gate else {
+        closed.remove(&hub.id());
+        return;
+    };
+    if closed.insert(hub.id(), gate) != Some(gate) {
+        tracing::info!(hub = hub.name(), %gate, "a task hub does not go back yet");
     }
 }
 
