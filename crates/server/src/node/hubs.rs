@@ -125,7 +125,7 @@ impl Node {
     }
 
     async fn open_known_hub(&self, name: &str) -> Result<Arc<Hub>, HubError> {
-        match self.hubs().await?.into_iter().find(|hub| hub.name == name) {
+        match Box::pin(self.unless_older(self.hubs())).await?.into_iter().find(|hub| hub.name == name) {
             Some(view) if view.deleted.is_some() => Err(HubError::Deleted(name.to_owned())),
             Some(view) => self.open_hub(&view).await,
             None => Err(HubError::NotFound(name.to_owned())),

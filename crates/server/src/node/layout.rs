@@ -275,6 +275,10 @@ impl Node {
         if since > self.gateway().agreed().edition() && since > self.charter().await?.edition() {
             return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
         }
+        // One that was put back would give the number of a hub again, and what it takes is lost with it.
+        if self.catalog.route.at_home(|_| ()).is_none() {
+            Box::pin(self.unless_older(std::future::ready(Ok(())))).await?;
+        }
         let request = Request::Catalog(command);
         let outcome = self.catalog.route.ask(&self.catalog_admission, request, None).await;
         match outcome.inspect_err(|_| self.hubs_in_doubt.notify_one())? {

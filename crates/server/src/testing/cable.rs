@@ -32,8 +32,10 @@ struct Inside {
     sessions: u64,
     /// Who has refused whom.
     refused: watch::Sender<Vec<(NodeId, Peer)>>,
-    /// What comes of calls gets lost.
+    /// What comes of requests gets lost.
     swallows_outcomes: bool,
+    /// The calls that were made meanwhile and are no questions.
+    requests: BTreeSet<u64>,
     /// The part of this number gets lost, once in each copy of rows.
     loses_part: Option<u32>,
     /// The copies that have lost it, by their senders.
@@ -96,8 +98,15 @@ impl Cable {
     }
 
     fn delivers(&self, pair: (NodeId, NodeId), session: u64, frame: &Frame) -> bool {
-        let inside = self.lock();
-        let swallows = inside.swallows_outcomes && matches!(frame.kind, Some(Kind::Told(_)));
+        let mut inside = self.lock();
+        let swallows = match frame.kind.as_ref().filter(|_| inside.swallows_outcomes) {
+            Some(Kind::Call(call)) if !call.request.is_empty() => {
+                inside.requests.insert(call.call);
+                false
+            }
+            Some(Kind::Told(told)) => inside.requests.contains(&told.call),
+            Some(_) | None => false,
+        };
         let is_up = inside.up.get(&pair) == Some(&session);
         drop(inside);
         if swallows {
@@ -135,7 +144,7 @@ impl Cable {
         inside.say(b, Said::Lost(peer(a)));
     }
 
-    /// Whether what comes of calls gets lost from now on.
+    /// Whether what comes of requests gets lost from now on; questions are answered.
     pub fn swallow_outcomes(&self, swallows: bool) {
         self.lock().swallows_outcomes = swallows;
     }

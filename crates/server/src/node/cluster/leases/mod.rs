@@ -110,7 +110,11 @@ impl Node {
             && layout.nodes.iter().all(is_there)
             && watch.leases().iter().all(is_settled);
         watch.look(&self.seen(&layout), self.platform.clock.monotonic());
-        let leases = if is_news || !is_calm { self.leases().await? } else { watch.leases().to_vec() };
+        let leases = if is_news || !is_calm {
+            Box::pin(self.unless_older(self.leases())).await?
+        } else {
+            watch.leases().to_vec()
+        };
         // That may have taken until the catalog had a majority again: who was silent before is part of it.
         let (seen, now) = (self.seen(&layout), self.platform.clock.monotonic());
         watch.look(&seen, now);

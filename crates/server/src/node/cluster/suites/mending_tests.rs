@@ -151,6 +151,9 @@ async fn nobody_follows_a_first_node_that_is_put_back_to_when_it_was_alone() {
     assert!(tokio::time::timeout(PATIENCE, is_kept).await.expect("it gives up").expect("it runs").is_kept);
     assert!(second.node.follow_hubs().await.is_err(), "as after a plan");
     assert_eq!(keys(&second), before);
+    let found = second.node.known_hub("later").await.err();
+    assert!(matches!(found, Some(HubError::Unavailable(_))), "it cannot know: {found:?}");
+    assert!(second.node.note_deed("ann", deed("look", "order", "")).await.is_err(), "it would be lost");
     assert!(Access::default().ask(&second.node).await.is_err(), "what was revoked since would be good again");
     first.end(&net).await;
     second.end(&net).await;
