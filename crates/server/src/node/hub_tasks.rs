@@ -46,15 +46,15 @@ pub(crate) async fn for_each_open_hub<T>(
     let mut changes = node.hub_changes();
     let mut stop = std::pin::pin!(stop);
     loop {
-        let open = node.open_hub_list();
+        let open: BTreeMap<_, _> = node.open_hub_list().into_iter().map(|hub| (hub.id(), hub)).collect();
         hubs.retain(|id, task| {
-            let stays = open.iter().any(|hub| hub.id() == *id) && !task.is_finished();
+            let stays = open.contains_key(id) && !task.is_finished();
             if !stays {
                 task.abort();
             }
             stays
         });
-        for hub in open {
+        for hub in open.into_values() {
             hubs.entry(hub.id()).or_insert_with(|| {
                 let task = task(hub);
                 tasks.spawn(async {
@@ -92,8 +92,11 @@ pub async fn follow_late_changes(node: Arc<Node>, stop: impl Future<Output = ()>
 
 impl Node {
     /// Drops the hubs that are no more. `here` is of before `known` was read, so that a new hub is not among them.
-    pub(super) async fn drop_unknown(&self, here: BTreeSet<HubId>, known: &[HubView]) {
-        for gone in here.into_iter().filter(|here| known.iter().all(|hub| hub.id != *here)) {
+    pub(super) async fn drop_unknown(&self, mut here: BTreeSet<HubId>, known: &[HubView]) {
+        for hub in known {
+            here.remove(&hub.id);
+        }
+        for gone in here {
             self.drop_hub(gone).await;
         }
     }

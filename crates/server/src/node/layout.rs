@@ -69,7 +69,7 @@ pub struct Layout {
     pub nodes: Vec<NodeView>,
     /// Every hub, deleted ones too.
     pub hubs: Vec<HubView>,
-    /// Every partition's placement, the catalog's own first.
+    /// Every partition's placement, in order of the numbers of hubs and partitions: the catalog's own first.
     pub placements: Vec<PlacementView>,
     /// Who leads, as far as this node knows.
     pub leaders: BTreeMap<(HubId, PartitionId), NodeId>,
@@ -93,7 +93,14 @@ pub struct Layout {
 impl Layout {
     /// Where a partition's replicas are to be.
     pub fn placement(&self, hub: HubId, partition: PartitionId) -> Option<&PlacementView> {
-        self.placements.iter().find(|placement| placement.hub == hub && placement.partition == partition)
+        let at = self.placements.binary_search_by_key(&(hub, partition), |it| (it.hub, it.partition));
+        self.placements.get(at.ok()?)
+    }
+
+    /// Takes placements that the catalog has said, in whatever order.
+    pub fn add_placements(&mut self, placements: Vec<PlacementView>) {
+        self.placements.extend(placements);
+        self.placements.sort_by_key(|it| (it.hub, it.partition));
     }
 
     /// All of it, for who wants to know what to change; `changing`: groups that are to be left alone.
@@ -178,17 +185,10 @@ impl Node {
         let heard_at = self.platform.clock.wall();
         let (absent, mut queued) = (self.absent(&nodes), self.hearing.queued());
         queued.insert(self.gateway().me(), self.queued.waiting());
-        Ok(Layout {
-            charter,
-            nodes,
-            hubs,
-            placements,
-            leaders,
-            queued,
-            heard_at,
-            absent,
-            ..Layout::default()
-        })
+        let mut layout =
+            Layout { charter, nodes, hubs, leaders, queued, heard_at, absent, ..Layout::default() };
+        layout.add_placements(placements);
+        Ok(layout)
     }
 
     /// Who leads these partitions, as far as this node knows.
@@ -349,6 +349,24 @@ pub(super) mod tests {
         assert!(refused.starts_with("of 3 nodes 3 are in one zone, /eu/0,"), "{refused}");
         let said = ReplicasWanted { one_domain_is_fine: true, ..ReplicasWanted::default() };
         assert_eq!(layout.first_placements(1, &said).unwrap()[0].nodes, [3, 6, 9]);
+    }
+
+    #[test]
+    fn a_placement_is_found_in_whatever_order_hubs_were_asked_about() {
+        let placement = |(hub, partition): (u8, u32)| PlacementView {
+            hub: HubId(hub.into()),
+            partition: PartitionId(partition),
+            first: vec![1],
+            replicas: Vec::new(),
+            version: 0,
+            left: Vec::new(),
+        };
+        let (said, mut layout) = ([(0, 0), (3, 0), (3, 1), (1, 0), (2, 0)].map(placement), Layout::default());
+        layout.add_placements(said.to_vec());
+        for one in &said {
+            assert_eq!(layout.placement(one.hub, one.partition), Some(one));
+        }
+        assert_eq!(layout.placement(HubId(1), PartitionId(1)), None);
     }
 
     #[test]

@@ -46,7 +46,7 @@ impl World {
         match answer {
             Answer::Nodes(charter, nodes) => (layout.charter, layout.nodes) = (charter, nodes),
             Answer::Hubs(hubs) => layout.hubs = hubs,
-            Answer::Placements(placements) => layout.placements.extend(placements),
+            Answer::Placements(placements) => layout.add_placements(placements),
             _ => {}
         }
         *missing -= 1;

@@ -96,10 +96,12 @@ impl Leadership {
                 steps.push(HandOver { group, from, to });
             }
         }
-        let hubs: BTreeSet<HubId> = of_hubs().map(|placement| placement.hub).collect();
-        for hub in hubs.difference(&restless).filter(|_| self.is_calm) {
-            let of_hub: Vec<_> = of_hubs().filter(|placement| placement.hub == *hub).collect();
-            steps.extend(self.even_out(&of_hub, &mut led));
+        let mut calm: BTreeMap<HubId, Vec<&PlacementView>> = BTreeMap::new();
+        for placement in of_hubs().filter(|placement| self.is_calm && !restless.contains(&placement.hub)) {
+            calm.entry(placement.hub).or_default().push(placement);
+        }
+        for of_hub in calm.values() {
+            steps.extend(self.even_out(of_hub, &mut led));
         }
         steps
     }

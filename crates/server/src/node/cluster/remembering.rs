@@ -83,7 +83,7 @@ impl Kept {
             match calls::read_answer(answer).ok()?.ok()? {
                 Answer::Nodes(charter, nodes) => (layout.charter, layout.nodes) = (charter, nodes),
                 Answer::Hubs(hubs) => layout.hubs = hubs,
-                Answer::Placements(placements) => layout.placements = placements,
+                Answer::Placements(placements) => layout.add_placements(placements),
                 _ => return None,
             }
         }
