@@ -39,8 +39,9 @@ pub(super) const MEMBERS_WAIT: Duration = Duration::from_secs(1);
 pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future<Output = ()>) {
     let moved = Arc::clone(&node.hearing.moved);
     let following = async {
+        let mut at_rest = None;
         loop {
-            let pause = match node.follow(about.as_ref()).await {
+            let pause = match node.follow(about.as_ref(), &mut at_rest).await {
                 Ok(()) => FOLLOW_EVERY,
                 Err(why) => {
                     tracing::debug!(%why, "the catalog cannot be followed now");
@@ -81,7 +82,11 @@ impl Node {
     }
 
     /// One look at the catalog, and everything that follows from it.
-    async fn follow(self: &Arc<Self>, about: Option<&RegisterNode>) -> Result<(), HubError> {
+    async fn follow(
+        self: &Arc<Self>,
+        about: Option<&RegisterNode>,
+        at_rest: &mut Option<Arc<Layout>>,
+    ) -> Result<(), HubError> {
         // What is here already was created before the catalog is read: what that lacks is gone.
         let here = self.hubs_here();
         let (heard, layout) = (self.versions_heard(), self.layout().await?);
@@ -114,7 +119,7 @@ impl Node {
         self.ready.send_replace(true);
         // Replicas that are new here are to hear who owns them.
         self.hearing.leases_moved.notify_one();
-        self.place_replicas(&layout).await;
+        self.place_replicas(&layout, at_rest).await;
         self.raise_edition(&layout).await;
         Ok(())
     }

@@ -5,6 +5,7 @@
 //! group's leader).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use engine::catalog::placement::{Move, next_moves};
 use engine::catalog::{self, NodeState, PlaceReplicas};
@@ -19,14 +20,18 @@ use crate::partition::messages::Unavailable;
 const MOVES_MAX: usize = 16;
 
 impl Node {
-    /// Proposes the next moves, if this node leads the catalog.
-    pub(super) async fn place_replicas(&self, layout: &Layout) {
-        if self.catalog.route.at_home(|_| ()).is_none() {
+    /// Proposes the next moves, if this node leads the catalog. `at_rest`: the last layout that needed none.
+    pub(super) async fn place_replicas(&self, layout: &Arc<Layout>, at_rest: &mut Option<Arc<Layout>>) {
+        let rests = |before: &Arc<Layout>| needs_the_same(before, layout);
+        if self.catalog.route.at_home(|_| ()).is_none() || at_rest.as_ref().is_some_and(rests) {
             return;
         }
         let mut changing = BTreeSet::new();
         loop {
-            let moves = moves(layout, &changing);
+            // Every node is weighed for every partition, and the node's lease is renewed by this very task.
+            let (of, but) = (Arc::clone(layout), changing.clone());
+            let Ok(moves) = tokio::task::spawn_blocking(move || moves(&of, &but)).await else { return };
+            *at_rest = (moves.is_empty() && changing.is_empty()).then(|| Arc::clone(layout));
             let mut still_changing = Vec::new();
             for step in &moves {
                 let group = (step.hub, step.partition);
@@ -74,6 +79,18 @@ impl Node {
 /// The next moves of groups that are not among those that still change.
 pub fn moves(layout: &Layout, changing: &BTreeSet<(HubId, PartitionId)>) -> Vec<Move> {
     next_moves(layout.cluster(changing), MOVES_MAX).moves
+}
+
+/// Whether two layouts are alike in all that [`moves`] looks at.
+fn needs_the_same(one: &Layout, other: &Layout) -> bool {
+    let is_as_absent = |node: &NodeId| {
+        one.absent.is_silent(*node) == other.absent.is_silent(*node)
+            && one.absent.is_replaced(*node) == other.absent.is_replaced(*node)
+    };
+    one.nodes == other.nodes
+        && one.hubs == other.hubs
+        && one.placements == other.placements
+        && one.absent.nodes.keys().chain(other.absent.nodes.keys()).all(is_as_absent)
 }
 
 /// Whether a group with these members has become what it was to be, or never will: a replica may have been on its
@@ -173,6 +190,23 @@ mod tests {
         assert!(has_settled(&layout, GROUP, &members));
         layout.nodes = vec![node(4)];
         assert!(!has_settled(&layout, GROUP, &members), "it may come back");
+    }
+
+    #[test]
+    fn moves_are_sought_again_when_something_has_changed_and_not_because_time_passes() {
+        let (mut before, _) = group(&[1, 2, 4], &[], &[]);
+        let absence = Absence { since: Duration::ZERO, replaced_at: Some(Duration::from_secs(10)) };
+        before.absent.nodes.insert(NodeId(4), absence);
+        let is_same_after = |change: fn(&mut Layout)| {
+            let mut after = before.clone();
+            change(&mut after);
+            needs_the_same(&before, &after)
+        };
+        assert!(is_same_after(|it| it.absent.at = Duration::from_secs(9)));
+        assert!(!is_same_after(|it| it.absent.at = Duration::from_secs(11)), "others take its place");
+        assert!(!is_same_after(|it| it.absent.nodes.clear()));
+        assert!(!is_same_after(|it| it.nodes.push(node(5))));
+        assert!(!is_same_after(|it| it.placements.clear()));
     }
 
     #[test]
