@@ -139,6 +139,23 @@ fn says(cluster: &mut Cluster, (from, to): (u64, u64), inputs: Vec<Input>) -> Ve
 }
 
 #[test]
+fn entries_proposed_together_are_committed_in_one_round_trip_while_a_follower_hangs() {
+    let (mut cluster, leader) = settled();
+    let answers = leader % 3 + 1;
+    let before = cluster.group(leader).unwrap().last().index;
+    // More rounds than messages may be on their way to the third, which takes none. No time passes.
+    for round in 1..=10 {
+        for data in ["a", "b"] {
+            cluster.group(leader).unwrap().propose(data.into()).unwrap();
+        }
+        let there = says(&mut cluster, (leader, answers), Vec::new());
+        let back = says(&mut cluster, (answers, leader), there);
+        says(&mut cluster, (leader, answers), back);
+        assert_eq!(cluster.group(leader).unwrap().commit(), before + 2 * round);
+    }
+}
+
+#[test]
 fn a_question_that_comes_twice_lets_no_old_answer_confirm_a_new_read() {
     let (mut cluster, leader) = settled();
     let asks = leader % 3 + 1;
