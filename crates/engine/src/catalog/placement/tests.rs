@@ -128,6 +128,17 @@ fn the_loss_of_any_one_domain_leaves_the_catalog_a_majority_where_arithmetic_all
 }
 
 #[test]
+fn of_three_hundred_nodes_those_are_chosen_that_survive_a_region() {
+    let at = |id: u64| format!("/r{}/z{}", id % 3, id / 3 % 3);
+    let nodes: Vec<NodeView> = (1..=300).map(|id| node(id, &at(id), &format!("u{}", id % 5), "")).collect();
+    let replicas = place(&nodes, &Loads::new(), wish(Survive::Region, 5), &[]).unwrap().nodes;
+    for (chosen, count) in [(replicas, 5), (seeds(&nodes, &Loads::new(), &[]), 9)] {
+        assert_eq!(chosen.len(), count);
+        assert_eq!(majority_stays(&nodes, &chosen, Level::of(Survive::Region)), (true, true), "{chosen:?}");
+    }
+}
+
+#[test]
 fn replicas_are_spread_evenly_at_each_level() {
     for seed in 0..3_000 {
         let mut dice = Dice(seed);
