@@ -433,6 +433,7 @@ fn a_node_that_is_left_alone_says_so_soon_and_goes_on_when_another_is_back() {
         is_told(&codes(&status)).then_some(status)
     });
     let status = told.expect("it is said that nobody leads");
+    assert_eq!(status["node"], "n3", "{status}");
     assert_eq!(status["hubs"][1]["name"], "default", "{status}");
     let stopped: Vec<&Value> =
         status["degraded"].as_array().expect("a list").iter().map(|it| &it["because"]).collect();
@@ -481,9 +482,22 @@ fn what_is_asked_of_a_node_that_is_left_alone_outlives_it_and_happens_once() {
     runtime.block_on(worker.stop());
 }
 
+/// Its replicas have nowhere to go. Who insists can take that back.
+fn none_of_three_is_taken_out(cluster: &Cluster) {
+    let listed = cluster.ask(1, &["node", "list"]);
+    assert_eq!(listed["nodes"].as_array().map(Vec::len), Some(3), "{listed}");
+    let said = cluster.ask_in_vain(1, &["node", "drain", "n3"], 1);
+    assert!(said.contains("OL-2062") && said.contains("could not leave n3"), "{said}");
+    assert_eq!(cluster.ask(1, &["node", "drain", "n3", "--force"])["state"], "draining");
+    let said = cluster.ask_in_vain(1, &["node", "remove", "n3", "--yes"], 1);
+    assert!(said.contains("OL-2061") && said.contains("are placed on n3"), "{said}");
+    assert_eq!(cluster.ask(1, &["node", "resume", "n3"])["state"], "active");
+}
+
 #[test]
 fn an_operator_moves_a_replica_has_one_made_anew_and_takes_a_node_out() {
     let mut cluster = Cluster::of_three();
+    none_of_three_is_taken_out(&cluster);
     cluster.add(straight(), None);
     let shown = || -> (Vec<String>, Value) {
         let partition = cluster.ask(1, &["partition", "show", ATTIC, "0"]);

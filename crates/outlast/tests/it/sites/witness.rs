@@ -63,6 +63,9 @@ fn a_site_that_is_gone_for_good_is_replaced_although_the_witness_is_full() {
     cluster.ask_until(0, &["partition", "list", "default"], |listed| listed["partitions"][0]["leader"] == 1);
     let refused = (1..40).find(|number| !starts(&cluster, *number)).expect("a witness has its limit");
     assert!(refused > 10, "only {refused} were taken");
+    cluster.ask_until(2, &["status"], |status| {
+        status["warnings"].as_array().is_some_and(|all| all.iter().any(|it| it["code"] == "OL-4011"))
+    });
     // It can still be read.
     cluster.ask(0, &["instance", "show", "1"]);
     cluster.add_with(&[(SITE, "east")]);
