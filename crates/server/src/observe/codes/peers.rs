@@ -26,7 +26,7 @@ super::codes! { PEER_CODES
     Error PEER_CLOCK "OL-5011" "a certificate is not good at this time" {
         "The certificate of a node is expired or not valid yet, by the clock of the node that looked at it."
         "The two nodes do not speak with each other. Nothing was changed."
-        "Where it has expired, see that a node with the authority's key (`DATA_DIR/cluster/ca.key`) runs and can be reached: the other one gets a new certificate from it within seconds, and they meet again by themselves. Otherwise check the clock on both machines: certificates are good from an hour before they are made, for ten years."
+        "Where it has expired, see that a node with the authority's key (`DATA_DIR/cluster/ca.key`) runs and can be reached: the other one gets a new certificate from it within seconds, and they meet again by themselves. Otherwise check the clock on both machines: certificates are good from a week before they are made, for ten years."
     }
     Error PEER_OTHER_CLUSTER "OL-5012" "a node belongs to another cluster" {
         "Two nodes met whose cluster ids differ. The message has both."

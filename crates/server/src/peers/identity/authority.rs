@@ -1,6 +1,6 @@
 //! A cluster's private authority: the key that says which node is which.
 //!
-//! Its certificates are good from an hour before they are made, so that a clock that is a little behind
+//! Its certificates are good from a week before they are made, so that a clock that is set badly
 //! does no harm, and for ten years; the authority's own for twenty. Not here: where the key is kept
 //! (`files`), and who may have a certificate (`join`).
 
@@ -17,8 +17,8 @@ use rustls::pki_types::pem::PemObject as _;
 use super::validity::is_signed;
 use super::{ClusterId, Unusable, host_of};
 
-/// How much a clock may be behind the authority's.
-const BACKDATED: Duration = Duration::from_secs(3_600);
+/// How much a clock may be behind the authority's: more than clocks differ that are merely set badly.
+const BACKDATED: Duration = Duration::from_secs(7 * 86_400);
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// How long a node's certificate is good.
 const NODE_YEARS: u32 = 10;

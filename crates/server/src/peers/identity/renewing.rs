@@ -26,8 +26,6 @@ use crate::peers::net::wire::{PROTOCOL, PROTOCOL_OLDEST};
 
 /// So long before it ends, a certificate is signed anew.
 const EARLY: Duration = Duration::from_secs(365 * 86_400);
-/// More than clocks differ that are merely set badly.
-const FAR_AHEAD: Duration = Duration::from_secs(7 * 86_400);
 /// How often a node looks.
 const LOOK_EVERY: Duration = Duration::from_secs(3_600);
 /// How often it does so while nobody speaks with it.
@@ -107,7 +105,7 @@ impl Renewing {
     /// that is wrong.
     fn is_of_the_future(&self) -> bool {
         let now = self.clock.wall();
-        begins_after(&self.identity.shown.now(), now + FAR_AHEAD) && !begins_after(&self.identity.ca, now)
+        begins_after(&self.identity.shown.now(), now) && !begins_after(&self.identity.ca, now)
     }
 
     /// Signs the certificate where the authority's key is, if it is time for that; whether it is good now.

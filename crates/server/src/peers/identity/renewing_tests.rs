@@ -15,7 +15,7 @@ use super::joining::join;
 use super::joining_tests::{Catalog, wanted};
 use super::renewing::Renewing;
 use super::tokens::make;
-use super::validity::end_of;
+use super::validity::{begins_after, end_of};
 use super::{Identity, is_for};
 use crate::observe::codes;
 use crate::peers::edition::Agreed;
@@ -32,15 +32,19 @@ struct Started {
     heard: Arc<Heard>,
 }
 
-async fn start(files: &Files, kept: &Kept, clock: &Arc<SimClock>) -> Started {
-    let identity = Arc::new(files.identity(kept).unwrap());
-    let renewing = Renewing {
+fn renewing(files: &Files, kept: &Kept, clock: &Arc<SimClock>) -> Renewing {
+    Renewing {
         files: files.clone(),
         kept: kept.clone(),
-        identity: Arc::clone(&identity),
+        identity: Arc::new(files.identity(kept).unwrap()),
         way: Way::default(),
         clock: clock.clone(),
-    };
+    }
+}
+
+async fn start(files: &Files, kept: &Kept, clock: &Arc<SimClock>) -> Started {
+    let renewing = renewing(files, kept, clock);
+    let identity = Arc::clone(&renewing.identity);
     let joins = Joins::new(files.clone(), kept.clone(), Arc::new(Catalog::default()), clock.clone());
     renewing.sign_here().unwrap();
     let heard = Arc::new(Heard::default());
@@ -137,6 +141,21 @@ async fn a_certificate_that_was_signed_while_the_clock_was_years_ahead_is_signed
         let node = start(&one, &first, &clock).await;
         assert_eq!(end_of(&node.identity.shown.now()), Some(NOW + YEAR * ends));
         node.sessions.stop().await;
+    }
+}
+
+#[test]
+fn a_certificate_is_good_at_once_however_far_ahead_its_signers_clock_was() {
+    for hours in [2, 6 * 24, 10 * 24] {
+        let (one, clock) = (files(1), Arc::new(SimClock::new(NOW)));
+        let first = found(&one, "a", "a.example:4003", NOW, &SimEntropy::new(1)).unwrap();
+        let due = NOW + YEAR * 9;
+        for now in [due + Duration::from_secs(hours * 3_600), due] {
+            clock.jump_wall(now);
+            renewing(&one, &first, &clock).sign_here().unwrap();
+        }
+        let shown = one.identity(&first).unwrap().shown.now();
+        assert!(!begins_after(&shown, due), "{hours} hours");
     }
 }
 

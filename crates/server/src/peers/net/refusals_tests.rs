@@ -222,11 +222,11 @@ async fn a_node_of_another_authority_is_refused() {
 }
 
 #[tokio::test]
-async fn a_clock_that_is_hours_off_is_named() {
+async fn a_clock_that_is_weeks_off_is_named() {
     let world = World::new();
     let (one, two) = (own(world.identity(1), 1), own(world.identity(2), 1));
-    let hours = Duration::from_secs(2 * 3_600);
-    check_tls(&one, &two, NOW - hours, &codes::PEER_CLOCK).await;
+    let weeks = Duration::from_secs(14 * 86_400);
+    check_tls(&one, &two, NOW - weeks, &codes::PEER_CLOCK).await;
     check_tls(&one, &two, NOW * 2, &codes::PEER_CLOCK).await;
 }
 
