@@ -168,7 +168,7 @@ impl Membership {
             hears: Arc::clone(&self.gateway) as Arc<dyn Hears>,
             settings: self.settings,
             way: self.way.clone(),
-            joins: joins.map(Arc::new),
+            joins: Some(Arc::new(joins)),
             clock,
             entropy: Arc::clone(&self.platform.entropy),
         });

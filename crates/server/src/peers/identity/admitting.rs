@@ -117,7 +117,6 @@ pub trait Admits: Send + Sync + fmt::Debug {
 pub struct Joins {
     files: Files,
     kept: Kept,
-    authority: Authority,
     admits: Arc<dyn Admits>,
     clock: Arc<dyn Clock>,
     /// Held while a token is looked at and bound.
@@ -125,16 +124,22 @@ pub struct Joins {
 }
 
 impl Joins {
-    /// Where this node has the authority's key; `None`: others let nodes in.
+    /// The authority's key need not be here yet; one that is and cannot be used is an error.
     pub fn new(
         files: Files,
         kept: Kept,
         admits: Arc<dyn Admits>,
         clock: Arc<dyn Clock>,
-    ) -> Result<Option<Self>, Refusal> {
-        let authority = files.authority(&kept)?;
+    ) -> Result<Self, Refusal> {
+        files.authority(&kept)?;
         let binding = tokio::sync::Mutex::default();
-        Ok(authority.map(|authority| Self { files, kept, authority, admits, clock, binding }))
+        Ok(Self { files, kept, admits, clock, binding })
+    }
+
+    /// Read for each who asks: the key may be brought or taken away while the node runs.
+    fn authority(&self) -> Result<Authority, Refusal> {
+        let none = || Refusal::new(&codes::NO_IDENTITY, "this node does not have the authority's key");
+        self.files.authority(&self.kept)?.ok_or_else(none)
     }
 
     /// Hears somebody who wants to join and answers him; `None`: it was a node already, and has a new certificate.
@@ -149,13 +154,9 @@ impl Joins {
         let request = timeout(patience, incoming.hear::<Request>(&mut stream)).await;
         let request = request.map_err(|_| Trouble::Late)?.map_err(tls::trouble)?;
         let is_node = !request.certificate.is_empty();
-        let admitted = if is_node { self.renew(&request, &nodes) } else { self.admit(request).await };
+        let admitted = if is_node { self.renew(&request, &nodes) } else { self.admit(request, nodes).await };
         let answer = match &admitted {
-            // Anybody can show a node's certificate.
-            Ok((_, certificate)) if is_node => {
-                Answer { certificate: certificate.clone(), ..Answer::default() }
-            }
-            Ok((node, certificate)) => self.answer(*node, certificate.clone(), nodes),
+            Ok((_, answer)) => answer.clone(),
             Err(refusal) => {
                 Answer { code: refusal.code.id.to_owned(), text: refusal.text.clone(), ..Answer::default() }
             }
@@ -174,9 +175,10 @@ impl Joins {
         &self,
         request: &Request,
         nodes: &BTreeMap<NodeId, String>,
-    ) -> Result<(NodeId, String), Refusal> {
+    ) -> Result<(NodeId, Answer), Refusal> {
+        let authority = self.authority()?;
         let old = CertificateDer::from(&request.certificate[..]);
-        if !self.authority.has_signed(&old, &request.public_key) {
+        if !authority.has_signed(&old, &request.public_key) {
             let text = "the old certificate is not of this cluster's authority, or of another key";
             return Err(Refusal::new(&codes::PEER_NOT_TRUSTED, text));
         }
@@ -184,27 +186,38 @@ impl Joins {
         let node = node.ok_or_else(|| {
             Refusal::new(&codes::PEER_REMOVED, "it was removed from the cluster, or is not known here yet")
         })?;
-        let certificate = self.authority.sign(node, &request.public_key, self.clock.wall());
+        let certificate = authority.sign(node, &request.public_key, self.clock.wall());
         let certificate =
             certificate.map_err(|error| Refusal::new(&codes::JOIN_REFUSED, error.to_string()))?;
         tracing::debug!(node = node.0, "a node was given a new certificate");
-        Ok((node, certificate))
+        // Anybody can show a node's certificate: he is told nothing else.
+        Ok((node, Answer { certificate, ..Answer::default() }))
     }
 
-    fn answer(&self, node: NodeId, certificate: String, mut nodes: BTreeMap<NodeId, String>) -> Answer {
+    fn answer(
+        &self,
+        authority: &Authority,
+        node: NodeId,
+        certificate: String,
+        mut nodes: BTreeMap<NodeId, String>,
+    ) -> Answer {
         nodes.insert(self.kept.node, self.kept.address.clone());
         nodes.remove(&node);
         Answer {
             cluster: self.kept.cluster.0.to_vec(),
             node: node.0,
             certificate,
-            ca: self.authority.certificate_pem().to_owned(),
+            ca: authority.certificate_pem().to_owned(),
             nodes: nodes.into_iter().map(|(node, address)| (node.0, address)).collect(),
             ..Answer::default()
         }
     }
 
-    async fn admit(&self, request: Request) -> Result<(NodeId, String), Refusal> {
+    async fn admit(
+        &self,
+        request: Request,
+        nodes: BTreeMap<NodeId, String>,
+    ) -> Result<(NodeId, Answer), Refusal> {
         let Request {
             protocol,
             secret,
@@ -222,16 +235,17 @@ impl Joins {
             let text = format!("it speaks version {protocol}, the cluster {PROTOCOL_OLDEST} to {PROTOCOL}");
             return Err(Refusal::new(&codes::PEER_VERSION, text));
         }
+        let authority = self.authority()?;
         self.bind(secret, public_key.clone()).await?;
         founding::check(&name, &address)?;
         let join = *blake3::hash(&public_key).as_bytes();
         let asks = Asks { edition, name, address, fault_domain, upgrade_domain, site, witness, join };
         let late = |_| Refusal::new(&codes::JOIN_REFUSED, "the catalog did not answer in time: ask again");
         let node = timeout(ADMITTED_WITHIN, self.admits.admit(asks)).await.map_err(late)??;
-        let certificate = self.authority.sign(node, &public_key, self.clock.wall());
+        let certificate = authority.sign(node, &public_key, self.clock.wall());
         let certificate =
             certificate.map_err(|error| Refusal::new(&codes::JOIN_REFUSED, error.to_string()))?;
-        Ok((node, certificate))
+        Ok((node, self.answer(&authority, node, certificate, nodes)))
     }
 
     /// Looks at a token and binds it to a key: one at a time, on a thread that may wait for the disk.

@@ -66,8 +66,8 @@ async fn first(seed: u64) -> First {
     let (_, files) = empty(seed);
     let kept = found(&files, "a", &address, NOW, &SimEntropy::new(seed)).unwrap();
     let catalog = Arc::new(Catalog::default());
-    let joins = Joins::new(files.clone(), kept.clone(), catalog.clone(), clock()).unwrap().map(Arc::new);
-    let sessions = start(&files, &kept, listener, joins, Arc::new(Heard::default()));
+    let joins = Joins::new(files.clone(), kept.clone(), catalog.clone(), clock()).unwrap();
+    let sessions = start(&files, &kept, listener, Some(Arc::new(joins)), Arc::new(Heard::default()));
     First { files, kept, catalog, sessions }
 }
 
@@ -247,11 +247,18 @@ async fn only_where_the_authoritys_key_is_tokens_are_made_and_nodes_let_in() {
     let (_, empty) = empty(3);
     let none = make(&empty, HOUR, NOW, &SimEntropy::new(1)).expect_err("no identity");
     assert_eq!(none.code, &codes::NO_IDENTITY);
-    assert!(Joins::new(files.clone(), kept.clone(), first.catalog.clone(), clock()).unwrap().is_none());
+    let joins = Joins::new(files.clone(), kept.clone(), first.catalog.clone(), clock()).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let sessions = start(&files, &kept, listener, None, Arc::new(Heard::default()));
-    check_refused(&empty, &JoinToken { address, ..token(&first, 8) }, "c", &codes::PEER_UNREACHABLE).await;
+    let sessions = start(&files, &kept, listener, Some(Arc::new(joins)), Arc::new(Heard::default()));
+    // The key is brought while the node runs, taken away, and brought again.
+    let authority = first.files.authority(&first.kept).unwrap().unwrap();
+    files.keep_authority(&authority).unwrap();
+    let token = JoinToken { address, ..make(&files, HOUR, NOW, &SimEntropy::new(8)).unwrap() };
+    files.remove_file("ca.key").unwrap();
+    check_refused(&empty, &token, "c", &codes::NO_IDENTITY).await;
+    files.keep_authority(&authority).unwrap();
+    join(&empty, &token, wanted("c"), &Way::default(), clock()).await.unwrap();
     sessions.stop().await;
 }
 

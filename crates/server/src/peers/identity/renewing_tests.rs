@@ -56,7 +56,7 @@ async fn start(files: &Files, kept: &Kept, clock: &Arc<SimClock>) -> Started {
         hears: heard.clone(),
         settings: Settings { silence_max: SILENCE_MAX },
         way: Way::default(),
-        joins: joins.unwrap().map(Arc::new),
+        joins: Some(Arc::new(joins.unwrap())),
         clock: clock.clone(),
         entropy: Arc::new(SimEntropy::new(kept.node.0)),
     });
