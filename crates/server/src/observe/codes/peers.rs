@@ -34,9 +34,9 @@ super::codes! { PEER_CODES
         "Correct the address that leads to the wrong cluster. A data directory of one cluster cannot be moved to another."
     }
     Error PEER_OTHER_NODE "OL-5013" "another node answered than was meant" {
-        "A node says that it has one number, and its certificate or its address in the catalog says another one."
+        "A node says that it has one number, and its certificate or its address in the catalog says another one. Or a node that joins has reached another one than made its token."
         "The two nodes do not speak with each other. Nothing was changed."
-        "Correct the node's address (`peers.advertise`), or put back its own files into `DATA_DIR/cluster`."
+        "Correct the node's address (`peers.advertise`), or put back its own files into `DATA_DIR/cluster`. To join, make a token on a node that is reached at its address."
     }
     Error PEER_VERSION "OL-5014" "two nodes have no version of the protocol in common" {
         "Two nodes of one cluster met whose programs are too far apart. The message has the versions of both."

@@ -16,7 +16,7 @@ use super::admitting::{Answer, Request};
 use super::authority::NewKey;
 use super::files::{Files, Kept};
 use super::tokens::JoinToken;
-use super::{ClusterId, Fingerprint, Identity, Proof, founding};
+use super::{ClusterId, Fingerprint, Identity, Proof, founding, is_for};
 use crate::observe::codes;
 use crate::peers::Refusal;
 use crate::peers::net::greeting::Trouble;
@@ -82,7 +82,8 @@ pub async fn join(
     founding::check(&wanted.name, &wanted.address)?;
     check_reached(token, &wanted.address)?;
     let request = request(token, &wanted, &key);
-    let asking = timeout(ANSWERED_WITHIN, ask(&token.address, token.fingerprint, &request, way, clock));
+    let whom = (token.fingerprint, Some(token.maker));
+    let asking = timeout(ANSWERED_WITHIN, ask(&token.address, whom, &request, way, clock));
     let answer = asking.await.unwrap_or(Err(Trouble::Late));
     let answer = answer.map_err(|trouble| refusal(&token.address, trouble))?;
     if !answer.code.is_empty() {
@@ -125,10 +126,10 @@ fn is_loopback(address: &str) -> bool {
         || number.is_ok_and(|number| number.is_loopback() || number.is_unspecified())
 }
 
-/// Asks the node at an address, which has to be of this authority.
+/// Asks the node at an address, which has to be of this authority; and where one is named, `only` that one.
 pub(super) async fn ask(
     address: &str,
-    authority: Fingerprint,
+    (authority, only): (Fingerprint, Option<(ClusterId, NodeId)>),
     request: &Request,
     way: &Way,
     clock: Arc<dyn Clock>,
@@ -139,6 +140,14 @@ pub(super) async fn ask(
     let stream = connecting.await.map_err(|_| Trouble::Late)?.map_err(Trouble::Broken)?;
     let connector = tokio_rustls::TlsConnector::from(config);
     let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
+    // A node that was removed has a good certificate still, and would join with the secret itself.
+    if let Some((cluster, node)) = only {
+        let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+        if !shown.is_some_and(|shown| is_for(shown, cluster, node)) {
+            let text = format!("the token was made by node {node}, and another one answers at {address}");
+            return Err(Trouble::Refused(Refusal::new(&codes::PEER_OTHER_NODE, text)));
+        }
+    }
     say(&mut stream, request).await.map_err(tls::trouble)?;
     Incoming::new(ANSWER_BYTES_MAX).hear(&mut stream).await.map_err(tls::trouble)
 }

@@ -208,6 +208,18 @@ async fn a_token_that_leads_to_another_cluster_is_refused_by_the_fingerprint() {
 }
 
 #[tokio::test]
+async fn a_tokens_secret_is_told_to_no_other_node_than_made_it() {
+    let first = first(1).await;
+    let ((_, other), (_, new)) = (empty(2), empty(3));
+    let kept = join(&other, &token(&first, 7), wanted("b"), &Way::default(), clock()).await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let sessions = start(&other, &kept, listener, None, Arc::new(Heard::default()));
+    check_refused(&new, &JoinToken { address, ..token(&first, 8) }, "c", &codes::PEER_OTHER_NODE).await;
+    sessions.stop().await;
+}
+
+#[tokio::test]
 async fn a_node_that_others_could_not_reach_does_not_join() {
     let first = first(1).await;
     let (_, files) = empty(2);

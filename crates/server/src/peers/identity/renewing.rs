@@ -130,7 +130,8 @@ impl Renewing {
             certificate: self.identity.shown.now().to_vec(),
             ..Request::default()
         };
-        let asking = ask(address, self.identity.fingerprint(), &request, &self.way, Arc::clone(&self.clock));
+        let any_node = (self.identity.fingerprint(), None);
+        let asking = ask(address, any_node, &request, &self.way, Arc::clone(&self.clock));
         let late = |_| Refusal::new(&codes::PEER_UNREACHABLE, format!("{address} did not answer in time"));
         let answer = timeout(ANSWERED_WITHIN, asking).await.map_err(late)?;
         let answer = answer.map_err(|trouble| refusal(address, trouble))?;

@@ -179,7 +179,7 @@ async fn who_shows_a_certificate_is_not_told_where_the_nodes_are() {
         certificate: two.identity(&second).unwrap().shown.now().to_vec(),
         ..Default::default()
     };
-    let (authority, way) = (running.identity.fingerprint(), Way::default());
-    let answer = super::joining::ask(&first.address, authority, &request, &way, clock.clone()).await.unwrap();
+    let (any_node, way) = ((running.identity.fingerprint(), None), Way::default());
+    let answer = super::joining::ask(&first.address, any_node, &request, &way, clock.clone()).await.unwrap();
     assert!(answer.code.is_empty() && answer.nodes.is_empty());
 }

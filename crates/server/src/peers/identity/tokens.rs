@@ -1,6 +1,6 @@
 //! Join tokens: a text that lets one node into the cluster, until its time is over.
 //!
-//! It holds where to ask, what the authority is recognised by, a random secret and its time, and a few
+//! It holds whom to ask and where, what the authority is recognised by, a random secret and its time, and a few
 //! digits that show when it was copied badly. The node that made it keeps only a hash of the secret, in
 //! `cluster/tokens/HASH.json`. The first key that is shown with it is its only one: the same node may ask
 //! again when an answer was lost, another one may not. Not here: asking (`joining`).
@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use engine::id::NodeId;
 use platform::Entropy;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
-use super::Fingerprint;
 use super::files::{Files, Readers};
+use super::{ClusterId, Fingerprint};
 use crate::observe::codes;
 use crate::peers::Refusal;
 
@@ -33,6 +34,8 @@ pub struct JoinToken {
     pub fingerprint: Fingerprint,
     /// When it is over, by the wall clock.
     pub expires: Duration,
+    /// The node that made it, which alone is told the secret.
+    pub(super) maker: (ClusterId, NodeId),
     pub(super) secret: [u8; SECRET_BYTES],
 }
 
@@ -54,16 +57,23 @@ struct Passed {
     /// Seconds since 1970.
     #[prost(uint64, tag = "4")]
     expires: u64,
+    #[prost(bytes = "vec", tag = "5")]
+    cluster: Vec<u8>,
+    #[prost(uint64, tag = "6")]
+    node: u64,
 }
 
 impl JoinToken {
     /// The text that is passed on.
     pub fn encode(&self) -> String {
+        let (cluster, node) = self.maker;
         let passed = Passed {
             address: self.address.clone(),
             fingerprint: self.fingerprint.0.to_vec(),
             secret: self.secret.to_vec(),
             expires: self.expires.as_secs(),
+            cluster: cluster.0.to_vec(),
+            node: node.0,
         };
         let mut bytes = passed.encode_to_vec();
         bytes.extend_from_slice(&check(&bytes));
@@ -79,6 +89,7 @@ impl JoinToken {
             Some(Self {
                 address: passed.address,
                 fingerprint: Fingerprint(passed.fingerprint.try_into().ok()?),
+                maker: (ClusterId(passed.cluster.try_into().ok()?), NodeId(passed.node)),
                 secret: passed.secret.try_into().ok()?,
                 expires: Duration::from_secs(passed.expires),
             })
@@ -162,7 +173,8 @@ pub fn make(
     let mut secret = [0; SECRET_BYTES];
     entropy.fill(&mut secret);
     let fingerprint = files.identity(&kept)?.fingerprint();
-    let token = JoinToken { address: kept.address, fingerprint, secret, expires: now + valid };
+    let maker = (kept.cluster, kept.node);
+    let token = JoinToken { address: kept.address, fingerprint, maker, secret, expires: now + valid };
     let stored = Stored { schema: 1, expires: token.expires.as_secs(), used_by: None };
     store(files, &file_of(&secret), &stored)?;
     Ok(token)
