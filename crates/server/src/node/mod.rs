@@ -246,7 +246,7 @@ impl Node {
         place.gateway.serves_while(leasing.serving.clone(), metrics.log.disk_full.clone());
         let (on, short) = ((Arc::clone(&platform.disk), directory.clone()), metrics.log.disk_full.clone());
         let disk_room = DiskRoom::new(on, &config.storage, Arc::clone(&place.gateway), short);
-        let queued = Queued::open(Arc::clone(&platform.disk), &directory, Arc::clone(&platform.clock));
+        let queued = Queued::open(Arc::clone(&platform.disk), &directory, leasing.agreed_clock());
         let mut node = Self {
             runners: Vec::new(),
             log: SharedLog::default(),

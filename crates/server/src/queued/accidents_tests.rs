@@ -139,6 +139,7 @@ impl World {
         self.disk.halt();
         self.disk.restart(Restart::PowerCut);
         self.store = open(&self.disk, &self.clock);
+        self.store.trust_clock();
     }
 
     fn time_passes(&mut self) {

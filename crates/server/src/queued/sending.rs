@@ -47,6 +47,9 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
 
 /// Whether more could be sent at once.
 async fn send(node: &Node, place: (u32, u32)) -> Result<bool, Trouble> {
+    if node.knows_time() {
+        node.queued().change(Store::trust_clock);
+    }
     node.queued().change(Store::keep_doubts)?;
     let (id, partition) = (HubId(place.0), PartitionId(place.1));
     let Some(hub) = node.open_hub_of(id) else { return refuse_if_removed(node, place).await.map(|()| false) };

@@ -145,7 +145,7 @@ pub(super) struct Store {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     clock: Arc<dyn Clock>,
-    /// What the clocks said when it was opened.
+    /// What the clocks said when it was opened, or when they were first trusted.
     opened: (Duration, Duration),
     limits: Limits,
     /// `None`: nothing was ever queued, and there is no file.
@@ -153,19 +153,32 @@ pub(super) struct Store {
     trouble: Option<Trouble>,
     last: u64,
     writes: BTreeMap<u64, Write>,
+    /// Attempted before the node started. Its clock may have stood still since, so nobody knows yet how long ago.
+    unmeasured: BTreeSet<u64>,
 }
 
 impl Store {
     /// Reads what is there. A file that cannot be read is left as it is, and nothing is queued.
     pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path, clock: Arc<dyn Clock>, limits: Limits) -> Self {
         let (path, opened) = (data_dir.join(FILE), (clock.wall(), clock.monotonic()));
-        let (tables, trouble, writes) = (None, None, BTreeMap::new());
-        let mut store = Self { disk, path, clock, opened, limits, tables, trouble, last: 0, writes };
+        let (tables, trouble, writes, unmeasured) = (None, None, BTreeMap::new(), BTreeSet::new());
+        let mut store =
+            Self { disk, path, clock, opened, limits, tables, trouble, last: 0, writes, unmeasured };
         // Whoever cannot tell whether there is a file finds out by opening it.
         if store.disk.exists(&store.path).unwrap_or(true) {
             store.trouble = store.read().err();
         }
+        let attempted = store.open_writes().filter(|(_, write)| write.unsure_ms.is_some());
+        store.unmeasured = attempted.map(|(number, _)| number).collect();
         store
+    }
+
+    /// The clock shows the time by which partitions forget requests: attempts of before the start have an age.
+    pub(super) fn trust_clock(&mut self) {
+        if !std::mem::take(&mut self.unmeasured).is_empty() {
+            // It shows its own time again when the seeds fall silent.
+            self.opened = (Duration::from_millis(self.now_ms()), self.clock.monotonic());
+        }
     }
 
     fn read(&mut self) -> Result<(), Trouble> {
@@ -262,12 +275,12 @@ impl Store {
         starts.map(|(number, write)| (number, write.clone())).collect()
     }
 
-    /// In order; nothing overtakes an earlier write of its instance about which somebody has to decide.
+    /// In order; nothing overtakes an earlier write of its instance about which somebody has to decide, or may have to.
     fn sendable(&self) -> impl Iterator<Item = (u64, &Write)> {
         let (now, mut held) = (self.now_ms(), BTreeSet::new());
-        self.open_writes().filter(move |(_, write)| {
+        self.open_writes().filter(move |(number, write)| {
             let instance = (write.hub, write.instance.as_str());
-            if write.standing(now) == Standing::Undecided {
+            if write.standing(now) == Standing::Undecided || self.unmeasured.contains(number) {
                 held.insert(instance);
             }
             !held.contains(&instance)
@@ -294,7 +307,9 @@ impl Store {
 
     /// A write was surely not carried out, and is sent when its partition is led. `false`: there is none.
     pub(super) fn retry(&mut self, number: u64) -> Result<bool, Trouble> {
-        self.change(number, |write| write.unsure_ms = None)
+        let is_there = self.change(number, |write| write.unsure_ms = None)?;
+        self.unmeasured.remove(&number);
+        Ok(is_there)
     }
 
     /// An attempt may have succeeded, also if a person has decided otherwise while it was under way.
@@ -407,6 +422,13 @@ mod tests {
 
         /// The process is killed and starts again.
         fn reopen(&self, store: Store) -> Store {
+            let mut store = self.reopen_unheard(store);
+            store.trust_clock();
+            store
+        }
+
+        /// The same, and no seed has said yet what time it is.
+        fn reopen_unheard(&self, store: Store) -> Store {
             self.disk.halt();
             drop(store);
             self.disk.restart(Restart::PowerCut);
@@ -513,6 +535,23 @@ mod tests {
         store.keep_doubts().expect("the disk works");
         world.clock.jump_wall(Duration::from_secs(1_000_001));
         assert_eq!(standings(&store), [Standing::Undecided], "the clock has reached the attempt");
+    }
+
+    #[test]
+    fn a_clock_that_stood_still_while_the_node_was_off_makes_no_attempt_younger() {
+        let world = World::new();
+        let mut store = world.open(9);
+        for (instance, name) in [("a", "one"), ("a", "two"), ("b", "three")] {
+            store.push(write(instance), event(name)).expect("there is room");
+        }
+        assert_eq!(next(&mut store).as_deref(), Some("a one"));
+        let mut store = world.reopen_unheard(store);
+        assert_eq!(next(&mut store).as_deref(), Some("b three"));
+        // The seeds say that an hour has passed, and fall silent.
+        world.clock.jump_wall(Duration::from_secs(1_003_600));
+        store.trust_clock();
+        world.clock.jump_wall(Duration::from_secs(1_000_000));
+        assert_eq!(standings(&store)[0], Standing::Undecided);
     }
 
     #[test]

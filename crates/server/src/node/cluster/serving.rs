@@ -138,6 +138,11 @@ impl Leasing {
         Self { serving, agreed, settings, me, links, clock, inside, moved: Notify::new() }
     }
 
+    /// See [`Node::clock`].
+    pub(crate) fn agreed_clock(&self) -> Arc<dyn Clock> {
+        Arc::new(AgreedClock { own: Arc::clone(&self.clock), agreed: self.agreed.clone() })
+    }
+
     fn lock(&self) -> MutexGuard<'_, Inside> {
         // Each step leaves it whole.
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
@@ -299,8 +304,15 @@ impl Node {
     /// The clock for whatever is compared with a time in a log, or written there: by the seeds' time of day, where
     /// this node's is wrong.
     pub fn clock(&self) -> Arc<dyn Clock> {
-        let (own, agreed) = (Arc::clone(&self.platform.clock), self.hearing.leasing.agreed.clone());
-        Arc::new(AgreedClock { own, agreed })
+        self.hearing.leasing.agreed_clock()
+    }
+
+    /// Whether that clock shows the cluster's time: most seeds have said it, or there is no other to ask.
+    pub(crate) fn knows_time(&self) -> bool {
+        let leasing = &self.hearing.leasing;
+        leasing.agreed.is_known()
+            || !leasing.links.are_some()
+            || leasing.seeds() == BTreeSet::from([leasing.me])
     }
 
     /// By how much this node's wall clock is wrong, if most of the seeds say so, and whether it is ahead.
