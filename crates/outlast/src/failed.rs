@@ -129,7 +129,7 @@ impl Failed {
     pub(crate) fn after(self, done: usize, all: usize, id: &str) -> Self {
         let (of_it, left) = (&self.not_happened, all - done - 1);
         let told = format!("{done} of {all} were done; of {id:?} {of_it}; {left} after it were not tried");
-        self.not_happened(told)
+        self.after_change(told)
     }
 
     pub(crate) fn next(mut self, text: impl Into<String>) -> Self {
@@ -183,6 +183,13 @@ mod tests {
             "error: there is no instance \"x\"\n  effect: nothing was changed\n  next:   outlast instance list\n  \
              code:   OL-2010 (outlast explain OL-2010)\n"
         );
+    }
+
+    #[test]
+    fn a_command_that_has_changed_some_does_not_end_as_one_that_can_simply_be_repeated() {
+        let second = |exit| Failed::new(exit, &codes::UNAVAILABLE, "no").after(1, 3, "b").exit();
+        assert_eq!(second(Exit::Unavailable), Exit::OutcomeUnknown);
+        assert_eq!(second(Exit::NotFound), Exit::NotFound);
     }
 
     #[test]

@@ -15,7 +15,7 @@ super::codes! { TOPIC_CODES
     }
     Topic EXIT_CODES "OL-9003" "the exit codes of the command line" {
         "0 done; 1 failure; 2 wrong usage; 3 not authenticated; 4 not found; 5 refused for safety; 6 unavailable; 7 timed out, outcome unknown; 8 a drill or check ran and did not pass; 130 interrupted."
-        "Scripts can rely on them. After 7, and only then, the outcome is not known."
+        "Scripts can rely on them. After 7 and 130, and only then, the outcome is not known. A command for several ids that was done for some of them never ends with 6."
         "After 6, try again. After 7, look first, or repeat with the same id."
     }
 }
