@@ -40,6 +40,12 @@ const COLUMNS: &[Column] = &[
     wide("CUSTOM STATUS", |it, _| cell::short(&it["custom_status"], VALUE_LETTERS_MAX)),
 ];
 
+/// What `--values` adds to a list.
+const VALUES: &[Column] = &[
+    column("INPUT", |it, _| cell::short(&it["input"], VALUE_LETTERS_MAX)),
+    column("OUTPUT", |it, _| cell::short(&it["output"], VALUE_LETTERS_MAX)),
+];
+
 const FIELDS: &[Column] = &[
     column("ID", |it, _| cell::plain(&it["id"])),
     column("NAME", |it, _| cell::plain(&it["name"])),
@@ -98,7 +104,7 @@ pub(crate) struct List {
     /// Only those created before (RFC 3339)
     #[arg(long, value_name = "TIME")]
     created_before: Option<String>,
-    /// With inputs, outputs and custom statuses
+    /// With inputs and outputs
     #[arg(long)]
     values: bool,
     /// At most so many
@@ -124,9 +130,13 @@ impl List {
         ];
         let path = path::instances(call.hub);
         let pages = Pages { api: &api, path, name: "instances", query: &base };
-        pages.print(limit, COLUMNS, (&call.look, call.is_quiet)).await?;
+        pages.print(limit, &columns(self.values), (&call.look, call.is_quiet)).await?;
         Ok(Exit::Done)
     }
+}
+
+fn columns(with_values: bool) -> Vec<Column> {
+    if with_values { [COLUMNS, VALUES].concat() } else { COLUMNS.to_vec() }
 }
 
 /// `outlast instance show`.
@@ -214,5 +224,21 @@ pub(super) async fn wait(call: &Call<'_>, id: &str, timeout: Duration) -> Result
                 "outlast instance show {id} says what it waits for; wait longer with --timeout"
             )));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::Form;
+    use crate::output::Look;
+
+    #[test]
+    fn a_table_shows_the_values_that_were_asked_for() {
+        let items = [serde_json::json!({ "id": "a", "input": 41, "output": 42 })];
+        let columns = columns(true);
+        let list = output::List { document: &Value::Null, items: &items, columns: &columns, id: "id" };
+        let text = list.text(&Look { form: Form::Table, is_utc: false, now: None });
+        assert!(["41", "42"].into_iter().all(|value| text.contains(value)), "{text}");
     }
 }
