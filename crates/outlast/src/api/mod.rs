@@ -211,6 +211,13 @@ impl Api {
             return self.lost(changes);
         }
         let why = causes().map(|cause| format!(": {cause}")).collect::<String>();
+        // The library's error is wrapped so that only its words are left.
+        if why.contains("invalid peer certificate") {
+            let happened = format!("the certificate of {} is not trusted{why}", self.server);
+            return Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, happened).next(
+                "name the authority that signed it with --ca FILE, and the server by a name that is in it",
+            );
+        }
         let happened = format!("no server answers at {}{why}", self.server);
         Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, happened)
             .next("start one with `outlast dev`, or name another with --server URL")

@@ -66,7 +66,7 @@ fn a_new_user_opens_a_node_by_the_page() {
     let nobody = elsewhere.replace("OUTLAST_TOKEN_FILE=ann.token", "");
     assert!(shell(&dir, "", &nobody).failed_with(3).contains("OL-2070"));
     let stranger = elsewhere.replace("OUTLAST_CA=ca.pem", "");
-    shell(&dir, "", &stranger).failed_with(6);
+    assert!(shell(&dir, "", &stranger).failed_with(6).contains("--ca FILE"));
 
     let address = format!("127.0.0.1:{}", port(&endpoints["grpc"][0]));
     let mut worker = python("secured.py");

@@ -81,7 +81,7 @@ super::codes! { PEER_CODES
     Error NO_IDENTITY "OL-5024" "the data directory belongs to no cluster" {
         "A command about a cluster was given the data directory of a node that is in none, or that does not have the authority's key."
         "Nothing was changed."
-        "`outlast cluster init` makes the node in the directory the first one of a cluster; tokens are made where that was done."
+        "Name the node's directory with `--data DIR`. If there is no cluster yet, `outlast cluster init` makes the node in it the first one; tokens are made where that was done."
     }
     Error JOIN_REFUSED "OL-5025" "the cluster did not let the node in" {
         "The token was good, and the node was not admitted: its name is taken or not allowed, its address cannot be one, or the catalog did not answer. The message says which."
