@@ -26,7 +26,7 @@ pub const ENTRY_BYTES_MAX: usize = 32 << 20;
 /// Bytes in one work item, unless a server is told that its workers take more: what the published
 /// workers accept in one message.
 pub const WORK_ITEM_BYTES_MAX: usize = 4 << 20;
-/// Bytes of a history that can be rewound: it is rewritten by one entry.
+/// Bytes of a history that one entry reads whole: to rewind it, or to see what beside a failure was done before.
 pub const REWIND_BYTES_MAX: u64 = 16 << 20;
 /// Actions in one turn: a fan-out of 10,000 and room to spare.
 pub const TURN_ACTIONS_MAX: usize = 20_000;

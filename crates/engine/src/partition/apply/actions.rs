@@ -2,6 +2,9 @@
 //!
 //! Not here: ending and continuing as new, which come after all actions of the list. Actions beside
 //! an ending count too: what they send is sent, what they schedule runs, and nobody hears of it.
+//! Only beside a failure there may be some that were done long ago, and those are not done again.
+
+use std::collections::BTreeMap;
 
 use crate::event::{
     Action, ActionKind, CompleteOrchestration, CreateSubOrchestration, CreateTimer, EventKind, EventRaised,
@@ -11,6 +14,7 @@ use crate::event::{
 use crate::id::{EntityId, InstanceId};
 use crate::limits;
 use crate::partition::apply::entities::asking;
+use crate::partition::apply::unfail::{Name, Role, role};
 use crate::partition::apply::{confirmation, event};
 use crate::partition::command::{self, MessageBody, Moment, Parent, StartChild, TerminateInstance};
 use crate::partition::state::State;
@@ -56,11 +60,60 @@ pub(super) fn perform_all(
         Outcome::Waits => Listener::Execution,
         Outcome::ContinuesAsNew(_) | Outcome::Ends(..) => Listener::Nobody,
     };
+    let actions: Vec<&Action> = if matches!(outcome, Outcome::Ends(Ending::Failed, _)) {
+        beside_failure(state, instance, actions)?
+    } else {
+        actions.iter().collect()
+    };
     for action in actions {
         let Some(kind) = &action.kind else { continue };
         perform(state, instance, &mut Step { id: action.id, listener, addition }, kind)?;
     }
     Ok(outcome)
+}
+
+/// How a step stands that the history has confirmed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Confirmed {
+    /// It is under way, or done.
+    Stands,
+    /// Its last attempt has failed, so that a retry may use its id again.
+    Failed,
+}
+
+/// What is done of a list that ends in a failure. Code that throws while it is replayed has not read the history to
+/// its end, and its worker sends all that it has not seen confirmed until then.
+fn beside_failure<'a>(state: &State, instance: &Instance, actions: &'a [Action]) -> Loaded<Vec<&'a Action>> {
+    let is_end = |action: &Action| matches!(action.kind, Some(ActionKind::CompleteOrchestration(_)));
+    let mut beside: Vec<&Action> = actions.iter().filter(|action| !is_end(action)).collect();
+    // Where one entry cannot read the history, nothing is done rather than something twice.
+    let is_long = instance.row.history.is_some_and(|history| history.bytes() > limits::REWIND_BYTES_MAX);
+    if beside.is_empty() || is_long {
+        return Ok(Vec::new());
+    }
+    let mut confirmed: BTreeMap<i32, Confirmed> = BTreeMap::new();
+    for (_, event) in state.whole_history(instance)? {
+        match role(&event) {
+            Role::Asks(_) | Role::Says => {
+                confirmed.insert(event.event_id, Confirmed::Stands);
+            }
+            Role::Fails(Name::Activity(id) | Name::Child(id), _) => {
+                confirmed.insert(id, Confirmed::Failed);
+            }
+            Role::Fails(Name::Timer(_) | Name::Call(_), _)
+            | Role::TurnBegins
+            | Role::Succeeds(_)
+            | Role::Ends(_)
+            | Role::Other => {}
+        }
+    }
+    if beside.iter().any(|action| confirmed.get(&action.id) == Some(&Confirmed::Stands)) {
+        // The code has changed: its other actions may be old steps under new ids.
+        return Ok(Vec::new());
+    }
+    // A retry is left out as if its timer had fired after the end.
+    beside.retain(|action| !confirmed.contains_key(&action.id));
+    Ok(beside)
 }
 
 /// Why the list cannot be done, if so.

@@ -30,15 +30,16 @@ pub(super) struct Kept {
 
 /// What a step is called by its outcome.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Name<'a> {
+pub(super) enum Name<'a> {
     Activity(i32),
     Timer(i32),
     Child(i32),
     Call(&'a str),
 }
 
+/// What an event is to the steps of its orchestration.
 #[derive(Debug)]
-enum Role<'a> {
+pub(super) enum Role<'a> {
     TurnBegins,
     Asks(Name<'a>),
     Succeeds(Name<'a>),
@@ -50,7 +51,7 @@ enum Role<'a> {
     Other,
 }
 
-fn role(event: &HistoryEvent) -> Role<'_> {
+pub(super) fn role(event: &HistoryEvent) -> Role<'_> {
     let Some(kind) = &event.kind else { return Role::Other };
     match kind {
         EventKind::OrchestratorStarted(_) => Role::TurnBegins,
