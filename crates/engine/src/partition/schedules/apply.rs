@@ -7,7 +7,7 @@
 use crate::id::InstanceId;
 use crate::partition::command::{MessageBody, Moment, StartDetached};
 use crate::partition::effect::{Effect, Refusal, Reply};
-use crate::partition::schedules::command::{Change, ChangeSchedule, FireSchedule, PutSchedule, Run};
+use crate::partition::schedules::command::{Change, ChangeSchedule, FireSchedule, PutSchedule, Run, Spec};
 use crate::partition::schedules::rows::{self, DueRow, ScheduleRow};
 use crate::partition::schedules::view::just_after;
 use crate::partition::state::State;
@@ -28,10 +28,14 @@ pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
     }
     let before = known.clone().unwrap_or_default();
     let is_paused = before.paused.is_some();
+    let next = command.next.filter(|_| !is_paused).map(|next| behind(next, before.last));
+    // The command's is the first tick from now on: an earlier one may still wait for its run.
+    let waiting =
+        before.next.filter(|tick| has_same_ticks(&before.spec, spec) && is_later(next, Some(*tick)));
     let row = ScheduleRow {
         spec: spec.clone(),
         generation: state.id.index,
-        next: command.next.filter(|_| !is_paused).map(|next| behind(next, before.last)),
+        next: waiting.or(next),
         created: before.created.or(Some(state.at.into())),
         updated: Some(state.at.into()),
         ..before
@@ -39,6 +43,11 @@ pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
     state.meta.schedules += u64::from(known.is_none());
     store(state, &command.name, known.and_then(|known| known.next), Some(&row))?;
     Ok(Reply::Done)
+}
+
+fn has_same_ticks(one: &Spec, other: &Spec) -> bool {
+    (&one.cron, &one.zone, one.every) == (&other.cron, &other.zone, other.every)
+        && (one.start_at, one.end_at) == (other.start_at, other.end_at)
 }
 
 pub(crate) fn change(state: &mut State, command: &ChangeSchedule) -> Loaded<Reply> {
