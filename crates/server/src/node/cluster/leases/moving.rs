@@ -48,7 +48,7 @@ impl Node {
         pauses: &mut Pauses,
     ) {
         let times = (self.platform.clock.monotonic(), timestamp(self.clock().wall()));
-        let mut carried = Vec::new();
+        let mut due = Vec::new();
         let mut open: BTreeMap<_, _> = self.open_hub_list().into_iter().map(|hub| (hub.id(), hub)).collect();
         for lease in watch.leases().to_vec() {
             let Some(hub) = open.remove(&HubId(lease.hub)) else {
@@ -75,23 +75,32 @@ impl Node {
             } else {
                 pauses.remove(&hub.id());
             }
-            match (step, &lease.moving) {
-                (Step::Move(to, cause), _) => self.send_lease(&lease, to, (cause, 0)).await,
-                (Step::Note { is_gone }, _) => self.note_owner(&lease, is_gone).await,
-                (Step::Carry, Some(_)) => {
-                    let silent = watch.silent_for(&lease.owner, times.0);
-                    carried.push((hub, lease, silent));
-                }
-                (Step::Rest | Step::Carry, _) => {}
+            if step != Step::Rest {
+                let silent = watch.silent_for(&lease.owner, times.0);
+                due.push((hub, lease, step, silent));
             }
         }
-        // All at once: a hub with a partition that does not answer holds up no other.
+        // All at once: no hub waits for another's commit, nor for a partition of it that does not answer.
         let pauses = &*pauses;
-        let carried = carried.iter().filter_map(|(hub, lease, silent)| {
-            let moving = lease.moving.as_ref()?;
-            Some(self.carry(hub, lease, (moving, pauses.get(&hub.id()), *silent)))
+        let taken = due.iter().map(|(hub, lease, step, silent)| {
+            self.take_lease_step(hub, lease, step, (pauses.get(&hub.id()), *silent))
         });
-        join_all(carried).await;
+        join_all(taken).await;
+    }
+
+    async fn take_lease_step(
+        &self,
+        hub: &Arc<Hub>,
+        lease: &Lease,
+        step: &Step,
+        (pause, silent): (Option<&Pause>, Duration),
+    ) {
+        match (step, &lease.moving) {
+            (Step::Move(to, cause), _) => self.send_lease(lease, to.clone(), (*cause, 0)).await,
+            (Step::Note { is_gone }, _) => self.note_owner(lease, *is_gone).await,
+            (Step::Carry, Some(moving)) => self.carry(hub, lease, (moving, pause, silent)).await,
+            (Step::Rest | Step::Carry, _) => {}
+        }
     }
 
     async fn send_lease(&self, lease: &Lease, to: String, (cause, epoch_known): (LeaseCause, u64)) {
@@ -222,4 +231,32 @@ async fn raise(hub: &Arc<Hub>, (lease, moving): (&Lease, &LeaseMove)) -> Raised 
         }
     }
     raised
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::testing::cluster::{Net, start};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn no_lease_waits_until_the_move_of_another_is_committed() {
+        let net = Net::new();
+        let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+        member.has_voters(1).await;
+        let (node, layout) = (Arc::clone(&member.node), Layout::default());
+        node.create_hub("later", (1, catalog::Mode::Conservative), "ann").await.expect("it is created");
+        // A lease that nobody wrote down is sent to where it is.
+        let implied =
+            |hub: &Arc<Hub>| Lease { hub: hub.id().0, owner: "none".to_owned(), ..Lease::default() };
+        let (mut watch, mut pauses) = (Watch::default(), Pauses::new());
+        watch.heard(node.open_hub_list().iter().map(implied).collect(), Duration::ZERO);
+        let (seen, before) = (node.seen(&layout), node.metrics.leases.messages.get());
+        let _ended = node.move_leases((&layout, &seen), &mut watch, &mut pauses).now_or_never();
+        assert!(node.metrics.leases.messages.get() >= before + 2, "both are sent before anything is awaited");
+        drop(node);
+        member.end(&net).await;
+        net.cable.unplug();
+    }
 }
