@@ -121,6 +121,7 @@ impl Partition {
             }
             Question::Placements { hub, name } => Answer::Placements(self.placements(*hub, name.as_deref())?),
             Question::Leases => Answer::Leases(self.see(catalog::leases)?),
+            Question::Lease { hub } => Answer::Leases(self.lease_of_hub(*hub)?.into_iter().collect()),
             Question::LeaseChanges { hub } => {
                 Answer::LeaseChanges(self.see(|rows| catalog::changes_of_lease(rows, *hub))?)
             }
@@ -132,6 +133,10 @@ impl Partition {
             Some(name) => catalog::placements_by_name(rows, hub, name),
             None => catalog::placements(rows, hub),
         })
+    }
+
+    fn lease_of_hub(&mut self, hub: HubId) -> Result<Option<catalog::Lease>, Halt> {
+        self.see(|rows| catalog::lease(rows, hub))
     }
 
     fn fitness(&mut self, asked: &Fitness) -> Result<Fitness, Halt> {

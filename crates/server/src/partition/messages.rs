@@ -230,6 +230,11 @@ pub enum Question {
     },
     /// Which site owns each of the catalog's hubs.
     Leases,
+    /// Which site owns one hub. It is answered as [`Question::Leases`] is: by an older node with all of them.
+    Lease {
+        /// Which.
+        hub: HubId,
+    },
     /// The newest changes of a hub's lease.
     LeaseChanges {
         /// Whose.

@@ -272,6 +272,10 @@ fn lease_of(tx: &Transaction<'_>, row: &HubRow) -> Loaded<Lease> {
 /// The lease of a hub, if there is such a hub.
 pub fn lease(rows: &WorkingSet, hub: HubId) -> Result<Option<Lease>, Needs> {
     let tx = Transaction::new(rows);
+    // A record goes with its hub, so only a hub without one is looked for among all.
+    if let Some(lease) = tx.get(&lease_key(hub))? {
+        return Ok(Some(lease));
+    }
     find_hub(&tx, hub)?.map(|row| lease_of(&tx, &row)).transpose()
 }
 

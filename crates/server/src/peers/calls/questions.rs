@@ -28,6 +28,9 @@ struct WireQuestion {
     /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
     #[prost(string, optional, tag = "60")]
     hub_name: Option<String>,
+    /// Of [`Kind::Leases`]: only this hub's. An older node passes over it, and answers with all.
+    #[prost(uint32, optional, tag = "61")]
+    lease_of: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -155,7 +158,8 @@ struct Entities {
 /// A read.
 pub fn question(question: &Question) -> Bytes {
     let hub_name = if let Question::Placements { name, .. } = question { name.clone() } else { None };
-    WireQuestion { kind: Some(wire(question)), hub_name }.encode_to_vec().into()
+    let lease_of = if let Question::Lease { hub } = question { Some(hub.0) } else { None };
+    WireQuestion { kind: Some(wire(question)), hub_name, lease_of }.encode_to_vec().into()
 }
 
 fn wire(question: &Question) -> Kind {
@@ -212,7 +216,7 @@ fn wire(question: &Question) -> Kind {
         Question::Hubs => Kind::Hubs(()),
         Question::Nodes => Kind::Nodes(()),
         Question::Placements { hub, name: _ } => Kind::Placements(hub.0),
-        Question::Leases => Kind::Leases(()),
+        Question::Leases | Question::Lease { .. } => Kind::Leases(()),
         Question::LeaseChanges { hub } => Kind::LeaseChanges(hub.0),
         Question::Members => Kind::Members(()),
         Question::Fitness(asked) => Kind::Fitness(asked.clone()),
@@ -256,7 +260,7 @@ pub fn read_question(bytes: Bytes) -> Read<Question> {
         Kind::Hubs(()) => Question::Hubs,
         Kind::Nodes(()) => Question::Nodes,
         Kind::Placements(hub) => Question::Placements { hub: HubId(hub), name: wire.hub_name },
-        Kind::Leases(()) => Question::Leases,
+        Kind::Leases(()) => wire.lease_of.map_or(Question::Leases, |hub| Question::Lease { hub: HubId(hub) }),
         Kind::LeaseChanges(hub) => Question::LeaseChanges { hub: HubId(hub) },
         Kind::Members(()) => Question::Members,
         Kind::Fitness(asked) => Question::Fitness(asked),

@@ -201,6 +201,7 @@ fn questions() -> Vec<Question> {
         Question::Placements { hub: HubId(3), name: None },
         Question::Placements { hub: HubId(3), name: Some("orders".to_owned()) },
         Question::Leases,
+        Question::Lease { hub: HubId(3) },
         Question::LeaseChanges { hub: HubId(3) },
         Question::Members,
         Question::Fitness(fitness()),
@@ -390,6 +391,7 @@ fn variant_of_question(question: &Question) -> usize {
         Question::Singleton { .. } => 24,
         Question::Approvals => 25,
         Question::Reports => 26,
+        Question::Lease { .. } => 27,
     }
 }
 
@@ -434,7 +436,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 27);
+    assert_no_gap(questions().iter().map(variant_of_question), 28);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }

@@ -29,7 +29,11 @@ impl Node {
     /// A hub's lease, and then the newest changes of it, the oldest first: a move that the lease does not
     /// show any more is among them.
     pub async fn lease_and_changes(&self, hub: HubId) -> Result<(Lease, Vec<LeaseChange>), Unavailable> {
-        let lease = self.leases().await?.into_iter().find(|lease| lease.hub == hub.0).unwrap_or_default();
+        self.metrics.leases.messages.inc();
+        let Answer::Leases(leases) = self.ask_catalog(Question::Lease { hub }).await? else {
+            return Err(mismatch());
+        };
+        let lease = leases.into_iter().find(|lease| lease.hub == hub.0).unwrap_or_default();
         match self.ask_catalog(Question::LeaseChanges { hub }).await? {
             Answer::LeaseChanges(changes) => Ok((lease, changes)),
             _ => Err(mismatch()),

@@ -11,6 +11,7 @@ use super::work::{ends, tick, work};
 use super::*;
 use crate::dispatch::{Filter, Names, PerKind, Worker};
 use crate::node::cluster::leases::prospect::takes_all;
+use crate::partition::messages::{Answer, Question};
 
 impl Member {
     /// Waits until the hub's lease is at rest at a site.
@@ -88,6 +89,20 @@ async fn a_hub_goes_to_another_site_by_hand_and_when_its_owner_is_gone() {
     for member in [first, third] {
         member.end(&net).await;
     }
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_asks_for_one_lease_is_not_told_of_the_others() {
+    let net = Net::new();
+    let member = start_at(&net, (1, "west"), platform::fault::SimDisk::new(1)).await;
+    member.has_voters(1).await;
+    let hub =
+        member.node.create_hub("later", (1, Mode::Conservative), "ann").await.expect("it is created").id();
+    let told = member.node.ask_catalog(Question::Lease { hub }).await;
+    let Ok(Answer::Leases(leases)) = told else { panic!("no leases but {told:?}") };
+    assert_eq!(leases.iter().map(|lease| lease.hub).collect::<Vec<_>>(), [hub.0]);
+    member.end(&net).await;
     net.cable.unplug();
 }
 
