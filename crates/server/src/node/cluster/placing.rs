@@ -33,9 +33,11 @@ impl Node {
             let Ok(moves) = tokio::task::spawn_blocking(move || moves(&of, &but)).await else { return };
             *at_rest = (moves.is_empty() && changing.is_empty()).then(|| Arc::clone(layout));
             let mut still_changing = Vec::new();
-            for step in &moves {
+            // Together: each leader may take its time, and the catalog is not followed meanwhile.
+            let asked = moves.iter().map(|step| self.members_soon((step.hub, step.partition)));
+            let told = futures_util::future::join_all(asked).await;
+            for (step, members) in moves.iter().zip(told) {
                 let group = (step.hub, step.partition);
-                let members = self.members_soon(group).await;
                 if leads_nowhere(layout, step, self.leader_of(group))
                     || !members.is_some_and(|it| has_settled(layout, group, &it))
                 {
