@@ -385,8 +385,8 @@ impl Node {
 
     /// An open hub by its number.
     pub fn open_hub_of(&self, id: HubId) -> Option<Arc<Hub>> {
-        let open = self.hubs.read().unwrap_or_else(PoisonError::into_inner);
-        open.values().find(|open| open.id == id).cloned()
+        // The gateway has closed ones too, whose name another hub may have by now.
+        self.open_hub_named(&self.gateway().hub(id)?.name).filter(|open| open.id == id)
     }
 
     /// A hub of which there are replicas here, open or closed.

@@ -209,7 +209,7 @@ impl Gateway {
     }
 
     /// A hub that is open or closed here, but not gone.
-    fn hub(&self, hub: HubId) -> Option<Arc<Hub>> {
+    pub(crate) fn hub(&self, hub: HubId) -> Option<Arc<Hub>> {
         self.served.read().unwrap_or_else(PoisonError::into_inner).hubs.get(&hub).cloned()
     }
 

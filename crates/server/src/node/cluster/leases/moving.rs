@@ -8,7 +8,6 @@
 //! A step that fails or is lost is done again: raising a partition twice, or granting twice, changes
 //! nothing. Not here: which step that is (`steps`), and what the catalog allows (`engine::catalog`).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,9 +48,8 @@ impl Node {
     ) {
         let times = (self.platform.clock.monotonic(), timestamp(self.clock().wall()));
         let mut due = Vec::new();
-        let mut open: BTreeMap<_, _> = self.open_hub_list().into_iter().map(|hub| (hub.id(), hub)).collect();
         for lease in watch.leases().to_vec() {
-            let Some(hub) = open.remove(&HubId(lease.hub)) else {
+            let Some(hub) = self.open_hub_of(HubId(lease.hub)) else {
                 pauses.remove(&HubId(lease.hub));
                 continue;
             };
