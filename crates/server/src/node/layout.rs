@@ -17,6 +17,20 @@ use crate::partition::messages::{Answer, Outcome, Question, Request, Unavailable
 
 /// Hubs whose placements are asked for together: each question waits for a majority, which may be far away.
 const HUBS_AT_ONCE: usize = 256;
+/// After so long they are asked for although the catalog stands where it stood: a node that was put back may have
+/// answered in its place.
+const PLACEMENTS_AGE_MAX: Duration = Duration::from_secs(60);
+
+/// The placements of hubs as they were asked for last. They hold until the catalog applies an entry.
+#[derive(Debug)]
+pub(super) struct LastAsked {
+    /// Where the catalog stood *before* they were asked for: a change meanwhile shows at the next look.
+    position: (u64, u64),
+    /// By the node's own clock.
+    at: Duration,
+    hubs: Vec<HubView>,
+    placements: Vec<PlacementView>,
+}
 
 /// What somebody wants of a new hub's replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -174,12 +188,27 @@ impl Layout {
 impl Node {
     /// The whole layout.
     pub async fn layout(&self) -> Result<Layout, Unavailable> {
+        self.layout_after(&mut None).await
+    }
+
+    /// The same for who asks again and again: while the catalog stands still there is no question for each hub.
+    pub(super) async fn layout_after(&self, last: &mut Option<LastAsked>) -> Result<Layout, Unavailable> {
         // Together, so that the catalog's leader asks its followers once.
-        let ((charter, nodes), hubs, mut placements) =
-            tokio::try_join!(biased; self.chartered(), self.hubs(), self.placements(CATALOG))?;
-        for some in hubs.chunks(HUBS_AT_ONCE) {
-            let asked = some.iter().map(|hub| self.ask_placements(hub.id, Some(hub.name.clone())));
-            placements.extend(futures_util::future::try_join_all(asked).await?.into_iter().flatten());
+        let ((charter, nodes), hubs, mut placements, position) = tokio::try_join!(
+            biased; self.chartered(), self.hubs(), self.placements(CATALOG), self.catalog_position()
+        )?;
+        let at = self.platform.clock.monotonic();
+        let holds = last.take().filter(|last| {
+            Some(last.position) == position && last.hubs == hubs && at < last.at + PLACEMENTS_AGE_MAX
+        });
+        if let Some(holds) = holds {
+            placements.extend_from_slice(&holds.placements);
+            *last = Some(holds);
+        } else {
+            let asked = self.placements_of_hubs(&hubs).await?;
+            placements.extend_from_slice(&asked);
+            *last =
+                position.map(|position| LastAsked { position, at, hubs: hubs.clone(), placements: asked });
         }
         let leaders = self.leaders(&placements);
         let heard_at = self.platform.clock.wall();
@@ -189,6 +218,23 @@ impl Node {
             Layout { charter, nodes, hubs, leaders, queued, heard_at, absent, ..Layout::default() };
         layout.add_placements(placements);
         Ok(layout)
+    }
+
+    /// The catalog's last applied entry, and the digest of its rows; `None`: its leader is older, and does not say.
+    async fn catalog_position(&self) -> Result<Option<(u64, u64)>, Unavailable> {
+        match self.ask_catalog(Question::Meta).await? {
+            Answer::Meta(meta) => Ok((meta.applied.index > 0).then_some((meta.applied.index, meta.digest))),
+            _ => Err(mismatch()),
+        }
+    }
+
+    async fn placements_of_hubs(&self, hubs: &[HubView]) -> Result<Vec<PlacementView>, Unavailable> {
+        let mut placements = Vec::new();
+        for some in hubs.chunks(HUBS_AT_ONCE) {
+            let asked = some.iter().map(|hub| self.ask_placements(hub.id, Some(hub.name.clone())));
+            placements.extend(futures_util::future::try_join_all(asked).await?.into_iter().flatten());
+        }
+        Ok(placements)
     }
 
     /// Who leads these partitions, as far as this node knows.
@@ -294,6 +340,7 @@ pub(super) mod tests {
     use engine::time::Timestamp;
 
     use super::*;
+    use crate::testing::cluster::{Net, PATIENCE, start};
 
     pub(in crate::node) fn node(id: u64) -> NodeView {
         NodeView {
@@ -310,6 +357,29 @@ pub(super) mod tests {
             witness: false,
             capacity: None,
         }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_placements_of_hubs_are_asked_for_again_only_when_the_catalog_has_changed() {
+        let net = Net::new();
+        let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+        member.has_voters(1).await;
+        let (hub, mut last) = (member.hub().await.id(), None::<LastAsked>);
+        let stands_still = async {
+            // What is taken out of the last answer is missed unless it is asked for again.
+            while member.node.layout_after(&mut last).await.expect("an answer").placements.len() > 1 {
+                last.as_mut().expect("the catalog says where it stands").placements.clear();
+            }
+        };
+        tokio::time::timeout(PATIENCE, stands_still).await.expect("no hub is asked about");
+        let version = member.node.placements(hub).await.expect("an answer")[0].version;
+        let place = catalog::PlaceReplicas { hub: hub.0, partition: 0, version, nodes: vec![1] };
+        let reply = member.node.change_layout(catalog::Command::PlaceReplicas(place)).await;
+        let Ok(catalog::Reply::Placement(placed)) = reply else { panic!("no placement but {reply:?}") };
+        let layout = member.node.layout_after(&mut last).await.expect("an answer");
+        assert_eq!(layout.placement(hub, PartitionId(0)), Some(&placed));
+        member.end(&net).await;
+        net.cable.unplug();
     }
 
     #[test]

@@ -106,7 +106,7 @@ impl Partition {
                 Answer::Singleton(self.see(|rows| singletons::singleton(rows, name, now))?)
             }
             Question::Fitness(asked) => Answer::Fitness(self.fitness(asked)?),
-            Question::Meta => Answer::Meta(self.see(view::meta)?),
+            Question::Meta => Answer::Meta(self.told_meta()?),
             // All of them: a node removes the data of a hub that is not listed.
             Question::Hubs => Answer::Hubs(self.see(|rows| catalog::list(rows, None, usize::MAX))?),
             Question::Nodes => {
@@ -126,6 +126,18 @@ impl Partition {
                 Answer::LeaseChanges(self.see(|rows| catalog::changes_of_lease(rows, *hub))?)
             }
         })
+    }
+
+    /// The catalog says in a row of its own how far it is.
+    fn told_meta(&mut self) -> Result<view::Meta, Halt> {
+        let meta = self.see(view::meta)?;
+        match self.machine {
+            Machine::Catalog => {
+                let (applied, digest) = self.see(catalog::applied)?;
+                Ok(view::Meta { applied, digest, ..meta })
+            }
+            Machine::Partition { .. } => Ok(meta),
+        }
     }
 
     fn placements(&mut self, hub: HubId, name: Option<&str>) -> Result<Vec<catalog::PlacementView>, Halt> {

@@ -16,7 +16,7 @@ use replication::{Membership, ReplicaId};
 use super::leases;
 use super::remembering::Versions;
 use crate::node::hub::mismatch;
-use crate::node::layout::Layout;
+use crate::node::layout::{LastAsked, Layout};
 pub use crate::node::opening::Seated;
 use crate::node::opening::{CATALOG, stays_closed};
 use crate::node::{HubError, Node, StartError};
@@ -39,9 +39,9 @@ pub(super) const MEMBERS_WAIT: Duration = Duration::from_secs(1);
 pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future<Output = ()>) {
     let moved = Arc::clone(&node.hearing.moved);
     let following = async {
-        let mut at_rest = None;
+        let (mut last, mut at_rest) = (None, None);
         loop {
-            let pause = match node.follow(about.as_ref(), &mut at_rest).await {
+            let pause = match node.follow(about.as_ref(), &mut last, &mut at_rest).await {
                 Ok(()) => FOLLOW_EVERY,
                 Err(why) => {
                     tracing::debug!(%why, "the catalog cannot be followed now");
@@ -85,11 +85,12 @@ impl Node {
     async fn follow(
         self: &Arc<Self>,
         about: Option<&RegisterNode>,
+        last: &mut Option<LastAsked>,
         at_rest: &mut Option<Arc<Layout>>,
     ) -> Result<(), HubError> {
         // What is here already was created before the catalog is read: what that lacks is gone.
         let here = self.hubs_here();
-        let (heard, layout) = (self.versions_heard(), self.layout().await?);
+        let (heard, layout) = (self.versions_heard(), self.layout_after(last).await?);
         if Versions::of(&layout).is_behind(heard) {
             let (code, node) = (codes::CATALOG_OLDER.id, layout.leaders.get(&(CATALOG, PartitionId(0))));
             tracing::error!(
