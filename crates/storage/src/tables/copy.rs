@@ -259,7 +259,8 @@ pub fn put_aside(disk: &dyn Disk, path: &Path, aside: &Path) -> Result<(), Error
 
 /// Opens the file at `path` for a log of which everything up to `compacted` is gone. If the file is
 /// older than that, the process stopped between the log's compaction and [`adopt`]: that is made up
-/// for here. A copy that the log knows nothing of is thrown away.
+/// for here, also where the file is damaged and the copy is what the log goes on from. A copy that the log knows
+/// nothing of is thrown away.
 pub fn open(disk: Arc<dyn Disk>, path: &Path, compacted: u64, options: Options) -> Result<Tables, Error> {
     let beside = beside(path);
     let is_there = |path: &Path| disk.exists(path).map_err(Error::io("look for", path));
@@ -268,21 +269,22 @@ pub fn open(disk: Arc<dyn Disk>, path: &Path, compacted: u64, options: Options) 
         let why = format!("the log has let go of everything up to {compacted}, which was in it");
         return Err(Error::Missing { path: path.to_owned(), why });
     }
-    let tables = Tables::open(Arc::clone(&disk), path, options.clone())?;
-    if !has_copy {
-        return Ok(tables);
-    }
-    if tables.applied()?.index >= compacted || mutants::active("copy-left-at-start") {
-        disk.remove(&beside).map_err(Error::io("remove", &beside))?;
-        return Ok(tables);
-    }
-    let copy = Tables::open(Arc::clone(&disk), &beside, options.clone())?;
-    let (found, file) = (copy.applied()?.index, path.to_owned());
+    let damage = match Tables::open(Arc::clone(&disk), path, options.clone()) {
+        Ok(tables) if !has_copy => return Ok(tables),
+        Ok(tables) if tables.applied()?.index >= compacted || mutants::active("copy-left-at-start") => {
+            disk.remove(&beside).map_err(Error::io("remove", &beside))?;
+            return Ok(tables);
+        }
+        Ok(_older) => None,
+        // Not for a log that has everything: a half-made copy is at 0 too.
+        Err(error) if has_copy && compacted > 0 && error.is_damage() => Some(error),
+        Err(error) => return Err(error),
+    };
+    let found = Tables::open(Arc::clone(&disk), &beside, options.clone())?.applied()?.index;
     if found != compacted {
         let why = format!("its log begins after {compacted}, and the copy beside it is at {found}");
-        return Err(Error::CorruptTable { file, key: None, why });
+        return Err(damage.unwrap_or_else(|| Error::CorruptTable { file: path.to_owned(), key: None, why }));
     }
-    drop((tables, copy));
     adopt(&*disk, path)?;
     Tables::open(disk, path, options)
 }

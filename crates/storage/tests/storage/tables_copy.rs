@@ -94,6 +94,19 @@ pub(crate) fn a_stop_before_the_copy_takes_its_place_is_made_up_for() {
 }
 
 #[test]
+fn a_damaged_file_gives_way_only_to_the_copy_that_the_log_goes_on_from() {
+    let disk = SimDisk::new(1);
+    let open =
+        |compacted| copy::open(Arc::new(disk.clone()), Path::new(OTHER), compacted, Options::default());
+    drop(Copy::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room"));
+    drop(disk.open(Path::new(OTHER), platform::Mode::Create).expect("an empty file is a damaged one"));
+    assert!(open(0).expect_err("the copy is half-made").is_damage());
+    drop(copied(&disk, &mut Rows::of(&filled(&disk)).expect("it is readable")).expect("all was sent"));
+    assert!(open(5).expect_err("the log does not know the copy").is_damage());
+    assert_eq!(all(&open(10).expect("the copy is whole")).len(), 300);
+}
+
+#[test]
 fn a_copy_that_the_log_does_not_know_is_thrown_away() {
     let disk = SimDisk::new(1);
     let tables = filled(&disk);
