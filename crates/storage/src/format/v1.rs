@@ -195,6 +195,9 @@ pub(crate) struct Previous {
     pub(crate) first_sequence: u64,
     #[prost(message, repeated, tag = "2")]
     pub(crate) touched: Vec<Present>,
+    /// That append said that a tail was cut off.
+    #[prost(bool, tag = "3")]
+    pub(crate) cut: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -395,7 +395,7 @@ impl NodeLog {
             touched.insert(GroupKey::from(record.group), record.number);
             self.index.note(record, At { ordinal, sequence: first });
         }
-        self.previous = Some(replay::previous(first, &touched, &self.index));
+        self.previous = Some(replay::previous(first, &touched, &self.index, append.cut));
         self.usage.frames += count;
         self.usage.bytes += len_u64(bytes.len());
         Ok(())

@@ -110,7 +110,8 @@ impl Replay {
         if let Some(roll_call) = &append.roll_call {
             self.call(roll_call);
         }
-        if append.cut {
+        // The append that said so may be lost. It has no records, so to hear it twice changes nothing.
+        if append.cut || append.previous.as_ref().is_some_and(|previous| previous.cut) {
             self.index.note_cut(ordinal);
             self.endings.values_mut().for_each(|ending| ending.group.tail = Tail::Cut);
         }
@@ -120,7 +121,7 @@ impl Replay {
             touched.insert(GroupKey::from(record.group), record.number);
             self.record(record, At { ordinal, sequence: first_sequence });
         }
-        self.previous = Some(previous(first_sequence, &touched, &self.index));
+        self.previous = Some(previous(first_sequence, &touched, &self.index, append.cut));
     }
 
     /// The append before this one is lost, and this one says all that was in it.
@@ -321,6 +322,7 @@ pub(super) fn previous(
     first_sequence: u64,
     touched: &BTreeMap<GroupKey, u64>,
     index: &Index,
+    cut: bool,
 ) -> v1::Previous {
     // A group that was destroyed is named all the same: its loss must show too.
     let present = |(key, number): (&GroupKey, &u64)| Present {
@@ -328,7 +330,7 @@ pub(super) fn previous(
         number: *number,
         damaged: index.groups.get(key).is_some_and(|group| group.damage.is_some()),
     };
-    v1::Previous { first_sequence, touched: touched.iter().map(present).collect() }
+    v1::Previous { first_sequence, touched: touched.iter().map(present).collect(), cut }
 }
 
 fn unproven(key: GroupKey) -> Damage {

@@ -189,6 +189,24 @@ pub(crate) fn a_cut_is_known_until_the_group_writes_its_state_again() {
 }
 
 #[test]
+fn a_cut_is_known_although_the_append_that_recorded_it_rots() {
+    let (disk, quiet, busy) = (SimDisk::new(1), group(1), group(2));
+    let (mut log, _) = open(&disk).unwrap();
+    let vote = |group| Record::State { group, state: long("vote") };
+    let ends =
+        one_by_one(&mut log, [Record::Opened { group: quiet }, Record::Opened { group: busy }, vote(quiet)]);
+    drop(log);
+    assert!(disk.flip_bit(&segment(1), ends[2] - 30, 0));
+    let (mut log, found) = open(&disk).unwrap();
+    assert_eq!((found.groups[&quiet].tail, found.tail.offset), (Tail::Cut, ends[1]));
+    one_by_one(&mut log, [vote(busy)]);
+    log.close().unwrap();
+    assert!(disk.flip_bit(&segment(1), ends[1] + 60, 0));
+    let (_log, found) = open(&disk).unwrap();
+    assert_eq!((found.groups[&quiet].tail, found.groups[&busy].tail), (Tail::Cut, Tail::Whole), "{found:?}");
+}
+
+#[test]
 fn a_cut_is_never_forgotten_by_a_crash_while_opening() {
     let (disk, model, placed) = small_log(Left::Synced);
     assert!(disk.flip_bit(&segment(1), placed.last().unwrap().end - 9, 1));
