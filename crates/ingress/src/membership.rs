@@ -10,9 +10,10 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use engine::catalog::{EDITION_OLDEST, RegisterNode};
+use engine::catalog::{Command, EDITION_OLDEST, RegisterNode, Reply};
 use engine::id::NodeId;
 use server::config::Config;
+use server::node::access::audited;
 use server::node::cluster::{Place, following};
 use server::node::{Node, Platform};
 use server::observe::codes;
@@ -34,6 +35,8 @@ use crate::serve::Error;
 const FIRST_WAIT: Duration = Duration::from_secs(15);
 /// Bytes of an attempt to register.
 const JOIN_BYTES: usize = 16;
+/// Who has let a node in, for the audit log: a token says nothing of who made it.
+const BY: &str = "join-token";
 
 /// See the file's header.
 #[derive(Debug)]
@@ -246,7 +249,7 @@ async fn know(node: Arc<Node>, sessions: Arc<Sessions>, (files, mut kept): (File
     }
 }
 
-/// Nodes that join get their number from the catalog.
+/// Nodes that join get their number from the catalog, which writes that down.
 #[derive(Debug)]
 struct Admitting(Arc<Node>);
 
@@ -275,12 +278,13 @@ impl Admits for Admitting {
                 join: asks.join.to_vec().into(),
                 ..RegisterNode::default()
             };
-            match self.0.register(node).await {
-                Ok(Ok(node)) => {
+            match self.0.change_layout(audited(BY, Command::RegisterNode(node))).await {
+                Ok(Reply::Node(node)) => {
                     self.0.catalog_moved();
                     Ok(node.id)
                 }
-                Ok(Err(why)) => Err(refused(why.to_string())),
+                Ok(Reply::Refused(why)) => Err(refused(why.to_string())),
+                Ok(other) => Err(Refusal::new(&codes::INTERNAL, format!("the catalog answered {other:?}"))),
                 Err(why) => Err(refused(why.to_string())),
             }
         })
@@ -289,7 +293,40 @@ impl Admits for Admitting {
 
 #[cfg(test)]
 mod tests {
+    use server::testing::cluster::{Net, about, start};
+
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_node_that_joins_is_in_the_audit_log_once() {
+        let net = Net::new();
+        let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+        let admitting = Admitting(Arc::clone(&first.node));
+        let RegisterNode { name, address, .. } = about(NodeId(2));
+        let asks = Asks {
+            edition: engine::catalog::EDITION,
+            name: name.clone(),
+            address,
+            fault_domain: String::new(),
+            upgrade_domain: String::new(),
+            site: "none".to_owned(),
+            witness: false,
+            join: [2; 32],
+        };
+        for _ in 0..2 {
+            assert_eq!(admitting.admit(asks.clone()).await.expect("it may join"), NodeId(2));
+        }
+        admitting.admit(Asks { join: [3; 32], ..asks }).await.expect_err("the name is taken");
+        let again = first.node.register(RegisterNode { id: 2, ..about(NodeId(2)) }).await;
+        again.expect("the catalog answers").expect("it may say again who it is");
+
+        let deeds = first.node.deeds(0, 100).await.expect("the catalog answers").deeds;
+        let told: Vec<_> = deeds.iter().map(|deed| (&*deed.by, &*deed.verb, &*deed.on)).collect();
+        assert_eq!(told, [("join-token", "register-node", &*name)]);
+        drop(admitting);
+        first.end(&net).await;
+        net.cable.unplug();
+    }
 
     #[test]
     fn a_node_that_came_and_went_unheard_is_gone() {

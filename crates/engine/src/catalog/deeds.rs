@@ -153,6 +153,7 @@ impl State<'_> {
         let Some((verb, on, mut detail)) = deed(command).filter(fits) else {
             return Ok(Reply::Refused(Refusal::Invalid));
         };
+        let nodes = self.meta.nodes;
         let reply = if let Command::Approve(approve) = command {
             match self.approve(&audited.by, approve.number)? {
                 Ok(approved) => {
@@ -166,6 +167,10 @@ impl State<'_> {
         } else {
             Reply::Refused(Refusal::NeedsApproval)
         };
+        // Who has a join token asks as often as he likes, and only here is it known which time let him in.
+        if matches!(command, Command::RegisterNode(_)) && self.meta.nodes == nodes {
+            return Ok(reply);
+        }
         let outcome = match &reply {
             Reply::Refused(Refusal::NeedsApproval) => Outcome::Asked,
             Reply::Refused(_) => Outcome::Refused,
