@@ -6,6 +6,7 @@
 mod cluster;
 mod entity;
 mod event;
+mod failover;
 mod fan_out;
 mod groups;
 mod hello;
@@ -29,7 +30,7 @@ use tokio::task::JoinSet;
 use crate::process::Server;
 
 /// All of them, in the order in which they run: the short ones first.
-pub(crate) const NAMES: [&str; 20] = [
+pub(crate) const NAMES: [&str; 21] = [
     "machine",
     "idle",
     "latency",
@@ -44,6 +45,7 @@ pub(crate) const NAMES: [&str; 20] = [
     "hello",
     "hello_batched",
     "cluster",
+    "failover",
     "groups",
     "replace",
     "replace_small",
@@ -63,6 +65,7 @@ const WAIT: Duration = Duration::from_secs(60);
 pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
     match name {
         "cluster" => return cluster::run().await,
+        "failover" => return failover::run().await,
         "groups" => return groups::run().await,
         "replace" => return replace::run(450, 1_000_000).await,
         "replace_small" => return replace::run(150_000, 1_000).await,

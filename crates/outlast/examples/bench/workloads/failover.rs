@@ -1,0 +1,87 @@
+//! The node that leads most is killed, again and again: how long until all partitions take starts again.
+//!
+//! The time is from the kill to the last acknowledgement, at a node that lives, with default settings. Instances are
+//! counted, times are reported. Not here: a leader that is moved on purpose (`cluster`).
+
+use std::time::Instant;
+
+use anyhow::Context as _;
+use outlast_sdk::Client;
+use serde_json::Value;
+
+use super::{hello_sequence, many};
+use crate::cluster::{listed, start, until};
+use crate::process::Server;
+
+const PARTITIONS: usize = 6;
+const KILLS: usize = 30;
+/// Started at once after each kill: so many that each partition gets some.
+const STARTS: usize = 48;
+
+fn id(number: usize) -> String {
+    format!("after-kill-{number}")
+}
+
+/// The place of the node that leads most, as soon as all partitions have a leader and no replica lacks anything.
+fn busiest(nodes: &[Server]) -> anyhow::Result<usize> {
+    let is_whole = |partition: &Value| {
+        let has_all =
+            |replicas: &Vec<Value>| replicas.iter().all(|replica| replica["lag"].as_u64() == Some(0));
+        !partition["leader"].is_null() && partition["replicas"].as_array().is_some_and(has_all)
+    };
+    let all = until(|| Ok(Some(listed(&nodes[0])?).filter(|all| all.iter().all(is_whole))))?;
+    // Nodes have their numbers from 1, in the order in which they came.
+    let leads = |place: &usize| {
+        all.iter().filter(|partition| partition["leader"].as_u64() == Some(*place as u64 + 1)).count()
+    };
+    (0..nodes.len()).max_by_key(leads).context("there are nodes")
+}
+
+/// Waits until the catalog has three voters too, without which nobody serves for long.
+fn can_lose_one(node: &Server) -> anyhow::Result<()> {
+    until(|| {
+        let hubs = node.ask(&["cluster", "plan"])?["hubs"].as_array().cloned().unwrap_or_default();
+        Ok((!hubs.is_empty() && hubs.iter().all(|hub| hub["losses"].as_u64() > Some(1))).then_some(()))
+    })
+}
+
+/// Starts the instances from this number on, all at once.
+async fn starts(client: &Client, first: usize) -> anyhow::Result<()> {
+    many(STARTS, STARTS, |number| {
+        let client = client.clone();
+        async move {
+            client.start(hello_sequence, "a").id(id(first + number)).await?;
+            Ok(())
+        }
+    })
+    .await
+}
+
+pub(crate) async fn run() -> anyhow::Result<String> {
+    let mut nodes = start(PARTITIONS)?;
+    can_lose_one(&nodes[0])?;
+    let mut took = Vec::new();
+    for kill in 0..KILLS {
+        let killed = busiest(&nodes)?;
+        let client = Client::new(&nodes[(killed + 1) % nodes.len()].grpc)?;
+        client.hello().await?;
+        let began = Instant::now();
+        nodes[killed].kill()?;
+        starts(&client, kill * STARTS).await?;
+        took.push(began.elapsed());
+        nodes[killed].restart()?;
+    }
+    let client = Client::new(&nodes[busiest(&nodes)?].grpc)?;
+    let (total, mut lost) = (KILLS * STARTS, 0);
+    for number in 0..total {
+        lost += usize::from(client.get(&id(number)).await?.is_none());
+    }
+    took.sort_unstable();
+    let told = format!(
+        "{STARTS} starts acknowledged after p50 {:.2?}, at most {:.2?}, in {KILLS} kills · {lost} of {total} lost",
+        took[KILLS / 2],
+        took[KILLS - 1]
+    );
+    anyhow::ensure!(lost == 0, "acknowledged instances are gone: {told}");
+    Ok(told)
+}
