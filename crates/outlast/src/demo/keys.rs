@@ -62,16 +62,62 @@ async fn listen(scene: &mut Scene) -> Result<(), Failed> {
     let mut keys = pressed_keys();
     scene.begin(Pace { rate: RATE, at_least: 0 }).await?;
     while let Some(key) = keys.recv().await {
-        match key {
-            'k' => drop(scene.strike(Fault::Node).await?),
-            'f' => drop(scene.strike(Fault::Domain).await?),
-            'r' => drop(scene.strike(Fault::Region).await?),
-            'h' => scene.hand_over().await,
-            'b' => scene.bring_back().await?,
-            'q' => break,
-            '?' => MORE_HELP.iter().for_each(|line| scene.story.explain(line)),
-            _ => {}
+        match wish(key) {
+            Some(Wish::Strike(fault)) => drop(scene.strike(fault).await?),
+            Some(Wish::HandOver) => scene.hand_over().await,
+            Some(Wish::BringBack) => scene.bring_back().await?,
+            Some(Wish::Verdict) => break,
+            Some(Wish::Help) => MORE_HELP.iter().for_each(|line| scene.story.explain(line)),
+            None => {}
         }
     }
     Ok(())
+}
+
+/// What a key asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Wish {
+    Strike(Fault),
+    HandOver,
+    BringBack,
+    Verdict,
+    Help,
+}
+
+fn wish(key: char) -> Option<Wish> {
+    match key {
+        'k' => Some(Wish::Strike(Fault::Node)),
+        'f' => Some(Wish::Strike(Fault::Domain)),
+        'r' => Some(Wish::Strike(Fault::Region)),
+        'h' => Some(Wish::HandOver),
+        'b' => Some(Wish::BringBack),
+        'q' => Some(Wish::Verdict),
+        '?' => Some(Wish::Help),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_do_what_the_help_says_and_others_nothing() {
+        let offered: Vec<_> = HELP.trim().split("   ").map(|offer| offer.split_once(' ').unwrap()).collect();
+        let wishes: Vec<_> =
+            offered.iter().map(|(key, what)| (*what, wish(key.parse().unwrap()).unwrap())).collect();
+        assert_eq!(
+            wishes,
+            [
+                ("kill a node", Wish::Strike(Fault::Node)),
+                ("cut off a fault domain", Wish::Strike(Fault::Domain)),
+                ("lose a region", Wish::Strike(Fault::Region)),
+                ("hand over", Wish::HandOver),
+                ("bring back", Wish::BringBack),
+                ("verdict", Wish::Verdict),
+                ("help", Wish::Help),
+            ]
+        );
+        assert_eq!((0..=u8::MAX).map(char::from).filter_map(wish).count(), wishes.len());
+    }
 }

@@ -171,3 +171,73 @@ fn draw(lines: &[String], height: usize) {
     // A terminal that is gone needs no picture.
     drop(std::io::stderr().lock().write_all(format!("{up}\x1b[?7l{lines}\x1b[J\x1b[?7h").as_bytes()));
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::leaders::Said;
+    use super::super::places::places;
+    use super::super::story::Reader;
+    use super::*;
+
+    fn screen(states: Vec<State>, said: Said) -> Screen {
+        Screen {
+            head: Vec::new(),
+            places: places(states.len()),
+            states: watch::channel(states).1,
+            leaders: watch::channel(said).1,
+            book: Arc::default(),
+            world: order::Shared::default(),
+            story: Arc::new(Story::new(Reader::Screen)),
+            is_coloured: false,
+        }
+    }
+
+    #[test]
+    fn a_region_is_one_row_with_its_nodes_its_role_and_their_sums() {
+        let mut states = vec![State::Up; 9];
+        states[1..4].copy_from_slice(&[State::Down, State::CutOff, State::Starting]);
+        let said = Said {
+            leads: vec![1, 0, 0, 2, 1, 0, 0, 0, 2],
+            lags: vec![0, 7, 1, 0, 0, 0, 0, 0, 0],
+            owner: Some(("north".to_owned(), 2)),
+        };
+        assert_eq!(
+            screen(states, said).picture()[1..5],
+            [
+                "  REGION   NODES     HUB             LEADS  LAG    ORDERS DONE  ONE WAY TO",
+                "  west     ● ✗ ⊘     stands by       1      8      0            north 9 ms, east 35 ms",
+                "  north    ◌ ● ●     OWNER, epoch 2  3      0      0            west 9 ms, east 28 ms",
+                "  east     ● ● ●     stands by       2      0      0            west 35 ms, north 28 ms",
+            ]
+        );
+    }
+
+    #[test]
+    fn what_nobody_has_said_is_not_shown_as_zero() {
+        let row = screen(vec![State::Starting], Said::default()).region(0);
+        assert_eq!(row.split_whitespace().collect::<Vec<_>>(), ["here", "◌", "-", "-", "-", "0"]);
+    }
+
+    #[test]
+    fn what_is_lost_is_counted_in_red() {
+        let mut screen = screen(vec![State::Up], Said::default());
+        screen.book.write(|page| {
+            page.findings.finished = 5;
+            page.findings.lost.push("order-0006".to_owned());
+            page.under_way.extend([7, 8]);
+        });
+        assert_eq!(screen.counts(), "  5 orders finished · 2 in flight · 1 lost · 0 charged twice");
+        screen.is_coloured = true;
+        assert!(screen.counts().ends_with("\x1b[31;1m1 lost\x1b[0m · 0 charged twice"));
+    }
+
+    #[test]
+    fn a_long_story_shows_its_end_and_makes_the_picture_no_higher() {
+        let screen = screen(vec![State::Up], Said::default());
+        let height = screen.picture().len();
+        (1..=3 * STORY_LINES).for_each(|line| screen.story.explain(&line.to_string()));
+        let picture = screen.picture();
+        assert_eq!(picture.len(), height);
+        assert_eq!(picture[height - 2].trim(), (3 * STORY_LINES).to_string());
+    }
+}

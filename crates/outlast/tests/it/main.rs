@@ -15,6 +15,7 @@ mod broken_disk;
 mod cluster;
 mod control;
 mod crash;
+mod demo;
 mod entities;
 mod javascript;
 mod links;

@@ -1,0 +1,35 @@
+//! The demo with a keyboard. It listens to keys only at a terminal, which Python lends it.
+//!
+//! Not here: the run with `--once` (`cargo xtask test demo`), and what the table shows (its own tests).
+
+use std::process::Command;
+
+use crate::program::{Program, given};
+use crate::scratch::Scratch;
+use crate::server::outlast;
+
+const AT_A_TERMINAL: &str =
+    "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
+
+/// Orders that are finished and in flight, if this is the line that says so.
+fn orders(line: &str) -> Option<(usize, usize)> {
+    let (finished, rest) = line.trim_start().split_once(" orders finished · ")?;
+    Some((finished.parse().ok()?, rest.split_once(" in flight")?.0.parse().ok()?))
+}
+
+#[test]
+fn one_key_kills_the_node_and_another_asks_for_the_verdict() {
+    let scratch = Scratch::new();
+    let mut command = Command::new(given("OUTLAST_PYTHON"));
+    command.args(["-c", AT_A_TERMINAL]).arg(outlast().get_program()).args(["demo", "--nodes", "1"]);
+    let mut demo = Program::start(command.env("NO_COLOR", "1").env("TMPDIR", scratch.join("")));
+    demo.wait_for("a finished order", |line| orders(line).filter(|(finished, _)| *finished > 0));
+    demo.tell("k");
+    demo.wait_for("the node is back", |line| line.contains("here-1 back after").then_some(()));
+    let (finished, in_flight) = demo.wait_for("the next picture", orders);
+    // One start may have been on its way at the kill; the verdict wants an answer to a later one.
+    demo.wait_for("new orders", |line| orders(line).filter(|(now, _)| *now > finished + in_flight + 1));
+    demo.tell("q");
+    let said = demo.succeeded();
+    assert!(said.contains("verdict: PASS · 1 fault"), "{said}");
+}
