@@ -6,7 +6,8 @@
 use outlast_proto::durable_task as proto;
 use server::auth::{Action, Resource};
 use server::node::HubError;
-use tonic::Status;
+use server::observe::codes;
+use tonic::{Code, Status};
 
 use super::call::Call;
 use super::serve::{Phase, Shared};
@@ -40,8 +41,11 @@ pub(super) async fn create(
                 Ok(()) | Err(HubError::Deleted(_) | HubError::NotFound(_)) => {}
                 Err(error) => return Err(status::hub(&error)),
             }
-            node.remove_hub(name, by).await.map_err(|error| status::hub(&error))?;
-            node.create_hub(name, divided, by).await
+            node.remove_hub(name, by).await.map_err(|error| half_done(name, "deleted", &error))?;
+            match node.create_hub(name, divided, by).await {
+                created @ (Ok(_) | Err(HubError::Exists(_))) => created,
+                Err(error) => return Err(half_done(name, "removed for good", &error)),
+            }
         }
         created => created,
     };
@@ -49,6 +53,18 @@ pub(super) async fn create(
         Ok(_) | Err(HubError::Exists(_)) => Ok(proto::CreateTaskHubResponse {}),
         Err(error) => Err(status::hub(&error)),
     }
+}
+
+/// A hub was to begin afresh, and a step failed when the old one was `gone` already. What the step says of itself,
+/// that nothing was changed, is not true of the call.
+fn half_done(name: &str, gone: &str, error: &HubError) -> Status {
+    let done = format!("the old task hub {name:?} was {gone}");
+    if matches!(error, HubError::Unavailable(_)) {
+        let told = format!("{done}, and the new one may not be there yet; ask again");
+        return status::coded(&codes::OUTCOME_UNKNOWN, Code::Unavailable, told);
+    }
+    let step = status::hub(error);
+    Status::with_metadata(step.code(), format!("{done}, and then: {error}"), step.metadata().clone())
 }
 
 /// Deletes the hub that is meant, so that it can still be brought back.
@@ -61,5 +77,30 @@ pub(super) async fn delete(
     match call.shared.node.delete_hub(name, call.principal.name()).await {
         Ok(()) | Err(HubError::NotFound(_) | HubError::Deleted(_)) => Ok(proto::DeleteTaskHubResponse {}),
         Err(error) => Err(status::hub(&error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::catalog::Refusal;
+    use server::partition::messages::Unavailable;
+
+    use super::*;
+
+    #[test]
+    fn who_has_lost_the_old_hub_is_not_told_that_nothing_was_changed() {
+        let told = |error: HubError| {
+            let status = half_done("orders", "deleted", &error);
+            let text = status.message();
+            assert!(
+                text.contains("\"orders\" was deleted") && !text.contains("nothing was changed"),
+                "{text}"
+            );
+            (status.code(), status.metadata().get(status::CODE).unwrap().to_str().unwrap().to_owned())
+        };
+        let unknown = (Code::Unavailable, codes::OUTCOME_UNKNOWN.id.to_owned());
+        assert_eq!(told(Unavailable::NotLeading.into()), unknown);
+        let waits = (Code::FailedPrecondition, codes::APPROVAL_MISSING.id.to_owned());
+        assert_eq!(told(HubError::Barred(Refusal::NeedsApproval)), waits);
     }
 }
