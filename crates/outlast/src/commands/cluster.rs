@@ -19,17 +19,17 @@ use server::peers::identity::{clients, founding, tokens};
 use crate::api::{Api, note};
 use crate::cli::Global;
 use crate::commands::apply::Apply;
+use crate::commands::config::Directory;
 use crate::commands::{ask, plan};
-use crate::endpoints::DATA_DIR_DEFAULT;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Look, Single, cell, column};
 
 /// The verbs of `outlast cluster`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
-    /// Make the node in a data directory the first one of a cluster; its data stays
+    /// Make the node in a data directory, which may be new, the first one of a cluster; its data stays
     Init(Init),
-    /// Make a token that lets one node join
+    /// Make a token that lets one node join, in the data directory in which the cluster began
     Token(Token),
     /// Make a certificate for what clients and workers call a node, signed by the cluster's authority
     Certificate(Certificate),
@@ -48,9 +48,8 @@ pub(crate) enum Cluster {
 /// Arguments of `outlast cluster init`.
 #[derive(Debug, Args)]
 pub(crate) struct Init {
-    /// The data directory of the node, which may be new
-    #[arg(long, default_value = DATA_DIR_DEFAULT, value_name = "DIR")]
-    data: PathBuf,
+    #[command(flatten)]
+    directory: Directory,
     /// What the node is called
     #[arg(long, default_value = "node-1", value_name = "NAME")]
     name: String,
@@ -62,9 +61,8 @@ pub(crate) struct Init {
 /// Arguments of `outlast cluster token`.
 #[derive(Debug, Args)]
 pub(crate) struct Token {
-    /// The data directory in which the cluster began
-    #[arg(long, default_value = DATA_DIR_DEFAULT, value_name = "DIR")]
-    data: PathBuf,
+    #[command(flatten)]
+    directory: Directory,
     /// How long it is good: `30m`, `24h`
     #[arg(long, default_value = "24h", value_name = "TIME")]
     valid: String,
@@ -76,9 +74,8 @@ pub(crate) struct Certificate {
     /// Host names and addresses by which clients and workers reach the node
     #[arg(required = true, value_name = "HOST")]
     names: Vec<String>,
-    /// The data directory in which the cluster began
-    #[arg(long, default_value = DATA_DIR_DEFAULT, value_name = "DIR")]
-    data: PathBuf,
+    #[command(flatten)]
+    directory: Directory,
     /// Where to put `server.pem`, `server.key` and `ca.pem`
     #[arg(long, default_value = ".", value_name = "DIR")]
     out: PathBuf,
@@ -125,7 +122,8 @@ async fn break_lock(reason: String, global: &Global) -> Result<Exit, Failed> {
 
 impl Init {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { data, name, address } = self;
+        let Self { directory, name, address } = self;
+        let data = directory.find()?;
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
         let files = Files::new(Arc::clone(&disk), &data);
         let kept = founding::found(&files, &name, &address, clock.wall(), &*entropy);
@@ -142,7 +140,8 @@ impl Init {
 
 impl Token {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { data, valid } = self;
+        let Self { directory, valid } = self;
+        let data = directory.find()?;
         let valid = parse_valid(&valid)?;
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
         let made = tokens::make(&Files::new(disk, &data), valid, clock.wall(), &*entropy);
@@ -165,7 +164,8 @@ impl Token {
 
 impl Certificate {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { names, data, out } = self;
+        let Self { names, directory, out } = self;
+        let data = directory.find()?;
         let place = data.display().to_string();
         let Platform { disk, clock, entropy: _, calm: _ } = Platform::real();
         let made = clients::certificate(&Files::new(disk, &data), &names, clock.wall());

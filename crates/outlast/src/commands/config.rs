@@ -1,15 +1,16 @@
 //! `outlast config show`: every setting in force, and where its value came from.
 //!
-//! Reads what a server would read, starts nothing.
+//! Reads what a server would read, starts nothing. Other commands find their settings and their directory here.
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use server::config::{Loaded, Loader, Problems, Profile};
+use server::config::{Loaded, Loader, Origin, Problems, Profile};
 use server::observe::codes;
 
 use crate::cli::Global;
+use crate::endpoints::DATA_DIR_DEFAULT;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, cell, column};
 
@@ -32,6 +33,35 @@ pub(crate) struct Show {
     /// Say where each value came from: a flag, a variable, a file and line, or the default
     #[arg(long)]
     origin: bool,
+}
+
+/// The flags that say which data directory is meant.
+#[derive(Debug, Args)]
+pub(crate) struct Directory {
+    /// The node's data directory [default: node.data_dir if there are settings, else ./.outlast]
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// The node's configuration file
+    #[arg(long, env = "OUTLAST_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+impl Directory {
+    /// The one that `serve` would take; where there is no file and nothing names one, that of `dev`.
+    pub(crate) fn find(self) -> Result<PathBuf, Failed> {
+        // Settings that are wrong do not keep anybody from a directory that is named.
+        if let Some(data) = self.data {
+            return Ok(data);
+        }
+        let loaded = load(loader(Profile::Serve, self.config.as_deref())?)?;
+        let is_named =
+            loaded.shown.iter().any(|it| it.key == "node.data_dir" && it.origin != Origin::Default);
+        Ok(if is_named || self.config.is_some() {
+            loaded.config.node.data_dir
+        } else {
+            DATA_DIR_DEFAULT.into()
+        })
+    }
 }
 
 const PLAIN: &[Column] = &[

@@ -4,7 +4,7 @@
 //! what makes a file damaged (`server::doctor`).
 
 use std::fs::{File, TryLockError};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -12,16 +12,15 @@ use server::doctor::{Finding, examine, salvage};
 use server::observe::codes;
 
 use crate::cli::Global;
-use crate::endpoints::DATA_DIR_DEFAULT;
+use crate::commands::config::Directory;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, cell, column};
 
 /// Arguments of `outlast doctor`.
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
-    /// The data directory
-    #[arg(long, default_value = DATA_DIR_DEFAULT, value_name = "DIR")]
-    data: PathBuf,
+    #[command(flatten)]
+    directory: Directory,
     /// First let those partitions go on whose log is damaged only where they need it no more
     #[arg(long)]
     salvage: bool,
@@ -36,17 +35,18 @@ const COLUMNS: &[Column] = &[
 
 impl Doctor {
     pub(crate) fn run(self, global: &Global) -> Result<Exit, Failed> {
-        check(&self.data)?;
+        let data = self.directory.find()?;
+        check(&data)?;
         let is_salvaged = self.salvage
-            && salvage(&self.data).map_err(|error| {
+            && salvage(&data).map_err(|error| {
                 let code = codes::find(error.code()).unwrap_or(&codes::DATA_DIR_UNUSABLE);
                 Failed::new(Exit::Failure, code, error.to_string()).not_happened("nothing was taken away")
             })?;
-        let findings = examine(&self.data);
+        let findings = examine(&data);
         output::print(&text(&findings, &Look::of(global)))?;
         let damaged = findings.iter().find(|finding| finding.is_damage());
         let Some(code) = damaged.and_then(|finding| finding.code) else { return Ok(Exit::Done) };
-        let happened = format!("{} is damaged, as told above", self.data.display());
+        let happened = format!("{} is damaged, as told above", data.display());
         let untouched = if is_salvaged { "nothing was taken away" } else { "no file was changed" };
         Err(Failed::new(Exit::NotPassed, code, happened).not_happened(untouched))
     }

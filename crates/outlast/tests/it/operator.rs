@@ -131,6 +131,22 @@ fn a_hub_that_was_never_created_is_unknown_to_a_production_server() {
 }
 
 #[test]
+fn commands_on_files_take_the_directory_that_the_settings_name() {
+    let scratch = Scratch::new();
+    let (data, file) = (scratch.join("data"), scratch.join("outlast.toml"));
+    std::fs::write(&file, format!("[node]\ndata_dir = \"{}\"\n", data.display()))
+        .expect("the scratch directory can be written to");
+    let told = |variable: &str, value: &std::path::Path, words: &[&str]| {
+        Program::start(outlast().current_dir(scratch.join("")).env(variable, value).args(words))
+    };
+    contains(&told("OUTLAST_CONFIG", &file, &["doctor"]).failed_with(NOT_FOUND), &[&data.to_string_lossy()]);
+    told("OUTLAST_NODE__DATA_DIR", &data, &["cluster", "init"]).succeeded();
+    told("OUTLAST_CONFIG", &file, &["cluster", "token"]).succeeded();
+    told("OUTLAST_CONFIG", &file, &["cluster", "certificate", "a.example"]).succeeded();
+    assert!(!scratch.join(".outlast").exists());
+}
+
+#[test]
 fn a_hub_says_when_its_activities_may_run() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
