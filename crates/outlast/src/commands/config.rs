@@ -24,8 +24,8 @@ pub(crate) enum Config {
 /// Arguments of `outlast config show`.
 #[derive(Debug, Args)]
 pub(crate) struct Show {
-    /// The file that `serve` would be given
-    #[arg(long, env = "OUTLAST_CONFIG", value_name = "FILE")]
+    /// The file that `serve` or `dev` would be given [default: that of `OUTLAST_CONFIG`, but not with --dev]
+    #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// With the defaults of `dev`
     #[arg(long)]
@@ -79,7 +79,8 @@ impl Config {
     pub(crate) fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self::Show(show) = self;
         let profile = if show.dev { Profile::Dev } else { Profile::Serve };
-        let loaded = load(loader(profile, show.config.as_deref())?)?;
+        let of_serve = std::env::var_os("OUTLAST_CONFIG").filter(|_| !show.dev).map(PathBuf::from);
+        let loaded = load(loader(profile, show.config.or(of_serve).as_deref())?)?;
         let entry = |shown: &server::config::Shown| json!({ "setting": shown.key, "value": shown.value, "origin": shown.origin.to_string() });
         let items: Vec<Value> = loaded.shown.iter().map(entry).collect();
         let document = json!({ "schema": 1, "settings": items });

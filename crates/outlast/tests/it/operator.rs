@@ -144,6 +144,9 @@ fn commands_on_files_take_the_directory_that_the_settings_name() {
     told("OUTLAST_CONFIG", &file, &["cluster", "token"]).succeeded();
     told("OUTLAST_CONFIG", &file, &["cluster", "certificate", "a.example"]).succeeded();
     assert!(!scratch.join(".outlast").exists());
+    let shown = |words: &[&str]| told("OUTLAST_CONFIG", &file, words).succeeded();
+    contains(&shown(&["config", "show"]), &[&data.to_string_lossy()]);
+    contains(&shown(&["config", "show", "--dev"]), &[".outlast"]);
 }
 
 #[test]
