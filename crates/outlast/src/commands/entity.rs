@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::consent::Consent;
 use super::instance::queue::{Queue, tell_queued};
 use super::instance::{each, ids, value};
-use super::pages::Pages;
+use super::pages::{Pages, at_least_one};
 use crate::api::{Api, path};
 use crate::cli::Global;
 use crate::failed::{Exit, Failed};
@@ -71,7 +71,7 @@ pub(crate) struct List {
     #[arg(long)]
     values: bool,
     /// At most so many
-    #[arg(long, default_value_t = 100)]
+    #[arg(long, default_value_t = 100, value_parser = at_least_one())]
     limit: usize,
     /// All there are
     #[arg(long, conflicts_with = "limit")]

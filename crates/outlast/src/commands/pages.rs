@@ -2,6 +2,7 @@
 //!
 //! Not here: what is in it, and what its columns are.
 
+use clap::builder::RangedU64ValueParser;
 use serde_json::{Value, json};
 
 use crate::api::{Api, note, path};
@@ -11,6 +12,11 @@ use crate::output::{self, Column, List, Look};
 
 /// The most that one request may ask for.
 const PAGE_MAX: usize = 1000;
+
+/// Reads a `--limit`: no page is empty.
+pub(crate) fn at_least_one() -> RangedU64ValueParser<usize> {
+    RangedU64ValueParser::new().range(1..)
+}
 
 /// See the file's header.
 #[derive(Debug)]

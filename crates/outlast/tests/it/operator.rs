@@ -46,6 +46,7 @@ fn a_batch_that_fails_half_way_says_what_was_done() {
         &["first", "1 of 3 were done; of \"none\" nothing was changed; 1 after it were not tried"],
     );
     server.outlast(&["instance", "list", "--status", ""]).failed_with(USAGE);
+    server.outlast(&["instance", "list", "--limit", "0"]).failed_with(USAGE);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use server::observe::codes;
 use super::local::{Local, tell_age};
 use super::{Call, span};
 use crate::api::{note, path};
-use crate::commands::pages::Pages;
+use crate::commands::pages::{Pages, at_least_one};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Single, cell, column, wide};
 
@@ -108,7 +108,7 @@ pub(crate) struct List {
     #[arg(long)]
     values: bool,
     /// At most so many
-    #[arg(long, default_value_t = 100)]
+    #[arg(long, default_value_t = 100, value_parser = at_least_one())]
     limit: usize,
     /// All there are
     #[arg(long, conflicts_with = "limit")]
@@ -153,7 +153,7 @@ pub(crate) struct History {
     /// The instance's id
     id: String,
     /// At most so many events
-    #[arg(long, default_value_t = 10_000)]
+    #[arg(long, default_value_t = 10_000, value_parser = at_least_one())]
     limit: usize,
     #[command(flatten)]
     local: Local,
