@@ -151,6 +151,17 @@ fn commands_on_files_take_the_directory_that_the_settings_name() {
 }
 
 #[test]
+fn scripts_can_rely_on_what_commands_on_files_answer() {
+    let scratch = Scratch::new();
+    let run = |words: &[&str]| {
+        Program::start(outlast().current_dir(scratch.join("")).args(["--quiet", "-o", "json"]).args(words))
+    };
+    contains(&run(&["cluster", "init", "--address", "bad"]).failed_with(USAGE), &["HOST:PORT"]);
+    run(&["cluster", "init"]).succeeded();
+    run(&["cluster", "certificate", "node.outlast"]).failed_with(USAGE);
+}
+
+#[test]
 fn a_hub_says_when_its_activities_may_run() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
