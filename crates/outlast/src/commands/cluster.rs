@@ -156,7 +156,7 @@ impl Token {
         let token = made.encode();
         // A table of one cell would only be in the way of `--join $(outlast cluster token)`.
         let columns: &[Column] = &[];
-        let item = json!({ "token": token, "valid_seconds": valid.as_secs() });
+        let item = json!({ "schema": 1, "token": token, "valid_seconds": valid.as_secs() });
         let look = Look::of(global);
         let text = Single { item: &item, columns, id: "token" }.text(&look);
         output::print(&if text.trim().is_empty() { token + "\n" } else { text })?;
@@ -188,6 +188,7 @@ impl Certificate {
             Ok::<String, Failed>(path.display().to_string())
         };
         let item = json!({
+            "schema": 1,
             "key": put("server.key", &made.key, 0o600)?,
             "certificate": put("server.pem", &made.certificate, 0o644)?,
             "authority": put("ca.pem", &made.ca, 0o644)?,
@@ -235,7 +236,7 @@ fn parse_valid(text: &str) -> Result<Duration, Failed> {
 /// A node as it is shown.
 pub(crate) fn shown(kept: &Kept) -> Value {
     let Kept { cluster, node, name, address, .. } = kept;
-    json!({ "node": node.0, "name": name, "address": address, "cluster": cluster.to_string() })
+    json!({ "schema": 1, "node": node.0, "name": name, "address": address, "cluster": cluster.to_string() })
 }
 
 /// A refusal with the place that it is about.

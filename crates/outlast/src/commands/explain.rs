@@ -49,10 +49,12 @@ fn list(look: &Look) -> String {
 }
 
 fn one(code: &'static Code, look: &Look) -> String {
+    let mut document = entry(code);
+    document["schema"] = 1.into();
     match look.form {
         Form::Table | Form::Wide => code.explain(),
-        Form::Json => format!("{:#}\n", entry(code)),
-        Form::Jsonl => format!("{}\n", entry(code)),
+        Form::Json => format!("{document:#}\n"),
+        Form::Jsonl => format!("{document}\n"),
         Form::Ids => format!("{}\n", code.id),
     }
 }

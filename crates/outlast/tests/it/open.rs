@@ -92,6 +92,7 @@ fn a_new_user_opens_a_node_by_the_page() {
         .collect();
     assert_eq!(verbs, ["create-hub", "create-credential", "create-credential"]);
     let mark = server.ask(&["audit", "verify"]);
+    assert_eq!(mark["schema"], 1);
     let mark = format!("{}:{}", mark["number"], mark["hash"].as_str().expect("a hash"));
     server.outlast(&["credential", "revoke", "ann"]).succeeded();
     assert!(shell(&dir, "", &elsewhere).failed_with(3).contains("OL-2070"));

@@ -66,7 +66,7 @@ impl Audit {
             Self::Verify { through } => {
                 let through = through.as_deref().map(parse_mark).transpose()?;
                 let end = verify(&api, through).await?;
-                let item = serde_json::json!({ "number": end.number, "hash": end.hash });
+                let item = serde_json::json!({ "schema": 1, "number": end.number, "hash": end.hash });
                 output::print(&Single { item: &item, columns: MARK, id: "hash" }.text(&look))?;
             }
         }
