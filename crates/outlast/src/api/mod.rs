@@ -9,6 +9,7 @@ pub(crate) mod path;
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::{HeaderValue, Method, Request, StatusCode, header};
@@ -28,6 +29,11 @@ const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// How long the first frame of HTTP/2 may take.
 const FIRST_FRAME_MAX: Duration = Duration::from_secs(1);
+
+/// Whether this process has begun to send something that may change anything. It outlives a command that is dropped.
+static HAS_SENT_CHANGE: AtomicBool = AtomicBool::new(false);
+/// Whether the server has yet to say that it has done the last of these.
+static IS_CHANGE_UNANSWERED: AtomicBool = AtomicBool::new(false);
 
 /// A server, as commands see it.
 #[derive(Debug)]
@@ -153,6 +159,8 @@ impl Api {
             return Err(Failed::explained());
         }
         let request = self.request(method, path, body)?;
+        HAS_SENT_CHANGE.fetch_or(changes, Ordering::Relaxed);
+        IS_CHANGE_UNANSWERED.fetch_or(changes, Ordering::Relaxed);
         let exchange = async {
             let answer =
                 self.http.request(request).await.map_err(|error| self.unreachable(&error, changes))?;
@@ -162,6 +170,9 @@ impl Api {
         };
         let (status, bytes) =
             tokio::time::timeout(limit, exchange).await.unwrap_or_else(|_| Err(self.lost(changes)))?;
+        if changes && status.is_success() {
+            IS_CHANGE_UNANSWERED.store(false, Ordering::Relaxed);
+        }
         let body = if bytes.is_empty() { Ok(Value::Null) } else { serde_json::from_slice(&bytes) };
         // A proxy says so, also where the server has got the request.
         let is_ours = body.as_ref().is_ok_and(|body: &Value| body["code"].is_string());
@@ -262,6 +273,20 @@ impl Api {
             "name the server's HTTP address with --server URL; its default port is 4002, and 4001 is for SDKs",
         )
     }
+}
+
+/// How a command ends at ^C: silently if it has only looked.
+pub(crate) fn interrupted() -> Result<Exit, Failed> {
+    const SAID: &str = "interrupted; what was sent is not taken back";
+    if IS_CHANGE_UNANSWERED.load(Ordering::Relaxed) {
+        return Err(Failed::new(Exit::Interrupted, &codes::OUTCOME_UNKNOWN, SAID)
+            .not_happened("whether anything was changed is not known")
+            .next("look at what it was to change before you repeat it"));
+    }
+    if HAS_SENT_CHANGE.load(Ordering::Relaxed) {
+        note(SAID);
+    }
+    Ok(Exit::Interrupted)
 }
 
 /// The exit code that goes with an error answer.

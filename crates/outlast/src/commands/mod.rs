@@ -28,6 +28,7 @@ pub(crate) mod status;
 
 use std::future::Future;
 
+use crate::api::interrupted;
 use crate::cli::{Cli, Command};
 use crate::failed::{Exit, Failed};
 
@@ -84,7 +85,7 @@ fn ask(command: impl Future<Output = Result<Exit, Failed>>) -> Result<Exit, Fail
         tokio::select! {
             biased;
             done = command => done,
-            _ = tokio::signal::ctrl_c() => Ok(Exit::Interrupted),
+            _ = tokio::signal::ctrl_c() => interrupted(),
         }
     })
 }

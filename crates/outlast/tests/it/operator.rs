@@ -3,6 +3,7 @@
 //! Not here: broken files (`broken_disk`) and wrong answers of workers (`tokens.py`). A refusal must
 //! say what happened and to whom, so each test also reads the message.
 
+use std::io::Read as _;
 use std::net::TcpListener;
 
 use crate::program::{Program, python};
@@ -185,6 +186,29 @@ fn a_server_that_is_not_there_is_told() {
     server.kill();
     let said = Program::start(outlast().args(["--server", &grpc, "status"])).failed_with(UNAVAILABLE);
     contains(&said, &[&grpc]);
+}
+
+#[test]
+fn whoever_interrupts_a_change_is_told_that_it_may_have_happened() {
+    let mute = TcpListener::bind(ANY_PORT).expect("some port is free");
+    let address = mute.local_addr().expect("it is bound").to_string();
+    let mut create = Program::start(outlast().args(["-v", "--server", &address, "hub", "create", "orders"]));
+    create.wait_for_lines(1, "POST ");
+    let (mut connection, _) = mute.accept().expect("it connects");
+    connection.read_exact(&mut [0]).expect("it asks");
+    create.signal("INT");
+    contains(&create.failed_with(130), &["interrupted", "whether anything was changed is not known"]);
+}
+
+#[test]
+fn whoever_interrupts_the_wait_after_a_change_is_not_told_that_its_outcome_is_unknown() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    let mut start = server.outlast(&["-v", "instance", "start", "greeting", "--wait"]);
+    start.wait_for_lines(1, "GET ");
+    start.signal("INT");
+    let said = start.failed_with(130);
+    assert!(said.contains("not taken back") && !said.contains("not known"), "{said}");
 }
 
 #[test]
