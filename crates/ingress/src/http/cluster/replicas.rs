@@ -170,6 +170,11 @@ fn with(
     let before: Vec<NodeId> = placement.replicas.iter().map(|replica| replica.node).collect();
     let stay = before.iter().copied().filter(|id| gone.is_none_or(|gone| gone.id != *id));
     let after: Vec<NodeId> = stay.chain([node.id]).collect();
+    // The catalog refuses it too, but a dry run does not ask it.
+    let witnesses = layout.nodes.iter().filter(|it| it.witness && after.contains(&it.id)).count();
+    if witnesses > 1 || witnesses == after.len() {
+        return Err(format!("{name} is a witness: a partition has at most one, beside replicas with state"));
+    }
     let told = |nodes: &[NodeId]| -> Vec<String> {
         warnings(&layout.nodes, nodes, Wish::of(hub)).iter().map(ToString::to_string).collect()
     };

@@ -301,3 +301,26 @@ async fn a_node_is_not_drained_by_a_look_that_another_change_has_overtaken() {
         assert_eq!(reached.status.as_u16(), status, "{}", reached.text);
     }
 }
+
+/// With a fourth node in a third zone, and nothing under way in partition 0 of `orders`.
+fn with_spare_node() -> Fake {
+    let mut fake = Fake::default();
+    let (name, fault_domain) = ("n4".to_owned(), "/eu/c".to_owned());
+    let spare = NodeView { id: NodeId(4), name, fault_domain, ..fake.layout.nodes[0].clone() };
+    fake.layout.nodes.push(spare);
+    fake.layout.voters.insert((HubId(1), PartitionId(0)), vec![1, 2, 3]);
+    fake
+}
+
+const ADD_SPARE: &str = "/api/v1/hubs/orders/partitions/0/add-replica?dry_run=true&on=n4&instead_of=";
+
+#[tokio::test]
+async fn a_dry_run_does_not_promise_a_second_witness() {
+    let mut fake = with_spare_node();
+    fake.layout.nodes[2..].iter_mut().for_each(|node| node.witness = true);
+    let api = Api::new(fake);
+    let second = api.plain("POST", &format!("{ADD_SPARE}n2")).await;
+    assert!(second.text.contains("n4 is a witness"), "{}", second.text);
+    let other = api.plain("POST", &format!("{ADD_SPARE}n3")).await;
+    assert_eq!(other.status.as_u16(), 200, "{}", other.text);
+}
