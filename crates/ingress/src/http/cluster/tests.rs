@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use bytes::Bytes;
+use engine::catalog::health::{About, Kind, Report, SOURCE_OWN};
 use engine::catalog::placement::{Absence, Absent};
 use engine::catalog::{
     Charter, Command, HubView, Mode, NodeState, NodeView, PlacementView, Refusal, ReplicaView, Reply, Survive,
@@ -323,4 +324,17 @@ async fn a_dry_run_does_not_promise_a_second_witness() {
     assert!(second.text.contains("n4 is a witness"), "{}", second.text);
     let other = api.plain("POST", &format!("{ADD_SPARE}n3")).await;
     assert_eq!(other.status.as_u16(), 200, "{}", other.text);
+}
+
+#[tokio::test]
+async fn a_node_whose_disk_is_full_is_given_no_replica_by_hand() {
+    // Of another node, or not said again: nothing speaks against it.
+    for (node, ttl_seconds, status) in [(4, 25, 409), (2, 25, 200), (4, 0, 200)] {
+        let (source, property) = (SOURCE_OWN.to_owned(), "OL-S004".to_owned());
+        let about = About { subject: Kind::Node(NodeId(node)).into(), source, property };
+        let mut fake = with_spare_node();
+        fake.reports.push(Report { about, ttl_seconds, ..Report::default() });
+        let reached = Api::new(fake).plain("POST", &format!("{ADD_SPARE}n2")).await;
+        assert_eq!(reached.status.as_u16(), status, "{}", reached.text);
+    }
 }

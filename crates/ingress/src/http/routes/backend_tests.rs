@@ -80,7 +80,7 @@ impl Backend for Fake {
     }
 
     fn reports(&self) -> Answer<'_, Vec<catalog::health::Report>> {
-        answer(Vec::new())
+        answer(self.reports.clone())
     }
 
     fn findings(&self) -> Result<(NodeId, Vec<catalog::health::Finding>), Problem> {
