@@ -31,10 +31,12 @@ pub(super) async fn drain(global: &Global, site: &str, moving: Moving) -> Result
     let api = Api::of(global);
     let body = moving.body(json!({ "release": true }));
     let mut told = Vec::new();
-    for hub in hubs(&api).await? {
-        let at = format!("{}/lease", path::hub(&hub));
+    let hubs = hubs(&api).await?;
+    for hub in &hubs {
+        let at = format!("{}/lease", path::hub(hub));
         let closed = json!({ "drain": site, "dry_run": moving.dry_run });
-        let mut item = api.post(&(at.clone() + "/policy"), Some(&closed)).await?;
+        let item = api.post(&(at.clone() + "/policy"), Some(&closed)).await;
+        let mut item = item.map_err(|failed| stopped(failed, &hubs, told.len(), moving.dry_run))?;
         if item["moving"]["to"] == site {
             item["stays_because"] = "it is on its way there; drain again when it has arrived".into();
         } else if item["owner"] == site {
@@ -65,12 +67,20 @@ pub(super) async fn drain(global: &Global, site: &str, moving: Moving) -> Result
 pub(super) async fn resume(global: &Global, site: &str, dry_run: bool) -> Result<Exit, Failed> {
     let api = Api::of(global);
     let mut told = Vec::new();
-    for hub in hubs(&api).await? {
+    let hubs = hubs(&api).await?;
+    for hub in &hubs {
         let opened = json!({ "resume": site, "dry_run": dry_run });
-        told.push(api.post(&format!("{}/lease/policy", path::hub(&hub)), Some(&opened)).await?);
+        let item = api.post(&format!("{}/lease/policy", path::hub(hub)), Some(&opened)).await;
+        let item = item.map_err(|failed| stopped(failed, &hubs, told.len(), dry_run))?;
+        told.push(item);
     }
     show(global, &told)?;
     Ok(Exit::Done)
+}
+
+/// A failure at one of the hubs, after so many were `done`.
+fn stopped(failed: Failed, hubs: &[String], done: usize, dry_run: bool) -> Failed {
+    if dry_run || done == 0 { failed } else { failed.after(done, hubs.len(), &hubs[done]) }
 }
 
 /// Hubs that are not deleted.
@@ -84,4 +94,20 @@ async fn hubs(api: &Api) -> Result<Vec<String>, Failed> {
 fn show(global: &Global, items: &[Value]) -> Result<(), Failed> {
     let document = json!({ "schema": 1, "hubs": items });
     output::print(&List { document: &document, items, columns: HUBS, id: "hub" }.text(&Look::of(global)))
+}
+
+#[cfg(test)]
+mod tests {
+    use server::observe::codes;
+
+    use super::*;
+
+    #[test]
+    fn a_drain_that_ends_half_way_does_not_say_that_nothing_was_changed() {
+        let hubs = ["mails", "orders"].map(str::to_owned);
+        let failed = Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, "no");
+        assert_eq!(stopped(failed.clone(), &hubs, 1, false).exit(), Exit::OutcomeUnknown);
+        assert_eq!(stopped(failed.clone(), &hubs, 0, false), failed);
+        assert_eq!(stopped(failed.clone(), &hubs, 1, true), failed);
+    }
 }
