@@ -81,7 +81,7 @@ pub(crate) struct Spec {
     #[arg(long, conflicts_with = "every", value_name = "EXPRESSION")]
     cron: Option<String>,
     /// Time zone of the expression, such as Europe/Berlin [default: UTC]
-    #[arg(long, requires = "cron")]
+    #[arg(long, conflicts_with = "every")]
     zone: Option<String>,
     /// Time between starts, such as 5m
     #[arg(long, value_name = "TIME")]
@@ -132,7 +132,7 @@ impl Spec {
             }
         }
         if let Some(text) = &self.input {
-            let input = serde_json::from_str(text);
+            let input = if text.is_empty() { Ok(Value::Null) } else { serde_json::from_str(text) };
             body["input"] = input.map_err(|error| Failed::usage(format!("--input is no JSON: {error}")))?;
         }
         Ok(body)
@@ -275,6 +275,9 @@ mod tests {
         let without_end = updated(&["--end-at", "", "--input", "null"]);
         assert_eq!((&without_end["end_at"], &without_end["input"]), (&Value::Null, &Value::Null));
         assert_eq!(without_end["cron"], "0 2 * * *");
+        assert_eq!(updated(&["--input", ""])["input"], Value::Null);
+        let elsewhere = updated(&["--zone", "Asia/Tokyo"]);
+        assert_eq!((&elsewhere["cron"], &elsewhere["zone"]), (&before["cron"], &json!("Asia/Tokyo")));
         let create =
             |flags: &[&str]| Cli::try_parse_from([&["schedule", "create", "n2"], flags].concat()).is_ok();
         assert!(create(&["--orchestration", "Report", "--every", "1h"]));
