@@ -79,7 +79,15 @@ impl Events {
         match self {
             Self::List { after, limit } => {
                 let query = path::query(&[("after", after), ("limit", Some(limit.to_string()))]);
-                show(&api.get(&(base + &query)).await?, "events", EVENTS, global)?;
+                let document = api.get(&(base + &query)).await?;
+                show(&document, "events", EVENTS, global)?;
+                // The feed has a `next` at its end too.
+                if !global.quiet && items(&document, "events").len() == limit {
+                    note(&format!(
+                        "there may be more; see them with --after '{}'",
+                        cell::plain(&document["next"])
+                    ));
+                }
             }
             Self::Subscriptions => {
                 let document = api.get(&(base + "/subscriptions")).await?;
@@ -98,7 +106,7 @@ impl Events {
                 let document = api.get(&(base + "/dead" + &path::query(&parameters))).await?;
                 show(&document, "letters", LETTERS, global)?;
                 if let Some(next) = document["next"].as_str().filter(|_| !global.quiet) {
-                    note(&format!("there may be more; see them with --cursor {next}"));
+                    note(&format!("there may be more; see them with --cursor '{next}'"));
                 }
             }
             Self::Resend { subscription, ids } => {

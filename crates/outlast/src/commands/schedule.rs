@@ -220,7 +220,11 @@ impl Schedule {
                 let document = api.get(&(base + &query)).await?;
                 let items = document["schedules"].as_array().map_or(&[][..], Vec::as_slice);
                 let list = List { document: &document, items, columns: COLUMNS, id: "name" };
-                return output::print(&list.text(&look)).map(|()| Exit::Done);
+                output::print(&list.text(&look))?;
+                if let Some(next) = document["next"].as_str().filter(|_| !global.quiet) {
+                    note(&format!("there may be more; see them with --cursor '{next}'"));
+                }
+                return Ok(Exit::Done);
             }
             Self::Trigger { name } => {
                 let started = api.post(&(at(&name) + "/trigger"), None).await?;
