@@ -181,12 +181,30 @@ impl List {
             ("values", flag(self.values)),
         ];
         let pages = Pages { api, path: path::entities(&global.hub), name: "entities", query: &query };
-        pages.print(limit, if self.locked { LOCKS } else { COLUMNS }, (&Look::of(global), global.quiet)).await
+        let columns = if self.locked { LOCKS.to_vec() } else { columns(self.values) };
+        pages.print(limit, &columns, (&Look::of(global), global.quiet)).await
     }
+}
+
+/// The columns of a list; states that were asked for are in every table.
+fn columns(has_values: bool) -> Vec<Column> {
+    let shown = |it: &Column| Column { is_wide: it.is_wide && !(has_values && it.title == "STATE"), ..*it };
+    COLUMNS.iter().map(shown).collect()
 }
 
 fn show(items: &[Value], columns: &[Column], look: &Look) -> Result<Exit, Failed> {
     let document = json!({ "schema": 1, "entities": items });
     output::print(&output::List { document: &document, items, columns, id: "id" }.text(look))?;
     Ok(Exit::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn states_that_were_asked_for_are_in_the_table() {
+        let has_state = |has_values| columns(has_values).iter().any(|it| it.title == "STATE" && !it.is_wide);
+        assert_eq!((has_state(true), has_state(false)), (true, false));
+    }
 }
