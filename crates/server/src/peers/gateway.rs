@@ -29,6 +29,7 @@ use crate::auth::{Action, Principal, Resource, authorize};
 use crate::dispatch::{Dispatch, Token, Worker};
 use crate::node::Hub;
 use crate::node::cluster::serving::Serving;
+use crate::observe::codes;
 use crate::partition::address::{Address, Tells, Waiting};
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Answer, Event, Outcome, Unavailable};
@@ -343,7 +344,7 @@ impl Gateway {
         (address, target): (&Address, &Target),
     ) -> Result<(), Unavailable> {
         let senseless = |why: Malformed| {
-            tracing::warn!(%from, %why, "another node asks for something that makes no sense here");
+            tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %from, %why, "another node asks for something that makes no sense here");
             Unavailable::Halted(format!("its node does not understand what was asked: {why}"))
         };
         let enter = || target.admission.enter().ok_or(Unavailable::Overloaded);

@@ -21,6 +21,7 @@ use super::routing::{Key, Leading, Rank};
 use super::{frame, hold};
 use crate::dispatch::{Dispatch, Token};
 use crate::node::LEADER_WAIT;
+use crate::observe::codes;
 use crate::partition::address::{Address, Waiting};
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Answer, Event, Outcome, Question, Request, Unavailable};
@@ -364,7 +365,7 @@ impl Route {
         *unknown = true;
         let told = called.told().await.ok_or(A::LOST)?;
         A::read(told).unwrap_or_else(|malformed| {
-            tracing::warn!(%node, %malformed, "another node's answer makes no sense");
+            tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %node, %malformed, "another node's answer makes no sense");
             Err(A::LOST)
         })
     }

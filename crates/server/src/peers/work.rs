@@ -25,6 +25,7 @@ use super::post::Post;
 use super::routing::{Key, Leaders, Rank};
 use crate::dispatch::{Dispatch, Past, PerKind, Slots, Token, Worker, WorkerStream};
 use crate::node::Hub;
+use crate::observe::codes;
 
 /// Of an item for another node's worker: it has to fit into one frame.
 pub(crate) const WORK_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
@@ -235,11 +236,14 @@ fn connect_far(
         return known.slots.set(slots);
     }
     let filter = calls::read_filter(told.filter.clone());
-    let Ok(filter) = filter.inspect_err(|why| tracing::warn!(%from, %why, "a worker's filter")) else {
-        return;
+    let filter = match filter {
+        Ok(filter) => filter,
+        Err(why) => {
+            return tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %from, %why, "a worker's filter");
+        }
     };
     if hub.dispatch().workers() >= WORKERS_MAX {
-        return tracing::warn!(%from, hub = hub.name(), "too many workers");
+        return tracing::warn!(code = codes::TOO_MANY_WORKERS.id, %from, hub = hub.name(), "too many workers");
     }
     let asked = |slots: u32| i32::try_from(slots).unwrap_or(i32::MAX);
     let slots = PerKind {

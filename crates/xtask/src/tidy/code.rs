@@ -1,4 +1,4 @@
-//! What must not be left behind in code, and one macro that must be used with an order.
+//! What must not be left behind in code, and macros that must begin in a certain way.
 //!
 //! Not here: what clippy finds by itself. These rules also hold for code that the compiler does not
 //! see on this machine, and for the test programs in other languages.
@@ -61,6 +61,24 @@ pub(super) fn check_select(repository: &Repository) -> Vec<String> {
     found
 }
 
+/// An operator looks a warning up by its code. The SDK's go to its user's log, and have none.
+pub(super) fn check_codes(repository: &Repository) -> Vec<String> {
+    let mut found = Vec::new();
+    for (path, text) in repository.rust().filter(|(path, _)| !path.starts_with("crates/outlast-sdk")) {
+        let code = only(text, Kind::Code);
+        for (at, call) in code.match_indices("tracing::warn!(").chain(code.match_indices("tracing::error!("))
+        {
+            if !code[at + call.len()..].trim_start().starts_with("code") {
+                found.push(format!(
+                    "{path}:{}: a warning or an error begins with its `code`",
+                    line_of(&code, at)
+                ));
+            }
+        }
+    }
+    found
+}
+
 fn sleeps(path: &str, code: &str) -> Vec<usize> {
     let whole_file = path.contains("/tests/") || path.ends_with("/tests.rs");
     let tests = if whole_file { std::iter::once(0..code.len()).collect() } else { test_modules(code) };
@@ -104,6 +122,13 @@ mod tests {
         assert_eq!(left("a.rs", "#[cfg(test)]\nmod tests {\n fn a() { thread::sleep(b) }\n}"), 1);
         assert_eq!(left("a/tests/it/main.rs", "fn a() { tokio::time::sleep(b) }"), 1);
         assert_eq!(left("a/tests/sdk/a.py", "time.sleep(1)"), 1);
+    }
+
+    #[test]
+    fn a_warning_without_a_code_is_found() {
+        let found = |text: &str| check_codes(&Repository::of(&[("a.rs", text)])).len();
+        assert_eq!(found("tracing::warn!(code = A.id, b); tracing::info!(b);"), 0);
+        assert_eq!(found("tracing::warn!(%b); tracing::error!(b);"), 2);
     }
 
     #[test]

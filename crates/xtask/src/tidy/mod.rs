@@ -89,6 +89,7 @@ const RULES: &[Rule] = &[
     ("names say what a thing does", words::check_names),
     ("nothing left behind: no todo, no ignored test, no sleep in a test", code::check_left_behind),
     ("select! is biased", code::check_select),
+    ("a warning or an error has a code", code::check_codes),
     ("crates depend on each other as the table says", crates::check_table),
     ("the engine's closure has no runtime, randomness or storage", crates::check_engine),
     ("raft, redb and object_store have one owner each", crates::check_owners),

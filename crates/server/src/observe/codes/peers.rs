@@ -58,6 +58,11 @@ super::codes! { PEER_CODES
         "The others do not speak with it. Nothing was changed."
         "Stop it. To use the machine again, give it an empty data directory and let it join as a new node."
     }
+    Warning PEER_MISUNDERSTOOD "OL-5018" "what another node says makes no sense here" {
+        "A node of this cluster sent a question, an answer or a worker's filter that this node cannot read. The log line names the node and the reason."
+        "The session goes on. Such a question is refused, such an answer counts as lost, and such a worker gets no work from this node."
+        "Compare the versions of the two nodes. If they are the same, or next to each other, this is a defect to report."
+    }
     Error JOIN_TOKEN_INVALID "OL-5020" "a join token is not good" {
         "A node asked to join with a token that is mistyped, was never made here, or has been used by another node."
         "It was not let in. Nothing was changed."
@@ -142,5 +147,10 @@ super::codes! { PEER_CODES
         "The site was drained, for maintenance perhaps: the task hub does not go there, also when the site that owns it is lost."
         "Everything goes on, with one site less to turn to."
         "When the work there is done: `outlast lease resume SITE`."
+    }
+    Warning RETURN_NOT_APPROVED "OL-5046" "a task hub waits for approval to go back" {
+        "The site that the task hub prefers is fine again, and its policy asks for a person's approval before it goes there."
+        "Everything goes on where the task hub is now."
+        "Look with `outlast lease show HUB`, then `outlast lease approve HUB`."
     }
 }

@@ -25,6 +25,7 @@ use crate::events::courier::Outcome;
 use crate::events::post::{self, Post};
 use crate::node::access::audited;
 use crate::node::{Hub, Node};
+use crate::observe::codes;
 use crate::partition::clock::timestamp;
 
 /// How often it is looked whether sites are there. A shorter gap is none.
@@ -202,7 +203,13 @@ impl Node {
                 if now.moving.is_some() {
                     tracing::info!(hub, from, to = site, "a task hub goes back");
                 } else {
-                    tracing::warn!(hub, from, to = site, "a task hub waits for approval to go back");
+                    tracing::warn!(
+                        code = codes::RETURN_NOT_APPROVED.id,
+                        hub,
+                        from,
+                        to = site,
+                        "a task hub waits for approval to go back"
+                    );
                 }
                 self.catalog_moved();
             }
