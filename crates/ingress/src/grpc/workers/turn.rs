@@ -18,6 +18,7 @@ use engine::limits::{
 use engine::payload::{has_mark, without_references};
 use outlast_proto::durable_task::OrchestrationStatus;
 use prost::Message;
+use server::observe::codes;
 
 use super::dotnet;
 use super::wire::TurnAnswer;
@@ -92,7 +93,8 @@ fn check_whole(answer: &TurnAnswer, bytes: usize) -> Verdict {
     if bytes > TURN_BYTES_MAX || actions > TURN_ACTIONS_MAX {
         return Err(too_large(format!(
             "the turn's answer has {bytes} bytes and {actions} actions; a turn has at most {TURN_BYTES_MAX} \
-             bytes and {TURN_ACTIONS_MAX} actions"
+             bytes and {TURN_ACTIONS_MAX} actions ({})",
+            codes::TURN_TOO_LARGE.id
         )));
     }
     note("the custom status", answer.custom_status.as_deref())

@@ -90,6 +90,7 @@ fn a_turn_of_the_largest_size_counts_and_a_larger_one_fails_the_orchestration() 
         };
         let failure = completion.failure_details.as_ref().expect("details");
         assert_eq!(failure.error_type, "PayloadTooLarge");
+        assert!(failure.error_message.ends_with("(OL-3007)"), "{}", failure.error_message);
     }
 }
 

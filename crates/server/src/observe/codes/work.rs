@@ -35,7 +35,7 @@ super::codes! { WORK_CODES
     }
     Error TURN_TOO_LARGE "OL-3007" "a turn's answer is too large" {
         "A worker answered one turn with more than 16 MiB or more than 20,000 actions."
-        "The turn was not accepted and is handed out again; the instance makes no progress until the answer is smaller."
+        "Nothing that it asked for is done. The orchestration has failed with `PayloadTooLarge`, since the same code would give the same answer again."
         "Let the orchestration schedule less in one step, and pass references instead of data."
     }
     Error TURN_INVALID "OL-3008" "a worker's answer cannot be used" {
