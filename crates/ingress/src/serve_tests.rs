@@ -206,6 +206,37 @@ impl Bench {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_orchestration_that_no_worker_survives_is_held_and_listed_until_it_is_resumed() {
+    const INSTANCES: &str = "/api/v1/hubs/default/instances";
+    let server = start_on(platform::fault::SimDisk::new(1), &[("work.redeliveries_max", "1")]).await;
+    let http = crate::suites::Client(server.http()[0]);
+    let is_of =
+        |work: &Work, id: &str| matches!(work, Work::OrchestratorRequest(turn) if turn.instance_id == id);
+    let mut dying = Bench::connect(&server).await;
+    dying.start("poison", "1".into()).await;
+    dying.next().await;
+    drop(dying);
+
+    let mut bench = Bench::connect(&server).await;
+    bench.start("other", "1".into()).await;
+    let (work, token) = bench.next().await;
+    assert!(is_of(&work, "other"), "{work:?}");
+    bench.answer(&token, vec![ended(Shown::Completed)]).await;
+    let stuck = format!("{INSTANCES}?status=stuck");
+    let listed = async { while http.get(&stuck).await.1["instances"][0]["id"] != "poison" {} };
+    tokio::time::timeout(DEADLINE, listed).await.expect("it is listed");
+    let (_, shown) = http.get(&format!("{INSTANCES}/poison")).await;
+    assert_eq!(shown["waiting_for"]["code"], "OL-3009", "{shown}");
+
+    http.call("POST", &format!("{INSTANCES}/poison/resume"), None).await;
+    let (work, token) = bench.next().await;
+    assert!(is_of(&work, "poison"), "{work:?}");
+    bench.answer(&token, vec![ended(Shown::Completed)]).await;
+    drop(bench);
+    server.stop().await.expect("it stops");
+}
+
 fn task(name: &str) -> Asked {
     Asked::ScheduleTask(proto::ScheduleTaskAction { name: name.into(), ..Default::default() })
 }
