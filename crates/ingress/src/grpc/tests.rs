@@ -562,3 +562,55 @@ async fn hubs_are_apart_and_can_be_wiped_for_a_test() {
     assert_eq!(Bench::refusal(client.get_instance(on_hub("-", get))).await.code(), Code::InvalidArgument);
     bench.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn health_says_when_the_server_stops_and_reflection_names_its_service() {
+    use tonic_health::pb as health;
+    use tonic_reflection::pb::v1 as reflection;
+
+    let bench = Bench::new().await;
+    let mut asking = reflection::server_reflection_client::ServerReflectionClient::new(bench.channel.clone());
+    let list = reflection::server_reflection_request::MessageRequest::ListServices(String::new());
+    let list = reflection::ServerReflectionRequest { host: String::new(), message_request: Some(list) };
+    let mut answers =
+        asking.server_reflection_info(tokio_stream::iter([list])).await.expect("a stream").into_inner();
+    let named = format!("{:?}", answers.message().await.expect("an answer"));
+    assert!(named.contains("TaskHubSidecarService"), "{named}");
+
+    let mut balancer = health::health_client::HealthClient::new(bench.channel.clone());
+    let service = health::HealthCheckRequest { service: "TaskHubSidecarService".into() };
+    let mut told = balancer.watch(service).await.expect("a stream").into_inner();
+    let mut next = async || told.message().await.expect("it lives").expect("it has not ended").status();
+    assert_eq!(next().await, health::health_check_response::ServingStatus::Serving);
+    bench.phase.send_replace(Phase::Draining);
+    assert_eq!(next().await, health::health_check_response::ServingStatus::NotServing);
+    drop((asking, answers, balancer, told));
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_activity_and_an_entitys_batch_that_are_given_back_come_again() {
+    let bench = Bench::new().await;
+    let mut worker = bench.worker(everything()).await;
+    bench.start("a", "hello").await;
+    let (_, token) = worker.turn().await;
+    worker.answer(&token, vec![task("one")]).await.expect("accepted");
+    let (activity, completion_token) = worker.activity().await;
+    let back = proto::AbandonActivityTaskRequest { completion_token };
+    worker.client.abandon_task_activity_work_item(back).await.expect("taken back");
+    assert_eq!(worker.activity().await.0, activity);
+
+    let signal = proto::SignalEntityRequest {
+        instance_id: "@counter@a".into(),
+        name: "add".into(),
+        ..Default::default()
+    };
+    worker.client.signal_entity(signal).await.expect("accepted");
+    let (batch, completion_token) = worker.next().await;
+    assert!(matches!(batch, Work::EntityRequestV2(_)), "{batch:?}");
+    let back = proto::AbandonEntityTaskRequest { completion_token };
+    worker.client.abandon_task_entity_work_item(back).await.expect("taken back");
+    assert_eq!(worker.next().await.0, batch);
+    drop(worker);
+    bench.stop().await;
+}
