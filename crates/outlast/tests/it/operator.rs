@@ -272,6 +272,21 @@ fn an_unknown_setting_or_command_is_refused_before_anything_starts() {
 }
 
 #[test]
+fn each_setting_is_shown_with_where_it_came_from() {
+    let scratch = Scratch::new();
+    let file = scratch.join("outlast.toml");
+    std::fs::write(&file, "[work]\nredeliveries_max = 3\ntermination_wait = \"1s\"\n")
+        .expect("the scratch directory can be written to");
+    let mut show = outlast();
+    show.args(["config", "show", "--dev", "--origin", "--config"]).arg(&file);
+    let said = Program::start(show.env("OUTLAST_WORK__REDELIVERIES_MAX", "5")).succeeded();
+    let line = |setting: &str| said.lines().find(|line| line.starts_with(setting)).unwrap_or_default();
+    contains(line("work.redeliveries_max"), &[" 5 ", "OUTLAST_WORK__REDELIVERIES_MAX"]);
+    contains(line("work.termination_wait"), &["outlast.toml:3"]);
+    contains(line("hubs.mode"), &["default"]);
+}
+
+#[test]
 fn work_that_no_worker_takes_is_told_wherever_one_looks() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
