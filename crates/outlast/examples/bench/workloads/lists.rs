@@ -29,6 +29,8 @@ pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
     let asked = std::env::var("OUTLAST_BENCH_INSTANCES").ok().and_then(|count| count.parse().ok());
     let instances: usize = asked.unwrap_or(INSTANCES);
     fill(&server, instances).await?;
+    let resident = |server: &Server| anyhow::Ok(server.used()?.resident_bytes as f64 / f64::from(1 << 20));
+    let filled = resident(&server)?;
     // What is still in memory from writing it would hide what a page reads.
     server.restart()?;
     let mut told = format!("{instances} instances");
@@ -46,8 +48,8 @@ pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
     }
     let (rows, time) = look(&server, "/api/v1/status")?;
     anyhow::ensure!(rows <= ROWS_OF_COUNTS_MAX, "counts read {rows} rows, more than {ROWS_OF_COUNTS_MAX}");
-    let resident = server.used()?.resident_bytes as f64 / f64::from(1 << 20);
-    Ok(format!("{told} · counts {rows} rows {time:.1?} · RSS {resident:.0} MiB"))
+    let after = resident(&server)?;
+    Ok(format!("{told} · counts {rows} rows {time:.1?} · RSS {filled:.0} MiB, {after:.0} after a restart"))
 }
 
 async fn fill(server: &Server, instances: usize) -> anyhow::Result<()> {
@@ -72,7 +74,9 @@ async fn fill(server: &Server, instances: usize) -> anyhow::Result<()> {
 fn look(server: &Server, path: &str) -> anyhow::Result<(u64, Duration)> {
     let before = server.counter(ROWS_READ)?;
     let began = Instant::now();
-    server.get(path)?;
+    let answer = server.get(path)?;
     let time = began.elapsed();
+    // A refusal reads no rows.
+    anyhow::ensure!(answer.starts_with("HTTP/1.1 200"), "{path} is refused: {answer}");
     Ok((server.counter(ROWS_READ)? - before, time))
 }

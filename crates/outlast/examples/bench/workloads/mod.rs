@@ -64,6 +64,7 @@ const WAIT: Duration = Duration::from_secs(60);
 /// Runs one workload on a server of its own.
 pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
     match name {
+        "idle" => return idle::run().await,
         "cluster" => return cluster::run().await,
         "failover" => return failover::run().await,
         "groups" => return groups::run().await,
@@ -77,7 +78,6 @@ pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
     };
     match name {
         "machine" => machine::run(server).await,
-        "idle" => idle::run(server).await,
         "latency" => latency::run(server, Protocol::Published, 7.0).await,
         "latency_batched" => latency::run(server, Protocol::Batched, 7.0).await,
         "latency_speculative" => latency::run(server, Protocol::Batched, 2.0).await,
