@@ -39,7 +39,7 @@ pub(crate) type Function = Box<dyn Fn(ActivityContext, Option<String>) -> Runnin
 pub struct ActivityContext {
     /// The id of the orchestration that called.
     pub instance_id: String,
-    /// The id of its execution.
+    /// The id of its execution, which a rewind changes; [`idempotency_key`](Self::idempotency_key) stays.
     pub execution_id: String,
     /// The number of the task within the execution.
     pub task_id: i32,

@@ -58,7 +58,10 @@ impl Context {
         self.turn.borrow().identity.instance.clone()
     }
 
-    /// The id of this execution; it changes when the instance continues as new.
+    /// The id of this execution; it changes when the instance continues as new, and when it is rewound.
+    ///
+    /// After a rewind the code gets the new one also while it goes over what has happened, so it is for logs and not
+    /// for keys or decisions. [`new_id`](Self::new_id) stays the same.
     ///
     /// ```
     /// # fn example(ctx: outlast_sdk::Context) {
