@@ -18,9 +18,9 @@ type Step<'a> = (&'static str, &'a str);
 
 /// Takes the confirmed action off the list of those the server does not know yet.
 ///
-/// Events that confirm nothing are not for here and pass.
+/// Events that confirm nothing are not for here and pass, and so do the marks of deprecated patches.
 pub(super) fn confirm(turn: &mut Turn, id: i32, event: &Event) -> Result<(), Failure> {
-    if step_of_event(event).is_none() {
+    if step_of_event(event).is_none() || turn.patches.passed_over.contains(&id) {
         return Ok(());
     }
     let action = turn.pending.remove(&id);

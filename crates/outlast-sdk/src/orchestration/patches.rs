@@ -3,6 +3,9 @@
 //! By version: an instance keeps the version it was started with, and code asks for it. By patch: code
 //! that is new leaves a mark in history when it runs first, and a replay over a history without the mark
 //! takes the old way. The mark is an event that the instance sends to itself and that no code sees.
+//!
+//! A deprecated patch leaves a mark of another kind, for workers that still ask. No code has to ask for that one again:
+//! a replay passes over its step. Otherwise there would never be a time to take the call out.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +20,16 @@ use super::turn::Phase;
 
 /// What the name of a mark begins with.
 const MARK: &str = "outlast.patch/";
+/// The same for the mark of a patch that is deprecated.
+const MARK_DEPRECATED: &str = "outlast.deprecated-patch/";
 
 /// Which patches history has, and which way the code has taken.
 #[derive(Debug, Default)]
 pub(crate) struct Patches {
     in_history: BTreeSet<String>,
     taken: BTreeMap<String, bool>,
+    /// The steps of what is committed that are marks of deprecated patches.
+    pub(super) passed_over: BTreeSet<i32>,
     /// The last step of what is committed.
     pub(super) last_step: i32,
 }
@@ -30,24 +37,30 @@ pub(crate) struct Patches {
 impl Patches {
     /// Reads the marks of what is committed.
     pub(crate) fn of(history: &[pb::HistoryEvent]) -> Self {
-        let marks = history.iter().filter_map(|event| match &event.event_type {
-            Some(Event::EventSent(sent)) => sent.name.strip_prefix(MARK).map(str::to_owned),
-            _ => None,
-        });
-        Self { in_history: marks.collect(), taken: BTreeMap::new(), last_step: last_step(history) }
+        let mut patches = Self { last_step: last_step(history), ..Self::default() };
+        for event in history {
+            let Some(Event::EventSent(sent)) = &event.event_type else { continue };
+            if let Some(id) = sent.name.strip_prefix(MARK) {
+                patches.in_history.insert(id.to_owned());
+            } else if let Some(id) = sent.name.strip_prefix(MARK_DEPRECATED) {
+                patches.taken.insert(id.to_owned(), true);
+                patches.passed_over.insert(event.event_id);
+            }
+        }
+        patches
     }
 }
 
 /// Whether an event is a mark that has come back to its sender.
 pub(crate) fn is_mark(name: &str) -> bool {
-    name.starts_with(MARK)
+    name.starts_with(MARK) || name.starts_with(MARK_DEPRECATED)
 }
 
 impl Context {
     /// Whether to take the new way: yes, except where history has gone the old one already.
     ///
     /// When nobody runs the old way any more, replace this by [`deprecate_patch`](Self::deprecate_patch),
-    /// and take that out when every instance with the mark has ended.
+    /// and take that out when no worker asks this any more and every instance that was told yes has ended.
     ///
     /// ```
     /// # use outlast_sdk::{activity, orchestration, ActivityContext, Context, Failure};
@@ -65,22 +78,13 @@ impl Context {
     /// ```
     #[track_caller]
     pub fn patched(&self, id: &str) -> bool {
-        let mut turn = self.turn.borrow_mut();
-        if let Some(taken) = turn.patches.taken.get(id) {
-            return *taken;
-        }
-        // A turn that is run again after a rewind may have steps of the old way.
-        let is_free = turn.phase != Phase::Replaying && turn.next_id() > turn.patches.last_step;
-        let taken = turn.patches.in_history.contains(id) || is_free;
-        turn.patches.taken.insert(id.to_owned(), taken);
-        if taken {
-            let instance = turn.identity.instance.clone();
-            turn.schedule(mark(instance, id));
-        }
-        taken
+        self.take_patch(id, MARK)
     }
 
-    /// Keeps the mark of a patch whose old way is gone, for instances that have it.
+    /// Stands for a patch whose old way is gone.
+    ///
+    /// Instances that have the patch's mark go on, and workers that still ask [`patched`](Self::patched) take the new
+    /// way in instances that came by here. Those do not need the call: they go on when it is taken out.
     ///
     /// ```
     /// # fn example(ctx: outlast_sdk::Context) {
@@ -89,11 +93,25 @@ impl Context {
     /// ```
     #[track_caller]
     pub fn deprecate_patch(&self, id: &str) {
+        self.take_patch(id, MARK_DEPRECATED);
+    }
+
+    /// Whether history has the patch or is free to; if it is free, it gets a mark of this kind.
+    #[track_caller]
+    fn take_patch(&self, id: &str, kind: &str) -> bool {
         let mut turn = self.turn.borrow_mut();
-        if turn.patches.in_history.contains(id) && turn.patches.taken.insert(id.to_owned(), true).is_none() {
-            let instance = turn.identity.instance.clone();
-            turn.schedule(mark(instance, id));
+        if let Some(taken) = turn.patches.taken.get(id) {
+            return *taken;
         }
+        // A turn that is run again after a rewind may have steps of the old way.
+        let is_free = turn.phase != Phase::Replaying && turn.next_id() > turn.patches.last_step;
+        let kind = if turn.patches.in_history.contains(id) { Some(MARK) } else { is_free.then_some(kind) };
+        turn.patches.taken.insert(id.to_owned(), kind.is_some());
+        if let Some(kind) = kind {
+            let instance = turn.identity.instance.clone();
+            turn.schedule(mark(instance, format!("{kind}{id}")));
+        }
+        kind.is_some()
     }
 
     /// Whether the instance was started with this version or a later one; without a version it was not.
@@ -111,13 +129,9 @@ impl Context {
     }
 }
 
-fn mark(instance_id: String, id: &str) -> Action {
+fn mark(instance_id: String, name: String) -> Action {
     let instance = pb::OrchestrationInstance { instance_id, execution_id: None };
-    Action::SendEvent(pb::SendEventAction {
-        instance: Some(instance),
-        name: format!("{MARK}{id}"),
-        data: None,
-    })
+    Action::SendEvent(pb::SendEventAction { instance: Some(instance), name, data: None })
 }
 
 fn compare(one: &str, other: &str) -> Ordering {
@@ -141,7 +155,35 @@ fn compare(one: &str, other: &str) -> Ordering {
 
 #[cfg(test)]
 mod tests {
+    use super::super::script::{Script, call, completed, functions, output, raised, tasks};
     use super::*;
+
+    #[test]
+    fn an_instance_that_began_under_a_deprecated_patch_goes_on_with_the_code_before_and_after() {
+        let code = async |ctx: Context, is_new: fn(&Context) -> bool| {
+            if is_new(&ctx) {
+                call::<u32>(&ctx, "check", 1).await?;
+            }
+            call::<u32>(&ctx, "charge", 1).await
+        };
+        let deprecated: fn(&Context) -> bool = |ctx| {
+            ctx.deprecate_patch("fraud");
+            true
+        };
+        let releases: [fn(&Context) -> bool; 3] = [|ctx| ctx.patched("fraud"), deprecated, |_| true];
+        for release in releases {
+            let (mut script, actions) = Script::start(move |ctx, _| code(ctx, deprecated));
+            assert_eq!((actions.len(), tasks(&actions)), (2, vec!["check"]));
+            script.deploy(functions(move |ctx, _| code(ctx, release)));
+            let actions =
+                script.turn(vec![raised("outlast.deprecated-patch/fraud", "null"), completed(2, "0")]);
+            assert_eq!((actions.len(), tasks(&actions)), (1, vec!["charge"]));
+            assert_eq!(output(&script.turn(vec![completed(3, "7")])), "7");
+        }
+        let (mut script, _) = Script::start(move |ctx, _| code(ctx, |_| true));
+        script.deploy(functions(move |ctx, _| code(ctx, deprecated)));
+        assert_eq!(tasks(&script.turn(vec![completed(1, "0")])), ["charge"], "it began without the call");
+    }
 
     #[test]
     fn versions_are_compared_number_by_number() {

@@ -140,6 +140,10 @@ impl Turn {
 
     fn add(&mut self, slot: Slot, place: &'static Location<'static>) -> i32 {
         let id = self.next_id();
+        // Marks that are passed over have their slots too.
+        let before = usize::try_from(id - 1).expect("the first id is 1");
+        self.slots.resize_with(before, || Slot::Closed);
+        self.places.resize(before, place);
         self.slots.push(slot);
         self.places.push(place);
         id
@@ -147,7 +151,12 @@ impl Turn {
 
     /// The id of the next action.
     pub(crate) fn next_id(&self) -> i32 {
-        i32::try_from(self.slots.len() + 1).expect("a turn's history holds fewer than 2^31 tasks")
+        let mut id =
+            i32::try_from(self.slots.len() + 1).expect("a turn's history holds fewer than 2^31 tasks");
+        while self.patches.passed_over.contains(&id) {
+            id += 1;
+        }
+        id
     }
 
     /// Where in the code a task was asked for.
