@@ -205,7 +205,7 @@ impl Attempts {
                 task.tags.remove(TAG_BEGUN);
             }
         }
-        turn.borrow_mut().schedule_at(action, self.place)
+        turn.borrow_mut().schedule_again(action, self.place)
     }
 }
 
@@ -284,6 +284,8 @@ impl<T, E> SubOrchestration<T, E> {
     }
 
     /// Starts it again as the policy says when it fails.
+    ///
+    /// An attempt that is due while entities are locked is not made: the call fails with [`LOCK_RULES`](crate::LOCK_RULES).
     ///
     /// ```
     /// # use outlast_sdk::{Context, Failure, Named, Retry};
