@@ -210,13 +210,14 @@ impl Worker {
         let link = Link::new(&self.address, self.hub.as_deref(), Some(&id))?;
         let link = self.access.iter().fold(link, Link::access);
         let permits = usize::try_from(self.limits.activities_max).unwrap_or(Semaphore::MAX_PERMITS);
+        let (stop, stopping) = watch::channel(false);
         let shared = Arc::new(session::Shared {
             link,
             registry: self.registry,
             limits: self.limits,
             activities: Arc::new(Semaphore::new(permits.min(Semaphore::MAX_PERMITS))),
+            stopping: stopping.clone(),
         });
-        let (stop, stopping) = watch::channel(false);
         let (connected_at, connected) = watch::channel(false);
         let task = tokio::spawn(session::run(shared, stopping, connected_at));
         Ok(Running { stop, connected, task })
@@ -224,6 +225,9 @@ impl Worker {
 }
 
 /// A worker at work. Dropping it stops it at once; [`stop`](Running::stop) lets it finish.
+///
+/// At once is as if its process had ended: activities and operations of entities end where they next wait, and the server
+/// hands them to another worker. Only results that there are already are still brought.
 ///
 /// ```
 /// # async fn example(running: outlast_sdk::Running) {

@@ -181,7 +181,11 @@ pub(super) fn activity(
         let permit = Arc::clone(&shared.activities).acquire_owned().await;
         let context = ActivityContext::new(&request);
         let observer = &shared.registry.observer;
-        let result = observer.activity(&request.name, run_activity(&shared, context, &request)).await;
+        let result = tokio::select! {
+            biased;
+            () = shared.dropped() => return,
+            result = observer.activity(&request.name, run_activity(&shared, context, &request)) => result,
+        };
         drop(permit);
         let answered = Answered::Activity(response(request, token, result), in_hand);
         let left = match way {
@@ -268,7 +272,11 @@ fn is_too_much(code: Code) -> bool {
 pub(super) fn entity(shared: &Arc<Shared>, batch: Batch, token: String, (in_hand, way): (InHand, &Way)) {
     let (shared, way) = (Arc::clone(shared), way.clone());
     tokio::spawn(async move {
-        let mut answer = shared.registry.batch(batch).await;
+        let mut answer = tokio::select! {
+            biased;
+            () = shared.dropped() => return,
+            answer = shared.registry.batch(batch) => answer,
+        };
         answer.completion_token = token;
         match way {
             Way::Stream(outbox, _) => put(&shared, &outbox, Answered::Batch(answer, in_hand)),
@@ -391,7 +399,7 @@ mod tests {
     /// A task's future is copied several times before it runs, and again when it ends.
     const FUTURE_BYTES_MAX: usize = 2_560;
 
-    fn shared() -> Shared {
+    fn shared(stopping: watch::Receiver<bool>) -> Shared {
         let limits = Limits {
             orchestrations_max: 1,
             activities_max: 1,
@@ -405,12 +413,34 @@ mod tests {
             registry: Registry::default(),
             limits,
             activities: Arc::new(tokio::sync::Semaphore::new(1)),
+            stopping,
         }
+    }
+
+    #[tokio::test]
+    async fn activities_outlive_the_word_to_stop_but_not_their_worker() {
+        let (stop, stopping) = watch::channel(false);
+        let mut shared = shared(stopping);
+        let waits = |_: ActivityContext, _: u32| std::future::pending::<Result<(), Failure>>();
+        shared.registry.add_activity("waits".to_owned(), waits);
+        let (shared, way) = (Arc::new(shared), Way::Calls(watch::channel(()).1));
+        let (in_hand, mut all_done) = mpsc::channel(1);
+        // The second waits for the place of the first.
+        for token in ["a", "b"] {
+            let request =
+                pb::ActivityRequest { name: "waits".into(), input: Some("1".into()), ..Default::default() };
+            activity(&shared, request, token.to_owned(), (in_hand.clone(), &way));
+        }
+        stop.send_replace(true);
+        tokio::task::yield_now().await;
+        assert_eq!(in_hand.strong_count(), 3);
+        drop((stop, in_hand));
+        assert_eq!(tokio::time::timeout(Duration::from_secs(60), all_done.recv()).await, Ok(None));
     }
 
     #[test]
     fn what_brings_an_answer_is_small() {
-        let shared = shared();
+        let shared = shared(watch::channel(false).1);
         let (_lives, gone) = watch::channel(());
         let turn = call_with_turn(&shared, pb::OrchestratorResponse::default(), gone);
         let activity = call_with_activity(&shared, pb::ActivityResponse::default());

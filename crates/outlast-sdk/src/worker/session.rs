@@ -29,6 +29,15 @@ pub(crate) struct Shared {
     pub(crate) registry: Registry,
     pub(crate) limits: Limits,
     pub(crate) activities: Arc<Semaphore>,
+    /// Its sender is the `Running`'s, and goes with it.
+    pub(crate) stopping: watch::Receiver<bool>,
+}
+
+impl Shared {
+    /// Waits until the worker is dropped. Being told to stop is not that.
+    pub(super) async fn dropped(&self) {
+        let _ = self.stopping.clone().wait_for(|_| false).await;
+    }
 }
 
 /// How a connection ended.
