@@ -23,6 +23,8 @@ use crate::value;
 #[derive(Default)]
 pub(crate) struct Registry {
     pub(crate) orchestrations: BTreeMap<String, orchestration::Function>,
+    /// By orchestration, the versions that are asked for; all of one that is not here.
+    pub(crate) versions: BTreeMap<String, Vec<String>>,
     pub(crate) activities: BTreeMap<String, activity::Function>,
     pub(crate) entities: BTreeMap<String, batch::Function>,
     pub(crate) resources: Resources,

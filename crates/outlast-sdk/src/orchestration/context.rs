@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use serde::Serialize;
 
 use super::ids;
-use super::turn::{Phase, Turn};
+use super::turn::{Next, Phase, Turn};
 use crate::failure::Failure;
 use crate::{time, value};
 
@@ -202,8 +202,41 @@ impl Context {
     /// # Errors
     /// Only for an input that cannot be written as JSON.
     pub async fn continue_as_new<T, E: From<Failure>>(&self, input: impl Serialize) -> Result<T, E> {
+        self.continue_with(input, None).await
+    }
+
+    /// The same, and the next execution has this version instead of the present one.
+    ///
+    /// That is how an instance that never ends comes to new code, or to the workers that have it
+    /// ([`Worker::versions`](crate::Worker::versions)).
+    ///
+    /// ```
+    /// # use outlast_sdk::{orchestration, Context, Failure};
+    /// # use std::time::Duration;
+    /// #[orchestration]
+    /// async fn every_hour(ctx: Context, count: u64) -> Result<(), Failure> {
+    ///     ctx.timer(Duration::from_secs(3600)).await;
+    ///     ctx.continue_as_new_with_version(count + 1, "2.0").await
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Only for an input that cannot be written as JSON.
+    pub async fn continue_as_new_with_version<T, E: From<Failure>>(
+        &self,
+        input: impl Serialize,
+        version: impl Into<String>,
+    ) -> Result<T, E> {
+        self.continue_with(input, Some(version.into())).await
+    }
+
+    async fn continue_with<T, E: From<Failure>>(
+        &self,
+        input: impl Serialize,
+        version: Option<String>,
+    ) -> Result<T, E> {
         let input = value::write(&input).map_err(|error| E::from(error.into()))?;
-        self.turn.borrow_mut().continue_as_new = Some(input);
+        self.turn.borrow_mut().continue_as_new = Some(Next { input, version });
         std::future::pending().await
     }
 }

@@ -23,7 +23,7 @@ use super::confirm::{confirm, ended_early};
 use super::context::Context;
 use super::patches::{self, Patches};
 use super::section::Sections;
-use super::turn::{Identity, Phase, Turn};
+use super::turn::{Identity, Next, Phase, Turn};
 use super::{Function, Running, nowhere};
 use crate::failure::{FOREIGN_AWAIT, Failure, PANIC};
 
@@ -76,7 +76,7 @@ enum Outcome {
     /// The code is not the one that made this history.
     Differed(Failure),
     Terminated(Option<String>),
-    ContinuedAsNew(String),
+    ContinuedAsNew(Next),
 }
 
 /// An execution, and its code as far as it has come.
@@ -443,7 +443,8 @@ fn end(outcome: Outcome, turn: &mut Turn) -> pb::CompleteOrchestrationAction {
             failure_details: Some(failure.into_wire()),
             ..action(Status::Failed, None)
         },
-        Outcome::ContinuedAsNew(input) => pb::CompleteOrchestrationAction {
+        Outcome::ContinuedAsNew(Next { input, version }) => pb::CompleteOrchestrationAction {
+            new_version: version,
             carryover_events: turn.take_events(),
             ..action(Status::ContinuedAsNew, Some(input))
         },

@@ -30,6 +30,14 @@ pub(crate) struct Identity {
     pub(crate) tags: BTreeMap<String, String>,
 }
 
+/// How the next generation begins.
+#[derive(Debug)]
+pub(crate) struct Next {
+    pub(crate) input: String,
+    /// `None`: the one that this has.
+    pub(crate) version: Option<String>,
+}
+
 /// What has become of one scheduled task.
 #[derive(Debug)]
 pub(crate) enum Slot {
@@ -87,8 +95,8 @@ pub(crate) struct Turn {
     /// How many ids `new_id` has given out.
     pub(crate) ids_made: u64,
     pub(crate) custom_status: Option<String>,
-    /// The input of the next generation, once the code has asked for one.
-    pub(crate) continue_as_new: Option<String>,
+    /// The next generation, once the code has asked for one.
+    pub(crate) continue_as_new: Option<Next>,
 }
 
 impl Turn {

@@ -132,7 +132,9 @@ impl Server {
             let mut inbox = end.carryover_events;
             inbox.append(&mut instance.inbox);
             let custom_status = instance.custom_status.take();
-            let started = pb::ExecutionStartedEvent { input: end.result, ..instance.started.clone() };
+            let version = end.new_version.or_else(|| instance.started.version.clone());
+            let started =
+                pb::ExecutionStartedEvent { input: end.result, version, ..instance.started.clone() };
             self.begin(id, started);
             if let Some(instance) = self.instances.get_mut(id) {
                 instance.inbox.append(&mut inbox);

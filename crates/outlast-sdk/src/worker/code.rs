@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::Worker;
 use crate::activity::ActivityContext;
-use crate::definition::{ActivityCode, OrchestrationCode};
+use crate::definition::{ActivityCode, Orchestration, OrchestrationCode};
 use crate::entity::Entity;
 use crate::failure::Failure;
 use crate::observe::{Observer, WorkerEvent};
@@ -49,6 +49,28 @@ impl Worker {
         Fut: Future<Output = Result<O, E>> + 'static,
     {
         self.registry.add_orchestration(name.into(), code);
+        self
+    }
+
+    /// Takes only these versions of an orchestration, and leaves instances of others to other workers.
+    ///
+    /// Versions are compared as text; `""` stands for instances without one. Otherwise a worker takes all versions. It is
+    /// the server that chooses, by the protocol's work item filters: one that has none sends everything.
+    ///
+    /// ```
+    /// # use outlast_sdk::{orchestration, Context, Failure, Worker};
+    /// # #[orchestration]
+    /// # async fn pay(_: Context, cents: u64) -> Result<u64, Failure> { Ok(cents) }
+    /// let worker = Worker::new("http://localhost:4001").orchestration(pay).versions(pay, ["2.0", "2.1"]);
+    /// ```
+    #[must_use]
+    pub fn versions<O: Orchestration>(
+        mut self,
+        orchestration: O,
+        versions: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        let known = self.registry.versions.entry(orchestration.name().to_owned()).or_default();
+        known.extend(versions.into_iter().map(Into::<String>::into));
         self
     }
 

@@ -197,12 +197,14 @@ impl Worker {
     /// ```
     ///
     /// # Errors
-    /// The address or hub name is not one, or two activities, orchestrations or entities have one name. A server
-    /// that is not there is no error: the worker goes on trying.
+    /// The address or hub name is not one, or two activities, orchestrations or entities have one name, or
+    /// [`versions`](Self::versions) cannot be kept to. A server that is not there is no error: the worker goes
+    /// on trying.
     ///
     /// # Panics
     /// Outside a tokio runtime.
     pub fn start(self) -> Result<Running, Error> {
+        self.check_versions()?;
         if let Some(twice) = self.registry.given_twice {
             return Err(Error::Invalid(twice));
         }
@@ -221,6 +223,23 @@ impl Worker {
         let (connected_at, connected) = watch::channel(false);
         let task = tokio::spawn(session::run(shared, stopping, connected_at));
         Ok(Running { stop, connected, task })
+    }
+
+    /// In each of these cases the worker would take versions that it is not meant to.
+    fn check_versions(&self) -> Result<(), Error> {
+        for (name, versions) in &self.registry.versions {
+            let why = if !self.registry.orchestrations.contains_key(name) {
+                "the worker has no such orchestration"
+            } else if versions.is_empty() {
+                "there are none"
+            } else if self.limits.takes_everything {
+                "the worker takes everything"
+            } else {
+                continue;
+            };
+            return Err(Error::Invalid(format!("the versions of '{name}' cannot be kept to: {why}")));
+        }
+        Ok(())
     }
 }
 
@@ -306,6 +325,22 @@ mod tests {
         #[activity]
         pub(super) async fn charge(_: ActivityContext, cents: u64) -> Result<u64, Failure> {
             Ok(cents)
+        }
+    }
+
+    #[test]
+    fn a_worker_that_would_not_keep_to_its_versions_does_not_start() {
+        const PAY: crate::Named<(), ()> = crate::Named::new("pay");
+        let with = |name: &str| {
+            Worker::new("http://localhost:1")
+                .orchestration_fn(name, async |_: crate::Context, _: ()| Ok::<_, Failure>(()))
+        };
+        for worker in [
+            with("other").versions(PAY, ["1"]),
+            with("pay").versions(PAY, Vec::<String>::new()),
+            with("pay").versions(PAY, ["1"]).take_everything(),
+        ] {
+            assert!(matches!(worker.start(), Err(Error::Invalid(_))));
         }
     }
 

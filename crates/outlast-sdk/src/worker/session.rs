@@ -205,12 +205,13 @@ impl Session<'_> {
     fn wishes(&self) -> pb::GetWorkItemsRequest {
         let Shared { registry, limits, .. } = self.shared.as_ref();
         let count = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
-        let orchestrations = registry.orchestrations.keys().cloned();
+        let orchestrations = registry.orchestrations.keys().map(|name| pb::OrchestrationFilter {
+            name: name.clone(),
+            versions: registry.versions.get(name).cloned().unwrap_or_default(),
+        });
         let activities = registry.activities.keys().cloned();
         let filters = pb::WorkItemFilters {
-            orchestrations: orchestrations
-                .map(|name| pb::OrchestrationFilter { name, versions: Vec::new() })
-                .collect(),
+            orchestrations: orchestrations.collect(),
             activities: activities.map(|name| pb::ActivityFilter { name, versions: Vec::new() }).collect(),
             entities: registry.entities.keys().map(|name| pb::EntityFilter { name: name.clone() }).collect(),
         };

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use outlast_sdk::testing::replay;
 use outlast_sdk::{
-    ActivityContext, Client, Context, Ended, Event, Failure, Query, Retry, Running, Status, Worker, activity,
-    entity, orchestration,
+    ActivityContext, Client, Context, Ended, Event, Failure, Named, Query, Retry, Running, Status, Worker,
+    activity, entity, orchestration,
 };
 use serde::{Deserialize, Serialize};
 
@@ -184,6 +184,26 @@ fn ids_patches_and_versions_are_the_same_in_every_replay() {
         assert_eq!(instance.custom_status::<String>()?, "counting");
         assert_eq!(instance.tags.get("customer").map(String::as_str), Some("ann"));
         Ok(())
+    });
+}
+
+#[test]
+fn an_instance_goes_to_the_worker_of_its_version_and_continues_with_that_of_another() {
+    const MOVES: Named<(), Option<String>> = Named::new("moves");
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    tokio::runtime::Runtime::new().expect("a runtime can be made").block_on(async {
+        let tells = async |ctx: Context, _: ()| Ok::<_, Failure>(ctx.version());
+        let new = Worker::new(server.grpc()).orchestration_fn("moves", tells).versions(MOVES, ["2"]);
+        let new = new.start().expect("the address is one");
+        new.connected().await;
+        let client = Client::new(&server.grpc()).expect("the address is one");
+        let run = client.start(MOVES, ()).version("1").await.expect("it starts");
+        let moves =
+            async |ctx: Context, _: ()| ctx.continue_as_new_with_version::<(), Failure>((), "2").await;
+        let old = Worker::new(server.grpc()).orchestration_fn("moves", moves).versions(MOVES, ["1"]);
+        let _old = old.start().expect("the address is one");
+        assert_eq!(run.wait(DEADLINE).await.expect("it ends"), Ended::Completed(Some("2".to_owned())));
     });
 }
 
