@@ -19,6 +19,8 @@ mod entity;
 mod error;
 mod event;
 mod failure;
+#[cfg(test)]
+mod log_tests;
 mod observe;
 mod orchestration;
 mod registry;

@@ -10,6 +10,7 @@ use std::future::Future;
 use outlast_proto::durable_task as pb;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tracing::Instrument as _;
 
 use crate::activity::{self, ActivityContext};
 use crate::entity::{Entity, batch};
@@ -75,8 +76,14 @@ impl Registry {
             Err(error) => Box::pin(std::future::ready(Err(input_failure(&error)))),
             Ok(input) => {
                 ctx.resources = resources.clone();
-                let running = code(ctx, input);
-                Box::pin(async move { output(running.await) })
+                let span = tracing::info_span!(
+                    "activity",
+                    instance_id = %ctx.instance_id,
+                    name = %ctx.name,
+                    task_id = ctx.task_id,
+                );
+                let running = span.in_scope(|| code(ctx, input));
+                Box::pin(async move { output(running.await) }.instrument(span))
             }
         });
         self.note("activities", &name, TypeId::of::<F>());

@@ -10,6 +10,7 @@ use outlast_proto::durable_task as pb;
 use pb::history_event::EventType as Event;
 use pb::operation_result::ResultType as Outcome;
 use prost::Message as _;
+use tracing::Instrument as _;
 
 use super::{Entity, EntityContext, EntityId};
 use crate::activity::Guarded;
@@ -113,7 +114,8 @@ async fn perform_all<N: Entity>(
     for operation in batch.operations {
         let begun = time::to_wire(SystemTime::now());
         let mut ctx = EntityContext::new(id.clone(), resources.clone());
-        let performed = perform(&mut held.state, &mut ctx, &operation).await;
+        let span = tracing::info_span!("operation", instance_id = %batch.id, name = %operation.name);
+        let performed = perform(&mut held.state, &mut ctx, &operation).instrument(span).await;
         let outcome = match performed.and_then(|output| held.keep(ctx).map(|actions| (output, actions))) {
             Ok((output, actions)) => {
                 bytes += actions.iter().map(|action| action.encoded_len()).sum::<usize>();

@@ -16,8 +16,8 @@ use outlast_proto::durable_task as pb;
 use pb::history_event::EventType as Event;
 use pb::orchestrator_action::OrchestratorActionType as Action;
 use prost_types::Timestamp;
-use tracing::Dispatch;
 use tracing::subscriber::NoSubscriber;
+use tracing::{Dispatch, Span};
 
 use super::confirm::{confirm, ended_early};
 use super::context::Context;
@@ -121,6 +121,7 @@ impl<'a> Replay<'a> {
         request: pb::OrchestratorRequest,
         completion_token: String,
     ) -> (pb::OrchestratorResponse, Option<Self>) {
+        let _span = self.span(&request).entered();
         self.feed(request.past_events, request.new_events);
         let goes_on = self.outcome.is_none();
         let (actions, custom_status) = self.asked();
@@ -133,6 +134,18 @@ impl<'a> Replay<'a> {
             ..Default::default()
         };
         (answer, goes_on.then_some(self))
+    }
+
+    /// What the log lines of a turn carry. Code that was kept knows its name; other code is about to learn it.
+    fn span(&self, request: &pb::OrchestratorRequest) -> Span {
+        let mut events = request.past_events.iter().chain(&request.new_events);
+        let started = events.find_map(|event| match &event.event_type {
+            Some(Event::ExecutionStarted(started)) => Some(&started.name),
+            _ => None,
+        });
+        let turn = self.turn.borrow();
+        let name = started.unwrap_or(&turn.identity.name);
+        tracing::info_span!("turn", instance_id = %request.instance_id, name = %name)
     }
 
     /// Whether the last turn of this execution began at that time.
