@@ -47,18 +47,25 @@ pub struct ActivityContext {
     pub name: String,
     /// The tags of the call.
     pub tags: BTreeMap<String, String>,
+    /// The W3C `traceparent` of the call, if it is part of a trace: [`Start::trace_context`](crate::Start::trace_context).
+    pub traceparent: Option<String>,
+    /// The `tracestate` that goes with it, if any.
+    pub tracestate: Option<String>,
     pub(crate) resources: Resources,
 }
 
 impl ActivityContext {
     pub(crate) fn new(request: &pb::ActivityRequest) -> Self {
         let instance = request.orchestration_instance.clone().unwrap_or_default();
+        let trace = request.parent_trace_context.as_ref().filter(|trace| !trace.trace_parent.is_empty());
         Self {
             instance_id: instance.instance_id,
             execution_id: instance.execution_id.unwrap_or_default(),
             task_id: request.task_id,
             name: request.name.clone(),
             tags: request.tags.clone().into_iter().collect(),
+            traceparent: trace.map(|trace| trace.trace_parent.clone()),
+            tracestate: trace.and_then(|trace| trace.trace_state.clone()),
             resources: Resources::default(),
         }
     }

@@ -81,6 +81,7 @@ impl Registry {
                     instance_id = %ctx.instance_id,
                     name = %ctx.name,
                     task_id = ctx.task_id,
+                    traceparent = ctx.traceparent.as_deref(),
                 );
                 let running = span.in_scope(|| code(ctx, input));
                 Box::pin(async move { output(running.await) }.instrument(span))

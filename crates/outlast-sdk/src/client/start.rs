@@ -108,6 +108,28 @@ impl<O, E> Start<O, E> {
         self
     }
 
+    /// Makes it part of a W3C trace, given as the headers `traceparent` and `tracestate` have it.
+    ///
+    /// The orchestration passes both on, unchanged, to its activities and sub-orchestrations.
+    ///
+    /// ```
+    /// # use outlast_sdk::{Client, Error, Named};
+    /// # const GREET: Named<String, String> = Named::new("greet");
+    /// # async fn example(client: Client) -> Result<(), Error> {
+    /// let traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    /// client.start(GREET, "world").trace_context(traceparent, None).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn trace_context(self, traceparent: &str, tracestate: Option<&str>) -> Self {
+        let trace = pb::TraceContext {
+            trace_parent: traceparent.to_owned(),
+            trace_state: tracestate.map(str::to_owned),
+            ..Default::default()
+        };
+        self.with(|request| request.parent_trace_context = Some(trace))
+    }
+
     /// Sets a time before which it does not begin.
     ///
     /// ```

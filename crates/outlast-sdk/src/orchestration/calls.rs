@@ -36,12 +36,14 @@ impl Context {
     pub fn call<A: Activity>(&self, activity: A, input: impl Given<A::Input>) -> Call<A::Output, A::Error> {
         let mut turn = self.turn.borrow_mut();
         let tags = turn.tags(activity.name());
+        let parent_trace_context = turn.identity.trace.clone();
         let id = match input.write() {
             Err(error) => turn.schedule_failed(error.into()),
             Ok(input) => turn.schedule(Action::ScheduleTask(pb::ScheduleTaskAction {
                 name: activity.name().to_owned(),
                 input: Some(input),
                 tags,
+                parent_trace_context,
                 ..Default::default()
             })),
         };
@@ -67,6 +69,7 @@ impl Context {
         input: impl Given<O::Input>,
     ) -> SubOrchestration<O::Output, O::Error> {
         let mut turn = self.turn.borrow_mut();
+        let parent_trace_context = turn.identity.trace.clone();
         let id = match turn.refuse_in_section() {
             Some(failure) => turn.schedule_failed(failure),
             None => match input.write() {
@@ -75,6 +78,7 @@ impl Context {
                     turn.schedule(Action::CreateSubOrchestration(pb::CreateSubOrchestrationAction {
                         name: orchestration.name().to_owned(),
                         input: Some(input),
+                        parent_trace_context,
                         ..Default::default()
                     }))
                 }

@@ -280,6 +280,7 @@ impl<'a> Replay<'a> {
         turn.identity.begun = at;
         turn.identity.name = started.name;
         turn.identity.version = started.version;
+        turn.identity.trace = started.parent_trace_context;
         turn.identity.parent = parent.map(|parent| parent.instance_id);
         turn.identity.tags = started.tags.into_iter().collect();
         drop(turn);

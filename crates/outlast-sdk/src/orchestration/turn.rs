@@ -28,6 +28,8 @@ pub(crate) struct Identity {
     pub(crate) version: Option<String>,
     pub(crate) parent: Option<String>,
     pub(crate) tags: BTreeMap<String, String>,
+    /// The trace that it was started in, and that its calls are made in.
+    pub(crate) trace: Option<pb::TraceContext>,
 }
 
 /// How the next generation begins.

@@ -108,6 +108,18 @@ async fn listens(ctx: Context, bytes: usize) -> Result<(), Failure> {
     ctx.call(rants, bytes).await
 }
 
+#[activity]
+async fn tells_trace(ctx: ActivityContext) -> Result<(Option<String>, Option<String>), Failure> {
+    Ok((ctx.traceparent, ctx.tracestate))
+}
+
+/// Asks an activity so many children down.
+#[orchestration]
+async fn traced(ctx: Context, depth: u32) -> Result<(Option<String>, Option<String>), Failure> {
+    const TRACED: Named<u32, (Option<String>, Option<String>)> = Named::new("traced");
+    if depth == 0 { ctx.call(tells_trace, ()).await } else { ctx.sub_orchestration(TRACED, depth - 1).await }
+}
+
 /// Runs a worker and a client of a fresh server around the body.
 fn with<F: Future<Output = Result<(), outlast_sdk::Error>>>(
     body: impl FnOnce(Client) -> F,
@@ -135,6 +147,8 @@ pub(crate) async fn worker(server: &Server, hub: &str) -> Running {
         .orchestration(listens)
         .activity(step)
         .activity(rants)
+        .orchestration(traced)
+        .activity(tells_trace)
         .entity::<Counter>();
     let running = worker.start().expect("the address is one");
     running.connected().await;
@@ -204,6 +218,17 @@ fn an_instance_goes_to_the_worker_of_its_version_and_continues_with_that_of_anot
         let old = Worker::new(server.grpc()).orchestration_fn("moves", moves).versions(MOVES, ["1"]);
         let _old = old.start().expect("the address is one");
         assert_eq!(run.wait(DEADLINE).await.expect("it ends"), Ended::Completed(Some("2".to_owned())));
+    });
+}
+
+#[test]
+fn a_trace_goes_from_the_client_through_a_child_to_an_activity() {
+    const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    with(async |client| {
+        let run = client.start(traced, 1).trace_context(PARENT, Some("shop=7")).await?;
+        let told = (Some(PARENT.to_owned()), Some("shop=7".to_owned()));
+        assert_eq!(run.wait(DEADLINE).await?, Ended::Completed(told));
+        Ok(())
     });
 }
 
