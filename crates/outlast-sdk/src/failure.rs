@@ -182,7 +182,11 @@ impl Failure {
             serde_json::Value::String(text) => Some(text.clone()),
             _ => None,
         };
-        // A number too great for the wire's doubles travels as its text.
+        // A number too great for the wire's doubles travels as its text, and so does what holds one.
+        let whole: Option<serde_json::Value> = text.as_ref().and_then(|text| serde_json::from_str(text).ok());
+        if let Some(Ok(field)) = whole.filter(holds_inexact).map(serde_json::from_value::<T>) {
+            return Some(field);
+        }
         serde_json::from_value(value).ok().or_else(|| serde_json::from_str(&text?).ok())
     }
 
@@ -217,7 +221,7 @@ impl Failure {
             properties: self
                 .properties
                 .into_iter()
-                .map(|(name, value)| (name, value_into_wire(value, PROPERTY_DEPTH_MAX)))
+                .map(|(name, value)| (name, property_into_wire(value)))
                 .collect(),
         }
     }
@@ -243,6 +247,25 @@ fn from_wire_depth(details: pb::TaskFailureDetails, depth: usize) -> Failure {
             .into_iter()
             .map(|(name, value)| (name, value_from_wire(value, DEPTH_MAX)))
             .collect(),
+    }
+}
+
+/// Were only the great number sent as text, nobody could tell it from the texts beside it.
+fn property_into_wire(value: serde_json::Value) -> prost_types::Value {
+    let value = if holds_inexact(&value) { serde_json::Value::String(value.to_string()) } else { value };
+    value_into_wire(value, PROPERTY_DEPTH_MAX)
+}
+
+/// Whether it is a list or an object with a number somewhere in it that no double is.
+fn holds_inexact(value: &serde_json::Value) -> bool {
+    use serde_json::Value;
+    let is_inexact = |inner: &Value| {
+        matches!(inner, Value::Number(number) if exact(number).is_none()) || holds_inexact(inner)
+    };
+    match value {
+        Value::Array(values) => values.iter().any(is_inexact),
+        Value::Object(fields) => fields.values().any(is_inexact),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
     }
 }
 

@@ -22,6 +22,8 @@ enum Bank {
     Busy,
     #[error("limits {0} and {1:?}")]
     Limits(f64, Option<i64>),
+    #[error("booked before")]
+    Booked { entries: Vec<(String, u64)>, details: serde_json::Value },
     #[error(transparent)]
     Other(Failure),
 }
@@ -52,6 +54,15 @@ fn an_error_enum_comes_back_as_it_was() {
     assert_eq!((declined.kind.as_str(), declined.non_retriable), ("Bank::Declined", true));
     assert_eq!(declined.message, "declined: no funds, 7 cents");
     assert_eq!(over_the_wire(Bank::Busy).kind, "BankBusy");
+}
+
+#[test]
+fn great_numbers_within_a_field_come_back_as_numbers_and_texts_as_texts() {
+    let error = || Bank::Booked {
+        entries: vec![(u64::MAX.to_string(), u64::MAX)],
+        details: serde_json::json!({ "balance": { "cents": i64::MIN } }),
+    };
+    assert_eq!(Bank::from(over_the_wire(error())), error());
 }
 
 #[test]
