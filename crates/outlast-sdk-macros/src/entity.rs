@@ -140,11 +140,20 @@ fn last_segment(ty: &Type) -> Option<String> {
     path.path.segments.last().map(|segment| segment.ident.to_string())
 }
 
-/// What a method returns, and whether it is a `Result`.
-fn returned(method: &ImplItemFn) -> (TokenStream, bool) {
-    match &method.sig.output {
-        ReturnType::Default => (quote!(()), false),
-        ReturnType::Type(_, ty) => (quote!(#ty), last_segment(ty).is_some_and(|name| name == "Result")),
+/// `<T as Outcome<…>>` for what a method returns. An alias hides a `Result` from a macro, so the compiler is asked.
+fn outcome(returned: &ReturnType) -> TokenStream {
+    let ReturnType::Type(_, ty) = returned else {
+        return quote!(<() as ::outlast_sdk::__private::Outcome<false>>);
+    };
+    if last_segment(ty).is_some_and(|name| name == "Result") {
+        return quote!(<#ty as ::outlast_sdk::__private::Outcome<true>>);
+    }
+    quote! {
+        <#ty as ::outlast_sdk::__private::Outcome<{
+            #[allow(unused_imports, reason = "a `Result` has a constant of its own")]
+            use ::outlast_sdk::__private::CannotFail as _;
+            <::outlast_sdk::__private::Returns<#ty>>::CAN_FAIL
+        }>>
     }
 }
 
@@ -158,15 +167,12 @@ fn perform(operation: &Operation<'_>) -> TokenStream {
     let context = operation.takes_context.then(|| quote!(ctx,));
     let awaited = operation.method.sig.asyncness.map(|_| quote!(.await));
     let call = quote!(self.#method(#context #(#names),*) #awaited);
-    let answer = if returned(operation.method).1 {
-        quote!(#call.map_err(::outlast_sdk::Failure::from)?)
-    } else {
-        call
-    };
+    let outcome = outcome(&operation.method.sig.output);
     quote! {
         #name => {
             let #pattern: #one_type = ::outlast_sdk::__private::read(input)?;
-            ::outlast_sdk::__private::write(&#answer)
+            let result = #outcome::into_result(#call);
+            ::outlast_sdk::__private::write(&result.map_err(::outlast_sdk::Failure::from)?)
         }
     }
 }
@@ -180,16 +186,8 @@ fn ask(operation: &Operation<'_>) -> TokenStream {
         method.attrs.iter().filter(|attribute| attribute.path().is_ident("doc")).collect();
     let (names, types) = (&operation.names, &operation.inputs.0);
     let value = pattern(names);
-    let (output, is_result) = returned(method);
-    let (output, error) = if is_result {
-        let part = |part: &str| {
-            let part = format_ident!("{part}");
-            quote!(<#output as ::outlast_sdk::__private::Returned>::#part)
-        };
-        (part("Output"), part("Error"))
-    } else {
-        (output, quote!(::outlast_sdk::Failure))
-    };
+    let outcome = outcome(&method.sig.output);
+    let (output, error) = (quote!(#outcome::Output), quote!(#outcome::Error));
     quote! {
         #(#docs)*
         #[track_caller]

@@ -88,6 +88,53 @@ pub mod __private {
         type Error = E;
     }
 
+    /// Tells by its type whether an operation can fail: `<Returns<T>>::CAN_FAIL` is the constant of its own
+    /// for a `Result`, and that of [`CannotFail`] for everything else.
+    #[derive(Debug)]
+    pub struct Returns<T>(pub std::marker::PhantomData<T>);
+
+    impl<O, E> Returns<Result<O, E>> {
+        /// It is a `Result`.
+        pub const CAN_FAIL: bool = true;
+    }
+
+    /// What is found where a type has no such constant of its own.
+    pub trait CannotFail {
+        /// It is no `Result`.
+        const CAN_FAIL: bool = false;
+    }
+
+    impl<T> CannotFail for Returns<T> {}
+
+    /// What an operation returns, as its caller gets it.
+    pub trait Outcome<const CAN_FAIL: bool> {
+        /// What it is when all is well.
+        type Output;
+        /// What it is otherwise.
+        type Error;
+
+        /// One or the other.
+        fn into_result(self) -> Result<Self::Output, Self::Error>;
+    }
+
+    impl<T> Outcome<false> for T {
+        type Output = T;
+        type Error = Failure;
+
+        fn into_result(self) -> Result<T, Failure> {
+            Ok(self)
+        }
+    }
+
+    impl<O, E> Outcome<true> for Result<O, E> {
+        type Output = O;
+        type Error = E;
+
+        fn into_result(self) -> Result<O, E> {
+            self
+        }
+    }
+
     /// Reads an operation's input.
     pub fn read<T: serde::de::DeserializeOwned>(text: Option<&str>) -> Result<T, Failure> {
         crate::value::read(text).map_err(|error| {

@@ -237,6 +237,29 @@ async fn an_operation_fails_that_leaves_a_state_which_cannot_be_read_again() {
     assert_eq!(result.entity_state.as_deref(), Some("{\"share\":4.0}"));
 }
 
+type BankResult<T> = Result<T, Bank>;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Purse {
+    cents: i64,
+}
+
+#[crate::entity]
+impl Purse {
+    fn spend(&mut self, cents: i64) -> BankResult<i64> {
+        self.cents -= cents;
+        if self.cents < 0 { Err(Bank::Busy) } else { Ok(self.cents) }
+    }
+}
+
+#[tokio::test]
+async fn an_operation_fails_and_leaves_nothing_whatever_its_result_is_called() {
+    let operations = batch(Some("{\"cents\":8}"), &[("spend", "9"), ("spend", "3")]);
+    let result = batch::run::<Purse>(operations, Resources::default()).await;
+    assert_eq!(told(&result), ["BankBusy", "5"]);
+    let _: fn(Context) -> crate::EntityCall<i64, Bank> = |ctx| ctx.entity::<Purse>("ann").spend(1);
+}
+
 #[tokio::test]
 async fn whoever_observes_a_worker_is_told_of_turns_activities_and_batches() {
     use std::sync::{Arc, Mutex};
