@@ -1,13 +1,14 @@
-//! An `impl` block becomes an entity: its methods are the operations, its type is the state.
+//! Methods become the operations of an entity, in two halves.
 //!
-//! Besides the block itself there are two things: `perform`, which finds the method by name, and a
-//! struct of the same methods for callers, `…Operations`, which does whatever its `Via` does with a call.
+//! The interface is for callers: a name and a struct of the same methods, `…Operations`, which does whatever its
+//! `Via` does with a call. The code is for workers: `perform`, which finds the method by name. A trait gives the
+//! first, an `impl` of that trait the second, and a state's own `impl` block both.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 use syn::{
-    Attribute, Error, FnArg, Ident, ImplItem, ImplItemFn, ItemImpl, Pat, Receiver, ReturnType, Type,
-    Visibility,
+    Attribute, Error, FnArg, Ident, ImplItem, Item, ItemImpl, ItemTrait, Pat, Path, Receiver, ReturnType,
+    Signature, TraitItem, Type, Visibility, parse_quote,
 };
 
 use crate::function::{Inputs, owned, pattern, unraw};
@@ -15,59 +16,115 @@ use crate::options::Name;
 
 /// One operation.
 struct Operation<'a> {
-    method: &'a ImplItemFn,
+    attributes: &'a [Attribute],
+    vis: &'a Visibility,
+    signature: &'a Signature,
     takes_context: bool,
     inputs: Inputs<'a>,
     /// The inputs' names as they stand in the code, where they have one.
     names: Vec<Ident>,
 }
 
-pub(crate) fn expand(options: &Name, item: &ItemImpl) -> syn::Result<TokenStream> {
-    let state = item.self_ty.as_ref();
-    let Some(type_name) =
-        type_name(state).filter(|_| item.trait_.is_none() && item.generics.params.is_empty())
-    else {
-        return Err(Error::new_spanned(
-            state,
-            "an `impl` block of a plain type, which is the entity's state",
-        ));
-    };
-    let name = options.or(&type_name.to_string()).to_lowercase();
-    if name.contains('@') {
-        return Err(Error::new_spanned(state, "an entity's name has no `@`"));
+pub(crate) fn expand(options: &Name, item: &Item) -> syn::Result<TokenStream> {
+    match item {
+        Item::Trait(item) => of_trait(options, item),
+        Item::Impl(item) => match &item.trait_ {
+            Some((_, path, _)) => of_trait_for_state(options, item, path),
+            None => of_state(options, item),
+        },
+        other => Err(Error::new_spanned(other, "an entity is a trait or an `impl` block")),
     }
-    let methods = item.items.iter().filter_map(|item| match item {
-        ImplItem::Fn(method) if method.sig.receiver().is_some() => Some(method),
-        _ => None,
+}
+
+/// `impl State`.
+fn of_state(options: &Name, item: &ItemImpl) -> syn::Result<TokenStream> {
+    let state = state(item)?;
+    let operations = operations(item)?;
+    let interface = interface(options, &state, &quote!(#state), &operations, &widest(&operations))?;
+    let code = code(&state, &quote!(Self), &operations);
+    Ok(quote!(#item #interface #code))
+}
+
+/// `trait Interface`, which callers name as `dyn Interface`.
+fn of_trait(options: &Name, item: &ItemTrait) -> syn::Result<TokenStream> {
+    if !item.generics.params.is_empty() {
+        return Err(Error::new_spanned(&item.generics, "an entity cannot be generic"));
+    }
+    let declared = item.items.iter().map(|declared| match declared {
+        TraitItem::Fn(method) if method.sig.receiver().is_some() && method.default.is_none() => {
+            operation(&method.attrs, &item.vis, &method.sig)
+        }
+        // A worker finds the operations in the state's `impl` block, so all must be there.
+        other => {
+            Err(Error::new_spanned(other, "an entity's trait has only methods, and these without a body"))
+        }
     });
-    let operations = methods.map(operation).collect::<syn::Result<Vec<_>>>()?;
-    let remote = format_ident!("{type_name}Operations");
-    let performing = operations.iter().map(perform);
-    let asking = operations.iter().map(ask);
-    let about = format!("The operations of the entity `{name}`, for whoever calls it.");
-    let vis = widest(&operations);
+    let operations = declared.collect::<syn::Result<Vec<_>>>()?;
+    let (ident, vis) = (&item.ident, &item.vis);
+    let interface = interface(options, ident, &quote!(dyn #ident), &operations, &quote!(#vis))?;
+    let mut written = item.clone();
+    for declared in &mut written.items {
+        if let TraitItem::Fn(method) = declared
+            && method.sig.asyncness.is_some()
+        {
+            // Or there would be no `dyn Interface`.
+            method.sig.generics.make_where_clause().predicates.push(parse_quote!(Self: Sized));
+        }
+    }
+    Ok(quote! {
+        #[allow(async_fn_in_trait, reason = "it is checked for each state that its futures can be sent")]
+        #written
+
+        #interface
+    })
+}
+
+/// `impl Interface for State`.
+fn of_trait_for_state(options: &Name, item: &ItemImpl, path: &Path) -> syn::Result<TokenStream> {
+    if let Some(name) = options.given() {
+        return Err(Error::new_spanned(name, "the name is given at the trait, where callers see it"));
+    }
+    let state = state(item)?;
+    let code = code(&state, &quote!(<Self as #path>), &operations(item)?);
+    let interface = quote!(<dyn #path as ::outlast_sdk::EntityInterface>);
     Ok(quote! {
         #item
 
-        impl ::outlast_sdk::Entity for #state {
+        impl ::outlast_sdk::EntityInterface for #state {
+            const NAME: &'static str = #interface::NAME;
+            type Operations<V: ::outlast_sdk::Via> = #interface::Operations<V>;
+
+            fn operations<V: ::outlast_sdk::Via>(via: V) -> Self::Operations<V> {
+                #interface::operations(via)
+            }
+        }
+
+        #code
+    })
+}
+
+/// The half for callers, who know it as the type `known_as`.
+fn interface(
+    options: &Name,
+    ident: &Ident,
+    known_as: &TokenStream,
+    operations: &[Operation<'_>],
+    vis: &TokenStream,
+) -> syn::Result<TokenStream> {
+    let name = options.or(&ident.to_string()).to_lowercase();
+    if name.contains('@') {
+        return Err(Error::new_spanned(ident, "an entity's name has no `@`"));
+    }
+    let remote = format_ident!("{ident}Operations");
+    let asking = operations.iter().map(ask);
+    let about = format!("The operations of the entity `{name}`, for whoever calls it.");
+    Ok(quote! {
+        impl ::outlast_sdk::EntityInterface for #known_as {
             const NAME: &'static str = #name;
             type Operations<V: ::outlast_sdk::Via> = #remote<V>;
 
             fn operations<V: ::outlast_sdk::Via>(via: V) -> #remote<V> {
                 #remote { via }
-            }
-
-            async fn perform(
-                &mut self,
-                ctx: &mut ::outlast_sdk::EntityContext,
-                operation: &str,
-                input: ::core::option::Option<&str>,
-            ) -> ::core::result::Result<::std::string::String, ::outlast_sdk::Failure> {
-                let _ = &ctx;
-                match operation {
-                    #(#performing)*
-                    _ => ::core::result::Result::Err(::outlast_sdk::__private::no_operation(#name, operation)),
-                }
             }
         }
 
@@ -83,9 +140,44 @@ pub(crate) fn expand(options: &Name, item: &ItemImpl) -> syn::Result<TokenStream
     })
 }
 
-fn type_name(state: &Type) -> Option<Ident> {
-    let Type::Path(path) = state else { return None };
-    path.path.get_ident().cloned()
+/// The half for workers; the methods are those of `owner`.
+fn code(state: &Ident, owner: &TokenStream, operations: &[Operation<'_>]) -> TokenStream {
+    let performing = operations.iter().map(|operation| perform(owner, operation));
+    quote! {
+        impl ::outlast_sdk::Entity for #state {
+            async fn perform(
+                &mut self,
+                ctx: &mut ::outlast_sdk::EntityContext,
+                operation: &str,
+                input: ::core::option::Option<&str>,
+            ) -> ::core::result::Result<::std::string::String, ::outlast_sdk::Failure> {
+                let _ = &ctx;
+                let name = <Self as ::outlast_sdk::EntityInterface>::NAME;
+                match operation {
+                    #(#performing)*
+                    _ => ::core::result::Result::Err(::outlast_sdk::__private::no_operation(name, operation)),
+                }
+            }
+        }
+    }
+}
+
+fn state(item: &ItemImpl) -> syn::Result<Ident> {
+    if let Type::Path(path) = item.self_ty.as_ref()
+        && let Some(name) = path.path.get_ident()
+        && item.generics.params.is_empty()
+    {
+        return Ok(name.clone());
+    }
+    Err(Error::new_spanned(&item.self_ty, "an `impl` block of a plain type, which is the entity's state"))
+}
+
+fn operations(item: &ItemImpl) -> syn::Result<Vec<Operation<'_>>> {
+    let methods = item.items.iter().filter_map(|item| match item {
+        ImplItem::Fn(method) if method.sig.receiver().is_some() => Some(method),
+        _ => None,
+    });
+    methods.map(|method| operation(&method.attrs, &method.vis, &method.sig)).collect()
 }
 
 /// The struct for callers is as visible as the most visible operation.
@@ -95,21 +187,25 @@ fn widest(operations: &[Operation<'_>]) -> TokenStream {
         Visibility::Restricted(_) => 1,
         Visibility::Inherited => 0,
     };
-    let widest = operations.iter().map(|operation| &operation.method.vis).max_by_key(rank);
+    let widest = operations.iter().map(|operation| operation.vis).max_by_key(rank);
     quote!(#widest)
 }
 
-fn operation(method: &ImplItemFn) -> syn::Result<Operation<'_>> {
-    if !method.sig.generics.params.is_empty() {
-        return Err(Error::new_spanned(&method.sig.generics, "an operation cannot be generic"));
+fn operation<'a>(
+    attributes: &'a [Attribute],
+    vis: &'a Visibility,
+    signature: &'a Signature,
+) -> syn::Result<Operation<'a>> {
+    if !signature.generics.params.is_empty() {
+        return Err(Error::new_spanned(&signature.generics, "an operation cannot be generic"));
     }
-    if let Some(receiver) = method.sig.receiver().filter(|receiver| !is_borrowed(receiver)) {
+    if let Some(receiver) = signature.receiver().filter(|receiver| !is_borrowed(receiver)) {
         return Err(Error::new_spanned(receiver, "an operation takes `&self` or `&mut self`"));
     }
     let mut inputs = Vec::new();
     let mut names = Vec::new();
     let mut takes_context = false;
-    for (number, argument) in method.sig.inputs.iter().skip(1).enumerate() {
+    for (number, argument) in signature.inputs.iter().skip(1).enumerate() {
         let FnArg::Typed(typed) = argument else { continue };
         if number == 0 && is_context(&typed.ty) {
             takes_context = true;
@@ -123,7 +219,7 @@ fn operation(method: &ImplItemFn) -> syn::Result<Operation<'_>> {
     }
     let inputs = Inputs(inputs);
     owned(&inputs)?;
-    Ok(Operation { method, takes_context, inputs, names })
+    Ok(Operation { attributes, vis, signature, takes_context, inputs, names })
 }
 
 fn is_borrowed(receiver: &Receiver) -> bool {
@@ -158,16 +254,16 @@ fn outcome(returned: &ReturnType) -> TokenStream {
 }
 
 /// The arm that performs an operation.
-fn perform(operation: &Operation<'_>) -> TokenStream {
-    let method = &operation.method.sig.ident;
+fn perform(owner: &TokenStream, operation: &Operation<'_>) -> TokenStream {
+    let method = &operation.signature.ident;
     let name = unraw(method);
     let names = operation.inputs.names();
     let pattern = pattern(&names);
     let one_type = operation.inputs.one_type();
     let context = operation.takes_context.then(|| quote!(ctx,));
-    let awaited = operation.method.sig.asyncness.map(|_| quote!(.await));
-    let call = quote!(self.#method(#context #(#names),*) #awaited);
-    let outcome = outcome(&operation.method.sig.output);
+    let awaited = operation.signature.asyncness.map(|_| quote!(.await));
+    let call = quote!(#owner::#method(self, #context #(#names),*) #awaited);
+    let outcome = outcome(&operation.signature.output);
     quote! {
         #name => {
             let #pattern: #one_type = ::outlast_sdk::__private::read(input)?;
@@ -179,14 +275,13 @@ fn perform(operation: &Operation<'_>) -> TokenStream {
 
 /// The method for callers.
 fn ask(operation: &Operation<'_>) -> TokenStream {
-    let method = operation.method;
-    let (vis, ident) = (&method.vis, &method.sig.ident);
+    let (vis, ident) = (operation.vis, &operation.signature.ident);
     let name = unraw(ident);
     let docs: Vec<&Attribute> =
-        method.attrs.iter().filter(|attribute| attribute.path().is_ident("doc")).collect();
+        operation.attributes.iter().filter(|attribute| attribute.path().is_ident("doc")).collect();
     let (names, types) = (&operation.names, &operation.inputs.0);
     let value = pattern(names);
-    let outcome = outcome(&method.sig.output);
+    let outcome = outcome(&operation.signature.output);
     let (output, error) = (quote!(#outcome::Output), quote!(#outcome::Error));
     quote! {
         #(#docs)*

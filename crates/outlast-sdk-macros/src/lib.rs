@@ -1,7 +1,7 @@
 //! The macros of `outlast-sdk`, which exports them again and explains them with examples.
 //!
 //! - `function`: an `async fn` becomes a definition that can be called, registered and started;
-//! - `entity`: the methods of a state become operations;
+//! - `entity`: the methods of a state or a trait become operations;
 //! - `failure`: an error enum that keeps its variant and fields across the wire.
 //!
 //! Not here: anything that runs. What a macro writes is a thin layer over the SDK's traits, so that
@@ -47,10 +47,14 @@ fn function(kind: Kind, options: TokenStream, item: TokenStream) -> TokenStream 
 ///
 /// The state needs `Default`, `Serialize` and `Deserialize`. `#[entity(name = "…")]` gives it another
 /// name in the task hub than the type's in lower case.
+///
+/// Above a trait it makes the interface alone, which callers name as `dyn Trait`; the name is then the trait's,
+/// or given there. Above `impl Trait for State` it makes the state the entity of that interface. Such a trait
+/// has only methods, without bodies, and is at least as visible as its states.
 #[proc_macro_attribute]
 pub fn entity(options: TokenStream, item: TokenStream) -> TokenStream {
     let options = parse_macro_input!(options as options::Name);
-    let item = parse_macro_input!(item as syn::ItemImpl);
+    let item = parse_macro_input!(item as syn::Item);
     entity::expand(&options, &item).unwrap_or_else(|error| error.to_compile_error()).into()
 }
 

@@ -28,6 +28,11 @@ impl Parse for Name {
 }
 
 impl Name {
+    /// The name that was given.
+    pub(crate) fn given(&self) -> Option<&LitStr> {
+        self.0.as_ref()
+    }
+
     /// The name that was given, or the derived one.
     pub(crate) fn or(&self, derived: &str) -> String {
         self.0.as_ref().map_or_else(|| derived.to_owned(), LitStr::value)

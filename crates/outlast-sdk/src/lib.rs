@@ -48,7 +48,7 @@ pub use definition::{
 };
 pub use entity::context::{EntityContext, Sent};
 pub use entity::id::EntityId;
-pub use entity::{Entity, Via};
+pub use entity::{Entity, EntityInterface, Via};
 pub use error::Error;
 pub use event::{Event, EventWith};
 pub use failure::{

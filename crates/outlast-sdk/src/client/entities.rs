@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Client, random_id};
-use crate::entity::{Entity, EntityId, Via, sealed};
+use crate::entity::{Entity, EntityId, EntityInterface, Via, sealed};
 use crate::error::Error;
 use crate::failure::Failure;
 use crate::{time, value};
@@ -67,7 +67,7 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn signal<N: Entity>(&self, key: &str) -> N::Operations<FromClient> {
+    pub fn signal<N: EntityInterface + ?Sized>(&self, key: &str) -> N::Operations<FromClient> {
         N::operations(FromClient { client: self.clone(), id: EntityId::of::<N>(key), at: None })
     }
 
@@ -85,7 +85,11 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn signal_at<N: Entity>(&self, key: &str, at: SystemTime) -> N::Operations<FromClient> {
+    pub fn signal_at<N: EntityInterface + ?Sized>(
+        &self,
+        key: &str,
+        at: SystemTime,
+    ) -> N::Operations<FromClient> {
         N::operations(FromClient { client: self.clone(), id: EntityId::of::<N>(key), at: Some(at) })
     }
 
@@ -164,7 +168,7 @@ impl Client {
 /// # #[entity]
 /// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
 /// # async fn example(client: Client) {
-/// let pens: <Stock as Entity>::Operations<FromClient> = client.signal::<Stock>("pens");
+/// let pens: <Stock as EntityInterface>::Operations<FromClient> = client.signal::<Stock>("pens");
 /// # }
 /// ```
 #[derive(Debug, Clone)]

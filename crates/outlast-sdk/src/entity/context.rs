@@ -11,7 +11,7 @@ use pb::operation_action::OperationActionType as Action;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Entity, EntityId, Via, sealed};
+use super::{EntityId, EntityInterface, Via, sealed};
 use crate::definition::{Given, Orchestration};
 use crate::failure::Failure;
 use crate::resources::Resources;
@@ -104,7 +104,7 @@ impl EntityContext {
     /// ctx.signal::<Total>("all").add(1);
     /// # }
     /// ```
-    pub fn signal<N: Entity>(&self, key: &str) -> N::Operations<Sent> {
+    pub fn signal<N: EntityInterface + ?Sized>(&self, key: &str) -> N::Operations<Sent> {
         N::operations(Sent { id: EntityId::of::<N>(key), actions: Arc::clone(&self.actions), at: None })
     }
 
@@ -122,7 +122,7 @@ impl EntityContext {
     /// ctx.signal_at::<Lamp>("hall", SystemTime::now() + Duration::from_secs(60)).off();
     /// # }
     /// ```
-    pub fn signal_at<N: Entity>(&self, key: &str, at: SystemTime) -> N::Operations<Sent> {
+    pub fn signal_at<N: EntityInterface + ?Sized>(&self, key: &str, at: SystemTime) -> N::Operations<Sent> {
         N::operations(Sent { id: EntityId::of::<N>(key), actions: Arc::clone(&self.actions), at: Some(at) })
     }
 
@@ -167,7 +167,7 @@ impl EntityContext {
 /// # #[entity]
 /// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
 /// # fn example(ctx: &mut EntityContext) {
-/// let pens: <Stock as Entity>::Operations<Sent> = ctx.signal::<Stock>("pens");
+/// let pens: <Stock as EntityInterface>::Operations<Sent> = ctx.signal::<Stock>("pens");
 /// pens.add(12);
 /// # }
 /// ```

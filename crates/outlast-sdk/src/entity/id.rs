@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use super::Entity;
+use super::EntityInterface;
 
 /// One entity among those of its name.
 ///
@@ -26,7 +26,7 @@ pub struct EntityId {
 }
 
 impl EntityId {
-    /// The entity of that type with the key.
+    /// The entity of that state or interface with the key.
     ///
     /// ```
     /// # use outlast_sdk::{Entity, EntityId};
@@ -34,7 +34,7 @@ impl EntityId {
     ///     EntityId::of::<N>("first")
     /// }
     /// ```
-    pub fn of<N: Entity>(key: impl Into<String>) -> Self {
+    pub fn of<N: EntityInterface + ?Sized>(key: impl Into<String>) -> Self {
         Self { name: N::NAME.to_owned(), key: key.into() }
     }
 

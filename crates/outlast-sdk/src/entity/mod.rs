@@ -20,10 +20,38 @@ pub(crate) use id::EntityId;
 
 use crate::failure::Failure;
 
-/// A state with operations; [`#[entity]`](macro@crate::entity) writes it for an `impl` block.
+/// What callers know of an entity: its name and its operations.
+///
+/// Every [`Entity`] has one. Above a trait, [`#[entity]`](macro@crate::entity) writes it for `dyn Trait`, so that
+/// callers need neither the state nor the code, which may be in another program or language.
 ///
 /// ```
-/// # use outlast_sdk::{entity, Entity, Failure};
+/// # use outlast_sdk::{entity, Context, EntityInterface, Failure};
+/// #[entity]
+/// pub trait Counter {
+///     fn add(&mut self, amount: i64) -> i64;
+/// }
+///
+/// async fn visit(ctx: Context) -> Result<i64, Failure> {
+///     ctx.entity::<dyn Counter>("visits").add(1).await
+/// }
+/// assert_eq!(<dyn Counter as EntityInterface>::NAME, "counter");
+/// ```
+pub trait EntityInterface {
+    /// Its name in the task hub, in lower case.
+    const NAME: &'static str;
+    /// The operations for callers.
+    type Operations<V: Via>;
+
+    /// The operations, on their way to an entity.
+    fn operations<V: Via>(via: V) -> Self::Operations<V>;
+}
+
+/// A state with operations; [`#[entity]`](macro@crate::entity) writes it for an `impl` block, the state's own or
+/// that of an [interface](EntityInterface).
+///
+/// ```
+/// # use outlast_sdk::{entity, EntityInterface, Failure};
 /// # use serde::{Deserialize, Serialize};
 /// #[derive(Default, Serialize, Deserialize)]
 /// struct Counter {
@@ -47,15 +75,7 @@ use crate::failure::Failure;
 /// }
 /// assert_eq!(Counter::NAME, "counter");
 /// ```
-pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
-    /// Its name in the task hub, in lower case.
-    const NAME: &'static str;
-    /// The same operations for callers.
-    type Operations<V: Via>;
-
-    /// The operations, on their way to an entity.
-    fn operations<V: Via>(via: V) -> Self::Operations<V>;
-
+pub trait Entity: EntityInterface + Default + Serialize + DeserializeOwned + Send + 'static {
     /// Performs one operation on the state.
     fn perform(
         &mut self,

@@ -18,7 +18,7 @@ use super::call::Call;
 use super::context::Context;
 use super::future::Task;
 use super::section::message;
-use crate::entity::{Entity, EntityId, Via, sealed};
+use crate::entity::{EntityId, EntityInterface, Via, sealed};
 use crate::failure::Failure;
 use crate::{time, value};
 
@@ -45,7 +45,7 @@ impl Context {
     ///     ctx.entity::<Stock>("pens").add(12).await
     /// }
     /// ```
-    pub fn entity<N: Entity>(&self, key: &str) -> N::Operations<Called> {
+    pub fn entity<N: EntityInterface + ?Sized>(&self, key: &str) -> N::Operations<Called> {
         N::operations(Called { ctx: self.clone(), id: EntityId::of::<N>(key) })
     }
 
@@ -62,7 +62,7 @@ impl Context {
     /// ctx.signal::<Stock>("pens").add(12);
     /// # }
     /// ```
-    pub fn signal<N: Entity>(&self, key: &str) -> N::Operations<Signalled> {
+    pub fn signal<N: EntityInterface + ?Sized>(&self, key: &str) -> N::Operations<Signalled> {
         N::operations(Signalled { ctx: self.clone(), id: EntityId::of::<N>(key), at: None })
     }
 
@@ -80,7 +80,11 @@ impl Context {
     /// ctx.signal_at::<Stock>("pens", ctx.now() + Duration::from_secs(3600)).add(12);
     /// # }
     /// ```
-    pub fn signal_at<N: Entity>(&self, key: &str, at: SystemTime) -> N::Operations<Signalled> {
+    pub fn signal_at<N: EntityInterface + ?Sized>(
+        &self,
+        key: &str,
+        at: SystemTime,
+    ) -> N::Operations<Signalled> {
         N::operations(Signalled { ctx: self.clone(), id: EntityId::of::<N>(key), at: Some(at) })
     }
 
@@ -128,7 +132,7 @@ impl Context {
 /// # #[entity]
 /// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
 /// # async fn example(ctx: Context) {
-/// let pens: <Stock as Entity>::Operations<Called> = ctx.entity::<Stock>("pens");
+/// let pens: <Stock as EntityInterface>::Operations<Called> = ctx.entity::<Stock>("pens");
 /// let left = pens.add(12).await;
 /// # }
 /// ```
@@ -209,7 +213,7 @@ impl<O: DeserializeOwned, E: From<Failure>> Future for EntityCall<O, E> {
 /// # #[entity]
 /// # impl Stock { fn add(&mut self, pieces: u32) -> u32 { self.left += pieces; self.left } }
 /// # async fn example(ctx: Context) {
-/// let pens: <Stock as Entity>::Operations<Signalled> = ctx.signal::<Stock>("pens");
+/// let pens: <Stock as EntityInterface>::Operations<Signalled> = ctx.signal::<Stock>("pens");
 /// pens.add(12);
 /// # }
 /// ```

@@ -141,6 +141,59 @@ async fn locked_accounts_are_never_overdrawn_in_any_order() {
     }
 }
 
+/// All that callers are given.
+mod shared {
+    use crate::{EntityContext, Failure, entity};
+
+    #[entity(name = "Safe")]
+    pub(super) trait Vault {
+        fn put(&mut self, cents: i64);
+        async fn take(&mut self, ctx: &mut EntityContext, cents: i64) -> Result<i64, Failure>;
+        fn left(&self) -> i64;
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Cellar {
+    cents: i64,
+}
+
+#[entity]
+impl shared::Vault for Cellar {
+    fn put(&mut self, cents: i64) {
+        self.cents += cents;
+    }
+
+    async fn take(&mut self, ctx: &mut crate::EntityContext, cents: i64) -> Result<i64, Failure> {
+        ctx.signal::<dyn shared::Vault>("taken").put(cents);
+        self.cents -= cents;
+        if self.cents < 0 { Err(Failure::new("TooLittle", "")) } else { Ok(self.cents) }
+    }
+
+    fn left(&self) -> i64 {
+        self.cents
+    }
+}
+
+#[orchestration]
+async fn withdraws(ctx: Context) -> Result<(bool, i64), Failure> {
+    let _guard = ctx.lock([EntityId::of::<dyn shared::Vault>("ann")]).await;
+    let vault = ctx.entity::<dyn shared::Vault>("ann");
+    vault.put(10).await?;
+    let is_refused = vault.take(11).await.is_err();
+    vault.take(3).await?;
+    Ok((is_refused, vault.left().await?))
+}
+
+#[tokio::test]
+async fn an_entity_is_called_signalled_and_locked_by_its_trait_alone() {
+    let mut hub = TestHub::new().orchestration(withdraws).entity::<Cellar>();
+    assert_eq!(hub.run(withdraws, ()).await, Ended::Completed((true, 7)));
+    hub.settle().await;
+    assert_eq!(hub.state_of::<Cellar>("taken").map(|cellar| cellar.cents), Some(3));
+    assert_eq!(EntityId::of::<Cellar>("ann").to_string(), "@safe@ann");
+}
+
 #[orchestration]
 async fn audit(ctx: Context) -> Result<(), Failure> {
     let _guard = ctx.lock([EntityId::of::<Account>("ann")]).await;
