@@ -544,18 +544,18 @@ pub struct History {
 }
 
 /// One event of a history.
-#[derive(Debug, Clone, Serialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, ToSchema)]
 pub struct HistoryEvent {
     /// Its place in the history, from 1.
     pub number: u64,
-    /// When.
+    /// When; a turn's beginning to the nanosecond, as its code saw it.
     pub at: String,
     /// What happened, such as `TaskCompleted`.
     pub kind: &'static str,
     /// The task's number within the orchestration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task: Option<i32>,
-    /// The name of an activity, event, sub-orchestration or orchestration.
+    /// The name of an activity, event, sub-orchestration, orchestration or entity's operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// An input, result or event data: any JSON.
@@ -571,9 +571,24 @@ pub struct HistoryEvent {
     /// The version that an orchestration was started with.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The instance that is started, that of a sub-orchestration, or the target of an event.
+    /// The instance that is started, that of a sub-orchestration, the target of an event, or an entity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instance: Option<String>,
+    /// The execution that is started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub execution: Option<String>,
+    /// The instance whose sub-orchestration is started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
+    /// The tags that an orchestration was started with.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tags: BTreeMap<String, String>,
+    /// The id of a request to an entity, or of a critical section: the same in what asks and what answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub request: Option<String>,
+    /// The entities whose locks are asked for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub entities: Vec<String>,
     /// Where an activity ran, if not at the site that owned the task hub.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,

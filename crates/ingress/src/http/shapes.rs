@@ -218,20 +218,12 @@ fn number(value: f64) -> serde_json::Value {
 /// An event of a history; `number` is its place, from 1.
 pub(super) fn event(number: u64, event: Event) -> HistoryEvent {
     let task = (event.event_id >= 0).then_some(event.event_id);
-    let at = event.timestamp.map(|at| time(at.into())).unwrap_or_default();
-    let blank = |kind| HistoryEvent {
-        number,
-        at: at.clone(),
-        kind,
-        task,
-        name: None,
-        value: None,
-        failure: None,
-        fire_at: None,
-        version: None,
-        instance: None,
-        site: None,
-    };
+    // Ids that code makes follow from the nanoseconds of its turn, and entities answer by these ids.
+    let is_turn = matches!(event.kind, Some(EventKind::OrchestratorStarted(_)));
+    let text =
+        |at: Timestamp| if is_turn { rfc3339::format_exact(at.seconds(), at.nanos()) } else { time(at) };
+    let at = event.timestamp.map(|at| text(at.into())).unwrap_or_default();
+    let blank = |kind| HistoryEvent { number, at: at.clone(), kind, task, ..HistoryEvent::default() };
     match event.kind {
         Some(kind) => told(kind, blank),
         None => blank("Unknown"),
@@ -252,11 +244,15 @@ fn named(site: String) -> Option<String> {
 
 /// With all that code can ask about itself, so that it can be run over the history.
 fn started(blank: HistoryEvent, event: engine::event::ExecutionStarted) -> HistoryEvent {
+    let parent = event.parent_instance.and_then(|parent| parent.orchestration_instance);
     HistoryEvent {
         name: Some(event.name),
         value: json(event.input),
         version: event.version.filter(|version| !version.is_empty()),
+        execution: event.orchestration_instance.as_ref().and_then(|started| started.execution_id.clone()),
         instance: event.orchestration_instance.map(|started| started.instance_id),
+        parent: parent.map(|parent| parent.instance_id),
+        tags: event.tags,
         ..blank
     }
 }
@@ -321,13 +317,13 @@ fn told(kind: EventKind, blank: impl Fn(&'static str) -> HistoryEvent) -> Histor
         EventKind::ExecutionRewound(_) => blank("ExecutionRewound"),
         EventKind::Generic(it) => HistoryEvent { value: json(it.data), ..blank("Generic") },
         EventKind::HistoryState(_) => blank("HistoryState"),
-        entity @ (EventKind::EntityOperationSignaled(_)
-        | EventKind::EntityOperationCalled(_)
-        | EventKind::EntityOperationCompleted(_)
-        | EventKind::EntityOperationFailed(_)
-        | EventKind::EntityLockRequested(_)
-        | EventKind::EntityLockGranted(_)
-        | EventKind::EntityUnlockSent(_)) => blank(entity_kind(&entity)),
+        EventKind::EntityOperationSignaled(it) => signaled(blank("EntityOperationSignaled"), it),
+        EventKind::EntityOperationCalled(it) => called(blank("EntityOperationCalled"), it),
+        EventKind::EntityOperationCompleted(it) => answered(blank("EntityOperationCompleted"), it),
+        EventKind::EntityOperationFailed(it) => refused(blank("EntityOperationFailed"), it),
+        EventKind::EntityLockRequested(it) => locking(blank("EntityLockRequested"), it),
+        EventKind::EntityLockGranted(it) => locked(blank("EntityLockGranted"), it),
+        EventKind::EntityUnlockSent(it) => unlocked(blank("EntityUnlockSent"), it),
     }
 }
 
@@ -340,38 +336,44 @@ fn ended(
     HistoryEvent { task: Some(task), value: json(result), failure: failed.map(failure), ..blank }
 }
 
-/// Entities are named only: nothing records their events yet.
-fn entity_kind(kind: &EventKind) -> &'static str {
-    match kind {
-        EventKind::EntityOperationSignaled(_) => "EntityOperationSignaled",
-        EventKind::EntityOperationCalled(_) => "EntityOperationCalled",
-        EventKind::EntityOperationCompleted(_) => "EntityOperationCompleted",
-        EventKind::EntityOperationFailed(_) => "EntityOperationFailed",
-        EventKind::EntityLockRequested(_) => "EntityLockRequested",
-        EventKind::EntityLockGranted(_) => "EntityLockGranted",
-        EventKind::EntityUnlockSent(_) => "EntityUnlockSent",
-        EventKind::ExecutionStarted(_)
-        | EventKind::ExecutionCompleted(_)
-        | EventKind::ExecutionTerminated(_)
-        | EventKind::TaskScheduled(_)
-        | EventKind::TaskCompleted(_)
-        | EventKind::TaskFailed(_)
-        | EventKind::SubOrchestrationInstanceCreated(_)
-        | EventKind::SubOrchestrationInstanceCompleted(_)
-        | EventKind::SubOrchestrationInstanceFailed(_)
-        | EventKind::TimerCreated(_)
-        | EventKind::TimerFired(_)
-        | EventKind::OrchestratorStarted(_)
-        | EventKind::OrchestratorCompleted(_)
-        | EventKind::EventSent(_)
-        | EventKind::EventRaised(_)
-        | EventKind::Generic(_)
-        | EventKind::HistoryState(_)
-        | EventKind::ContinueAsNew(_)
-        | EventKind::ExecutionSuspended(_)
-        | EventKind::ExecutionResumed(_)
-        | EventKind::ExecutionRewound(_) => "Unknown",
+fn signaled(blank: HistoryEvent, event: engine::event::EntityOperationSignaled) -> HistoryEvent {
+    HistoryEvent {
+        request: Some(event.request_id),
+        name: Some(event.operation),
+        value: json(event.input),
+        instance: event.target_instance_id,
+        ..blank
     }
+}
+
+fn called(blank: HistoryEvent, event: engine::event::EntityOperationCalled) -> HistoryEvent {
+    HistoryEvent {
+        request: Some(event.request_id),
+        name: Some(event.operation),
+        value: json(event.input),
+        instance: event.target_instance_id,
+        ..blank
+    }
+}
+
+fn answered(blank: HistoryEvent, event: engine::event::EntityOperationCompleted) -> HistoryEvent {
+    HistoryEvent { request: Some(event.request_id), value: json(event.output), ..blank }
+}
+
+fn refused(blank: HistoryEvent, event: engine::event::EntityOperationFailed) -> HistoryEvent {
+    HistoryEvent { request: Some(event.request_id), failure: event.failure_details.map(failure), ..blank }
+}
+
+fn locking(blank: HistoryEvent, event: engine::event::EntityLockRequested) -> HistoryEvent {
+    HistoryEvent { request: Some(event.critical_section_id), entities: event.lock_set, ..blank }
+}
+
+fn locked(blank: HistoryEvent, event: engine::event::EntityLockGranted) -> HistoryEvent {
+    HistoryEvent { request: Some(event.critical_section_id), ..blank }
+}
+
+fn unlocked(blank: HistoryEvent, event: engine::event::EntityUnlockSent) -> HistoryEvent {
+    HistoryEvent { request: Some(event.critical_section_id), instance: event.target_instance_id, ..blank }
 }
 
 #[cfg(test)]

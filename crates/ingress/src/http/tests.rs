@@ -75,13 +75,7 @@ fn event(number: u64) -> HistoryEvent {
         at: "2026-01-01T00:00:01.500000Z".to_owned(),
         kind: "TaskCompleted",
         task: None,
-        name: None,
-        value: None,
-        failure: None,
-        fire_at: None,
-        version: None,
-        instance: None,
-        site: None,
+        ..HistoryEvent::default()
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Not here: what it is compared with (`replay`). Kinds of events that a worker never sees are left out.
 
+use std::collections::BTreeMap;
+
 use outlast_proto::durable_task as pb;
 use pb::history_event::EventType as Event;
 use prost_types::Timestamp;
@@ -34,6 +36,16 @@ struct Line {
     instance: Option<String>,
     #[serde(default)]
     version: Option<String>,
+    #[serde(default)]
+    execution: Option<String>,
+    #[serde(default)]
+    parent: Option<String>,
+    #[serde(default)]
+    tags: BTreeMap<String, String>,
+    #[serde(default)]
+    request: Option<String>,
+    #[serde(default)]
+    entities: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -57,7 +69,8 @@ pub(super) fn read(text: &str) -> Result<Vec<pb::HistoryEvent>, Failure> {
     for line in document.events {
         let event_id = if is_answer(&line.kind) { -1 } else { line.task.unwrap_or(-1) };
         let timestamp = Some(timestamp(&line.at)?);
-        if let Some(event) = event(line)? {
+        let event = if line.kind.starts_with("Entity") { entity_event(line)? } else { event(line)? };
+        if let Some(event) = event {
             events.push(pb::HistoryEvent { event_id, timestamp, event_type: Some(event) });
         }
     }
@@ -82,7 +95,12 @@ fn event(line: Line) -> Result<Option<Event>, Failure> {
             name,
             version: line.version,
             input: value,
-            orchestration_instance: Some(pb::OrchestrationInstance { instance_id, execution_id: None }),
+            orchestration_instance: Some(pb::OrchestrationInstance {
+                instance_id,
+                execution_id: line.execution,
+            }),
+            parent_instance: line.parent.map(parent),
+            tags: line.tags.into_iter().collect(),
             ..Default::default()
         }),
         "ExecutionCompleted" => Event::ExecutionCompleted(pb::ExecutionCompletedEvent {
@@ -128,10 +146,58 @@ fn event(line: Line) -> Result<Option<Event>, Failure> {
         "TimerFired" => Event::TimerFired(pb::TimerFiredEvent { fire_at, timer_id: task }),
         "EventSent" => Event::EventSent(pb::EventSentEvent { instance_id, name, input: value }),
         "EventRaised" => Event::EventRaised(pb::EventRaisedEvent { name, input: value }),
-        kind if kind.starts_with("Entity") => {
-            let message = format!("{kind}: what entities were asked is not in this form of a history");
-            return Err(Failure::new("InvalidHistory", message));
+        _ => return Ok(None),
+    }))
+}
+
+fn parent(instance_id: String) -> pb::ParentInstanceInfo {
+    let orchestration_instance = Some(pb::OrchestrationInstance { instance_id, execution_id: None });
+    pb::ParentInstanceInfo { orchestration_instance, ..Default::default() }
+}
+
+fn entity_event(line: Line) -> Result<Option<Event>, Failure> {
+    let Some(request) = line.request else {
+        let message = format!("{} does not name its request: print the history again", line.kind);
+        return Err(Failure::new("InvalidHistory", message));
+    };
+    let operation = line.name.unwrap_or_default();
+    let value = line.value.map(|value| value.get().to_owned());
+    Ok(Some(match line.kind.as_str() {
+        "EntityOperationSignaled" => Event::EntityOperationSignaled(pb::EntityOperationSignaledEvent {
+            request_id: request,
+            operation,
+            input: value,
+            target_instance_id: line.instance,
+            ..Default::default()
+        }),
+        "EntityOperationCalled" => Event::EntityOperationCalled(pb::EntityOperationCalledEvent {
+            request_id: request,
+            operation,
+            input: value,
+            target_instance_id: line.instance,
+            ..Default::default()
+        }),
+        "EntityOperationCompleted" => Event::EntityOperationCompleted(pb::EntityOperationCompletedEvent {
+            request_id: request,
+            output: value,
+        }),
+        "EntityOperationFailed" => Event::EntityOperationFailed(pb::EntityOperationFailedEvent {
+            request_id: request,
+            failure_details: line.failure.map(|cause| failure(cause).into_wire()),
+        }),
+        "EntityLockRequested" => Event::EntityLockRequested(pb::EntityLockRequestedEvent {
+            critical_section_id: request,
+            lock_set: line.entities,
+            ..Default::default()
+        }),
+        "EntityLockGranted" => {
+            Event::EntityLockGranted(pb::EntityLockGrantedEvent { critical_section_id: request })
         }
+        "EntityUnlockSent" => Event::EntityUnlockSent(pb::EntityUnlockSentEvent {
+            critical_section_id: request,
+            target_instance_id: line.instance,
+            ..Default::default()
+        }),
         _ => return Ok(None),
     }))
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use outlast_sdk::testing::replay;
 use outlast_sdk::{
-    ActivityContext, Client, Context, Ended, Event, Failure, Named, Query, Retry, Running, Status, Worker,
-    activity, entity, orchestration,
+    ActivityContext, Client, Context, Ended, EntityId, Event, Failure, Named, Query, Retry, Running, Status,
+    Worker, activity, entity, orchestration,
 };
 use serde::{Deserialize, Serialize};
 
@@ -93,6 +93,27 @@ impl Counter {
         self.value += amount;
         self.value
     }
+
+    fn refuse(&self) -> Result<(), Failure> {
+        Err(Failure::new("Refused", format!("at {}", self.value)))
+    }
+}
+
+/// Asks all that can be asked of entities, and fails unless it knows its tag, its execution and its parent.
+#[orchestration]
+async fn books(ctx: Context, parent: Option<String>) -> Result<i64, Failure> {
+    assert_eq!(ctx.parent_id(), parent);
+    assert!(!ctx.execution_id().is_empty() && (parent.is_some() || ctx.tags().contains_key("customer")));
+    ctx.signal::<Counter>("seen").add(1);
+    let guard = ctx.lock(["from", "to"].map(EntityId::of::<Counter>)).await;
+    let value = ctx.entity::<Counter>("to").add(5).await?;
+    let refused = ctx.entity::<Counter>("from").refuse().await;
+    assert!(value > 0 && refused.is_err_and(|failure| failure.kind == "Refused"));
+    drop(guard);
+    if parent.is_some() {
+        return Ok(value);
+    }
+    ctx.sub_orchestration(books, Some(ctx.instance_id())).id("booked-again").await
 }
 
 /// More than the server reads of a message.
@@ -143,6 +164,7 @@ pub(crate) async fn worker(server: &Server, hub: &str) -> Running {
         .orchestration(patient)
         .orchestration(counts)
         .orchestration(steps)
+        .orchestration(books)
         .activity(sell)
         .orchestration(listens)
         .activity(step)
@@ -175,11 +197,15 @@ fn a_history_that_was_printed_says_whether_code_still_fits() {
     let (server, _scratch) = with(async |client| {
         client.start(order, "pens").id("kept").await?.wait(DEADLINE).await?;
         client.start(customer, "ink").id("bob").await?.wait(DEADLINE).await?;
+        let booked = client.start(books, None::<String>).id("booked").tag("customer", "ann").await?;
+        assert_eq!(booked.wait(DEADLINE).await?, Ended::Completed(10));
         Ok(())
     });
     let printed = |id: &str| server.ask(&["instance", "history", id]).to_string();
     replay(order, &printed("kept")).expect("the code is the same");
     replay(customer, &printed("bob")).expect("the code is the same");
+    replay(books, &printed("booked")).expect("entities, locks and tags are in it");
+    replay(books, &printed("booked-again")).expect("so is the parent");
     let message = replay(counts, &printed("kept")).expect_err("the code is another one").message;
     let expected = "history ends with the failure 'Shop::SoldOut', the code with the failure 'Serialization'";
     assert_eq!(message, expected);

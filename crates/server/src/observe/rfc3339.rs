@@ -16,6 +16,11 @@ pub fn format(seconds: i64, nanos: i32) -> String {
     format_with(seconds, nanos / 1_000 * 1_000, 6)
 }
 
+/// The same to the nanosecond.
+pub fn format_exact(seconds: i64, nanos: i32) -> String {
+    format_with(seconds, nanos, 9)
+}
+
 fn format_with(seconds: i64, nanos: i32, digits: usize) -> String {
     let nearest = if seconds < 0 { jiff::Timestamp::MIN } else { jiff::Timestamp::MAX };
     let time = jiff::Timestamp::new(seconds, nanos).unwrap_or(nearest);

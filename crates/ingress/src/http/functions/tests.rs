@@ -45,13 +45,7 @@ fn history() -> Vec<HistoryEvent> {
         at: at(number),
         kind,
         task,
-        name: None,
-        value: None,
-        failure: None,
-        fire_at: None,
-        version: None,
-        instance: None,
-        site: None,
+        ..HistoryEvent::default()
     };
     let named = |event: HistoryEvent, name: &str| HistoryEvent { name: Some(name.to_owned()), ..event };
     let valued = |event: HistoryEvent, value: &str| HistoryEvent { value: Some(stored_json(value)), ..event };
