@@ -7,11 +7,11 @@ use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 
-use crate::program::{DEADLINE, Program, python};
+use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::{Server, dev, outlast};
+use crate::until::until_it_is;
 
 const ANY_PORT: &str = "127.0.0.1:0";
 /// A check that ran and did not pass.
@@ -77,10 +77,10 @@ fn a_node_alone_goes_on_when_told_to_salvage_a_log_that_has_lost_nothing_it_need
     // Whatever was written along with that is not the last of its kind.
     server.ask(&["hub", "create", "another"]);
     server.ask(&["instance", "start", "order", "--id", "later"]);
-    let began = Instant::now();
-    while !server.metrics().iter().any(|line| line == "outlast_rows_unstored_bytes 0") {
-        assert!(began.elapsed() < DEADLINE, "{:?}", server.metrics());
-    }
+    until_it_is(
+        || server.metrics(),
+        |lines| lines.iter().any(|line| line == "outlast_rows_unstored_bytes 0"),
+    );
     assert!(server.stop().success());
     let (segment, _) = fullest_segment(&data);
     let bytes = std::fs::read(&segment).expect("a segment can be read");

@@ -13,9 +13,10 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::namespaces::host::Host;
-use crate::program::{DEADLINE, Program, python};
+use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::{Server, Settings, outlast};
+use crate::until::{until, until_it_is};
 
 pub(crate) const ORDERS: usize = 200;
 /// The hub of a node that was alone.
@@ -463,17 +464,11 @@ fn what_is_asked_of_a_node_that_is_left_alone_outlives_it_and_happens_once() {
         all.map(|write| write["state"].as_str().expect("a word").to_owned()).collect()
     };
     assert_eq!(states(&cluster), ["waiting"; 3]);
-    let began = Instant::now();
     // Gauges are set from when it has opened its hubs.
-    while !cluster.metrics().iter().any(|line| line == "outlast_writes_queued 3") {
-        assert!(began.elapsed() < DEADLINE, "{:?}", cluster.metrics());
-    }
+    until_it_is(|| cluster.metrics(), |lines| lines.iter().any(|line| line == "outlast_writes_queued 3"));
     cluster.start_again(0);
     cluster.start_again(1);
-    let began = Instant::now();
-    while states(&cluster) != ["done"; 3] {
-        assert!(began.elapsed() < DEADLINE, "{:?}", states(&cluster));
-    }
+    until_it_is(|| states(&cluster), |states| *states == ["done"; 3]);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
     let worker = runtime.block_on(crate::rust::worker(cluster.nodes[0].server(), "default"));
     // It ends when it has counted to 10: an event that came twice would take it further.
@@ -507,17 +502,17 @@ fn an_operator_moves_a_replica_has_one_made_anew_and_takes_a_node_out() {
     };
     // While replicas change because of the new node it is refused, and tried again.
     let change = |arguments: &dyn Fn(&[String]) -> Vec<String>| {
-        let began = Instant::now();
-        loop {
+        until(|| {
             let arguments = arguments(&shown().0);
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
             let mut asked = cluster.nodes[1].server().outlast(&arguments);
             if asked.ended().success() {
-                return shown();
+                return Ok(shown());
             }
             let said = asked.transcript();
-            assert!(said.contains("OL-2086") && began.elapsed() < DEADLINE, "{said}");
-        }
+            assert!(said.contains("OL-2086"), "{said}");
+            Err(said)
+        })
     };
     let on =
         |verb: &str, node: &str| ["partition", verb, ATTIC, "0", "--on", node].map(str::to_owned).to_vec();

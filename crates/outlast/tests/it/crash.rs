@@ -6,14 +6,14 @@
 //! must be one that a run of the activity gave, and nothing may be recorded twice.
 
 use std::process::Command;
-use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::program::{DEADLINE, Program, java, node, python};
+use crate::program::{Program, java, node, python};
 use crate::scratch::Scratch;
 use crate::server::Server;
 use crate::sites::receiver::Receiver;
+use crate::until::until_it_is;
 
 const ORDERS: usize = 60;
 
@@ -115,10 +115,7 @@ fn the_start_and_the_end_of_each_order_are_told_in_order_across_kills() {
     let server = Server::start_with(&scratch.join("data"), settings.leak());
     // Events are kept from when on their partition knows of the subscription.
     server.ask(&["hub", "create", "default", "--partitions", "1"]);
-    let began = Instant::now();
-    while !server.outlast(&["events", "subscriptions"]).ended().success() {
-        assert!(began.elapsed() < DEADLINE, "nobody is subscribed");
-    }
+    until_it_is(|| server.outlast(&["events", "subscriptions"]).ended(), |status| status.success());
     let mut shop = Shop::at(scratch, server, python_worker);
     for what in ["acknowledged", "finished"] {
         shop.client.wait_for_lines(ORDERS / 3, what);

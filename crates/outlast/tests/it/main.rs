@@ -37,3 +37,4 @@ mod seeds;
 mod server;
 mod sites;
 mod tour;
+mod until;

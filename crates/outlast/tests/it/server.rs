@@ -7,12 +7,12 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
-use std::time::Instant;
 
 use serde_json::Value;
 
 use crate::namespaces::host::Host;
-use crate::program::{DEADLINE, Program};
+use crate::program::Program;
+use crate::until::until;
 
 const ANY_PORT: &str = "127.0.0.1:0";
 /// How commands end when the server does not answer or is not ready.
@@ -140,15 +140,11 @@ impl Server {
 
     /// Asks again until the answer is as it should be. A node that has just begun may not be ready to give one.
     pub(crate) fn ask_until(&self, arguments: &[&str], is: impl Fn(&Value) -> bool) -> Value {
-        let began = Instant::now();
-        loop {
+        until(|| {
             let said = self.asks(arguments).succeeded_unless(UNAVAILABLE);
             let answer = said.map(|said| json(arguments, &said)).unwrap_or_default();
-            if is(&answer) {
-                return answer;
-            }
-            assert!(began.elapsed() < DEADLINE, "{arguments:?}: {answer}");
-        }
+            if is(&answer) { Ok(answer) } else { Err(format!("{arguments:?}: {answer}")) }
+        })
     }
 
     fn asks(&self, arguments: &[&str]) -> Program {

@@ -17,6 +17,8 @@ const LEFT_BEHIND: &[(&str, &str)] = &[
 const REMINDERS: &[&str] = &["FIXME", "TODO", "XXX"];
 /// Waiting for time to pass instead of for a state.
 const SLEEPS: &[&str] = &["thread::sleep(", "time::sleep(", "time.sleep(", "asyncio.sleep(", "setTimeout("];
+/// Where black-box tests wait for a state, and rest between two looks at it.
+const LOOKS_AGAIN: &str = "crates/outlast/tests/it/until.rs";
 
 pub(super) fn check_left_behind(repository: &Repository) -> Vec<String> {
     let mut found = Vec::new();
@@ -80,6 +82,9 @@ pub(super) fn check_codes(repository: &Repository) -> Vec<String> {
 }
 
 fn sleeps(path: &str, code: &str) -> Vec<usize> {
+    if path == LOOKS_AGAIN {
+        return Vec::new();
+    }
     let whole_file = path.contains("/tests/") || path.ends_with("/tests.rs");
     let tests = if whole_file { std::iter::once(0..code.len()).collect() } else { test_modules(code) };
     let mut found = Vec::new();

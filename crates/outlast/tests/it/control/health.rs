@@ -2,29 +2,26 @@
 //!
 //! Not here: policies in all their cases (`engine`).
 
-use std::time::Instant;
-
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::program::DEADLINE;
+use crate::until::until;
 
 /// The exit code where the cluster is in error.
 const NOT_PASSED: i32 = 8;
 
 /// Waits until the first node says so of a subject, with these words among its findings.
 fn becomes(cluster: &Cluster, subject: &str, health: &str, words: &str) {
-    let began = Instant::now();
-    loop {
+    until(|| {
         let asked = cluster.nodes[0].server().outlast(&["--quiet", "-o", "jsonl", "health", "show"]);
         let said = asked.succeeded_or(NOT_PASSED);
         let mut all =
             said.lines().filter(|line| line.contains(words)).flat_map(serde_json::from_str::<Value>);
         if all.any(|it| it["subject"] == subject && it["health"] == health) {
-            return;
+            return Ok(());
         }
-        assert!(began.elapsed() < DEADLINE, "{subject} is not {health} with {words:?}: {said}");
-    }
+        Err(format!("{subject} is not {health} with {words:?}: {said}"))
+    });
 }
 
 #[test]

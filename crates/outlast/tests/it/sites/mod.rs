@@ -17,7 +17,8 @@ use receiver::Receiver;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, ORDERS, Shop, orders};
-use crate::program::{DEADLINE, Program};
+use crate::program::Program;
+use crate::until::until_it_is;
 
 /// An event of the lease of `default`, about a site.
 fn is(event: &Value, what: &str, site: &str) -> bool {
@@ -26,17 +27,12 @@ fn is(event: &Value, what: &str, site: &str) -> bool {
 
 /// Waits until the nodes that live say together that this site, and no other, owns the hub.
 fn has_one_owner(cluster: &Cluster, site: &str) {
-    let began = Instant::now();
     let wanted = vec![format!("outlast_hub_owner{{hub=\"default\",site=\"{site}\"}} 1")];
-    loop {
-        let lines = cluster.metrics();
-        let owners = lines.iter().filter(|line| line.starts_with("outlast_hub_owner{hub=\"default\""));
-        let owners: Vec<String> = owners.filter(|line| !line.ends_with(" 0")).cloned().collect();
-        if owners == wanted {
-            return;
-        }
-        assert!(began.elapsed() < DEADLINE, "{owners:?} instead of {site}");
-    }
+    let owns = |line: &String| line.starts_with("outlast_hub_owner{hub=\"default\"") && !line.ends_with(" 0");
+    until_it_is(
+        || cluster.metrics().into_iter().filter(owns).collect::<Vec<_>>(),
+        |owners| *owners == wanted,
+    );
 }
 
 #[test]
@@ -88,10 +84,7 @@ fn orders_go_on_where_their_hub_is_handed_over_and_when_its_owner_is_killed() {
     let approve = ["lease", "approve", "default"];
     assert!(cluster.ask_in_vain(2, &approve, 1).contains("OL-2078"));
     probe.agrees(true);
-    let asked = Instant::now();
-    while cluster.ask(2, &["lease", "show", "default"])["returning"].is_null() {
-        assert!(asked.elapsed() < DEADLINE, "it is not proposed");
-    }
+    cluster.ask_until(2, &["lease", "show", "default"], |lease| !lease["returning"].is_null());
     has_one_owner(&cluster, "east");
     cluster.ask(2, &approve);
     told.wait_for("it is back", |event| {
