@@ -6,7 +6,7 @@
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::health::{About, Kind, SOURCE_OWN};
-use engine::catalog::placement::{Wish, barred, loads, warnings};
+use engine::catalog::placement::{Warning, Wish, barred, loads, warnings};
 use engine::catalog::{
     Command, HubView, Lock, NodeState, NodeView, PlaceReplicas, PlacementView, Refusal, Reply,
 };
@@ -188,12 +188,26 @@ fn with(
     if witnesses > 1 || witnesses == after.len() {
         return Err(format!("{name} is a witness: a partition has at most one, beside replicas with state"));
     }
-    let told = |nodes: &[NodeId]| -> Vec<String> {
-        warnings(&layout.nodes, nodes, Wish::of(hub)).iter().map(ToString::to_string).collect()
-    };
+    let told = |nodes: &[NodeId]| warnings(&layout.nodes, nodes, Wish::of(hub));
     let known = told(&before);
-    match told(&after).into_iter().find(|warning| !known.contains(warning)) {
+    match told(&after).into_iter().find(|warning| !known.iter().any(|old| is_no_worse(warning, old))) {
         Some(weaker) => Err(format!("it would survive less: {weaker}")),
         None => Ok(after.into_iter().map(|node| node.0).collect()),
+    }
+}
+
+/// Whether a warning is about what an older one was about, and says nothing worse of it.
+fn is_no_worse(new: &Warning, old: &Warning) -> bool {
+    match (new, old) {
+        (Warning::FewReplicas { placed, .. }, Warning::FewReplicas { placed: before, .. }) => {
+            placed >= before
+        }
+        (
+            Warning::DomainIsFatal { level, domain, replicas, of },
+            Warning::DomainIsFatal { level: old_level, domain: old_domain, replicas: lost, of: all },
+        ) => (level, domain) == (old_level, old_domain) && of - replicas >= all - lost,
+        (Warning::FewReplicas { .. } | Warning::DomainIsFatal { .. } | Warning::Misplaced(_), _) => {
+            new == old
+        }
     }
 }

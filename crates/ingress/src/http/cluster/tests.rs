@@ -338,3 +338,17 @@ async fn a_node_whose_disk_is_full_is_given_no_replica_by_hand() {
         assert_eq!(reached.status.as_u16(), status, "{}", reached.text);
     }
 }
+
+#[tokio::test]
+async fn a_replica_is_refused_only_where_something_gets_worse() {
+    // Two of three are in zone b, and five are wanted.
+    for (zone, instead, status) in [("/eu/c", "", 200), ("/eu/a", "", 409), ("/eu/b", "&instead_of=n1", 409)]
+    {
+        let mut fake = with_spare_node();
+        fake.layout.hubs[0].replicas_target = 5;
+        fake.layout.nodes[3].fault_domain = zone.to_owned();
+        let path = ADD_SPARE.replace("&instead_of=", instead);
+        let reached = Api::new(fake).plain("POST", &path).await;
+        assert_eq!(reached.status.as_u16(), status, "{zone}: {}", reached.text);
+    }
+}
