@@ -113,6 +113,7 @@ impl Cluster {
 
 async fn break_lock(reason: String, global: &Global) -> Result<Exit, Failed> {
     Api::of(global).post("/api/v1/cluster/break-lock", Some(&json!({ "reason": reason }))).await?;
+    output::print_done(&json!({ "schema": 1, "reason": reason }), global)?;
     if !global.quiet {
         note(
             "the lock is broken; `outlast status` says so until a file is applied that locks or opens the cluster",

@@ -112,6 +112,7 @@ impl Events {
             Self::Resend { subscription, ids } => {
                 let body = json!({ "subscription": subscription, "ids": ids });
                 let done = api.post(&(base + "/resend"), Some(&body)).await?;
+                output::print_done(&done, global)?;
                 if !global.quiet {
                     let is_new = done["changed"] == true;
                     note(if is_new {

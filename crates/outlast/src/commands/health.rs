@@ -75,11 +75,11 @@ pub(crate) struct Name {
 }
 
 impl Name {
-    fn path(self) -> String {
+    fn path(&self) -> String {
         let names = [
-            ("subject", Some(self.subject)),
-            ("source", Some(self.source)),
-            ("property", Some(self.property)),
+            ("subject", Some(self.subject.clone())),
+            ("source", Some(self.source.clone())),
+            ("property", Some(self.property.clone())),
         ];
         format!("/api/v1/health/report{}", path::query(&names))
     }
@@ -123,7 +123,7 @@ fn findings(subject: &Value) -> String {
 impl Health {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let api = Api::of(global);
-        let done = match self {
+        let (Name { subject, source, property }, done) = match self {
             Self::Show(policy) => return show(&api, &policy, global).await,
             Self::Report { name, health, description, ttl, remove_when_expired, sequence } => {
                 let report = json!({
@@ -139,13 +139,15 @@ impl Health {
                 } else {
                     "is an error, unless it was reported again"
                 };
-                format!("reported; after {ttl} it {then}")
+                (name, format!("reported; after {ttl} it {then}"))
             }
             Self::Withdraw(name) => {
                 api.delete(&name.path()).await?;
-                "the report is withdrawn".to_owned()
+                (name, "the report is withdrawn".to_owned())
             }
         };
+        let item = json!({ "schema": 1, "subject": subject, "source": source, "property": property });
+        output::print_done(&item, global)?;
         if !global.quiet {
             note(&done);
         }

@@ -229,6 +229,7 @@ impl Hub {
                 confirmed(&name, confirm.as_deref())?;
                 let query = path::query(&[("final", Some("true".to_owned())), ("confirm", confirm)]);
                 api.delete(&(path::hub(&name) + &query)).await?;
+                output::print_done(&json!({ "schema": 1, "name": name }), global)?;
                 if !global.quiet {
                     note(&format!("task hub {name} is removed for good"));
                 }

@@ -235,6 +235,7 @@ impl Schedule {
             Self::Delete { name, consent } => {
                 consent.check(&format!("delete schedule {name:?}"))?;
                 api.delete(&at(&name)).await?;
+                output::print_done(&json!({ "schema": 1, "name": name }), global)?;
                 if !global.quiet {
                     note(&format!("schedule {name} is gone; what it started goes on"));
                 }

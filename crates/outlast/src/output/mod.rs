@@ -90,6 +90,15 @@ impl Single<'_> {
     }
 }
 
+/// Says what was done where nothing is left to be shown. People are told on standard error; a script that asks for
+/// JSON gets a document.
+pub(crate) fn print_done(item: &Value, global: &Global) -> Result<(), Failed> {
+    match global.output {
+        Form::Json | Form::Jsonl => print(&Single { item, columns: &[], id: "" }.text(&Look::of(global))),
+        Form::Table | Form::Wide | Form::Ids => Ok(()),
+    }
+}
+
 /// Writes to standard output.
 pub(crate) fn print(text: &str) -> Result<(), Failed> {
     let mut out = std::io::stdout().lock();

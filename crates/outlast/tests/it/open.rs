@@ -94,7 +94,7 @@ fn a_new_user_opens_a_node_by_the_page() {
     let mark = server.ask(&["audit", "verify"]);
     assert_eq!(mark["schema"], 1);
     let mark = format!("{}:{}", mark["number"], mark["hash"].as_str().expect("a hash"));
-    server.outlast(&["credential", "revoke", "ann"]).succeeded();
+    assert_eq!(server.ask(&["credential", "revoke", "ann"])["name"], "ann");
     assert!(shell(&dir, "", &elsewhere).failed_with(3).contains("OL-2070"));
     server.ask(&["audit", "verify", "--through", &mark]);
     let forged = mark.replace(':', ":00");

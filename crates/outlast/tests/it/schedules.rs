@@ -78,7 +78,7 @@ fn a_schedule_is_driven_from_the_command_line() {
     let shown = server.ask(&["schedule", "show", "nightly"]);
     assert_eq!(shown["next_at"], changed["next_at"], "{shown}");
 
-    server.outlast(&["--quiet", "schedule", "delete", "nightly", "--yes"]).succeeded();
+    assert_eq!(server.ask(&["schedule", "delete", "nightly", "--yes"])["name"], "nightly");
     server.outlast(&["schedule", "show", "nightly"]).failed_with(NOT_FOUND);
     assert_eq!(runs(&server, "nightly", 1).len(), 1, "what it started goes on");
 }

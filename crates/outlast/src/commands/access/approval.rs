@@ -4,6 +4,7 @@
 //! again once it is approved.
 
 use clap::Subcommand;
+use serde_json::json;
 
 use crate::api::{Api, note};
 use crate::cli::Global;
@@ -44,6 +45,7 @@ impl Approval {
             }
             Self::Give { number } => {
                 api.post(&format!("/api/v1/approvals/{number}"), None).await?;
+                output::print_done(&json!({ "schema": 1, "number": number }), global)?;
                 if !global.quiet {
                     note("approved; it is done when the one who asked gives the command again");
                 }

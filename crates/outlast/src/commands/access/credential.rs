@@ -110,6 +110,7 @@ impl Credential {
             }
             Self::Revoke { name } => {
                 api.delete(&format!("/api/v1/credentials/{}", path::encoded(&name))).await?;
+                output::print_done(&json!({ "schema": 1, "name": name }), global)?;
                 if !global.quiet {
                     note(&format!("{name} is let in no more"));
                 }

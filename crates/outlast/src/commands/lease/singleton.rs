@@ -58,6 +58,7 @@ impl Singleton {
             Self::Show { name } => api.get(&at(&name)).await?,
             Self::Release { name, by } => {
                 api.delete(&(at(&name) + &path::query(&[("holder", Some(by))]))).await?;
+                output::print_done(&json!({ "schema": 1, "name": name }), global)?;
                 return Ok(Exit::Done);
             }
         };
