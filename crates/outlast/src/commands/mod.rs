@@ -28,8 +28,8 @@ pub(crate) mod status;
 
 use std::future::Future;
 
-use crate::api::interrupted;
-use crate::cli::{Cli, Command};
+use crate::api::{interrupted, note};
+use crate::cli::{Cli, Command, Global};
 use crate::failed::{Exit, Failed};
 
 /// Does what was typed.
@@ -75,6 +75,13 @@ fn works_here(command: &Command) -> bool {
             | Command::Doctor(_)
             | Command::Cluster(Init(_) | Token(_) | Certificate(_))
     )
+}
+
+/// What a dry run shows looks like what the change would show.
+fn tell_dry_run(dry_run: bool, global: &Global) {
+    if dry_run && !global.quiet {
+        note("it is a dry run: nothing was changed");
+    }
 }
 
 /// Runs a command that only waits for a server: one thread is enough.

@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::api::{Api, note, path};
 use crate::cli::Global;
 use crate::commands::node::tell_heard;
+use crate::commands::tell_dry_run;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, Single, cell, column, wide};
 
@@ -168,17 +169,16 @@ impl Partition {
                 return show(&api.post(&path, None).await?, &look);
             }
             Self::AddReplica { name, partition, on, instead_of, dry_run } => {
-                let dry_run = dry_run.then(|| "true".to_owned());
-                let query =
-                    path::query(&[("on", Some(on)), ("instead_of", instead_of), ("dry_run", dry_run)]);
+                let dry = dry_run.then(|| "true".to_owned());
+                let query = path::query(&[("on", Some(on)), ("instead_of", instead_of), ("dry_run", dry)]);
                 let path = format!("{}/{partition}/add-replica{query}", at(&name));
-                return show(&api.post(&path, None).await?, &look);
+                return show(&api.post(&path, None).await?, &look).inspect(|_| tell_dry_run(dry_run, global));
             }
             Self::Rebuild { name, partition, on, dry_run } => {
-                let dry_run = dry_run.then(|| "true".to_owned());
-                let query = path::query(&[("on", Some(on)), ("dry_run", dry_run)]);
+                let dry = dry_run.then(|| "true".to_owned());
+                let query = path::query(&[("on", Some(on)), ("dry_run", dry)]);
                 let path = format!("{}/{partition}/rebuild{query}", at(&name));
-                return show(&api.post(&path, None).await?, &look);
+                return show(&api.post(&path, None).await?, &look).inspect(|_| tell_dry_run(dry_run, global));
             }
             Self::Show { name, partition: None } => name,
             Self::Resolve(resolve) => return resolve.run(&api, global).await,

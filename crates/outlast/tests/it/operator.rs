@@ -46,6 +46,8 @@ fn a_batch_that_fails_half_way_says_what_was_done() {
         &said,
         &["first", "1 of 3 were done; of \"none\" nothing was changed; 1 after it were not tried"],
     );
+    let dry = server.outlast(&["lease", "silence", "default", "5s", "--dry-run"]).succeeded();
+    contains(&dry, &["nothing was changed"]);
     server.outlast(&["instance", "list", "--status", ""]).failed_with(USAGE);
     server.outlast(&["instance", "list", "--limit", "0"]).failed_with(USAGE);
 }

@@ -9,6 +9,7 @@ use super::moving::{Moving, WAIT_MAX, is_on_its_way};
 use super::tables::{listed, party};
 use crate::api::{Api, path};
 use crate::cli::Global;
+use crate::commands::tell_dry_run;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, cell, column};
 
@@ -59,6 +60,7 @@ pub(super) async fn drain(global: &Global, site: &str, moving: Moving) -> Result
         told.push(item);
     }
     show(global, &told)?;
+    tell_dry_run(moving.dry_run, global);
     let stays = told.iter().any(|item| !item["stays_because"].is_null());
     Ok(if stays { Exit::NotPassed } else { Exit::Done })
 }
@@ -75,6 +77,7 @@ pub(super) async fn resume(global: &Global, site: &str, dry_run: bool) -> Result
         told.push(item);
     }
     show(global, &told)?;
+    tell_dry_run(dry_run, global);
     Ok(Exit::Done)
 }
 
