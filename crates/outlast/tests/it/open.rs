@@ -91,9 +91,8 @@ fn a_new_user_opens_a_node_by_the_page() {
         .filter_map(|deed| deed["verb"].as_str())
         .collect();
     assert_eq!(verbs, ["create-hub", "create-credential", "create-credential"]);
-    let mark = server.ask(&["audit", "verify"]);
-    assert_eq!(mark["schema"], 1);
-    let mark = format!("{}:{}", mark["number"], mark["hash"].as_str().expect("a hash"));
+    assert_eq!(server.ask(&["audit", "verify"])["schema"], 1);
+    let mark = server.outlast(&["--quiet", "-o", "ids", "audit", "verify"]).succeeded();
     assert_eq!(server.ask(&["credential", "revoke", "ann"])["name"], "ann");
     assert!(shell(&dir, "", &elsewhere).failed_with(3).contains("OL-2070"));
     server.ask(&["audit", "verify", "--through", &mark]);

@@ -5,7 +5,7 @@
 
 use clap::Subcommand;
 use ingress::http::{Deed, DeedMark};
-use serde_json::Value;
+use serde_json::{Value, json};
 use server::observe::codes;
 
 use crate::api::{Api, note, path};
@@ -44,10 +44,8 @@ const COLUMNS: &[Column] = &[
     wide("HASH", |it, _| cell::plain(&it["hash"])),
 ];
 
-const MARK: &[Column] = &[
-    column("DEEDS", |it, _| cell::plain(&it["number"])),
-    column("MARK", |it, _| format!("{}:{}", cell::plain(&it["number"]), cell::plain(&it["hash"]))),
-];
+const MARK: &[Column] =
+    &[column("DEEDS", |it, _| cell::plain(&it["number"])), column("MARK", |it, _| cell::plain(&it["mark"]))];
 
 impl Audit {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
@@ -66,8 +64,9 @@ impl Audit {
             Self::Verify { through } => {
                 let through = through.as_deref().map(parse_mark).transpose()?;
                 let end = verify(&api, through).await?;
-                let item = serde_json::json!({ "schema": 1, "number": end.number, "hash": end.hash });
-                output::print(&Single { item: &item, columns: MARK, id: "hash" }.text(&look))?;
+                let mark = format!("{}:{}", end.number, end.hash);
+                let item = json!({ "schema": 1, "number": end.number, "hash": end.hash, "mark": mark });
+                output::print(&Single { item: &item, columns: MARK, id: "mark" }.text(&look))?;
             }
         }
         Ok(Exit::Done)
