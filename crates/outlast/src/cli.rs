@@ -138,13 +138,20 @@ pub(crate) enum Command {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
+    use clap::{CommandFactory, Parser as _};
 
     use super::Cli;
 
     #[test]
     fn commands_and_flags_do_not_contradict_each_other() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn a_hub_that_is_to_go_back_does_so_at_least_once_a_day() {
+        let words = |times| ["outlast", "lease", "fail-back", "orders", "--after", "60", "--per-day", times];
+        assert!(Cli::try_parse_from(words("1")).is_ok());
+        assert!(Cli::try_parse_from(words("0")).is_err());
     }
 }
 

@@ -97,7 +97,7 @@ pub(crate) enum Lease {
         #[arg(long, value_name = "FROM-TO", requires = "after")]
         window: Option<String>,
         /// So often a day at most
-        #[arg(long, value_name = "TIMES", default_value_t = 1)]
+        #[arg(long, value_name = "TIMES", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=24))]
         per_day: u32,
         /// Only if this address, asked by POST, answers that the site is fine
         #[arg(long, value_name = "URL", requires = "after")]
