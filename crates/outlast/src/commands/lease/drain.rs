@@ -31,7 +31,7 @@ fn because(why: &Value) -> String {
 pub(super) async fn drain(global: &Global, site: &str, moving: Moving) -> Result<Exit, Failed> {
     let api = Api::of(global);
     let body = moving.body(json!({ "release": true }));
-    let mut told = Vec::new();
+    let (mut told, mut is_unknown) = (Vec::new(), false);
     let hubs = hubs(&api).await?;
     for hub in &hubs {
         let at = format!("{}/lease", path::hub(hub));
@@ -41,7 +41,9 @@ pub(super) async fn drain(global: &Global, site: &str, moving: Moving) -> Result
         if item["moving"]["to"] == site {
             item["stays_because"] = "it is on its way there; drain again when it has arrived".into();
         } else if item["owner"] == site {
-            match api.post_within(&(at + "/move"), &body, WAIT_MAX).await {
+            let moved = api.post_within(&(at + "/move"), &body, WAIT_MAX).await;
+            is_unknown |= !moving.dry_run && may_have_moved(&moved);
+            match moved {
                 Ok(moved) if moving.dry_run && moved["go"] == false => {
                     item["stays_because"] = moved["against"].clone()
                 }
@@ -61,8 +63,16 @@ pub(super) async fn drain(global: &Global, site: &str, moving: Moving) -> Result
     }
     show(global, &told)?;
     tell_dry_run(moving.dry_run, global);
+    if is_unknown {
+        return Ok(Exit::OutcomeUnknown);
+    }
     let stays = told.iter().any(|item| !item["stays_because"].is_null());
     Ok(if stays { Exit::NotPassed } else { Exit::Done })
+}
+
+/// Whether it is not known how a move ends.
+fn may_have_moved(moved: &Result<Value, Failed>) -> bool {
+    moved.as_ref().map_or_else(|why| why.exit() == Exit::OutcomeUnknown, is_on_its_way)
 }
 
 /// Opens a site for every hub.
@@ -112,5 +122,14 @@ mod tests {
         assert_eq!(stopped(failed.clone(), &hubs, 1, false).exit(), Exit::OutcomeUnknown);
         assert_eq!(stopped(failed.clone(), &hubs, 0, false), failed);
         assert_eq!(stopped(failed.clone(), &hubs, 1, true), failed);
+    }
+
+    #[test]
+    fn a_move_that_has_not_ended_or_was_not_answered_is_no_refusal() {
+        let failed = |exit| Err(Failed::new(exit, &codes::UNAVAILABLE, "no"));
+        assert!(may_have_moved(&failed(Exit::OutcomeUnknown)));
+        assert!(may_have_moved(&Ok(json!({ "lease": { "moving": { "to": "east" } } }))));
+        assert!(!may_have_moved(&failed(Exit::Failure)));
+        assert!(!may_have_moved(&Ok(json!({ "receipt": {}, "lease": {} }))));
     }
 }
