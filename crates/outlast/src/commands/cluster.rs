@@ -129,13 +129,7 @@ impl Init {
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
         let files = Files::new(Arc::clone(&disk), &data);
         let kept = founding::found(&files, &name, &address, clock.wall(), &*entropy);
-        let kept = kept.map_err(|refusal| {
-            // Nobody joins here: it is the name or the address.
-            if refusal.code.id == codes::JOIN_REFUSED.id {
-                return Failed::usage(refusal.text);
-            }
-            failed(&data.display().to_string(), &refusal)
-        })?;
+        let kept = kept.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
         output::print(&Single { item: &shown(&kept), columns: NODE, id: "node" }.text(&Look::of(global)))?;
         if !global.quiet {
             let data = data.display();
@@ -242,8 +236,10 @@ pub(crate) fn shown(kept: &Kept) -> Value {
 
 /// A refusal with the place that it is about.
 pub(crate) fn failed(place: &str, refusal: &Refusal) -> Failed {
-    let exit = if refusal.code.id == codes::PARAMETER_INVALID.id { Exit::Usage } else { Exit::Failure };
-    Failed::new(exit, refusal.code, format!("{place}: {}", refusal.text))
+    if refusal.code.id == codes::PARAMETER_INVALID.id {
+        return Failed::usage(refusal.text.as_str());
+    }
+    Failed::new(Exit::Failure, refusal.code, format!("{place}: {}", refusal.text))
 }
 
 #[cfg(test)]

@@ -23,10 +23,10 @@ pub const FIRST: NodeId = NodeId(1);
 pub(super) fn check(name: &str, address: &str) -> Result<(), Refusal> {
     if !is_node_name(name) {
         let text = format!("{name:?} is no name of a node: letters, digits, `-`, `_` and `.`, at most 64");
-        return Err(Refusal::new(&codes::JOIN_REFUSED, text));
+        return Err(Refusal::new(&codes::PARAMETER_INVALID, text));
     }
     if !is_address(address) {
-        return Err(Refusal::new(&codes::JOIN_REFUSED, format!("{address:?} is no address HOST:PORT")));
+        return Err(Refusal::new(&codes::PARAMETER_INVALID, format!("{address:?} is no address HOST:PORT")));
     }
     Ok(())
 }

@@ -203,7 +203,7 @@ async fn a_token_that_leads_to_another_cluster_is_refused_by_the_fingerprint() {
         let wanted = Wanted { address: address.to_owned(), ..wanted(name) };
         let refusal =
             join(&files, &token(&there, 9), wanted, &Way::default(), clock()).await.expect_err("refused");
-        assert_eq!(refusal.code, &codes::JOIN_REFUSED);
+        assert_eq!(refusal.code, &codes::PARAMETER_INVALID);
     }
 }
 
@@ -240,9 +240,9 @@ async fn a_node_that_joins_again_keeps_its_new_address() {
     let token = token(&first, 7);
     let kept = join(&files, &token, wanted("b"), &Way::default(), clock()).await.unwrap();
     let far = JoinToken { address: "a.example:4003".to_owned(), ..token };
-    for wrong in ["b.example", "localhost:5"] {
+    for (wrong, code) in [("b.example", &codes::PARAMETER_INVALID), ("localhost:5", &codes::JOIN_REFUSED)] {
         let refusal = move_to(&files, &far, kept.clone(), wrong).expect_err("refused");
-        assert_eq!(refusal.code, &codes::JOIN_REFUSED);
+        assert_eq!(refusal.code, code);
     }
     let moved = move_to(&files, &far, kept.clone(), "b.example:4003").unwrap();
     assert_eq!(moved, Kept { address: "b.example:4003".to_owned(), ..kept });
