@@ -3,10 +3,15 @@
 //! Not here: the catalog, which decides what exists (`node`). A deleted hub can be brought back by an
 //! operator; only a caller who asks to begin afresh removes it for good.
 
+use std::sync::Arc;
+
+use engine::catalog::{Approval, Lock};
+use engine::time::Timestamp;
 use outlast_proto::durable_task as proto;
 use server::auth::{Action, Resource};
-use server::node::HubError;
+use server::node::{HubError, Node};
 use server::observe::codes;
+use server::partition::clock::timestamp;
 use tonic::{Code, Status};
 
 use super::call::Call;
@@ -37,6 +42,8 @@ pub(super) async fn create(
     let divided = (node.config().hubs.partitions, node.config().hubs.mode);
     let created = match node.create_hub(name, divided, by).await {
         Err(HubError::Exists(_) | HubError::Deleted(_)) if request.recreate_if_exists => {
+            ask_second_person(node, name, by).await.map_err(|error| status::hub(&error))?;
+            // Also of a hub that is deleted already: this is what a locked cluster refuses.
             match node.delete_hub(name, by).await {
                 Ok(()) | Err(HubError::Deleted(_) | HubError::NotFound(_)) => {}
                 Err(error) => return Err(status::hub(&error)),
@@ -53,6 +60,25 @@ pub(super) async fn create(
         Ok(_) | Err(HubError::Exists(_)) => Ok(proto::CreateTaskHubResponse {}),
         Err(error) => Err(status::hub(&error)),
     }
+}
+
+/// Where the removal of a hub needs an approval that is not there, it is asked for while the hub still works.
+async fn ask_second_person(node: &Arc<Node>, name: &str, by: &str) -> Result<(), HubError> {
+    let charter = node.charter().await?;
+    if !charter.needs_approval || charter.lock() == Lock::Locked {
+        return Ok(());
+    }
+    let now = timestamp(node.clock().wall());
+    let is_given = |it: &Approval| {
+        (&*it.by, &*it.verb, &*it.on) == (by, "remove-hub", name)
+            && !it.approved_by.is_empty()
+            && Timestamp::from(it.expires) > now
+    };
+    if node.approvals().await?.iter().any(is_given) {
+        return Ok(());
+    }
+    // Who tries is refused, and with that has asked. An approval would be used up by it.
+    node.remove_hub(name, by).await
 }
 
 /// A hub was to begin afresh, and a step failed when the old one was `gone` already. What the step says of itself,

@@ -564,6 +564,42 @@ async fn hubs_are_apart_and_can_be_wiped_for_a_test() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hub_that_may_not_be_wiped_stays_as_it_is() {
+    use engine::catalog::{ApplyPlan, Approve, Audited, Command, Lock, Reply, SetCharter};
+    use server::node::access::audited;
+
+    let bench = Bench::new().await;
+    let node = Arc::clone(&bench.node);
+    let set_charter = async |lock: Lock| {
+        let set = Command::SetCharter(SetCharter { lock: lock.into(), needs_approval: true });
+        let Command::Audited(step) = audited("ann", set) else { panic!("it has a name") };
+        let step: &Audited = &step;
+        let version = node.charter().await.expect("an answer").version;
+        let plan = ApplyPlan { token: version.to_string().into(), version, steps: vec![step.clone()] };
+        assert_eq!(node.apply_plan(plan).await.expect("an answer"), Reply::Noted);
+    };
+    let wipe = async || {
+        let wipe = proto::CreateTaskHubRequest { recreate_if_exists: true };
+        bench.client.clone().create_task_hub(wipe).await.map(drop).map_err(|status| status.code())
+    };
+    bench.start("a", "n").await;
+    set_charter(Lock::Open).await;
+    assert_eq!(wipe().await, Err(Code::FailedPrecondition));
+    assert!(bench.get("a").await.is_some(), "it works while a second person is asked");
+    let approve = audited("bob", Command::Approve(Approve { number: 1 }));
+    assert_eq!(node.change_layout(approve).await.expect("an answer"), Reply::Noted);
+    assert_eq!(wipe().await, Ok(()));
+    assert!(bench.get("a").await.is_none());
+
+    node.delete_hub("default", "ann").await.expect("it is deleted");
+    set_charter(Lock::Locked).await;
+    assert_eq!(wipe().await, Err(Code::FailedPrecondition));
+    assert_eq!(node.approvals().await.expect("an answer"), [], "its removal was not tried");
+    drop(node);
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn health_says_when_the_server_stops_and_reflection_names_its_service() {
     use tonic_health::pb as health;
     use tonic_reflection::pb::v1 as reflection;
