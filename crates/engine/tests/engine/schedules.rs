@@ -97,3 +97,13 @@ fn a_partition_keeps_so_many_schedules_and_no_more() {
     assert_eq!(ask("schedule one-more create".to_owned()), Some(Reply::Done));
     machine.check();
 }
+
+#[test]
+fn a_schedule_knows_when_it_was_triggered() {
+    let mut machine = Machine::led(Memory::Keeps);
+    for text in ["schedule a create", "trigger a"] {
+        machine.apply(command(&Words::parse(text), None, Moment::default()));
+    }
+    let view = machine.ask(|rows| engine::partition::schedules::schedule(rows, "a")).unwrap();
+    assert_eq!((view.triggered, view.fired), (Some(view.updated), None));
+}

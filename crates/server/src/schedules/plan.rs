@@ -155,6 +155,12 @@ pub fn instance_id(name: &str, tick: Timestamp) -> String {
     format!("{name}:{at}")
 }
 
+/// When the start of one of a schedule's last runs was sent: that of a tick may be long after the tick.
+pub(super) fn sent_at(view: &ScheduleView, instance: &str) -> Option<Timestamp> {
+    let is_of_tick = view.last.is_some_and(|tick| instance_id(&view.name, tick) == instance);
+    if is_of_tick { view.fired } else { view.triggered }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -177,6 +183,7 @@ mod tests {
             next: Some(at(next)),
             last: None,
             fired: None,
+            triggered: None,
             behind_at: None,
             last_instance: String::new(),
             started: 0,
@@ -285,5 +292,13 @@ mod tests {
         assert_eq!(next_after(&spec, at(90)), Some(at(150)));
         assert_eq!(next_after(&spec, at(150)), None);
         assert_eq!(instance_id("nightly", at(90)), "nightly:1970-01-01T00:01:30Z");
+    }
+
+    #[test]
+    fn a_run_that_was_started_by_hand_is_on_its_way_since_then() {
+        let (last, fired, triggered) = (Some(at(60)), Some(at(61)), Some(at(119)));
+        let view = ScheduleView { last, fired, triggered, ..view(CatchUp::All, Overlap::Skip, 120) };
+        assert_eq!(sent_at(&view, &instance_id("nightly", at(60))), fired);
+        assert_eq!(sent_at(&view, "nightly:0123456789ab"), triggered);
     }
 }

@@ -131,11 +131,11 @@ impl Ticker {
         }
         let of_tick = view.last.map(|tick| plan::instance_id(&view.name, tick));
         let runs: BTreeSet<&String> = of_tick.iter().chain([&view.last_instance]).collect();
-        for id in runs.into_iter().filter_map(|id| InstanceId::parse(id).ok()) {
+        for name in runs {
+            let Ok(id) = InstanceId::parse(name) else { continue };
             match self.hub.instance(&id, false).await? {
                 Some(run) if run.status.is_terminal() => ended = ended.max(run.completed.unwrap_or(ended)),
-                // Since it was fired, which may be long after its tick.
-                None if view.fired.is_none_or(|fired| now.since(fired) > ON_ITS_WAY) => {}
+                None if plan::sent_at(view, name).is_none_or(|sent| now.since(sent) > ON_ITS_WAY) => {}
                 Some(_) | None => return Ok(Previous::Open),
             }
         }

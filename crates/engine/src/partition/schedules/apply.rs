@@ -70,6 +70,7 @@ pub(crate) fn change(state: &mut State, command: &ChangeSchedule) -> Loaded<Repl
         }
         Some(Change::Trigger(run)) => {
             start(state, &mut row, run, None)?;
+            row.triggered = Some(state.at.into());
             Some(row)
         }
         Some(Change::Pause(_) | Change::Resume(_)) | None => return Ok(Reply::Unchanged),

@@ -41,6 +41,9 @@ pub(crate) struct ScheduleRow {
     pub(crate) fired: Option<Moment>,
     #[prost(message, optional, tag = "12")]
     pub(crate) behind_at: Option<Moment>,
+    /// The entry's time when a run was last started by hand.
+    #[prost(message, optional, tag = "13")]
+    pub(crate) triggered: Option<Moment>,
 }
 
 impl Row for ScheduleRow {}

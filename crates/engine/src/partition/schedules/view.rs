@@ -26,6 +26,8 @@ pub struct ScheduleView {
     pub last: Option<Timestamp>,
     /// When that was run, by the log's time.
     pub fired: Option<Timestamp>,
+    /// When a run was last started by hand, by the log's time.
+    pub triggered: Option<Timestamp>,
     /// When it last began to make up for ticks: those until then were missed, later ones come while runs go on.
     pub behind_at: Option<Timestamp>,
     /// The last instance that was started; empty where there was none.
@@ -50,6 +52,7 @@ fn shown(tx: &Transaction, name: &str, mut row: ScheduleRow) -> Loaded<ScheduleV
         next: time(row.next),
         last: time(row.last),
         fired: time(row.fired),
+        triggered: time(row.triggered),
         behind_at: time(row.behind_at),
         last_instance: row.last_instance,
         started: row.started,

@@ -26,6 +26,8 @@ pub(super) struct WireSchedule {
     last: Option<Moment>,
     #[prost(message, optional, tag = "7")]
     fired: Option<Moment>,
+    #[prost(message, optional, tag = "14")]
+    triggered: Option<Moment>,
     #[prost(message, optional, tag = "13")]
     behind_at: Option<Moment>,
     #[prost(string, tag = "8")]
@@ -114,6 +116,7 @@ impl From<&ScheduleView> for WireSchedule {
             next: moment(view.next),
             last: moment(view.last),
             fired: moment(view.fired),
+            triggered: moment(view.triggered),
             behind_at: moment(view.behind_at),
             last_instance: view.last_instance.clone(),
             started: view.started,
@@ -134,6 +137,7 @@ impl From<WireSchedule> for ScheduleView {
             next: time(wire.next),
             last: time(wire.last),
             fired: time(wire.fired),
+            triggered: time(wire.triggered),
             behind_at: time(wire.behind_at),
             last_instance: wire.last_instance,
             started: wire.started,

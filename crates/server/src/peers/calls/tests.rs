@@ -144,6 +144,7 @@ fn schedule() -> ScheduleView {
         next: Some(at(1)),
         last: None,
         fired: Some(at(2)),
+        triggered: Some(at(3)),
         behind_at: Some(at(1)),
         last_instance: "nightly-1".to_owned(),
         started: 3,
