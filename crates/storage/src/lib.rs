@@ -2,7 +2,7 @@
 //!
 //! - [`log`]: [`NodeLog`], one per node, every group's entries and state; one sync commits all.
 //! - [`tables`]: [`Tables`], one file per replica: committed rows, each with a checksum.
-//! - [`scrub`]: reads everything and says what is damaged and where.
+//! - [`scrub`]: what reading all rows of a table file has found.
 //! - [`error`]: what can go wrong, by what the caller does about it.
 //!
 //! Not here: consensus, and what the bytes mean. Nothing damaged is ever handed out as good.

@@ -22,7 +22,7 @@ mod survey;
 pub mod types;
 
 pub use node_log::NodeLog;
-pub(crate) use survey::{report as survey_report, unvouched};
+pub(crate) use survey::unvouched;
 pub use types::{
     Damage, GroupKey, GroupLog, Options, Record, Recovered, Remains, Roster, Tail, TailReport, Usage,
 };

@@ -1,8 +1,7 @@
 //! Reads a log directory without changing anything: which segments there are, what their intact
 //! frames are, what the closing record says, and what all that means.
 //!
-//! Not here: decisions (`recovery`) and rebuilding groups (`replay`). Opening the log and scrubbing
-//! it both start here, so that they cannot disagree.
+//! Not here: decisions (`recovery`) and rebuilding groups (`replay`). Opening the log starts here.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -18,7 +17,6 @@ use super::types::Damage;
 use crate::error::Error;
 use crate::format::v1::{Append, Closed, HEADER_LEN, Header, Place};
 use crate::format::{VERSION, v1};
-use crate::scrub::ScrubReport;
 
 /// What is in the directory.
 pub(super) struct Survey {
@@ -120,23 +118,6 @@ pub(crate) fn unvouched(disk: &dyn Disk, dir: &Path) -> Result<Option<(PathBuf, 
         }
     }
     Ok(None)
-}
-
-/// Reads everything and says which frames are damaged.
-pub(crate) fn report(disk: &dyn Disk, dir: &Path) -> Result<ScrubReport, Error> {
-    check_format(disk, dir)?;
-    let found = survey(disk, dir)?;
-    let mut report = ScrubReport::default();
-    for step in &found.reading.steps {
-        match step {
-            Step::Append(frames) => {
-                report.items += len_u64(frames.len());
-                report.bytes += frames.iter().map(|frame| len_u64(frame.end() - frame.offset)).sum::<u64>();
-            }
-            Step::Lost { .. } => report.damage.extend(step.damage(dir).map(|damage| damage.to_string())),
-        }
-    }
-    Ok(report)
 }
 
 impl Step {
