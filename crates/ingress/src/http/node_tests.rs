@@ -309,3 +309,5 @@ async fn a_locked_cluster_drains_pauses_and_trusts_as_its_file_says() {
 
 #[path = "entities/locks_tests.rs"]
 mod locks;
+#[path = "routes/ready_tests.rs"]
+mod ready;

@@ -1,0 +1,90 @@
+//! What a whole server answers while its node has not read its data yet.
+//!
+//! Not here: a node that hears too few seeds (`node`). The start is held where it takes the lock of the log.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use platform::{Disk, File, Lock, LockError, Mode};
+use tokio::net::TcpListener;
+use tokio::sync::{Mutex, Notify};
+
+use super::*;
+
+/// A disk that gives no lock while somebody holds `gate`.
+#[derive(Debug)]
+struct Gated {
+    disk: SimDisk,
+    reached: Notify,
+    gate: Mutex<()>,
+}
+
+impl Disk for Gated {
+    fn open(&self, path: &Path, mode: Mode) -> io::Result<Arc<dyn File>> {
+        self.disk.open(path, mode)
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {
+        self.disk.list(dir)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.disk.rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.disk.remove(path)
+    }
+
+    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        self.disk.create_dir_all(dir)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        self.disk.sync_dir(dir)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.disk.exists(path)
+    }
+
+    fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
+        self.disk.free_bytes(dir)
+    }
+
+    fn lock(&self, path: &Path) -> Result<Box<dyn Lock>, LockError> {
+        self.reached.notify_one();
+        drop(self.gate.blocking_lock());
+        self.disk.lock(path)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_is_healthy_while_it_starts_and_ready_only_when_queries_work() {
+    // A server tells its port when it has started. Others take theirs on another address.
+    let free = TcpListener::bind("127.0.0.2:0").await.expect("a free port");
+    let client = Client(free.local_addr().expect("it is bound"));
+    drop(free);
+    let mut config = config();
+    config.http.listen = vec![client.0];
+    let gated = Arc::new(Gated { disk: SimDisk::new(1), reached: Notify::new(), gate: Mutex::new(()) });
+    let held = gated.gate.lock().await;
+    let outside = Platform { disk: Arc::<Gated>::clone(&gated), ..platform(&gated.disk) };
+
+    let starting = async { Server::start(config, outside).await.expect("it starts") };
+    let asking = async {
+        gated.reached.notified().await;
+        assert_eq!(client.get("/healthz").await.0, 200);
+        for path in ["/readyz", "/api/v1/hubs"] {
+            let (status, said) = client.get(path).await;
+            assert_eq!((status, said["code"].as_str()), (503, Some("OL-4004")), "{path}: {said}");
+        }
+        drop(held);
+        while client.get("/readyz").await.0 != 200 {}
+        assert_eq!(client.get("/api/v1/hubs").await.0, 200);
+    };
+    let both = Box::pin(async { tokio::join!(starting, asking) });
+    let (server, ()) = tokio::time::timeout(Duration::from_secs(60), both).await.expect("it gets ready");
+    server.stop().await.expect("it stops");
+}
