@@ -8,7 +8,7 @@ use std::sync::Arc;
 use engine::catalog::Lease;
 use engine::id::PartitionId;
 use engine::partition::StatusName;
-use engine::partition::command::{AcknowledgeMessages, Command};
+use engine::partition::command::{AcknowledgeMessages, Command, ReceiveMessages};
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::ConfigureFeed;
 use engine::time::Timestamp;
@@ -266,11 +266,7 @@ impl Outside {
                 hub.dispatch.activity_ended(&activity, ended)
             }
             (Perform::Provide { to, part }, Some(hub)) => self.tell(hub, to, part.into()),
-            (Perform::Deliver { to, messages }, Some(hub)) => {
-                let count = u64::try_from(messages.messages.len()).unwrap_or(u64::MAX);
-                self.metrics.partitions.messages_sent.inc_by(count);
-                self.tell(hub, to, Command::ReceiveMessages(messages));
-            }
+            (Perform::Deliver { to, messages }, Some(hub)) => self.deliver(hub, to, messages),
             (Perform::Acknowledge { to, upto }, Some(hub)) => {
                 let lineage = partition.lineage().0;
                 let from = self.partition.0;
@@ -318,6 +314,12 @@ impl Outside {
                 self.address.send(Event::from(&halt));
             }
         }
+    }
+
+    fn deliver(&self, hub: &HubLinks, to: PartitionId, messages: ReceiveMessages) {
+        let count = u64::try_from(messages.messages.len()).unwrap_or(u64::MAX);
+        self.metrics.partitions.messages_sent.inc_by(count);
+        self.tell(hub, to, Command::ReceiveMessages(messages));
     }
 
     /// Wherever it is led; what gets lost is sent again.
