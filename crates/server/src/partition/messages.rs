@@ -523,6 +523,8 @@ pub enum Perform {
     },
     /// Wake those who wait on an instance; its status now, or `None` where it was removed.
     InstanceChanged(InstanceId, Option<StatusName>),
+    /// The leader has ended this instance, since no worker confirmed its termination in time.
+    TerminationForced(String),
     /// Schedules are due at other times than before.
     ScheduleMoved,
     /// The feed has something new to deliver.

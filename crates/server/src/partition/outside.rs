@@ -277,6 +277,7 @@ impl Outside {
                 count_ended(&hub.metrics, status);
                 hub.watchers.changed(&instance, status);
             }
+            (Perform::TerminationForced(instance), Some(_)) => self.forced(&instance),
             (Perform::FeedGrew(by), Some(hub)) => {
                 wake(&hub.feeds, self.partition, (by == Growth::Letters).into())
             }
@@ -327,6 +328,11 @@ impl Outside {
         if let Some(route) = route(&hub.routes, to) {
             route.tell(Request::Partition(command));
         }
+    }
+
+    fn forced(&self, instance: &str) {
+        let (code, hub, partition) = (codes::TERMINATION_FORCED.id, self.seat.hub.0, self.partition.0);
+        tracing::warn!(code, hub, partition, instance, "an instance was ended without its worker");
     }
 
     /// A witness takes no more of the log, or it has room again.

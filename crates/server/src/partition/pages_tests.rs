@@ -1,9 +1,10 @@
 //! Messages between partitions go in pages that the other one can take into its log, and again where it does not.
+//! And the leader's other chore that waits for a time: terminations that nobody confirms.
 //!
 //! Not here: that each arrives once, whatever gets lost (`sim`).
 
 use engine::event::{OrchestrationInstance, SendEvent};
-use engine::partition::command::Rewind;
+use engine::partition::command::{ForceTerminate, Rewind};
 
 use super::*;
 
@@ -67,4 +68,23 @@ fn a_page_rewinds_only_a_few_children() {
     solo.complete_turn(vec![action(11, ActionKind::CompleteOrchestration(fails))]);
     solo.ask(Command::Rewind(Rewind { instance: "order-1".into(), ..Default::default() }));
     assert_eq!(pages(&solo), [10, 8]);
+}
+
+#[test]
+fn a_termination_is_told_of_as_forced_only_where_the_leader_has_ended_the_instance() {
+    for (is_ended_in_time, told) in [(false, 1), (true, 0)] {
+        let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+        solo.start_order();
+        solo.complete_turn(vec![charge()]);
+        let terminate = Terminate { instance: "order-1".to_owned(), ..Terminate::default() };
+        assert_eq!(solo.ask(Command::Terminate(terminate)), Reply::Done);
+        if is_ended_in_time {
+            let force = ForceTerminate { instance: "order-1".to_owned(), execution: "e".repeat(32) };
+            assert_eq!(solo.ask(Command::ForceTerminate(force)), Reply::Done);
+        }
+        solo.now = solo.now.plus(solo.partition.tuning.termination_wait + Duration::from_secs(1));
+        solo.feed(Event::Woke);
+        let forced = Perform::TerminationForced("order-1".to_owned());
+        assert_eq!(solo.performed.iter().filter(|it| **it == forced).count(), told, "{:?}", solo.performed);
+    }
 }

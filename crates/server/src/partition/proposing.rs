@@ -138,6 +138,7 @@ impl Partition {
             self.put_off(tickets, &Unavailable::NotLeading, now, outputs);
             return Ok(());
         }
+        let forced = forced(&request, tickets);
         let at = self.last_at.max(now);
         let entry = self.machine.entry(at, request);
         let data = entry.encode();
@@ -177,6 +178,7 @@ impl Partition {
         if let Some(owner) = raised {
             self.on_raised(owner, &applied.effects, outputs);
         }
+        self.hold_forced(forced, &applied.effects, place.index);
         self.hold(applied.effects, place.index, tickets, outputs);
         let first = tickets.first().copied().flatten();
         if let (Some(reply), Some(ticket), Some(leader)) = (applied.catalog, first, &mut self.leader) {
@@ -186,6 +188,14 @@ impl Partition {
         match acknowledged {
             Some((from, upto)) => self.on_acknowledged(from, upto, outputs),
             None => Ok(()),
+        }
+    }
+
+    /// Most instances have ended when their time is over: only one that was ended here is told of.
+    fn hold_forced(&mut self, instance: Option<String>, effects: &Effects, index: u64) {
+        let (Some(instance), Some(leader)) = (instance, &mut self.leader) else { return };
+        if effects.iter().any(|effect| matches!(effect, Effect::Reply(Reply::Done))) {
+            leader.hold(index, Held::Perform(Perform::TerminationForced(instance)));
         }
     }
 
@@ -305,6 +315,12 @@ impl Partition {
         }
         Ok(())
     }
+}
+
+/// The instance that the leader ends by itself. A client that asks for it waits, and knows.
+fn forced(request: &Request, tickets: &[Option<Ticket>]) -> Option<String> {
+    let Request::Partition(Command::ForceTerminate(force)) = request else { return None };
+    tickets.contains(&None).then(|| force.instance.clone())
 }
 
 /// Nothing was changed, and those who wait hear why.
