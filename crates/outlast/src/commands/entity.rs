@@ -112,6 +112,7 @@ const LOCKS: &[Column] = &[
     column("SINCE", |it, look| cell::time(&it["locked_by"]["since"], look)),
     column("WANTED BY", |it, _| cell::short(&it["locked_by"]["waiting"], VALUE_LETTERS_MAX)),
     column("TROUBLE", |it, _| cell::short(&it["locked_by"]["troubles"], VALUE_LETTERS_MAX)),
+    column("CODE", |it, _| cell::plain(&it["locked_by"]["codes"])),
 ];
 
 const FIELDS: &[Column] = &[

@@ -42,6 +42,7 @@ async fn a_deadlock_and_locks_of_nobody_are_told_of_and_taken() {
     let both = ["orphaned", "deadlock"];
     until_locked(&client, &json!([["@k@a", ["y"], both], ["@k@b", ["x"], both]])).await;
     let (_, first) = client.get(&format!("{LOCKED}&limit=1")).await;
+    assert_eq!(first["entities"][0]["locked_by"]["codes"], json!(["OL-3014", "OL-3015"]));
     let next = first["next"].as_str().expect("there is another");
     assert_eq!(client.get(&format!("{LOCKED}&limit=1&cursor={next}")).await.1["entities"][0]["id"], "@k@b");
 

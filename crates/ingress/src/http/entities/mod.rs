@@ -82,6 +82,10 @@ pub struct EntityLock {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub troubles: Vec<LockTrouble>,
+    /// The code of each trouble, for `outlast explain`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub codes: Vec<String>,
 }
 
 /// What is wrong with a lock. Neither can come about but by data that were lost or restored.
@@ -92,6 +96,15 @@ pub enum LockTrouble {
     Orphaned,
     /// Its holder waits, directly or through others, for orchestrations that wait for each other: terminate one.
     Deadlock,
+}
+
+impl LockTrouble {
+    fn code(self) -> &'static codes::Code {
+        match self {
+            Self::Orphaned => &codes::ORPHANED_LOCK,
+            Self::Deadlock => &codes::DEADLOCK,
+        }
+    }
 }
 
 /// Which entities of a hub are asked for, and what of them.

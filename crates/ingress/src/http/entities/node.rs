@@ -61,6 +61,7 @@ async fn locked(
             lock.waiting = waiters.iter().map(|waiter| waiter.section.instance.clone()).collect();
             lock.troubles.extend(is_orphaned.then_some(LockTrouble::Orphaned));
             lock.troubles.extend(circle.contains(&holder.section).then_some(LockTrouble::Deadlock));
+            lock.codes = lock.troubles.iter().map(|trouble| trouble.code().id.to_owned()).collect();
         }
         entities.push(shown);
     }
@@ -94,6 +95,7 @@ fn shaped(hub: &Hub, view: EntityView) -> Entity {
             since: time(lock.since),
             waiting: Vec::new(),
             troubles: Vec::new(),
+            codes: Vec::new(),
         }),
         stuck: view.stuck,
         state_bytes: view.state_bytes,

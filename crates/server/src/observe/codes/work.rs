@@ -68,6 +68,16 @@ super::codes! { WORK_CODES
         "The last 1,000 are run. Those before are passed over, and counted as skipped by `outlast schedule show NAME`."
         "Start by hand what must not be left out: `outlast schedule trigger NAME`, or `outlast instance start`."
     }
+    Warning ORPHANED_LOCK "OL-3014" "an entity is locked by an execution that is over" {
+        "`outlast entity list --locked` found a lock whose holder has ended. For a moment that is so of every lock; one stays only where data were lost or restored."
+        "Operations and orchestrations that want the entity wait; nothing of them is lost. Other entities are not affected."
+        "List again. If it stays, let a client clean the entity storage with orphaned locks released (`CleanEntityStorage`, `releaseOrphanedLocks`)."
+    }
+    Warning DEADLOCK "OL-3015" "orchestrations wait for each other's locks" {
+        "`outlast entity list --locked` found a lock whose holder waits, directly or through others, for orchestrations that wait for each other. Locks are taken in one order, so this comes about only where data were lost or restored."
+        "None of them goes on by itself, and whatever wants their entities waits; nothing is lost."
+        "Terminate one of those that wait for each other, which gives its locks back: `outlast instance terminate ID`. If they have ended already, see OL-3014."
+    }
     Warning EVENTS_WAIT "OL-3020" "lifecycle events are not configured yet" {
         "A partition did not answer when its feed of lifecycle events was to be set up as the settings say."
         "Nothing was changed; it is tried again every second. Events of this partition are not kept until then, unless they were before."
