@@ -81,13 +81,14 @@ impl Gathered {
         let Some(mut prefix) = self.bytes().get(..PREFIX_BYTES) else { return Ok(()) };
         if prefix.get_u8() != 0 {
             // What the protocol says for this; INTERNAL would be tried again.
-            return Err(Status::unimplemented("the message is compressed, and no compression was agreed on"));
+            let told = "the message is compressed, and no compression was agreed on";
+            return Err(status::coded(&codes::CONTENT_TYPE, Code::Unimplemented, told));
         }
         let announced = usize::try_from(prefix.get_u32()).unwrap_or(usize::MAX);
         if announced > bytes_max {
-            return Err(Status::out_of_range(format!(
-                "the message has {announced} bytes, more than the {bytes_max} that are accepted"
-            )));
+            let told =
+                format!("the message has {announced} bytes, more than the {bytes_max} that are accepted");
+            return Err(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, told));
         }
         if self.bytes().len() > PREFIX_BYTES + announced {
             return Err(Status::internal("the request has more than its one message"));
@@ -207,6 +208,16 @@ mod tests {
             (&[b"\0\0\0\0\x41"], Code::OutOfRange),
         ] {
             assert_eq!(gathered(pieces), Err(code), "{pieces:?}");
+        }
+    }
+
+    #[test]
+    fn a_message_that_is_compressed_or_too_large_is_refused_with_a_code() {
+        for (prefix, code) in [(b"\x01\0\0\0\x01", "OL-2022"), (b"\0\0\0\0\x41", "OL-2020")] {
+            let mut gathered = Gathered::default();
+            gathered.add(Bytes::from_static(prefix));
+            let refusal = gathered.check(BYTES_MAX).unwrap_err();
+            assert_eq!(refusal.metadata().get(status::CODE).unwrap().to_str().unwrap(), code);
         }
     }
 

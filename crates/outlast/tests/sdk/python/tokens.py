@@ -235,6 +235,7 @@ def a_compressed_message_is_refused_before_it_is_unpacked(hand):
         hand.stub.StartInstance(bomb, timeout=DEADLINE, compression=grpc.Compression.Gzip)
     except grpc.RpcError as error:
         assert error.code() == grpc.StatusCode.UNIMPLEMENTED, error
+        assert dict(error.trailing_metadata())["outlast-code"] == "OL-2022", error
     else:
         raise AssertionError("a compressed message was taken")
     hand.start()

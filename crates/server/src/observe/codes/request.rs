@@ -69,7 +69,7 @@ super::codes! { REQUEST_CODES
         "Leave the character out. In inputs, results and event data it is allowed."
     }
     Error PAYLOAD_TOO_LARGE "OL-2020" "a value or message is too large" {
-        "One value (an input, a result, an event's data, an entity's state) is at most 10 MiB, a custom status or a reason 1 MiB (that of a suspension or a rewind 1,024 bytes), one turn's answer at most 16 MiB, one HTTP body at most `http.body_bytes_max`."
+        "One value (an input, a result, an event's data, an entity's state) is at most 10 MiB, a custom status or a reason 1 MiB (that of a suspension or a rewind 1,024 bytes), one turn's answer at most 16 MiB, one HTTP body at most `http.body_bytes_max`, one gRPC message at most `grpc.message_bytes_max`."
         "Nothing was changed."
         "Send a reference to the data instead of the data."
     }
@@ -79,9 +79,9 @@ super::codes! { REQUEST_CODES
         "Compare the body with the description at /api/v1/openapi.json."
     }
     Error CONTENT_TYPE "OL-2022" "the body's type is not supported" {
-        "A body must be sent as `Content-Type: application/json`, and not compressed."
+        "A body must be sent as `Content-Type: application/json`, and not compressed. A gRPC message must not be compressed either."
         "Nothing was changed."
-        "Set the header; with curl: `-H 'Content-Type: application/json'`."
+        "Set the header; with curl: `-H 'Content-Type: application/json'`. For gRPC, turn off the channel's compression."
     }
     Error PARAMETER_INVALID "OL-2023" "a parameter cannot be used" {
         "A query parameter or header is unknown, cannot be read, or is outside its range. The message names it."
