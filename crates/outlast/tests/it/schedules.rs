@@ -1,12 +1,13 @@
 //! Schedules as an operator sees them: ticks across kills, every verb, refusals that name the field.
 //!
 //! Not here: which ticks there are, and what becomes of those that were missed (`server::schedules`).
-//! No worker is needed: an instance that was started can be listed.
+//! Most need no worker: an instance that was started can be listed.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::Server;
 
@@ -34,8 +35,10 @@ fn second_of(id: &str) -> u32 {
 fn every_tick_is_run_once_across_two_kills_of_the_server() {
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch.join("data"));
+    let effects = scratch.join("effects");
+    let mut worker = Program::start(python("orders.py").args(["worker", &server.grpc()]).arg(&effects));
     let policies = ["--catch-up", "all", "--overlap", "allow"];
-    let create = ["schedule", "create", "beat", "--orchestration", "tick", "--every", "1s"];
+    let create = ["schedule", "create", "beat", "--orchestration", "ship", "--every", "1s"];
     server.ask(&[&create[..], &policies[..]].concat());
     let before = runs(&server, "beat", 2).len();
     server.kill_and_restart();
@@ -50,6 +53,13 @@ fn every_tick_is_run_once_across_two_kills_of_the_server() {
     let last = seconds.iter().max().copied().unwrap_or(0);
     let whole = usize::try_from(last - first + 1).expect("a small number");
     assert!(seconds.len() == whole || !is_within_the_hour, "a tick was left out: {ids:?}");
+    let completed = |page: &Value, id: &str| {
+        let mut listed = page["instances"].as_array().into_iter().flatten();
+        listed.any(|it| it["id"] == id && it["status"] == "completed")
+    };
+    let asked = ["instance", "list", "--prefix", "beat:", "--limit", "1000"];
+    server.ask_until(&asked, |page| ids.iter().all(|id| completed(page, id.as_str())));
+    worker.close_stdin();
 }
 
 #[test]

@@ -765,14 +765,21 @@ def history_tells_the_whole_story(server):
         return "end"
 
     with server.worker(story, one_activity):
-        instance = server.start(story)
+        # The SDK's client sends a trace context only with OpenTelemetry; its worker passes one on without.
+        trace = pb.TraceContext(traceParent=f"00-{uuid.uuid4().hex}-{'b7' * 8}-01", traceState={"value": "shop=7"})
+        start = pb.CreateInstanceRequest(instanceId=uuid.uuid4().hex, name="story", parentTraceContext=trace)
+        instance = server.client._stub.StartInstance(start, timeout=DEADLINE).instanceId
         server.client.raise_orchestration_event(instance, "note", data=1)
         server.output(instance)
-        kinds = [type(event).__name__ for event in server.client.get_orchestration_history(instance)]
+        events = server.client.get_orchestration_history(instance)
+        kinds = [type(event).__name__ for event in events]
         assert kinds[:2] == ["OrchestratorStartedEvent", "ExecutionStartedEvent"], kinds
         assert kinds[-1] == "ExecutionCompletedEvent", kinds
         for kind in ("TaskScheduledEvent", "TaskCompletedEvent", "EventRaisedEvent"):
             assert kinds.count(kind) == 1, kinds
+        started, scheduled = (events[at].parent_trace_context for at in (1, kinds.index("TaskScheduledEvent")))
+        assert (started.trace_parent, started.trace_state) == (trace.traceParent, "shop=7"), started
+        assert scheduled.trace_parent.split("-")[1] == trace.traceParent.split("-")[1], scheduled
 
 
 def free_port():
