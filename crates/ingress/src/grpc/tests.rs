@@ -28,6 +28,8 @@ mod limits;
 mod payloads;
 #[path = "workers/strangers_tests.rs"]
 mod strangers;
+#[path = "suites/service.rs"]
+mod whole;
 
 use server::config::{Loader, Profile};
 use server::node::cluster::{Place, following};
@@ -540,87 +542,6 @@ async fn a_draining_server_ends_streams_as_unavailable_and_still_takes_answers()
     worker.answer(&token, vec![done("1")]).await.expect("accepted");
     assert_eq!(bench.wait("a").await.orchestration_status, Shown::Completed as i32);
     drop(worker);
-    bench.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hubs_are_apart_and_can_be_wiped_for_a_test() {
-    let bench = Bench::new().await;
-    let mut client = bench.client.clone();
-    let start =
-        proto::CreateInstanceRequest { instance_id: "a".into(), name: "n".into(), ..Default::default() };
-    client.start_instance(on_hub("one", start.clone())).await.expect("it starts");
-    client.start_instance(on_hub("two", start)).await.expect("the same id on another hub");
-    assert!(bench.get("a").await.is_none());
-    let wipe = proto::CreateTaskHubRequest { recreate_if_exists: true };
-    client.create_task_hub(on_hub("one", wipe)).await.expect("wiped");
-    let get = proto::GetInstanceRequest { instance_id: "a".into(), get_inputs_and_outputs: false };
-    assert!(!client.get_instance(on_hub("one", get.clone())).await.expect("an answer").into_inner().exists);
-    assert!(client.get_instance(on_hub("two", get.clone())).await.expect("an answer").into_inner().exists);
-    client.delete_task_hub(on_hub("two", proto::DeleteTaskHubRequest {})).await.expect("deleted");
-    assert_eq!(Bench::refusal(client.get_instance(on_hub("two", get.clone()))).await.code(), Code::NotFound);
-    assert_eq!(Bench::refusal(client.get_instance(on_hub("-", get))).await.code(), Code::InvalidArgument);
-    bench.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_that_may_not_be_wiped_stays_as_it_is() {
-    use engine::catalog::{ApplyPlan, Approve, Audited, Command, Lock, Reply, SetCharter};
-    use server::node::access::audited;
-
-    let bench = Bench::new().await;
-    let node = Arc::clone(&bench.node);
-    let set_charter = async |lock: Lock| {
-        let set = Command::SetCharter(SetCharter { lock: lock.into(), needs_approval: true });
-        let Command::Audited(step) = audited("ann", set) else { panic!("it has a name") };
-        let step: &Audited = &step;
-        let version = node.charter().await.expect("an answer").version;
-        let plan = ApplyPlan { token: version.to_string().into(), version, steps: vec![step.clone()] };
-        assert_eq!(node.apply_plan(plan).await.expect("an answer"), Reply::Noted);
-    };
-    let wipe = async || {
-        let wipe = proto::CreateTaskHubRequest { recreate_if_exists: true };
-        bench.client.clone().create_task_hub(wipe).await.map(drop).map_err(|status| status.code())
-    };
-    bench.start("a", "n").await;
-    set_charter(Lock::Open).await;
-    assert_eq!(wipe().await, Err(Code::FailedPrecondition));
-    assert!(bench.get("a").await.is_some(), "it works while a second person is asked");
-    let approve = audited("bob", Command::Approve(Approve { number: 1 }));
-    assert_eq!(node.change_layout(approve).await.expect("an answer"), Reply::Noted);
-    assert_eq!(wipe().await, Ok(()));
-    assert!(bench.get("a").await.is_none());
-
-    node.delete_hub("default", "ann").await.expect("it is deleted");
-    set_charter(Lock::Locked).await;
-    assert_eq!(wipe().await, Err(Code::FailedPrecondition));
-    assert_eq!(node.approvals().await.expect("an answer"), [], "its removal was not tried");
-    drop(node);
-    bench.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn health_says_when_the_server_stops_and_reflection_names_its_service() {
-    use tonic_health::pb as health;
-    use tonic_reflection::pb::v1 as reflection;
-
-    let bench = Bench::new().await;
-    let mut asking = reflection::server_reflection_client::ServerReflectionClient::new(bench.channel.clone());
-    let list = reflection::server_reflection_request::MessageRequest::ListServices(String::new());
-    let list = reflection::ServerReflectionRequest { host: String::new(), message_request: Some(list) };
-    let mut answers =
-        asking.server_reflection_info(tokio_stream::iter([list])).await.expect("a stream").into_inner();
-    let named = format!("{:?}", answers.message().await.expect("an answer"));
-    assert!(named.contains("TaskHubSidecarService"), "{named}");
-
-    let mut balancer = health::health_client::HealthClient::new(bench.channel.clone());
-    let service = health::HealthCheckRequest { service: "TaskHubSidecarService".into() };
-    let mut told = balancer.watch(service).await.expect("a stream").into_inner();
-    let mut next = async || told.message().await.expect("it lives").expect("it has not ended").status();
-    assert_eq!(next().await, health::health_check_response::ServingStatus::Serving);
-    bench.phase.send_replace(Phase::Draining);
-    assert_eq!(next().await, health::health_check_response::ServingStatus::NotServing);
-    drop((asking, answers, balancer, told));
     bench.stop().await;
 }
 

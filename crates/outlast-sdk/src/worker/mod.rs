@@ -1,6 +1,6 @@
 //! Runs orchestrations and activities for a server.
 //!
-//! - here: for whom a worker works, and how much at a time; `code`: what it runs;
+//! - here: for whom a worker works, and how much at a time; `code`: what it runs; `running`: its handle;
 //! - `session`: the life of its connection; `batched`: the stream of lists; `keeper`: code that stays between turns;
 //! - `perform`: what becomes of one work item;
 //! - `backoff`: how long to wait before the next attempt.
@@ -10,6 +10,7 @@ mod batched;
 mod code;
 mod keeper;
 mod perform;
+mod running;
 mod session;
 
 use std::fmt;
@@ -17,8 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinHandle;
 
+pub use self::running::Running;
 use crate::client::Link;
 use crate::client::access::Access;
 use crate::error::Error;
@@ -240,70 +241,6 @@ impl Worker {
             return Err(Error::Invalid(format!("the versions of '{name}' cannot be kept to: {why}")));
         }
         Ok(())
-    }
-}
-
-/// A worker at work. Dropping it stops it at once; [`stop`](Running::stop) lets it finish.
-///
-/// At once is as if its process had ended: activities and operations of entities end where they next wait, and the server
-/// hands them to another worker. Only results that there are already are still brought.
-///
-/// ```
-/// # async fn example(running: outlast_sdk::Running) {
-/// running.connected().await;
-/// running.stop().await;
-/// # }
-/// ```
-#[derive(Debug)]
-#[must_use = "dropping it stops the worker at once"]
-pub struct Running {
-    stop: watch::Sender<bool>,
-    connected: watch::Receiver<bool>,
-    task: JoinHandle<()>,
-}
-
-impl Running {
-    /// Whether the server is sending work at this moment.
-    ///
-    /// ```
-    /// # fn example(running: outlast_sdk::Running) {
-    /// let is_healthy = running.is_connected();
-    /// # }
-    /// ```
-    pub fn is_connected(&self) -> bool {
-        *self.connected.borrow()
-    }
-
-    /// Waits until the server is sending work.
-    ///
-    /// ```
-    /// # async fn example(running: outlast_sdk::Running) {
-    /// running.connected().await;
-    /// # }
-    /// ```
-    pub async fn connected(&self) {
-        // An error means that the worker has ended, and there is nothing to wait for.
-        let _ = self.connected.clone().wait_for(|connected| *connected).await;
-    }
-
-    /// Takes no more work, finishes what is in hand, and ends.
-    ///
-    /// ```
-    /// # async fn example(running: outlast_sdk::Running) {
-    /// tokio::signal::ctrl_c().await.ok();
-    /// running.stop().await;
-    /// # }
-    /// ```
-    pub async fn stop(mut self) {
-        self.stop.send_replace(true);
-        // A worker that panicked has stopped as well.
-        let _ = (&mut self.task).await;
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 

@@ -3,6 +3,8 @@
 //! A token never comes from the command line itself, where every user of the machine could read it. Not
 //! here: what is asked (`super`).
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -19,6 +21,9 @@ use rustls::{ClientConfig, RootCertStore};
 
 use crate::cli::Global;
 use crate::failed::Failed;
+
+/// How long the first frame of HTTP/2 may take.
+const FIRST_FRAME_MAX: Duration = Duration::from_secs(1);
 
 /// How long a server may take to accept a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
@@ -74,4 +79,18 @@ pub(super) fn proof(global: &Global) -> Result<Option<HeaderValue>, Failed> {
         .map_err(|_| Failed::usage("the token cannot be one: it has characters that none has"))?;
     proof.set_sensitive(true);
     Ok(Some(proof))
+}
+
+/// Whether HTTP/2 alone is spoken there. Such a port may end a connection before one could see why.
+pub(super) fn is_for_sdks(server: &str) -> bool {
+    let Some(address) = server.strip_prefix("http://") else { return false };
+    let mut frame = [0; 9];
+    let mut ask = || {
+        let mut stream = TcpStream::connect(address.trim_end_matches('/'))?;
+        stream.set_read_timeout(Some(FIRST_FRAME_MAX))?;
+        stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")?;
+        stream.read_exact(&mut frame)
+    };
+    // The first frame of each side holds its settings.
+    ask().is_ok() && frame[3] == 4
 }

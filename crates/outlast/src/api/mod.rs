@@ -5,11 +5,9 @@
 //! what answers look like (`commands`).
 
 mod connect;
+mod interrupt;
 pub(crate) mod path;
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::{HeaderValue, Method, Request, StatusCode, header};
@@ -20,20 +18,13 @@ use serde_json::Value;
 use server::observe::codes;
 
 use self::connect::Http;
+pub(crate) use self::interrupt::interrupted;
 use crate::cli::Global;
 use crate::endpoints;
 use crate::failed::{Exit, Failed};
 
 /// How long a server may take to answer anything but a wait.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
-
-/// How long the first frame of HTTP/2 may take.
-const FIRST_FRAME_MAX: Duration = Duration::from_secs(1);
-
-/// Whether this process has begun to send something that may change anything. It outlives a command that is dropped.
-static HAS_SENT_CHANGE: AtomicBool = AtomicBool::new(false);
-/// Whether the server has yet to say that it has done the last of these.
-static IS_CHANGE_UNANSWERED: AtomicBool = AtomicBool::new(false);
 
 /// A server, as commands see it.
 #[derive(Debug)]
@@ -159,8 +150,9 @@ impl Api {
             return Err(Failed::explained());
         }
         let request = self.request(method, path, body)?;
-        HAS_SENT_CHANGE.fetch_or(changes, Ordering::Relaxed);
-        IS_CHANGE_UNANSWERED.fetch_or(changes, Ordering::Relaxed);
+        if changes {
+            interrupt::sent();
+        }
         let exchange = async {
             let answer =
                 self.http.request(request).await.map_err(|error| self.unreachable(&error, changes))?;
@@ -171,7 +163,7 @@ impl Api {
         let (status, bytes) =
             tokio::time::timeout(limit, exchange).await.unwrap_or_else(|_| Err(self.lost(changes)))?;
         if changes && status.is_success() {
-            IS_CHANGE_UNANSWERED.store(false, Ordering::Relaxed);
+            interrupt::done();
         }
         let body = if bytes.is_empty() { Ok(Value::Null) } else { serde_json::from_slice(&bytes) };
         // A proxy says so, also where the server has got the request.
@@ -215,7 +207,7 @@ impl Api {
     fn unreachable(&self, error: &hyper_util::client::legacy::Error, changes: bool) -> Failed {
         let causes = || std::iter::successors(std::error::Error::source(error), |cause| cause.source());
         let is_strange = causes().any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_parse));
-        if is_strange || (!error.is_connect() && self.is_for_sdks()) {
+        if is_strange || (!error.is_connect() && connect::is_for_sdks(&self.server)) {
             return self.stranger("it speaks no HTTP/1.1");
         }
         if !error.is_connect() {
@@ -232,20 +224,6 @@ impl Api {
         let happened = format!("no server answers at {}{why}", self.server);
         Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, happened)
             .next("start one with `outlast dev`, or name another with --server URL")
-    }
-
-    /// Whether HTTP/2 alone is spoken there. Such a port may end a connection before one could see why.
-    fn is_for_sdks(&self) -> bool {
-        let Some(address) = self.server.strip_prefix("http://") else { return false };
-        let mut frame = [0; 9];
-        let mut ask = || {
-            let mut stream = TcpStream::connect(address.trim_end_matches('/'))?;
-            stream.set_read_timeout(Some(FIRST_FRAME_MAX))?;
-            stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")?;
-            stream.read_exact(&mut frame)
-        };
-        // The first frame of each side holds its settings.
-        ask().is_ok() && frame[3] == 4
     }
 
     /// The connection ended before the answer came.
@@ -273,20 +251,6 @@ impl Api {
             "name the server's HTTP address with --server URL; its default port is 4002, and 4001 is for SDKs",
         )
     }
-}
-
-/// How a command ends at ^C: silently if it has only looked.
-pub(crate) fn interrupted() -> Result<Exit, Failed> {
-    const SAID: &str = "interrupted; what was sent is not taken back";
-    if IS_CHANGE_UNANSWERED.load(Ordering::Relaxed) {
-        return Err(Failed::new(Exit::Interrupted, &codes::OUTCOME_UNKNOWN, SAID)
-            .not_happened("whether anything was changed is not known")
-            .next("look at what it was to change before you repeat it"));
-    }
-    if HAS_SENT_CHANGE.load(Ordering::Relaxed) {
-        note(SAID);
-    }
-    Ok(Exit::Interrupted)
 }
 
 /// The exit code that goes with an error answer.
