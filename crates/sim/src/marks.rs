@@ -71,6 +71,7 @@ pub const ALL: &[&str] = &[
     "payload that nothing names removed",
     "segment recycled",
     "flipped bit noticed",
+    "damaged log salvaged",
     "last append rotted before anything vouched for it",
     "replica in doubt of what it acknowledged",
     "doubt is over",

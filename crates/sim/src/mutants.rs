@@ -64,7 +64,7 @@ const CLUSTERS: &[&str] = &[
 ];
 
 /// Seeded bugs that take more accidents in a row than random runs have, or sit in what is not simulated, such as
-/// salvage, routing and the audit log: tests of their own crates play these.
+/// blank replicas, routing and the audit log: tests of their own crates play these.
 const ELSEWHERE: &[&str] = &[
     "blank-replica-votes-below-its-floor",
     "blank-replica-is-a-candidate",
@@ -74,7 +74,6 @@ const ELSEWHERE: &[&str] = &[
     "witness-filled-to-the-brim",
     "dozes-before-the-others",
     "cut-taken-for-a-compaction",
-    "salvaged-without-its-end",
     "salvaged-without-its-state",
     "replaced-record-carried-forward",
     "explained-loss-clears-earlier-ones",

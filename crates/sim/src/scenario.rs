@@ -10,6 +10,7 @@ use replication::{Membership, ReplicaId};
 use server::partition::core::Partition;
 use server::partition::replica::Pace;
 
+use crate::checkers;
 use crate::cluster::World;
 use crate::cluster::node::Node;
 use crate::cluster::process::Setup;
@@ -216,6 +217,11 @@ fn damage(world: &mut World) -> Result<(), Violation> {
     let known: Vec<_> = world.committed_on(0);
     world.kill(0, Restart::ProcessKilled);
     world.run(world.now + MS, |_| false)?;
+    if let Some(node) = world.nodes.first_mut() {
+        node.bring_up_disk();
+        let salvaged = checkers::rot::try_on(&node.disk, world.setup.seed)?;
+        world.marks.reach_times("damaged log salvaged", salvaged);
+    }
     let Some(flipped) = world.flip_bit(0) else { return Ok(()) };
     let until = world.now + 2_000 * MS;
     let noticed = match world.run(until, agreed).and_then(|_| world.look_at_all()) {

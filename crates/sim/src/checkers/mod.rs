@@ -37,6 +37,7 @@
 //! | PayloadsAreNamed         | `scenario`     |
 //! | PayloadsAreWhole         | `cluster::payloads` |
 //! | RowsAreSound             | `engine::partition::invariants`, over all rows |
+//! | RotChangesNoLog          | `rot`          |
 //! | DamageIsNeverSilent      | `scenario`     |
 //! | LostLeaderIsMissed       | `scenario`     |
 //! | ClusterComesUp           | `control::operating` |
@@ -57,6 +58,7 @@ pub mod members;
 pub mod outcomes;
 pub mod owners;
 pub mod results;
+pub mod rot;
 pub mod serving;
 pub mod steps;
 

@@ -12,7 +12,7 @@ use platform::fault::Restart;
 use server::partition::messages::Event;
 
 use super::World;
-use super::process::node_id;
+use super::process::{LOG, node_id};
 use super::queue::{Happening, MS, Micros};
 use crate::faults::{Death, Fault};
 use crate::violation::Violation;
@@ -199,7 +199,7 @@ impl World {
         let Some(machine) = self.nodes.get_mut(node) else { return };
         machine.bring_up_disk();
         machine.restarting = true;
-        let place = storage::testing::rot::unvouched(&machine.disk, Path::new("/data/log"));
+        let place = storage::testing::rot::unvouched(&machine.disk, Path::new(LOG));
         let Some((path, place)) = place else { return };
         let offset = place.start as u64 + self.random.below(place.len() as u64);
         let bit = u8::try_from(self.random.below(8)).unwrap_or(0);
@@ -240,7 +240,7 @@ impl World {
         let machine = self.nodes.get_mut(node)?;
         machine.bring_up_disk();
         let mut files = Vec::new();
-        for directory in ["/data/log", "/data"] {
+        for directory in [LOG, "/data"] {
             files.extend(platform::Disk::list(&machine.disk, Path::new(directory)).ok()?);
         }
         let kind = if self.random.chance(700) { "log" } else { "redb" };

@@ -20,7 +20,7 @@ use server::partition::clock::{AgreedTime, StampClock};
 use server::partition::core::{Partition, Parts, Tuning};
 use server::partition::machine::Machine;
 use server::partition::messages::{LogOutput, Outputs, Ticket};
-use storage::log::{NodeLog, Options};
+use storage::log::{NodeLog, Options, Roster};
 use storage::tables::copy;
 use storage::{GroupKey, GroupLog, Record};
 
@@ -34,6 +34,8 @@ use crate::control::Control;
 pub const HUB: HubId = HubId(1);
 /// The catalog's group stands among the hub's partitions, under a number that none of them has.
 pub const CATALOG: PartitionId = PartitionId(u32::MAX);
+/// Where a node has its log.
+pub const LOG: &str = "/data/log";
 const LINEAGE: Lineage = Lineage(1);
 
 /// What is the same for all processes of a world.
@@ -305,9 +307,11 @@ impl Process {
         disk: &SimDisk,
         clock: Arc<SimClock>,
     ) -> Result<Self, StartError> {
-        // As a server keeps it.
-        let options = Options { first_ordinal: 0x1234_5678_9abc, ..Options::small() };
-        let (log, recovered) = NodeLog::open(Arc::new(disk.clone()), Path::new("/data/log"), options)?;
+        let (mut log, mut recovered) = NodeLog::open(Arc::new(disk.clone()), Path::new(LOG), log_options())?;
+        // As in a server: a node alone waits for somebody's word.
+        if setup.voters > 1 && recovered.roster == Roster::Complete && !recovered.salvageable.is_empty() {
+            log.salvage(&mut recovered)?;
+        }
         if let Some((group, damage)) = recovered.quarantined.first_key_value() {
             return Err(StartError::Other(format!("{group:?} is quarantined: {damage:?}")));
         }
@@ -449,6 +453,11 @@ fn group_config(setup: &Setup, key: GroupKey, voters: Vec<ReplicaId>) -> Config 
         config.limits.catch_up_bytes_max = 12 << 10;
     }
     config
+}
+
+/// Small, and numbered as a server's.
+pub fn log_options() -> Options {
+    Options { first_ordinal: 0x1234_5678_9abc, ..Options::small() }
 }
 
 /// The file with a partition's rows.
