@@ -202,7 +202,8 @@ impl Node {
             Some(hub) => return Err(HubError::Exists(hub.name)),
             None => {}
         }
-        let new = self.new_hub(name, divided, (wanted, &self.layout().await?)).await?;
+        let layout = self.layout_for(&wanted).await?;
+        let new = self.new_hub(name, divided, (wanted, &layout)).await?;
         self.change_and_open(name, audited(by, catalog::Command::CreateHub(new))).await
     }
 

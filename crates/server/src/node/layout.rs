@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use engine::catalog::placement::{self, Absent, Cluster, Level, NotPlaced, Wish};
+use engine::catalog::placement::{self, Absent, Cluster, Level, NotPlaced, Passed, Wish};
 use engine::catalog::{self, Charter, HubView, NodeView, Placed, PlacementPolicy, PlacementView, Survive};
 use engine::id::{HubId, NodeId, PartitionId};
 
@@ -20,6 +20,8 @@ const HUBS_AT_ONCE: usize = 256;
 /// After so long they are asked for although the catalog stands where it stood: a node that was put back may have
 /// answered in its place.
 const PLACEMENTS_AGE_MAX: Duration = Duration::from_secs(60);
+/// How often it is looked whether nodes that a new hub needs are heard by now.
+const LOOKS_FOR_NEW_NODES: u32 = 40;
 
 /// The placements of hubs as they were asked for last. They hold until the catalog applies an entry.
 #[derive(Debug)]
@@ -170,13 +172,22 @@ impl Layout {
             let chosen = match placement::place(&heard, &loads, wish, &[]) {
                 Ok(of_heard) => of_heard.nodes,
                 Err(_) if has_majority(only.as_ref().map_or(&of_all[..], std::slice::from_ref)) => of_all,
-                Err(why) => return Err(why),
+                Err(why) => return Err(self.with_the_silent(why)),
             };
             let chosen = only.map_or(chosen, |only| vec![only]);
             chosen.iter().for_each(|node| *loads.entry(*node).or_default() += 1);
             placed.push(Placed { nodes: chosen.into_iter().map(|node| node.0).collect() });
         }
         Ok(placed)
+    }
+
+    /// Why the nodes that are heard will not do, as a reason about all nodes.
+    fn with_the_silent(&self, mut why: NotPlaced) -> NotPlaced {
+        let (NotPlaced::TooFew { of, passed, .. } | NotPlaced::OneDomain { of, passed, .. }) = &mut why;
+        let silent = self.nodes.iter().filter(|node| self.absent.is_silent(node.id));
+        passed.extend(silent.map(|node| Passed { node: node.name.clone(), is: "silent" }));
+        *of = self.nodes.len();
+        why
     }
 
     /// A node.
@@ -191,7 +202,21 @@ impl Node {
         self.layout_after(&mut None).await
     }
 
-    /// The same for who asks again and again: while the catalog stands still there is no question for each hub.
+    /// The layout to place a new hub by. Nodes that it needs may have joined a moment ago, and not be heard yet: they
+    /// have as long as any node may be silent.
+    pub(super) async fn layout_for(&self, wanted: &ReplicasWanted) -> Result<Layout, Unavailable> {
+        let mut layout = self.layout().await?;
+        for _ in 0..LOOKS_FOR_NEW_NODES {
+            if layout.absent.nodes.is_empty() || layout.first_placements(1, wanted).is_ok() {
+                break;
+            }
+            tokio::time::sleep(self.config.peers.silence_max / LOOKS_FOR_NEW_NODES).await;
+            layout.absent = self.absent(&layout.nodes);
+        }
+        Ok(layout)
+    }
+
+    /// The whole layout for who asks again and again: while the catalog stands still there is no question for each hub.
     pub(super) async fn layout_after(&self, last: &mut Option<LastAsked>) -> Result<Layout, Unavailable> {
         // Together, so that the catalog's leader asks its followers once.
         let ((charter, nodes), hubs, mut placements, position) = tokio::try_join!(
@@ -336,11 +361,13 @@ impl Node {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use std::sync::Arc;
+
     use engine::catalog::NodeState;
     use engine::time::Timestamp;
 
     use super::*;
-    use crate::testing::cluster::{Net, PATIENCE, start};
+    use crate::testing::cluster::{Net, PATIENCE, about, open, start};
 
     pub(in crate::node) fn node(id: u64) -> NodeView {
         NodeView {
@@ -379,6 +406,36 @@ pub(super) mod tests {
         let layout = member.node.layout_after(&mut last).await.expect("an answer");
         assert_eq!(layout.placement(hub, PartitionId(0)), Some(&placed));
         member.end(&net).await;
+        net.cable.unplug();
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_new_hub_waits_a_moment_for_nodes_that_have_just_joined_and_names_those_that_stay_silent() {
+        let (net, wanted) = (Net::new(), ReplicasWanted::default());
+        let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+        first.node.known().wait_for(|layout| !layout.nodes.is_empty()).await.expect("it is registered");
+        for id in [2, 3] {
+            let join = catalog::RegisterNode { join: vec![id; 16].into(), ..about(NodeId(id.into())) };
+            first.node.register(join).await.expect("an answer").expect("it may join");
+        }
+        let placed =
+            async || first.node.layout_for(&wanted).await.expect("an answer").first_placements(1, &wanted);
+        let refused = placed().await.expect_err("nobody could lead it").to_string();
+        assert!(refused.ends_with(r#"1 of 3 are left: "node-2" is silent, "node-3" is silent"#), "{refused}");
+
+        let second = open(&net, (2, "none"), &platform::fault::SimDisk::new(2)).await;
+        let comes = async {
+            // Answered after the first look of the other.
+            for _ in 0..3 {
+                first.node.layout().await.expect("an answer");
+            }
+            net.join(NodeId(2), Arc::clone(second.gateway()));
+        };
+        let (placed, ()) = tokio::join!(biased; placed(), comes);
+        assert_eq!(placed.expect("two are heard")[0].nodes, [1, 2]);
+        net.leave(NodeId(2));
+        second.stop().await.expect("an orderly stop");
+        first.end(&net).await;
         net.cable.unplug();
     }
 
