@@ -52,7 +52,6 @@ const CLUSTERS: &[&str] = &[
     "lost-entries-go-unnoticed",
     "decided-before-it-stood-still",
     "drained-without-another",
-    "installed-before-durable",
     "copy-left-at-start",
     "domains-ignored",
     "silent-chosen",

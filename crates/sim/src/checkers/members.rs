@@ -6,12 +6,15 @@
 //!
 //! WitnessHasWhatIsLacked: a witness has every entry that a voter with rows lacks.
 //!
+//! InstalledIsDurable: another's rows take a replica's place only when its log durably begins behind them.
+//!
 //! Not here: which members there should be (`grants`, `control::settled`). Positions are sampled at the end of batches.
 
 use std::collections::BTreeMap;
 
 use engine::id::PartitionId;
 use replication::{Group, Membership};
+use storage::Record;
 
 use crate::violation::{Violation, require};
 
@@ -21,6 +24,8 @@ pub struct Members {
     seen: BTreeMap<(PartitionId, u64), Membership>,
     /// What each replica has called settled last, and an index as of which there were others still.
     settled: BTreeMap<(PartitionId, u64), (Membership, u64)>,
+    /// How far each replica's log has durably let go.
+    compacted: BTreeMap<(PartitionId, u64), u64>,
 }
 
 impl Members {
@@ -47,6 +52,23 @@ impl Members {
         let Some((members, least)) = self.settled.get(&(partition, replica)) else { return Ok(()) };
         require(commit >= *least, "SettledIsKept", || {
             format!("replica {replica} of {partition:?} is back at {commit}, before {members:?} of {least}")
+        })
+    }
+
+    /// Records of a replica are durable.
+    pub fn on_durable(&mut self, partition: PartitionId, replica: u64, records: &[Record]) {
+        for record in records {
+            if let Record::Compacted { upto, .. } = record {
+                self.compacted.insert((partition, replica), *upto);
+            }
+        }
+    }
+
+    /// Rows of this position take the place of a replica's.
+    pub fn on_installed(&self, partition: PartitionId, replica: u64, index: u64) -> Result<(), Violation> {
+        let compacted = self.compacted.get(&(partition, replica)).copied().unwrap_or(0);
+        require(compacted >= index, "InstalledIsDurable", || {
+            format!("replica {replica} of {partition:?} has rows of {index}, and a log behind {compacted}")
         })
     }
 

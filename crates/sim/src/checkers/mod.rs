@@ -10,6 +10,7 @@
 //! | MembersAreOfTheLog       | `members`      |
 //! | SettledIsKept            | `members`      |
 //! | WitnessHasWhatIsLacked   | `members`      |
+//! | InstalledIsDurable       | `members`      |
 //! | StateIsFunctionOfLog     | `digests`      |
 //! | ActivitiesAreCommitted   | `ahead`        |
 //! | OneResultPerTask         | `results`      |

@@ -56,6 +56,7 @@ impl World {
         let mut has_voted = false;
         for job in jobs {
             has_voted |= self.checkers.elections.on_durable(job.partition, job.replica, job.term);
+            self.checkers.members.on_durable(job.partition, job.replica, &job.records);
         }
         let at = self.soon(80, 400) + took;
         let was_full = self.process(life).is_some_and(|process| process.writer == LogWriter::Full);

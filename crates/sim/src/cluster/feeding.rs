@@ -276,6 +276,8 @@ impl World {
         }
         if let Some(upto) = outputs.replaced {
             self.trace.line(format_args!("{} node {} got {partition:?} to {upto}", self.now, life.node));
+            let replica = self.resident(life, partition).map_or(0, |resident| resident.replica);
+            self.checkers.members.on_installed(partition, replica, upto)?;
             self.replace(life, partition);
         }
         self.write(life, partition, outputs.log, outputs.flush);
