@@ -105,9 +105,7 @@ impl Events {
                 ];
                 let document = api.get(&(base + "/dead" + &path::query(&parameters))).await?;
                 show(&document, "letters", LETTERS, global)?;
-                if let Some(next) = document["next"].as_str().filter(|_| !global.quiet) {
-                    note(&format!("there may be more; see them with --cursor '{next}'"));
-                }
+                super::pages::tell_cursor(&document, global.quiet);
             }
             Self::Resend { subscription, ids } => {
                 let body = json!({ "subscription": subscription, "ids": ids });

@@ -18,6 +18,13 @@ pub(crate) fn at_least_one() -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..)
 }
 
+/// Says how a list of one page goes on, if it does. A cursor may have a space in it.
+pub(crate) fn tell_cursor(document: &Value, is_quiet: bool) {
+    if let Some(next) = document["next"].as_str().filter(|_| !is_quiet) {
+        note(&format!("there may be more; see them with --cursor '{next}'"));
+    }
+}
+
 /// See the file's header.
 #[derive(Debug)]
 pub(crate) struct Pages<'a> {

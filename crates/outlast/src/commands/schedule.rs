@@ -221,9 +221,7 @@ impl Schedule {
                 let items = document["schedules"].as_array().map_or(&[][..], Vec::as_slice);
                 let list = List { document: &document, items, columns: COLUMNS, id: "name" };
                 output::print(&list.text(&look))?;
-                if let Some(next) = document["next"].as_str().filter(|_| !global.quiet) {
-                    note(&format!("there may be more; see them with --cursor '{next}'"));
-                }
+                super::pages::tell_cursor(&document, global.quiet);
                 return Ok(Exit::Done);
             }
             Self::Trigger { name } => {

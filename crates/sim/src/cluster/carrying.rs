@@ -14,6 +14,7 @@ use storage::tables::copy::{self, Copy, Totals};
 use storage::{Applied, Error, Tables};
 
 use super::World;
+use super::feeding::group_on;
 use super::process::{tables_options, tables_path};
 use super::queue::{Happening, Life, MS};
 use crate::violation::Violation;
@@ -91,10 +92,9 @@ impl World {
     }
 
     /// Whether whoever leads a partition has other members than these by now.
-    fn is_changing(&mut self, partition: PartitionId, members: &replication::Membership) -> bool {
-        let life = self.leader(partition).and_then(|node| self.life(node));
-        let leader = life.and_then(|life| self.resident(life, partition));
-        leader.is_some_and(|leader| leader.core.group().members() != members)
+    fn is_changing(&self, partition: PartitionId, members: &replication::Membership) -> bool {
+        let leader = self.leader(partition).and_then(|node| group_on(&self.nodes, node, partition));
+        leader.is_some_and(|leader| leader.members() != members)
     }
 
     /// The rows count from now on: their file takes the place of this replica's.

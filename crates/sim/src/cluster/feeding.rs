@@ -462,6 +462,6 @@ impl World {
     }
 }
 
-fn group_on(nodes: &[Node], node: usize, partition: PartitionId) -> Option<&Group> {
+pub(super) fn group_on(nodes: &[Node], node: usize, partition: PartitionId) -> Option<&Group> {
     Some(nodes.get(node)?.process.as_ref()?.residents.get(&partition)?.core.group())
 }
