@@ -128,10 +128,11 @@ async fn carry_out(app: &App, command: MoveLease) -> Result<(Lease, Option<Lease
 async fn until_ended(app: &App, hub: HubId, operation: &str) -> Result<(Lease, LeaseChange), Problem> {
     loop {
         let (lease, changes) = app.backend.lease_and_changes(hub).await?;
-        if let Some(receipt) = changes.into_iter().rfind(|change| change.operation == operation) {
-            return Ok((lease, receipt));
-        }
+        // The lease decides: it is read first, so beside a receipt it may still be the one from before.
         if lease.moving.as_ref().is_none_or(|moving| moving.operation != operation) {
+            if let Some(receipt) = changes.into_iter().rfind(|change| change.operation == operation) {
+                return Ok((lease, receipt));
+            }
             let detail = format!("another move took its place; the lease is at {}", named(lease.party()));
             return Err(Problem::new(&codes::LEASE_WENT_BACK, detail));
         }

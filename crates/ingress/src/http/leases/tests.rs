@@ -23,6 +23,8 @@ use super::plan::{plan, successor};
 #[derive(Debug)]
 pub(in super::super) struct Leased {
     now: Mutex<(Lease, Vec<LeaseChange>)>,
+    /// What the next look finds of the lease: the move ends between that and the receipts being read.
+    on_its_way: Mutex<Option<Lease>>,
     /// How a move ends, if it does not arrive.
     ends: Option<LeaseCause>,
     /// What partitions say.
@@ -33,13 +35,14 @@ impl Default for Leased {
     fn default() -> Self {
         let lease = Lease { hub: 1, epoch: 1, owner: "east".to_owned(), version: 1, ..Lease::default() };
         let prospect = Prospect { has_workers: true, ..Prospect::default() };
-        Self { now: Mutex::new((lease, Vec::new())), ends: None, prospect }
+        Self { now: Mutex::new((lease, Vec::new())), on_its_way: Mutex::default(), ends: None, prospect }
     }
 }
 
 impl Leased {
     pub(in super::super) fn now(&self) -> (Lease, Vec<LeaseChange>) {
-        self.now.lock().expect("no test panics with the lock").clone()
+        let (lease, changes) = self.now.lock().expect("no test panics with the lock").clone();
+        (self.on_its_way.lock().expect("no test panics with the lock").take().unwrap_or(lease), changes)
     }
 
     pub(in super::super) fn sight(&self, hub: &str) -> Option<Sight> {
@@ -56,7 +59,7 @@ impl Leased {
         })
     }
 
-    /// What the catalog would say, and a controller that is done before anybody looks.
+    /// What the catalog would say, and a controller that is done while somebody looks.
     pub(in super::super) fn change(&self, command: &Command) -> Reply {
         let Command::Audited(audited) = command else { panic!("{command:?} comes without a name") };
         let command = audited.command.as_ref().expect("it is a command");
@@ -67,6 +70,9 @@ impl Leased {
                 return Reply::Refused(Refusal::LeaseChanged);
             }
             Command::MoveLease(asked) => {
+                let moving = Some(LeaseMove { operation: asked.operation.clone(), ..LeaseMove::default() });
+                let on_its_way = Lease { moving, ..lease.clone() };
+                *self.on_its_way.lock().expect("no test panics with the lock") = Some(on_its_way);
                 let (from, epoch_before) = (lease.owner.clone(), lease.epoch);
                 let from_app = lease.app.clone();
                 lease.app = asked.app.clone().unwrap_or_else(|| from_app.clone());
@@ -119,6 +125,7 @@ async fn a_hub_is_handed_over_and_the_receipt_says_from_where_and_why() {
     assert_eq!((&receipt["epoch_before"], &receipt["epoch"]), (&json!(1), &json!(2)));
     let (_, lease) = ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await;
     assert_eq!((&lease["owner"], &lease["epoch"]), (&json!("west"), &json!(2)));
+    assert_eq!(moved["lease"], lease, "beside the receipt is the lease as the move has left it");
     let (_, changes) = ask(&api, "GET", "/api/v1/hubs/orders/lease/changes", Value::Null).await;
     assert_eq!(changes["changes"], json!([receipt]));
 }
