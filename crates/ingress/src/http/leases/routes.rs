@@ -5,7 +5,7 @@
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use engine::catalog::{Command, NoteReturn, Ownership, SetLeasePolicy};
+use engine::catalog::{Command, Lease, LeasePolicy, NoteReturn, Ownership, SetLeasePolicy};
 use engine::id::HubId;
 use http::StatusCode;
 use server::auth::{Action, Resource};
@@ -18,6 +18,9 @@ use super::super::model::SCHEMA;
 use super::super::problem::Problem;
 use super::policy::{check_site, merged};
 use super::{HubLease, LeaseMoved, LeaseReceiptList, MoveMode, NewLeaseMove, NewLeasePolicy, moving, shaped};
+
+/// How often a policy is given to the catalog where the lease moves on meanwhile.
+const POLICY_TRIES_MAX: usize = 5;
 
 /// Which site owns a task hub.
 #[utoipa::path(get, path = "/api/v1/hubs/{hub}/lease", tag = "lease", operation_id = "showLease", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
@@ -81,17 +84,38 @@ pub(in super::super) async fn policy(
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let Sight { mut lease, layout, .. } = app.backend.sight_of_lease(hub.clone()).await?;
     new.drain.iter().try_for_each(|site| check_site(&layout, site))?;
-    let (is_dry, before) = (new.dry_run, lease.policy.clone());
-    lease.policy = merged(lease.policy, new, app.backend.wall())?;
+    let is_dry = new.dry_run;
+    let wanted = merged(lease.policy.clone(), new, app.backend.wall())?;
     // Where it is so already nothing is changed: a locked cluster refuses that, and whoever drains a site goes on.
-    if !is_dry && lease.policy != before {
-        if before.ownership() != Ownership::EverySite && lease.policy.ownership() == Ownership::EverySite {
+    if is_dry || wanted == lease.policy {
+        lease.policy = wanted;
+    } else {
+        if lease.policy.ownership() != Ownership::EverySite && wanted.ownership() == Ownership::EverySite {
             app.note("let-every-site-work", &hub, String::new()).await?;
         }
-        let command = SetLeasePolicy { hub: lease.hub, version: lease.version, policy: lease.policy };
-        lease = moving::change(&app, Command::SetLeasePolicy(command)).await?;
+        lease = set_policy(&app, lease, wanted).await?;
     }
     Ok(JsonBody(shaped::lease(&lease, &hub)))
+}
+
+/// Puts another policy in the place of the one that was read. What else has become of the lease since then is no
+/// reason against it: the cluster moves leases by itself.
+async fn set_policy(app: &App, mut read: Lease, wanted: LeasePolicy) -> Result<Lease, Problem> {
+    let mut tries = 1;
+    loop {
+        let command = SetLeasePolicy { hub: read.hub, version: read.version, policy: wanted.clone() };
+        let refused = match moving::change(app, Command::SetLeasePolicy(command)).await {
+            Err(refused) if tries < POLICY_TRIES_MAX && *refused.code() == codes::LEASE_CANNOT_MOVE => {
+                refused
+            }
+            told => return told,
+        };
+        let (now, _) = app.backend.lease_and_changes(HubId(read.hub)).await?;
+        if now.version == read.version || now.policy != read.policy {
+            return Err(refused);
+        }
+        (read, tries) = (now, tries + 1);
+    }
 }
 
 /// Approves that a task hub goes back to the site that it prefers. It goes as soon as every other gate is open.

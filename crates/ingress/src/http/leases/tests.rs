@@ -92,6 +92,9 @@ impl Leased {
                     ..LeaseChange::default()
                 });
             }
+            Command::SetLeasePolicy(asked) if asked.version != lease.version => {
+                return Reply::Refused(Refusal::LeaseChanged);
+            }
             Command::SetLeasePolicy(asked) => lease.policy = asked.policy.clone(),
             Command::NoteReturn(asked) => match &mut lease.returning {
                 Some(returning) => returning.approved_by.clone_from(&asked.by),
@@ -227,6 +230,24 @@ async fn what_is_left_out_of_a_policy_stays_as_it_is() {
     let (_, dry) = ask(&api, "POST", path, json!({ "failover_paused_for": "0", "dry_run": true })).await;
     assert_eq!(dry["failover_paused_until"], Value::Null);
     assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1, lease);
+}
+
+#[tokio::test]
+async fn a_policy_is_set_although_a_move_ends_meanwhile_but_not_over_that_of_somebody_else() {
+    async fn pause(meanwhile: fn(&mut Lease)) -> (u16, Value) {
+        let mut leased = Leased::default();
+        let now = &mut leased.now.get_mut().expect("nobody has it").0;
+        leased.on_its_way = Mutex::new(Some(now.clone()));
+        meanwhile(now);
+        now.version += 1;
+        let (api, wanted) = (Api::new(Fake::leased(leased)), json!({ "failover_paused_for": "1h" }));
+        ask(&api, "POST", "/api/v1/hubs/orders/lease/policy", wanted).await
+    }
+    let (status, lease) = pause(|lease| lease.owner = "west".to_owned()).await;
+    assert_eq!((status, &lease["owner"]), (200, &json!("west")), "{lease}");
+    assert!(lease["failover_paused_until"].is_string(), "{lease}");
+    let (status, problem) = pause(|lease| lease.policy.drained.push("north".to_owned())).await;
+    assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")), "{problem}");
 }
 
 #[tokio::test]
