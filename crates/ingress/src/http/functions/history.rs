@@ -12,7 +12,7 @@ use server::observe::codes;
 use utoipa::ToSchema;
 
 use super::super::App;
-use super::super::model::{HistoryEvent, Status, stored_json};
+use super::super::model::{HistoryEvent, Instance, Status, stored_json};
 use super::super::problem::Problem;
 use super::super::routes::instances::not_found;
 use super::Refused;
@@ -53,32 +53,32 @@ pub(crate) struct HistoryItem {
     details: Option<String>,
 }
 
-/// The whole history of an instance in `status`; results where they are wanted.
+/// The history of an instance as it was when that was `found`; results where they are wanted. `None`: it has begun
+/// anew since.
 pub(super) async fn read(
     app: &App,
-    hub: String,
-    id: InstanceId,
-    (status, results): (Status, bool),
-) -> Result<Vec<HistoryItem>, Refused> {
-    let mut events = Vec::new();
-    let (mut after, mut execution) = (None, None);
+    (hub, id): (&str, &InstanceId),
+    found: &Instance,
+    results: bool,
+) -> Result<Option<Vec<HistoryItem>>, Refused> {
+    let count = usize::try_from(found.history_events).unwrap_or(usize::MAX);
+    let (mut events, mut after) = (Vec::new(), None);
     loop {
-        let page = app.backend.history(hub.clone(), id.clone(), after, PAGE).await?;
-        let page = page.ok_or_else(|| not_found(&id))?;
-        if *execution.get_or_insert_with(|| page.execution.clone()) != page.execution {
-            return Err(
-                Problem::new(&codes::UNAVAILABLE, "the instance has begun anew while it was read").into()
-            );
+        let page = app.backend.history(hub.to_owned(), id.clone(), after, PAGE).await?;
+        let page = page.ok_or_else(|| not_found(id))?;
+        if page.execution != found.execution {
+            return Ok(None);
         }
         events.extend(page.events);
+        events.truncate(count);
         if events.len() > EVENTS_MAX {
             let detail =
                 format!("the history has more than {EVENTS_MAX} events; read it in pages under /api/v1/hubs");
             return Err(Problem::new(&codes::PAYLOAD_TOO_LARGE, detail).into());
         }
         match page.next {
-            Some(next) => after = Some(next),
-            None => return Ok(told(events, status, results)),
+            Some(next) if events.len() < count => after = Some(next),
+            Some(_) | None => return Ok(Some(told(events, found.status, results))),
         }
     }
 }

@@ -9,9 +9,11 @@ use axum::response::{IntoResponse, Response};
 use engine::time::Timestamp;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use server::auth::{Action, Resource};
+use server::observe::codes;
 
 use super::super::backend::{Filter, Wanted};
 use super::super::model::Status;
+use super::super::problem::Problem;
 use super::super::routes::instances::not_found;
 use super::super::{App, cursor};
 use super::Refused;
@@ -26,6 +28,8 @@ const PAGE: usize = 100;
 const PAGE_MAX: usize = 1_000;
 /// Seconds after which somebody who looked at an instance may look again.
 const STATUS_RETRY: &str = "5";
+/// How often an instance is read that begins anew before its history is.
+const READS_MAX: usize = 5;
 
 /// The status of an instance: 202 while it goes on, 200 when it has ended.
 #[utoipa::path(get, path = "/runtime/webhooks/durabletask/instances/{id}", tag = "instances", operation_id = "status", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Showing), responses((status = 200, body = InstanceStatus), (status = 202, body = InstanceStatus, description = "It goes on"), (status = 500, body = InstanceStatus, description = "It failed, and `returnInternalServerErrorOnFailure` was asked for")))]
@@ -36,18 +40,22 @@ pub(super) async fn show(State(app): State<App>, call: Call) -> Result<Response,
     let wants_history = call.flag("showHistory")?.unwrap_or(false);
     let results = call.flag("showHistoryOutput")?.unwrap_or(false);
     let failures = call.flag("returnInternalServerErrorOnFailure")?.unwrap_or(false);
-    let found = app.backend.instance(hub.clone(), id.clone()).await?.ok_or_else(|| not_found(&id))?;
-    let history = match found.status {
-        Status::Pending => None,
-        status if wants_history => Some(history::read(&app, hub, id, (status, results)).await?),
-        _ => None,
-    };
-    let status = match found.status {
-        Status::Pending | Status::Running | Status::Suspended => StatusCode::ACCEPTED,
-        Status::Failed if failures => StatusCode::INTERNAL_SERVER_ERROR,
-        Status::Completed | Status::Failed | Status::Terminated => StatusCode::OK,
-    };
-    Ok(answered(&call, status, InstanceStatus::of(found, input, history)))
+    for _ in 0..READS_MAX {
+        let found = app.backend.instance(hub.clone(), id.clone()).await?.ok_or_else(|| not_found(&id))?;
+        let history = if wants_history && found.status != Status::Pending {
+            let Some(items) = history::read(&app, (&hub, &id), &found, results).await? else { continue };
+            Some(items)
+        } else {
+            None
+        };
+        let status = match found.status {
+            Status::Pending | Status::Running | Status::Suspended => StatusCode::ACCEPTED,
+            Status::Failed if failures => StatusCode::INTERNAL_SERVER_ERROR,
+            Status::Completed | Status::Failed | Status::Terminated => StatusCode::OK,
+        };
+        return Ok(answered(&call, status, InstanceStatus::of(found, input, history)));
+    }
+    Err(Problem::new(&codes::UNAVAILABLE, "the instance has begun anew each time that it was read").into())
 }
 
 fn answered(call: &Call, status: StatusCode, body: InstanceStatus) -> Response {

@@ -25,7 +25,7 @@ const HEADERS: [&str; 4] = ["content-type", "location", "retry-after", "x-ms-con
 fn node() -> Fake {
     let mut instances: std::collections::BTreeMap<String, Instance> = Status::ALL
         .into_iter()
-        .map(|status| (status.word().to_owned(), instance(status.word(), status)))
+        .map(|status| (status.word().to_owned(), with_events(status.word(), status, history().len())))
         .collect();
     for open in ["pending", "running", "suspended"] {
         instances.get_mut(open).expect("it is there").output = None;
@@ -36,6 +36,10 @@ fn node() -> Fake {
     failed.failure = Some(cause);
     let entities = vec![entity("", Some("0")), entity("a", Some("{\"n\":1}")), entity("b", None)];
     Fake::natural(instances, history()).with_entities(entities)
+}
+
+fn with_events(id: &str, status: Status, count: usize) -> Instance {
+    Instance { history_events: count.try_into().expect("it fits"), ..instance(id, status) }
 }
 
 fn history() -> Vec<HistoryEvent> {
@@ -188,11 +192,25 @@ async fn a_purge_with_a_filter_that_is_empty_or_misspelt_removes_nothing() {
 #[tokio::test]
 async fn a_history_is_shown_whole_up_to_its_limit() {
     for (count, status) in [(history::EVENTS_MAX, 200), (history::EVENTS_MAX + 1, 413)] {
-        let instances = [("a".to_owned(), instance("a", Status::Completed))].into();
+        let instances = [("a".to_owned(), with_events("a", Status::Completed, count))].into();
         let api = Api::new(Fake::natural(instances, vec![history().swap_remove(6); count]));
         let shown = api.get("/runtime/webhooks/durabletask/instances/a?showHistory=true").await;
         assert_eq!(shown.status, status, "{count} events");
     }
+}
+
+#[tokio::test]
+async fn beside_a_status_is_the_history_that_led_to_it() {
+    // When their history is read, one has ended and the other has begun anew.
+    let ends = with_events("a", Status::Running, 3);
+    let begins = Instance { execution: "e0".to_owned(), ..instance("b", Status::Failed) };
+    let api = Api::new(Fake::natural([("a".to_owned(), ends), ("b".to_owned(), begins)].into(), history()));
+    let shown = api.get("/runtime/webhooks/durabletask/instances/a?showHistory=true").await.json();
+    let events = shown["historyEvents"].as_array().expect("there is a history");
+    let kinds: Vec<&str> = events.iter().filter_map(|event| event["EventType"].as_str()).collect();
+    assert_eq!(kinds, ["ExecutionStarted", "TaskScheduled"], "{shown}");
+    let shown = api.get("/runtime/webhooks/durabletask/instances/b?showHistory=true").await;
+    assert_eq!(shown.status, 503, "{}", shown.text);
 }
 
 #[tokio::test]
