@@ -328,6 +328,22 @@ async fn without_a_proof_there_is_health_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_token_is_good_at_once_at_a_node_that_was_not_told_of_it() {
+    let guarded = Guarded::start().await;
+    let mut http = guarded.http().await;
+    guarded.let_in("ann", Role::Viewer, &[]).await;
+    let bob = CreateCredential {
+        name: "bob".to_owned(),
+        secret_hash: token_hash("bob").to_vec().into(),
+        roles: vec![Role::Viewer.into()],
+        ..CreateCredential::default()
+    };
+    guarded.server.node.change_layout(Command::CreateCredential(bob)).await.expect("the catalog answers");
+    assert_eq!(ask(&mut http, ("GET", "/api/v1/hubs"), Some("bob"), OWN).await.status(), 200);
+    guarded.server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revoked_worker_loses_its_stream_and_its_next_call() {
     let guarded = Guarded::start().await;
     guarded.let_in("worker", Role::Worker, &[]).await;

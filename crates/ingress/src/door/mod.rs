@@ -102,7 +102,12 @@ pub struct Visitor {
 impl Visitor {
     /// Who makes a call with these headers. A "no" takes its time.
     pub(crate) async fn identify(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, Unproved> {
-        let found = self.look(headers);
+        let mut found = self.look(headers);
+        if matches!(found, Err(Unproved::Unknown)) {
+            // It may have been made a moment ago, through another node.
+            self.porter.access.catch_up().await;
+            found = self.look(headers);
+        }
         if found.is_ok() {
             *self.newcomer.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }

@@ -2,7 +2,8 @@
 //!
 //! A node that cannot ask the catalog goes on with what it knows, also after a restart: a lost control plane stops no work. Each
 //! node asks every two seconds and whenever somebody says that the catalog has changed, so a credential
-//! that is revoked is worth nothing a moment later. Not here: connections (`door`).
+//! that is revoked is worth nothing a moment later. One that is new is good at once: the catalog is asked before a proof
+//! counts as unknown. Not here: connections (`door`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -24,6 +25,10 @@ use crate::partition::messages::Unavailable;
 pub const TOKEN_PREFIX: &str = "olt_";
 /// How often the catalog is asked.
 const ASK_EVERY: Duration = Duration::from_secs(2);
+/// Unknown proofs have it asked no sooner than this after its last answer: anybody can show one.
+const DOUBT_PAUSE: Duration = Duration::from_millis(50);
+/// How long such a proof waits for the answer.
+const DOUBT_MAX: Duration = Duration::from_secs(1);
 /// Bytes of a secret's hash by which a credential is found, before the whole hash is compared.
 const PLACE_BYTES: usize = 8;
 
@@ -55,6 +60,10 @@ pub struct Access {
     known: watch::Sender<Option<Arc<Credentials>>>,
     /// Who asks the catalog: one after the other, so that no older answer comes last, here or on disk.
     asks: Mutex<OnDisk>,
+    /// How many proofs were shown that may be newer than what is known.
+    doubts: watch::Sender<u64>,
+    /// How many of them the catalog has been asked after.
+    settled: watch::Sender<u64>,
     /// That of the node which told of them: they end by the cluster's time.
     pub clock: OnceLock<Arc<dyn Clock>>,
 }
@@ -128,16 +137,33 @@ impl Access {
         Ok(reply)
     }
 
+    /// Returns once credentials are known that were made before now through any node, or the catalog does not say.
+    pub async fn catch_up(&self) {
+        self.doubts.send_modify(|count| *count += 1);
+        let (doubts, mut settled) = (*self.doubts.borrow(), self.settled.subscribe());
+        drop(tokio::time::timeout(DOUBT_MAX, settled.wait_for(|settled| *settled >= doubts)).await);
+    }
+
     /// Follows the catalog until `stop`.
     pub async fn follow(&self, node: &Node, stop: impl Future<Output = ()>) {
-        let mut moved = node.known();
+        let (mut moved, mut doubts) = (node.known(), self.doubts.subscribe());
         let following = async {
             loop {
+                let before = *doubts.borrow_and_update();
                 if let Err(why) = self.ask(node).await {
                     tracing::debug!(%why, "the catalog does not say who may come in");
                 }
+                self.settled.send_replace(before);
+                let doubted = async {
+                    tokio::time::sleep(DOUBT_PAUSE).await;
+                    doubts.changed().await
+                };
                 // Either way it is asked again.
-                drop(tokio::time::timeout(ASK_EVERY, moved.changed()).await);
+                tokio::select! {
+                    biased;
+                    _moved = tokio::time::timeout(ASK_EVERY, moved.changed()) => {}
+                    _doubted = doubted => {}
+                }
             }
         };
         let remembering = async {
