@@ -106,13 +106,17 @@ fn a_node_that_is_cut_off_shows_what_it_has_and_how_old_that_is() {
     };
     let age = |shown: &Value| shown["as_of"]["age_ms"].as_u64();
     cluster.ask(1, &["instance", "start", "order", "--id", "before"]);
-    seen(&cluster, 0, &[], |shown| ids(shown) == ["before"] && age(shown).is_some());
+    seen(&cluster, 0, &[], |shown| {
+        age(shown).is_some() && shown["as_of"]["missing"].is_null() && ids(shown) == ["before"]
+    });
     net.isolate(&[0], true);
     cluster.ask(1, &["instance", "start", "order", "--id", "meanwhile"]);
     let old = seen(&cluster, 0, &[], |shown| age(shown).is_some_and(|age| age > 5_000));
     assert_eq!(ids(&old), ["before"], "{old}");
-    let shown = cluster.ask(0, &["instance", "show", "before", "--local"]);
-    assert_eq!((&shown["status"], age(&shown).is_some()), (&"pending".into(), true), "{shown}");
+    // A list is as old as its oldest partition, which may be another.
+    let show = ["instance", "show", "before", "--local"];
+    let shown = cluster.ask_until(0, &show, |shown| age(shown).is_some_and(|age| age > 5_000));
+    assert_eq!(shown["status"], "pending", "{shown}");
     let hub = cluster.ask(0, &["hub", "show", "default", "--local"]);
     assert_eq!((&hub["instances"]["pending"], age(&hub).is_some()), (&1.into(), true), "{hub}");
     let said = cluster.ask_in_vain(0, &["instance", "show", "before", "--max-age", "4s"], 6);
@@ -120,5 +124,5 @@ fn a_node_that_is_cut_off_shows_what_it_has_and_how_old_that_is() {
     net.isolate(&[0], false);
     let mended = Instant::now();
     let is_since = |age: u64| Duration::from_millis(age) < mended.elapsed();
-    seen(&cluster, 0, &[], |shown| ids(shown).len() == 2 && age(shown).is_some_and(is_since));
+    seen(&cluster, 0, &[], |shown| age(shown).is_some_and(is_since) && ids(shown).len() == 2);
 }
