@@ -317,6 +317,18 @@ impl Cluster {
         }
     }
 
+    /// Has a node lead a partition of `default`, once its replica has the log: until then that is refused.
+    pub(crate) fn move_leader(&self, partition: &str, to: &str) {
+        self.ask_until(0, &["partition", "show", "default", partition], |shown| {
+            shown["replicas"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(|it| it["node_name"] == to && it["lag"] == 0)
+        });
+        self.ask(0, &["partition", "move-leader", "default", partition, "--to", to]);
+    }
+
     /// What was there before there was a cluster, as the last node sees it.
     fn has_kept(&self) {
         let kept = self.nodes[2].server().ask(&["--hub", ATTIC, "instance", "show", "keepsake"]);

@@ -10,7 +10,7 @@ fn a_name_is_resolved_after_its_leader_died_and_without_the_catalog() {
     let resolve = ["partition", "resolve", "default", "order-7"];
     cluster.ask(0, &["instance", "start", "order", "--id", "order-7"]);
     let partition = cluster.ask(0, &["instance", "show", "order-7"])["partition"].clone();
-    cluster.ask(0, &["partition", "move-leader", "default", &partition.to_string(), "--to", "n3"]);
+    cluster.move_leader(&partition.to_string(), "n3");
     let audited = cluster.ask(0, &["audit", "list"]);
     let verbs: Vec<_> =
         audited["deeds"].as_array().expect("a list").iter().map(|deed| &deed["verb"]).collect();

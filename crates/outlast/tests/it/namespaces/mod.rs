@@ -84,7 +84,7 @@ fn until_warned(cluster: &Cluster, node: usize, code: &str) {
 fn move_leaders(cluster: &Cluster, to: &str) {
     let listed = cluster.ask(0, &["partition", "list", "default"]);
     for partition in 0..listed["partitions"].as_array().expect("a list").len() {
-        cluster.ask(0, &["partition", "move-leader", "default", &partition.to_string(), "--to", to]);
+        cluster.move_leader(&partition.to_string(), to);
     }
 }
 
