@@ -18,7 +18,10 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, ORDERS, Shop, orders};
 use crate::program::Program;
-use crate::until::until_it_is;
+use crate::until::{until, until_it_is};
+
+/// The exit code of a dry run that something speaks against.
+const NOT_PASSED: i32 = 8;
 
 /// An event of the lease of `default`, about a site.
 fn is(event: &Value, what: &str, site: &str) -> bool {
@@ -35,6 +38,21 @@ fn has_one_owner(cluster: &Cluster, site: &str) {
     );
 }
 
+/// Waits until each node has a session with every other. Until then one that is back counts as gone.
+fn all_are_heard(cluster: &Cluster) {
+    let is_silent = |line: &String| line.starts_with("outlast_nodes_silent ") && !line.ends_with(" 0");
+    until_it_is(|| cluster.metrics().into_iter().filter(is_silent).collect::<Vec<_>>(), Vec::is_empty);
+}
+
+/// The dry run of a hand-over, once the worker there has connected.
+fn could_go(cluster: &Cluster, to: &str) -> Value {
+    let dry = ["--quiet", "-o", "json", "lease", "handover", "default", "--to", to, "--dry-run"];
+    until(|| {
+        let said = cluster.nodes[2].server().outlast(&dry).succeeded_or(NOT_PASSED);
+        serde_json::from_str::<Value>(&said).ok().filter(|dry| dry["go"] == true).ok_or(said)
+    })
+}
+
 #[test]
 fn orders_go_on_where_their_hub_is_handed_over_and_when_its_owner_is_killed() {
     let mut told = Receiver::start();
@@ -43,13 +61,15 @@ fn orders_go_on_where_their_hub_is_handed_over_and_when_its_owner_is_killed() {
     let standby = Program::start(&mut orders(&cluster, "worker", 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     has_one_owner(&cluster, "west");
+    // A site without a worker is refused only while there is work, however soon the shop's is done.
+    cluster.ask(2, &["instance", "start", "order", "--id", "later", "--at", "2100-01-01T00:00:00Z"]);
     let handover = ["lease", "handover", "default", "--to", "south"];
-    let refused = cluster.ask_in_vain(2, &[&handover[..], &["--dry-run"]].concat(), 8);
+    let refused = cluster.ask_in_vain(2, &[&handover[..], &["--dry-run"]].concat(), NOT_PASSED);
     assert!(refused.contains("no worker at site \"south\" takes"), "{refused}");
     assert!(cluster.ask_in_vain(2, &handover, 1).contains("OL-2065"));
     for (from, to) in [("west", "east"), ("east", "west")] {
-        let dry = cluster.ask(2, &["lease", "handover", "default", "--to", to, "--dry-run"]);
-        assert_eq!((&dry["go"], &dry["prospect"]["has_workers"]), (&true.into(), &true.into()), "{dry}");
+        let dry = could_go(&cluster, to);
+        assert_eq!(dry["prospect"]["has_workers"], true, "{dry}");
         let receipt = cluster.ask(2, &["lease", "handover", "default", "--to", to]);
         assert_eq!((&receipt["from"], &receipt["to"]), (&from.into(), &to.into()), "{receipt}");
         eprintln!("{receipt}");
@@ -99,6 +119,8 @@ fn orders_go_on_where_their_hub_is_handed_over_and_when_its_owner_is_killed() {
 fn a_site_that_stops_gives_its_hub_away_at_once_and_is_missed_where_it_may_not() {
     let mut told = Receiver::start();
     let mut cluster = Cluster::of_three_sites(told.url(), "10m");
+    // Events begin where the lease stands when the hub's first leader hears of it.
+    has_one_owner(&cluster, "west");
     cluster.ask(1, &["lease", "prefer", "default", "east"]);
     cluster.ask(1, &["lease", "pause-failover", "default", "--for", "1h"]);
     cluster.stop(0);
@@ -106,6 +128,7 @@ fn a_site_that_stops_gives_its_hub_away_at_once_and_is_missed_where_it_may_not()
     cluster.start_again(0);
     told.wait_for("it is back", |event| is(event, "acquired", "west"));
     has_one_owner(&cluster, "west");
+    all_are_heard(&cluster);
     cluster.ask(1, &["lease", "pause-failover", "default", "--for", "0"]);
     let stopped = Instant::now();
     cluster.stop(0);

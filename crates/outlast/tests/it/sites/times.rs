@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::receiver::Receiver;
-use super::{has_one_owner, is};
+use super::{all_are_heard, has_one_owner, is};
 use crate::cluster::Cluster;
 use crate::links::{offering, three_hosts};
 use crate::program::{DEADLINE, Program, python};
@@ -71,6 +71,7 @@ fn how_long_work_stands_still_when_a_hub_changes_its_site() {
     for (silence, id) in [(None, "by-default"), (Some("3s"), "soon")] {
         cluster.start_again(0);
         is_up(0, cluster.nodes[0].peers());
+        all_are_heard(&cluster);
         cluster.has_leaders();
         let west = worker(&cluster, 0);
         if let Some(silence) = silence {
