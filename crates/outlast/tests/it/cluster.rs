@@ -289,7 +289,7 @@ impl Cluster {
     }
 
     /// Waits until others vote in the place of a node that is lost, as `node` sees it.
-    pub(crate) fn has_replaced(&self, lost: &str, node: usize) {
+    fn has_replaced(&self, lost: &str, node: usize) {
         let is_whole = |partition: &Value| {
             let replicas = partition["replicas"].as_array().cloned().unwrap_or_default();
             let numbers: Vec<&Value> = replicas.iter().map(|replica| &replica["replica"]).collect();
@@ -303,6 +303,18 @@ impl Cluster {
                 listed["partitions"].as_array().is_some_and(|all| all.iter().all(is_whole))
             });
         }
+    }
+
+    /// Waits until the catalog does not count on it either, without which the next loss is one too many. That is the
+    /// last thing that speaks against its removal but for the writes that it may have queued.
+    pub(crate) fn does_without(&self, lost: &str, node: usize) {
+        self.has_replaced(lost, node);
+        until(|| {
+            let mut asked = self.nodes[node].server().outlast(&["node", "remove", lost, "--yes"]);
+            assert!(!asked.ended().success(), "{}", asked.transcript());
+            let said = asked.transcript();
+            if said.contains("does not say whether writes are queued") { Ok(()) } else { Err(said) }
+        });
     }
 
     /// Waits until each partition has three voters, as its leader says to the last node.
@@ -403,7 +415,7 @@ fn a_node_that_is_gone_for_good_is_replaced_and_the_next_loss_is_survived() {
     let mut shop = Shop::open(&cluster, (1, 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     cluster.kill(0);
-    cluster.has_replaced("n1", 1);
+    cluster.does_without("n1", 1);
     let status = cluster.ask(1, &["status"]);
     let warnings = status["warnings"].as_array().cloned().unwrap_or_default();
     let is_named = |warning: &Value| {

@@ -69,7 +69,7 @@ fn a_site_that_is_gone_for_good_is_replaced_although_the_witness_is_full() {
     // It can still be read.
     cluster.ask(0, &["instance", "show", "1"]);
     cluster.add_with(&[(SITE, "east")]);
-    cluster.has_replaced("n2", 0);
+    cluster.does_without("n2", 0);
     // More than the witness could hold if it let go of nothing; and what was refused had not happened.
     assert!((refused..50).all(|number| starts(&cluster, number)));
     cluster.kill(0);
