@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::namespaces::host::Host;
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
-use crate::server::{Server, Settings, outlast};
+use crate::server::{Server, Settings, UNAVAILABLE, outlast};
 use crate::until::{until, until_it_is};
 
 pub(crate) const ORDERS: usize = 200;
@@ -257,6 +257,16 @@ impl Cluster {
         });
     }
 
+    /// Waits until all nodes are heard and have their share: a catalog that moves may leave an outcome unknown.
+    pub(crate) fn is_at_rest(&self) {
+        self.ask_until(2, &["node", "list"], |listed| {
+            let all = listed["nodes"].as_array().into_iter().flatten();
+            all.filter(|node| node["silent_since"].is_null()).count() == self.nodes.len()
+        });
+        self.ask_until(2, &["cluster", "plan"], |plan| plan["moves"].as_array().is_some_and(Vec::is_empty));
+        self.can_lose_one();
+    }
+
     /// Runs a command about the cluster in the directory of its first node.
     fn admin(&self, verb: &str, more: &[&str]) -> Value {
         let mut command = outlast();
@@ -441,6 +451,7 @@ fn a_node_that_is_told_to_stop_hands_over_and_nobody_sees_an_error() {
 #[test]
 fn a_node_that_is_left_alone_says_so_soon_and_goes_on_when_another_is_back() {
     let mut cluster = Cluster::of_three();
+    cluster.ask_until(2, &["status"], |status| status["ready"] == true);
     cluster.nodes[0].kill();
     cluster.nodes[1].kill();
     let alone = cluster.nodes[2].server();
@@ -455,11 +466,11 @@ fn a_node_that_is_left_alone_says_so_soon_and_goes_on_when_another_is_back() {
         let status = alone.status();
         let took = asked.elapsed();
         assert!(took < Duration::from_secs(5), "the status took {took:?}");
-        is_told(&codes(&status)).then_some(status)
+        // It may still be taking in what the catalog said last.
+        (is_told(&codes(&status)) && status["hubs"][1]["name"] == "default").then_some(status)
     });
-    let status = told.expect("it is said that nobody leads");
+    let status = told.expect("it is said that nobody leads, beside the hubs that were heard of");
     assert_eq!(status["node"], "n3", "{status}");
-    assert_eq!(status["hubs"][1]["name"], "default", "{status}");
     let stopped: Vec<&Value> =
         status["degraded"].as_array().expect("a list").iter().map(|it| &it["because"]).collect();
     assert_eq!(stopped, ["OL-5031", "OL-5032"], "{status}");
@@ -530,11 +541,13 @@ fn an_operator_moves_a_replica_has_one_made_anew_and_takes_a_node_out() {
             let arguments = arguments(&shown().0);
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
             let mut asked = cluster.nodes[1].server().outlast(&arguments);
-            if asked.ended().success() {
+            let status = asked.ended();
+            if status.success() {
                 return Ok(shown());
             }
             let said = asked.transcript();
-            assert!(said.contains("OL-2086"), "{said}");
+            // Nor is anything changed where the catalog does not say soon whether the node's disk is full.
+            assert!(said.contains("OL-2086") || status.code() == Some(UNAVAILABLE), "{said}");
             Err(said)
         })
     };

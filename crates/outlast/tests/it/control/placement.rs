@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, ORDERS, Shop};
 use crate::scratch::Scratch;
+use crate::until::until_it_is;
 
 const DOMAIN: &str = "OUTLAST_LOCATION__FAULT_DOMAIN";
 
@@ -34,6 +35,7 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
         &[(DOMAIN, "/eu/c")],
         &[(DOMAIN, "/us/a")],
     ]);
+    cluster.is_at_rest();
     let ask = |line: &str| cluster.ask(0, &line.split(' ').collect::<Vec<_>>());
     let is_refused = |line: &str, why: &str| {
         let said = cluster.ask_in_vain(0, &line.split(' ').collect::<Vec<_>>(), 1);
@@ -47,7 +49,9 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
     assert!(said.contains("has to be 1 to its 3 replicas"), "{said}");
     ask("hub create default --partitions 2 --required-domain /eu --preferred-leader-domain /eu/b");
     is_on(&cluster, [1, 2, 3], 2);
-    is_refused("partition add-replica default 0 --on n4 --instead-of n3", "n4 is outside the required");
+    // It is refused for another reason while its leader is slow to say who votes.
+    let add = ["partition", "add-replica", "default", "0", "--on", "n4", "--instead-of", "n3"];
+    until_it_is(|| cluster.ask_in_vain(0, &add, 1), |said| said.contains("n4 is outside the required"));
 
     let mut shop = Shop::open(&cluster, (0, 0));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
