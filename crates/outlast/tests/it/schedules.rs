@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::Server;
+use crate::until::until;
 
 const FAILURE: i32 = 1;
 const USAGE: i32 = 2;
@@ -31,6 +32,15 @@ fn second_of(id: &str) -> u32 {
     digits(14) * 60 + digits(17)
 }
 
+fn seconds_of(ids: &[String]) -> BTreeSet<u32> {
+    ids.iter().map(|id| second_of(id)).collect()
+}
+
+/// Whether each but the last is followed by the next, also where an hour ends among them.
+fn is_without_gap(seconds: &BTreeSet<u32>) -> bool {
+    seconds.iter().filter(|second| !seconds.contains(&((**second + 1) % 3_600))).count() == 1
+}
+
 #[test]
 fn every_tick_is_run_once_across_two_kills_of_the_server() {
     let scratch = Scratch::new();
@@ -44,21 +54,21 @@ fn every_tick_is_run_once_across_two_kills_of_the_server() {
     server.kill_and_restart();
     let between = runs(&server, "beat", before + 2).len();
     server.kill_and_restart();
-    let ids = runs(&server, "beat", between + 2);
+    runs(&server, "beat", between + 2);
     server.ask(&["schedule", "pause", "beat"]);
-    let seconds: BTreeSet<u32> = ids.iter().map(|id| second_of(id)).collect();
-    assert_eq!(seconds.len(), ids.len(), "a tick was run twice: {ids:?}");
-    let first = seconds.iter().min().copied().unwrap_or(0);
-    let is_within_the_hour = first + 1_000 < 3_600;
-    let last = seconds.iter().max().copied().unwrap_or(0);
-    let whole = usize::try_from(last - first + 1).expect("a small number");
-    assert!(seconds.len() == whole || !is_within_the_hour, "a tick was left out: {ids:?}");
-    let completed = |page: &Value, id: &str| {
-        let mut listed = page["instances"].as_array().into_iter().flatten();
-        listed.any(|it| it["id"] == id && it["status"] == "completed")
-    };
-    let asked = ["instance", "list", "--prefix", "beat:", "--limit", "1000"];
-    server.ask_until(&asked, |page| ids.iter().all(|id| completed(page, id.as_str())));
+    // Each run goes to a partition of its own: a later one may be listed while an earlier one is on its way.
+    let ids = until(|| {
+        let page = server.ask(&["instance", "list", "--prefix", "beat:", "--limit", "1000"]);
+        let listed = page["instances"].as_array().expect("a list");
+        let ids: Vec<_> = listed.iter().map(|it| it["id"].as_str().expect("an id").to_owned()).collect();
+        if !is_without_gap(&seconds_of(&ids)) {
+            return Err(format!("a tick was left out: {ids:?}"));
+        }
+        let have_ended = listed.iter().all(|it| it["status"] == "completed");
+        if have_ended { Ok(ids) } else { Err(format!("a run has not ended: {page}")) }
+    });
+    assert!(ids.len() >= between + 2, "a run is gone: {ids:?}");
+    assert_eq!(seconds_of(&ids).len(), ids.len(), "a tick was run twice: {ids:?}");
     worker.close_stdin();
 }
 
