@@ -365,6 +365,7 @@ pub(super) mod tests {
 
     use engine::catalog::NodeState;
     use engine::time::Timestamp;
+    use futures_util::FutureExt as _;
 
     use super::*;
     use crate::testing::cluster::{Net, PATIENCE, about, open, start};
@@ -424,15 +425,18 @@ pub(super) mod tests {
         assert!(refused.ends_with(r#"1 of 3 are left: "node-2" is silent, "node-3" is silent"#), "{refused}");
 
         let second = open(&net, (2, "none"), &platform::fault::SimDisk::new(2)).await;
-        let comes = async {
+        // It looks only while it is polled, so its patience does not run out on a machine that is busy.
+        let mut waiting = Box::pin(placed());
+        for _ in 0..3 {
+            assert!(waiting.as_mut().now_or_never().is_none(), "it waits");
             // Answered after the first look of the other.
-            for _ in 0..3 {
-                first.node.layout().await.expect("an answer");
-            }
-            net.join(NodeId(2), Arc::clone(second.gateway()));
-        };
-        let (placed, ()) = tokio::join!(biased; placed(), comes);
-        assert_eq!(placed.expect("two are heard")[0].nodes, [1, 2]);
+            first.node.layout().await.expect("an answer");
+        }
+        net.join(NodeId(2), Arc::clone(second.gateway()));
+        let is_heard =
+            async { while first.node.layout().await.expect("an answer").absent.is_silent(NodeId(2)) {} };
+        tokio::time::timeout(PATIENCE, is_heard).await.expect("it is heard");
+        assert_eq!(waiting.await.expect("two are heard")[0].nodes, [1, 2]);
         net.leave(NodeId(2));
         second.stop().await.expect("an orderly stop");
         first.end(&net).await;
