@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::api::{Api, note, path};
 use crate::cli::Global;
+use crate::commands::consent::Consent;
 use crate::commands::node::tell_heard;
 use crate::commands::tell_dry_run;
 use crate::failed::{Exit, Failed};
@@ -67,6 +68,8 @@ pub(crate) enum Partition {
         /// Change nothing, only say whether something speaks against it
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        consent: Consent,
     },
 }
 
@@ -174,7 +177,10 @@ impl Partition {
                 let path = format!("{}/{partition}/add-replica{query}", at(&name));
                 return show(&api.post(&path, None).await?, &look).inspect(|_| tell_dry_run(dry_run, global));
             }
-            Self::Rebuild { name, partition, on, dry_run } => {
+            Self::Rebuild { name, partition, on, dry_run, consent } => {
+                if !dry_run {
+                    consent.check(&format!("give up the replica of {name}/{partition} on node {on:?}"))?;
+                }
                 let dry = dry_run.then(|| "true".to_owned());
                 let query = path::query(&[("on", Some(on)), ("dry_run", dry)]);
                 let path = format!("{}/{partition}/rebuild{query}", at(&name));

@@ -565,7 +565,7 @@ fn an_operator_moves_a_replica_has_one_made_anew_and_takes_a_node_out() {
         arguments.extend(["--instead-of".to_owned(), nodes[0].clone()]);
         arguments
     });
-    let (_, after) = change(&|nodes| on("rebuild", &nodes[0]));
+    let (_, after) = change(&|nodes| [on("rebuild", &nodes[0]), vec!["--yes".to_owned()]].concat());
     assert!(after["version"].as_u64() >= before["version"].as_u64().map(|version| version + 2), "{after}");
     let removed = cluster.ask(1, &["node", "decommission", "n1", "--yes"]);
     assert_eq!(removed["state"], "removed", "{removed}");

@@ -93,7 +93,7 @@ fn a_new_user_opens_a_node_by_the_page() {
     assert_eq!(verbs, ["create-hub", "create-credential", "create-credential"]);
     assert_eq!(server.ask(&["audit", "verify"])["schema"], 1);
     let mark = server.outlast(&["--quiet", "-o", "ids", "audit", "verify"]).succeeded();
-    assert_eq!(server.ask(&["credential", "revoke", "ann"])["name"], "ann");
+    assert_eq!(server.ask(&["credential", "revoke", "ann", "--yes"])["name"], "ann");
     assert!(shell(&dir, "", &elsewhere).failed_with(3).contains("OL-2070"));
     server.ask(&["audit", "verify", "--through", &mark]);
     let forged = mark.replace(':', ":00");

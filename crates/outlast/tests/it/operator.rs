@@ -14,6 +14,7 @@ const ANY_PORT: &str = "127.0.0.1:0";
 const FAILURE: i32 = 1;
 const USAGE: i32 = 2;
 const NOT_FOUND: i32 = 4;
+const REFUSED_FOR_SAFETY: i32 = 5;
 
 #[track_caller]
 fn contains(said: &str, parts: &[&str]) {
@@ -50,6 +51,15 @@ fn a_batch_that_fails_half_way_says_what_was_done() {
     contains(&dry, &["nothing was changed"]);
     server.outlast(&["instance", "list", "--status", ""]).failed_with(USAGE);
     server.outlast(&["instance", "list", "--limit", "0"]).failed_with(USAGE);
+}
+
+#[test]
+fn no_credential_is_revoked_and_no_replica_given_up_without_a_yes() {
+    let explained = |command: &str| Program::start(outlast().arg("--explain").args(command.split(' ')));
+    for command in ["credential revoke ann", "partition rebuild orders 0 --on a"] {
+        contains(&explained(command).failed_with(REFUSED_FOR_SAFETY), &["--yes"]);
+    }
+    explained("partition rebuild orders 0 --on a --dry-run").succeeded();
 }
 
 #[test]

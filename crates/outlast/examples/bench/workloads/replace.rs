@@ -39,7 +39,7 @@ async fn fill(client: &Client, values: usize, value_bytes: usize) -> anyhow::Res
 async fn replace(nodes: &[Server]) -> anyhow::Result<(f64, f64)> {
     let (node, copied) = (&nodes[0], || nodes[2].counter("outlast_replica_copied_bytes_total"));
     let before = copied()?;
-    node.ask(&["partition", "rebuild", "default", "0", "--on", "n3"])?;
+    node.ask(&["partition", "rebuild", "default", "0", "--on", "n3", "--yes"])?;
     until_three(node, "replicas").await?;
     let began = Instant::now();
     until_three(node, "voters").await?;

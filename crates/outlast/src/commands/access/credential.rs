@@ -10,6 +10,7 @@ use server::config::{Kind, Value as Setting};
 
 use crate::api::{Api, note, path};
 use crate::cli::Global;
+use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, Single, cell, column};
 
@@ -45,6 +46,8 @@ pub(crate) enum Credential {
     Revoke {
         /// Whom
         name: String,
+        #[command(flatten)]
+        consent: Consent,
     },
 }
 
@@ -108,7 +111,8 @@ impl Credential {
                     note("it is shown this once; keep it where only its holder can read it");
                 }
             }
-            Self::Revoke { name } => {
+            Self::Revoke { name, consent } => {
+                consent.check(&format!("revoke credential {name:?} for good"))?;
                 api.delete(&format!("/api/v1/credentials/{}", path::encoded(&name))).await?;
                 output::print_done(&json!({ "schema": 1, "name": name }), global)?;
                 if !global.quiet {
