@@ -7,9 +7,12 @@
 use std::future::Future;
 use std::time::Duration;
 
+use server::observe::codes;
 use server::peers::hold;
-use tonic::Status;
 use tonic::metadata::MetadataMap;
+use tonic::{Code, Status};
+
+use super::status;
 
 /// How much earlier than the transport we answer, if the deadline is not very short.
 const EARLIER: Duration = Duration::from_millis(50);
@@ -28,8 +31,10 @@ pub(super) async fn keep<T>(
     answer: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
     let Some(deadline) = deadline else { return answer.await };
-    let late =
-        || Status::deadline_exceeded("the call's own deadline has passed; whether it had an effect is open");
+    let late = || {
+        let told = "the call's own deadline has passed; whether it had an effect is open";
+        status::coded(&codes::OUTCOME_UNKNOWN, Code::DeadlineExceeded, told)
+    };
     tokio::time::timeout(deadline, hold::within(deadline, answer)).await.unwrap_or_else(|_| Err(late()))
 }
 
@@ -80,7 +85,8 @@ mod tests {
     async fn a_call_over_its_deadline_is_told_so() {
         let never = std::future::pending::<Result<(), Status>>();
         let told = keep(Some(Duration::from_millis(1)), never).await.expect_err("never answered");
-        assert_eq!(told.code(), tonic::Code::DeadlineExceeded);
+        assert_eq!(told.code(), Code::DeadlineExceeded);
+        assert_eq!(told.metadata().get(status::CODE).expect("a code").as_bytes(), b"OL-4002");
         assert!(keep(None, async { Ok(()) }).await.is_ok());
     }
 }

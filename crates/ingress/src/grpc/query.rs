@@ -286,7 +286,7 @@ async fn purge_all(call: &Call, hub: &Arc<Hub>, ids: &[String], like: &Purge) ->
             purges.spawn(purge_one(Arc::clone(hub), instance, like.clone()));
         }
         while let Some(purged) = purges.join_next().await {
-            count += purged.map_err(|error| Status::internal(format!("a purge panicked: {error}")))??;
+            count += purged.map_err(|error| status::defect(format!("a purge panicked: {error}")))??;
         }
     }
     Ok(count)

@@ -13,13 +13,14 @@ use http::{Request as HttpRequest, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use prost::Message;
+use server::observe::codes;
 use tokio_stream::Stream;
 use tonic::body::Body;
 use tonic::codec::{EncodeBody, SingleMessageCompressionOverride};
 use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataMap};
 use tonic::server::{Grpc, StreamingService};
 use tonic::service::Routes;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::call::{Asker, Call};
 use super::codec::{Copy, Spliced};
@@ -62,12 +63,16 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
         }
         match path.strip_prefix(PREFIX).map(Rpc::parse) {
             Some(Some(rpc)) => route(self.caller(rpc, request)),
-            Some(None) => Box::pin(ready(Ok(Status::unimplemented("there is no such call").into_http()))),
+            Some(None) => refuse(&codes::UNSUPPORTED, Code::Unimplemented, "there is no such call"),
             None if path.starts_with(HEALTH) => Box::pin(self.clone().health(request)),
             None if self.visitor.is_none() => Box::pin(self.clone().other(request.map(Body::new))),
-            None => Box::pin(ready(Ok(Status::permission_denied("ask at a loopback address").into_http()))),
+            None => refuse(&codes::DENIED, Code::PermissionDenied, "ask at a loopback address"),
         }
     }
+}
+
+fn refuse(kind: &codes::Code, code: Code, told: &str) -> Answer {
+    Box::pin(ready(Ok(status::coded(kind, code, told).into_http())))
 }
 
 impl TaskHubService {
@@ -80,7 +85,10 @@ impl TaskHubService {
             Ok(Ok(whole)) => {
                 self.other(HttpRequest::from_parts(head, Body::new(Full::new(whole.to_bytes())))).await
             }
-            Ok(Err(_)) => Ok(Status::out_of_range("that is no name of a service").into_http()),
+            Ok(Err(_)) => {
+                let told = "that is no name of a service";
+                Ok(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, told).into_http())
+            }
             Err(late) => Ok(late.into_http()),
         }
     }
@@ -231,14 +239,14 @@ fn counted(shared: &Shared, rpc: Rpc, answer: http::Response<Body>) -> http::Res
     match answer.headers().get("grpc-status").and_then(|code| code.to_str().ok()) {
         None | Some("0") => shared.handled.of(rpc).inc(),
         Some(code) => {
-            count_refused(shared, rpc, tonic::Code::from_bytes(code.as_bytes()));
+            count_refused(shared, rpc, Code::from_bytes(code.as_bytes()));
             0
         }
     };
     answer
 }
 
-fn count_refused(shared: &Shared, rpc: Rpc, code: tonic::Code) {
+fn count_refused(shared: &Shared, rpc: Rpc, code: Code) {
     shared.node.metrics().requests.grpc_handled(rpc.name(), status::code_name(code)).inc();
 }
 

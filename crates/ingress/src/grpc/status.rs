@@ -153,7 +153,12 @@ pub(super) fn token(invalid: Invalid) -> Status {
 /// An answer of a kind that does not fit its question: a defect of ours.
 pub(super) fn unexpected(what: &impl std::fmt::Debug) -> Status {
     debug_assert!(false, "unexpected answer: {what:?}");
-    Status::internal(format!("a defect in the server: unexpected answer {what:?}"))
+    defect(format!("a defect in the server: unexpected answer {what:?}"))
+}
+
+/// What was believed impossible.
+pub(super) fn defect(told: String) -> Status {
+    coded(&codes::INTERNAL, Code::Internal, told)
 }
 
 /// A status code's name, as metrics show it.

@@ -32,7 +32,9 @@ pub(super) async fn read<In: Message + Default>(
 ) -> Result<In, Status> {
     let mut gathered = Gathered::default();
     while let Some(frame) = in_time(body.frame(), options).await? {
-        let frame = frame.map_err(|error| Status::unavailable(format!("the request broke off: {error}")))?;
+        let frame = frame.map_err(|error| {
+            status::coded(&codes::UNAVAILABLE, Code::Unavailable, format!("the request broke off: {error}"))
+        })?;
         if let Ok(data) = frame.into_data() {
             gathered.add(data);
             gathered.check(options.message_bytes_max)?;
@@ -40,7 +42,12 @@ pub(super) async fn read<In: Message + Default>(
     }
     let message = gathered.message()?;
     crowding::check_call(&message, rpc)?;
-    In::decode(message.as_ref()).map_err(|error| Status::internal(format!("decode the request: {error}")))
+    In::decode(message.as_ref()).map_err(|error| unreadable(&format!("decode the request: {error}")))
+}
+
+/// INTERNAL is what the protocol says for this.
+fn unreadable(told: &str) -> Status {
+    status::coded(&codes::BODY_INVALID, Code::Internal, told)
 }
 
 /// What is awaited of a caller, unless he stands still for too long.
@@ -91,7 +98,7 @@ impl Gathered {
             return Err(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, told));
         }
         if self.bytes().len() > PREFIX_BYTES + announced {
-            return Err(Status::internal("the request has more than its one message"));
+            return Err(unreadable("the request has more than its one message"));
         }
         Ok(())
     }
@@ -100,12 +107,12 @@ impl Gathered {
     fn message(self) -> Result<Bytes, Status> {
         let mut bytes = if self.rest.is_empty() { self.first } else { self.rest.freeze() };
         if bytes.len() < PREFIX_BYTES {
-            return Err(Status::internal("the request has no message"));
+            return Err(unreadable("the request has no message"));
         }
         let announced = usize::try_from((&bytes[1..]).get_u32()).unwrap_or(usize::MAX);
         bytes.advance(PREFIX_BYTES);
         if bytes.len() < announced {
-            return Err(Status::internal("the request ended within its message"));
+            return Err(unreadable("the request ended within its message"));
         }
         Ok(bytes)
     }
@@ -219,6 +226,12 @@ mod tests {
             let refusal = gathered.check(BYTES_MAX).unwrap_err();
             assert_eq!(refusal.metadata().get(status::CODE).unwrap().to_str().unwrap(), code);
         }
+    }
+
+    #[test]
+    fn a_request_without_a_message_is_refused_with_a_code() {
+        let refusal = Gathered::default().message().unwrap_err();
+        assert_eq!(refusal.metadata().get(status::CODE).unwrap().to_str().unwrap(), "OL-2021");
     }
 
     #[tokio::test]

@@ -346,7 +346,8 @@ async fn an_answer_that_is_crowded_with_empty_messages_is_not_decoded() {
     let failure_details = Some(proto::TaskFailureDetails { properties, ..Default::default() });
     let answer = proto::ActivityResponse { failure_details, ..Default::default() };
     let mut client = bench.client.clone();
-    assert_eq!(Bench::refusal(client.complete_activity_task(answer)).await.code(), Code::OutOfRange);
+    let refused = Bench::refusal(client.complete_activity_task(answer)).await;
+    assert_eq!((refused.code(), code_of(&refused)), (Code::OutOfRange, "OL-2020"));
     bench.stop().await;
 }
 

@@ -11,9 +11,11 @@ use prost::Message as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
-use tonic::Status;
+use server::observe::codes;
+use tonic::{Code, Status};
 
 use crate::grpc::rpc::Rpc;
+use crate::grpc::status;
 
 /// Messages within one: a turn's actions, or a whole inbox that is carried over, and all that is in them.
 const MESSAGES_MAX: usize = 500_000;
@@ -65,7 +67,8 @@ pub(in crate::grpc) fn check(bytes: &[u8], name: &str) -> Result<(), Status> {
     if bytes.len() <= 2 * MESSAGES_MAX || count(bytes, name, DEPTH_MAX, MESSAGES_MAX).is_some() {
         return Ok(());
     }
-    Err(Status::out_of_range(format!("the message has more than {MESSAGES_MAX} within it, or is malformed")))
+    let told = format!("the message has more than {MESSAGES_MAX} within it, or is malformed");
+    Err(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, told))
 }
 
 /// How many are `left` after those in `bytes`. `None` also where it is malformed: the decoder may notice that

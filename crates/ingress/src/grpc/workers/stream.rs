@@ -170,7 +170,8 @@ impl Stream for WorkItems {
         while let Poll::Ready(item) = self.items.poll_next(context) {
             let Some(item) = item else {
                 self.ended = true;
-                let gone = Status::unavailable("the task hub has been closed");
+                let gone =
+                    status::coded(&codes::UNAVAILABLE, Code::Unavailable, "the task hub has been closed");
                 return Poll::Ready(Some(Err(gone)));
             };
             let item = match &self.tokenless {

@@ -74,9 +74,9 @@ super::codes! { REQUEST_CODES
         "Send a reference to the data instead of the data."
     }
     Error BODY_INVALID "OL-2021" "the body cannot be read" {
-        "The request's body is not JSON, has a field that does not exist, lacks one, or has one of the wrong type. The message says where."
+        "The request's body is not JSON, has a field that does not exist, lacks one, or has one of the wrong type; or a gRPC call's body is not one whole message of its kind. The message says where."
         "Nothing was changed."
-        "Compare the body with the description at /api/v1/openapi.json."
+        "Compare the body with the description at /api/v1/openapi.json, or for gRPC with the protobuf files."
     }
     Error CONTENT_TYPE "OL-2022" "the body's type is not supported" {
         "A body must be sent as `Content-Type: application/json`, and not compressed. A gRPC message must not be compressed either."
