@@ -222,6 +222,9 @@ async fn a_plan_does_what_was_looked_at_or_nothing_and_a_locked_cluster_knows_no
         let body = json!({"specification": specification, "plan": plan});
         client.call("POST", "/api/v1/cluster/apply", Some(body)).await
     };
+    let fire = json!({"reason": "fire"});
+    let break_lock = async || client.call("POST", "/api/v1/cluster/break-lock", Some(fire.clone())).await;
+    assert_eq!(break_lock().await.1["changed"], false, "it is not locked");
     let wanted = json!({"locked": true, "hubs": {"orders": {"lease": {"other_apps": "stand_by"}}}});
     let (status, planned) = apply(wanted.clone(), None).await;
     assert_eq!((status, &planned["applied"]), (200, &json!(false)), "{planned}");
@@ -253,8 +256,8 @@ async fn a_plan_does_what_was_looked_at_or_nothing_and_a_locked_cluster_knows_no
     );
     let moved = client.call("POST", "/api/v1/hubs/orders/partitions/0/add-replica?on=1", None).await;
     assert_eq!(moved.1["code"], "OL-2080");
-    let fire = Some(json!({"reason": "fire"}));
-    assert_eq!(client.call("POST", "/api/v1/cluster/break-lock", fire).await.0, 204);
+    assert_eq!(break_lock().await.1["changed"], true);
+    assert_eq!(break_lock().await.1["changed"], false, "it is broken already");
     assert_eq!(client.call("POST", "/api/v1/hubs", Some(json!({"name": "mails"}))).await.0, 201);
     let (_, state) = client.get("/api/v1/status").await;
     assert!(state["warnings"].to_string().contains("OL-4020"), "{state}");

@@ -112,12 +112,14 @@ impl Cluster {
 }
 
 async fn break_lock(reason: String, global: &Global) -> Result<Exit, Failed> {
-    Api::of(global).post("/api/v1/cluster/break-lock", Some(&json!({ "reason": reason }))).await?;
-    output::print_done(&json!({ "schema": 1, "reason": reason }), global)?;
+    let done = Api::of(global).post("/api/v1/cluster/break-lock", Some(&json!({ "reason": reason }))).await?;
+    output::print_done(&json!({ "schema": 1, "reason": reason, "changed": done["changed"] }), global)?;
     if !global.quiet {
-        note(
-            "the lock is broken; `outlast status` says so until a file is applied that locks or opens the cluster",
-        );
+        note(if done["changed"] == false {
+            "the cluster is not locked; nothing was changed"
+        } else {
+            "the lock is broken; `outlast status` says so until a file is applied that locks or opens the cluster"
+        });
     }
     Ok(Exit::Done)
 }

@@ -5,8 +5,8 @@
 
 use axum::Json as JsonBody;
 use axum::extract::State;
-use engine::catalog::{ApplyPlan, Audited, BreakLock, Command, Reply};
-use serde::Deserialize;
+use engine::catalog::{ApplyPlan, Audited, BreakLock, Command, Lock, Reply};
+use serde::{Deserialize, Serialize};
 use server::auth::{Action, Resource};
 use server::node::access::{audited, barred, deed};
 use server::observe::codes;
@@ -78,16 +78,28 @@ pub(in super::super) struct Emergency {
     reason: String,
 }
 
+/// What has come of breaking the lock.
+#[derive(Debug, Serialize, ToSchema)]
+pub(in super::super) struct LockBroken {
+    /// The version of this shape.
+    schema: u32,
+    /// `false`: the cluster was not locked, or its lock was broken already.
+    changed: bool,
+}
+
 /// Lets task hubs and nodes be changed without a plan, in an emergency. Status says so until a plan locks the cluster
 /// again, or opens it.
-#[utoipa::path(post, path = "/api/v1/cluster/break-lock", tag = "cluster", operation_id = "breakLock", request_body = Emergency, responses((status = 204, description = "Done")))]
+#[utoipa::path(post, path = "/api/v1/cluster/break-lock", tag = "cluster", operation_id = "breakLock", request_body = Emergency, responses((status = 200, body = LockBroken)))]
 pub(in super::super) async fn break_lock(
     State(app): State<App>,
     Json(Emergency { reason }): Json<Emergency>,
-) -> Result<http::StatusCode, Problem> {
+) -> Result<JsonBody<LockBroken>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     if !(1..=1_000).contains(&reason.chars().count()) {
         return Err(Problem::new(&codes::BODY_INVALID, "reason has not 1 to 1000 characters"));
+    }
+    if app.backend.layout().await?.charter.lock() != Lock::Locked {
+        return Ok(JsonBody(LockBroken { schema: SCHEMA, changed: false }));
     }
     let by = app.caller()?.name().to_owned();
     match app
@@ -98,7 +110,7 @@ pub(in super::super) async fn break_lock(
         Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
         _ => {
             tracing::warn!(code = codes::LOCK_BROKEN.id, by, reason, "the cluster's lock was broken");
-            Ok(http::StatusCode::NO_CONTENT)
+            Ok(JsonBody(LockBroken { schema: SCHEMA, changed: true }))
         }
     }
 }
