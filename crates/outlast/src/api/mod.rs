@@ -40,6 +40,15 @@ pub(crate) struct Api {
     /// Why nothing can be asked; the first request tells it.
     trouble: Option<Failed>,
     telling: Telling,
+    run: Run,
+}
+
+/// Whether changes are meant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Run {
+    Real,
+    /// The requests tell the server to change nothing.
+    Dry,
 }
 
 /// What is told of each call.
@@ -79,6 +88,7 @@ impl Api {
                 (false, 0) => Telling::Nothing,
                 (false, _) => Telling::Address,
             },
+            run: Run::Real,
         }
     }
 
@@ -93,7 +103,13 @@ impl Api {
             queues: false,
             trouble: None,
             telling: Telling::Nothing,
+            run: Run::Real,
         }
+    }
+
+    /// For requests that may say themselves that they are a dry run: without an answer, too, nothing was changed.
+    pub(crate) fn dry_if(self, dry_run: bool) -> Self {
+        Self { run: if dry_run { Run::Dry } else { Run::Real }, ..self }
     }
 
     /// Reads.
@@ -141,11 +157,11 @@ impl Api {
         if let Some(trouble) = &self.trouble {
             return Err(trouble.clone());
         }
-        let changes = *method != Method::GET;
+        let changes = *method != Method::GET && self.run == Run::Real;
         if self.telling != Telling::Nothing {
             note(&format!("{method} {}{path}", self.server));
         }
-        if self.telling == Telling::InsteadOfChanging && changes {
+        if self.telling == Telling::InsteadOfChanging && *method != Method::GET {
             body.inspect(|body| note(&body.to_string()));
             return Err(Failed::explained());
         }

@@ -36,10 +36,11 @@ impl Apply {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { file, plan } = self;
         let mut body = json!({ "specification": read(&file)? });
+        let api = Api::of(global).dry_if(plan.is_none());
         if let Some(plan) = plan {
             body["plan"] = plan.into();
         }
-        let planned = Api::of(global).post("/api/v1/cluster/apply", Some(&body)).await?;
+        let planned = api.post("/api/v1/cluster/apply", Some(&body)).await?;
         let items = planned["changes"].as_array().map_or(&[][..], Vec::as_slice);
         if global.output == Form::Ids {
             // What `--plan` wants.

@@ -206,10 +206,10 @@ impl Hub {
             }
             Self::Place { name, domains, anywhere: _, force, dry_run } => {
                 let query = path::flags(&[("force", force), ("dry_run", dry_run)]);
-                show(&api.put(&(path::hub(&name) + "/placement" + &query), &domains.body()).await?, &look)?;
+                let at = path::hub(&name) + "/placement" + &query;
+                show(&api.dry_if(dry_run).put(&at, &domains.body()).await?, &look)?;
+                let moves = "replicas that are elsewhere move now: `outlast cluster plan` shows what is left";
                 if !global.quiet {
-                    let moves =
-                        "replicas that are elsewhere move now: `outlast cluster plan` shows what is left";
                     note(if dry_run { "it could be so; nothing was changed" } else { moves });
                 }
             }

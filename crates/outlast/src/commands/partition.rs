@@ -175,7 +175,8 @@ impl Partition {
                 let dry = dry_run.then(|| "true".to_owned());
                 let query = path::query(&[("on", Some(on)), ("instead_of", instead_of), ("dry_run", dry)]);
                 let path = format!("{}/{partition}/add-replica{query}", at(&name));
-                return show(&api.post(&path, None).await?, &look).inspect(|_| tell_dry_run(dry_run, global));
+                let placed = api.dry_if(dry_run).post(&path, None).await?;
+                return show(&placed, &look).inspect(|_| tell_dry_run(dry_run, global));
             }
             Self::Rebuild { name, partition, on, dry_run, consent } => {
                 if !dry_run {
@@ -184,7 +185,8 @@ impl Partition {
                 let dry = dry_run.then(|| "true".to_owned());
                 let query = path::query(&[("on", Some(on)), ("dry_run", dry)]);
                 let path = format!("{}/{partition}/rebuild{query}", at(&name));
-                return show(&api.post(&path, None).await?, &look).inspect(|_| tell_dry_run(dry_run, global));
+                let placed = api.dry_if(dry_run).post(&path, None).await?;
+                return show(&placed, &look).inspect(|_| tell_dry_run(dry_run, global));
             }
             Self::Show { name, partition: None } => name,
             Self::Resolve(resolve) => return resolve.run(&api, global).await,

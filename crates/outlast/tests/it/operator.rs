@@ -213,6 +213,23 @@ fn whoever_interrupts_a_change_is_told_that_it_may_have_happened() {
 }
 
 #[test]
+fn whoever_interrupts_a_dry_run_is_not_told_of_a_change() {
+    for command in ["node drain a", "lease silence default 5s", "lease take-over default"] {
+        let mute = TcpListener::bind(ANY_PORT).expect("some port is free");
+        let address = mute.local_addr().expect("it is bound").to_string();
+        let mut dry = Program::start(
+            outlast().args(["-v", "--server", &address]).args(command.split(' ')).arg("--dry-run"),
+        );
+        dry.wait_for_lines(1, "POST ");
+        let (mut connection, _) = mute.accept().expect("it connects");
+        connection.read_exact(&mut [0]).expect("it asks");
+        dry.signal("INT");
+        let said = dry.failed_with(130);
+        assert!(!said.contains("interrupted"), "{said}");
+    }
+}
+
+#[test]
 fn whoever_interrupts_the_wait_after_a_change_is_not_told_that_its_outcome_is_unknown() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));

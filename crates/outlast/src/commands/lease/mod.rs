@@ -226,7 +226,7 @@ impl Lease {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let (api, look) = (Api::of(global), Look::of(global));
         let at = |hub: &str| format!("{}/lease", path::hub(hub));
-        let wants = async |hub: &str, body: Value| policy::want(&api, hub, &body, global).await;
+        let wants = async |hub: &str, body: Value| policy::want(hub, &body, global).await;
         let lease = match self {
             Self::Show { hub } => api.get(&at(hub.as_ref().unwrap_or(&global.hub))).await?,
             Self::Handover { hub, to, app, moving } => {

@@ -131,7 +131,7 @@ impl Node {
             Self::Show { node } => api.get(&at(&node)).await?,
             Self::Drain { node, force, dry_run } => {
                 let query = path::flags(&[("force", force), ("dry_run", dry_run)]);
-                let drained = api.post(&(at(&node) + "/drain" + &query), None).await?;
+                let drained = api.dry_if(dry_run).post(&(at(&node) + "/drain" + &query), None).await?;
                 let what = if dry_run {
                     "could be drained"
                 } else {
