@@ -11,7 +11,7 @@ use crate::failed::{Exit, Failed};
 /// Arguments of `outlast demo`.
 #[derive(Debug, Args)]
 pub(crate) struct Demo {
-    /// Lose a node, a fault domain and the region that owns the hub in turn, and hand the hub back, without
+    /// Kill a node, a fault domain and the region that owns the hub in turn, and hand the hub back, without
     /// keys: exit 0 if nothing was lost or done twice, else 8
     #[arg(long)]
     once: bool,

@@ -10,10 +10,24 @@ use super::places::{Place, regions};
 pub(super) enum Fault {
     /// A process is killed.
     Node,
-    /// A fault domain loses its network: what is in it goes on, alone, and does not know.
+    /// A fault domain is gone, without a word to anybody.
     Domain,
-    /// A region is gone, without a word to anybody.
+    /// So is a region.
     Region,
+    /// A fault domain loses its network: what is in it goes on, alone, and does not know.
+    Cut,
+}
+
+impl Fault {
+    /// Whether the others hear nothing any more, not even that connections have ended.
+    pub(super) fn silences(self) -> bool {
+        self != Self::Node
+    }
+
+    /// Whether processes end.
+    pub(super) fn kills(self) -> bool {
+        self != Self::Cut
+    }
 }
 
 /// Whom a fault hits.
@@ -37,13 +51,13 @@ pub(super) fn choose(
     let leads = |node: usize| leads.get(node).copied().unwrap_or(0);
     // Of equals the first.
     let most = |of: &dyn Fn(usize) -> usize| up.iter().copied().rev().max_by_key(|node| of(*node));
-    let is_alone = places.len() == 1;
     match fault {
-        Fault::Node | Fault::Domain => {
+        Fault::Node | Fault::Domain | Fault::Cut => {
             let node = most(&leads)?;
             let Place { name, domain, .. } = &places[node];
             let what = match fault {
-                Fault::Domain if !is_alone => format!("fault domain {domain} cut off"),
+                Fault::Domain => format!("fault domain {domain} lost"),
+                Fault::Cut => format!("fault domain {domain} cut off"),
                 _ => format!("{name} killed"),
             };
             Some(Hit { what, nodes: vec![node], region: None })
@@ -79,7 +93,8 @@ mod tests {
         let all: Vec<usize> = (0..9).collect();
         let hit = |fault, up: &[usize]| choose(fault, &places, up, &leads, None).expect("somebody is up");
         assert_eq!(hit(Fault::Node, &all).what, "north-3 killed");
-        assert_eq!(hit(Fault::Domain, &all).what, "fault domain /north/3 cut off");
+        assert_eq!(hit(Fault::Domain, &all).what, "fault domain /north/3 lost");
+        assert_eq!(hit(Fault::Cut, &all).what, "fault domain /north/3 cut off");
         assert_eq!(hit(Fault::Region, &all).nodes, [3, 4, 5]);
         assert_eq!(hit(Fault::Region, &[0, 1, 2, 6, 7]).region, Some(0));
         assert_eq!(hit(Fault::Node, &[0, 3]).nodes, [0]);

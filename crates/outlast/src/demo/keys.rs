@@ -20,11 +20,12 @@ use crate::failed::Failed;
 
 /// Orders a second.
 const RATE: u32 = 10;
-pub(super) const HELP: &str = "  k kill a node   f cut off a fault domain   r lose a region   h hand over   b bring back   q verdict   ? help";
+pub(super) const HELP: &str = "  k kill a node   f a fault domain   r a region   c cut off   h hand over   b bring back   q verdict   ? help";
 const MORE_HELP: &[&str] = &[
     "k   kills the process that leads most; it stays down until you press b",
-    "f   takes a fault domain off the network; its node goes on alone, and must do no harm",
+    "f   cuts off a fault domain and kills what is in it, as when its power fails",
     "r   cuts off the region that owns the hub and kills what is in it, its worker too",
+    "c   only takes a fault domain off the network; its node goes on alone, and must do no harm",
     "h   gives the hub to the next region, whose worker goes on with the orders; the others stand by",
     "b   brings all of it back, with the data that it had; a region that owned the hub gets it again",
     "    one region may be hurt at a time: each partition has a replica in every region",
@@ -89,6 +90,7 @@ fn wish(key: char) -> Option<Wish> {
         'k' => Some(Wish::Strike(Fault::Node)),
         'f' => Some(Wish::Strike(Fault::Domain)),
         'r' => Some(Wish::Strike(Fault::Region)),
+        'c' => Some(Wish::Strike(Fault::Cut)),
         'h' => Some(Wish::HandOver),
         'b' => Some(Wish::BringBack),
         'q' => Some(Wish::Verdict),
@@ -110,8 +112,9 @@ mod tests {
             wishes,
             [
                 ("kill a node", Wish::Strike(Fault::Node)),
-                ("cut off a fault domain", Wish::Strike(Fault::Domain)),
-                ("lose a region", Wish::Strike(Fault::Region)),
+                ("a fault domain", Wish::Strike(Fault::Domain)),
+                ("a region", Wish::Strike(Fault::Region)),
+                ("cut off", Wish::Strike(Fault::Cut)),
                 ("hand over", Wish::HandOver),
                 ("bring back", Wish::BringBack),
                 ("verdict", Wish::Verdict),

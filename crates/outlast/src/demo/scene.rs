@@ -143,10 +143,10 @@ impl Scene {
         };
         let is_judged = outage.is_judged;
         self.book.write(|page| page.outages.push(outage));
-        if fault != Fault::Node {
+        if fault.silences() {
             self.cluster.cut_off(&nodes);
         }
-        if fault != Fault::Domain {
+        if fault.kills() {
             self.cluster.kill(&nodes).await?;
         }
         if let Some(region) = region {

@@ -25,10 +25,11 @@ const RATE_MIN: u32 = 10;
 const STEP_MAX: Duration = Duration::from_secs(60);
 /// Orders that must be in flight when a fault hits.
 const IN_FLIGHT: usize = 3;
+/// What happens to a cluster.
+const FAULTS: [Fault; 3] = [Fault::Node, Fault::Domain, Fault::Region];
 
 pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Verdict, Failed> {
-    let faults: &[Fault] =
-        if plan.nodes == 1 { &[Fault::Node; 2] } else { &[Fault::Node, Fault::Domain, Fault::Region] };
+    let faults: &[Fault] = if plan.nodes == 1 { &[Fault::Node; 2] } else { &FAULTS };
     let mut scene = Scene::set(dir, plan.nodes, Ports::Any, story).await?;
     scene.begin(Pace { rate: RATE_MIN.max(plan.orders / 10), at_least: plan.orders }).await?;
     let steps = u32::try_from(faults.len()).unwrap_or(0) + 1;
@@ -48,4 +49,15 @@ pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Ve
         scene.come_home().await;
     }
     scene.end().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_fault_of_the_script_kills_and_only_a_single_process_is_heard_to_end() {
+        let does = FAULTS.map(|fault| (fault.kills(), fault.silences()));
+        assert_eq!(does, [(true, false), (true, true), (true, true)]);
+    }
 }
