@@ -23,6 +23,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// How long a region may take until it can have the hub again: its copies follow, its workers connect.
 const HOME_MAX: Duration = Duration::from_secs(60);
+/// How long a new cluster may take until its voters are in all regions.
+const SPREAD_MAX: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(250);
 
 /// What the cluster has said last.
@@ -82,6 +84,25 @@ fn lags(answer: &Value, places: &[Place]) -> Vec<u64> {
         there.filter_map(|replica| replica["lag"].as_u64()).sum()
     };
     places.iter().map(lag).collect()
+}
+
+/// Waits until the cluster says that any one node, fault domain or region may go. Whether it came to that.
+///
+/// A new one does not survive that: its catalog begins on the first node and grows by two voters at a time, and a
+/// hub begins on the nodes that were heard first.
+pub(super) async fn until_spread(http: SocketAddr) -> bool {
+    let spread = async {
+        while !api(http).get("/api/v1/cluster/plan").await.is_ok_and(|plan| survives_any_loss(&plan)) {
+            tokio::time::sleep(AGAIN).await;
+        }
+    };
+    timeout(SPREAD_MAX, spread).await.is_ok()
+}
+
+fn survives_any_loss(plan: &Value) -> bool {
+    let levels = plan["levels"].as_array().into_iter().flatten();
+    let domains: Vec<&Value> = levels.filter_map(|level| level["domains"].as_array()).flatten().collect();
+    !domains.is_empty() && domains.iter().all(|domain| domain["stops"] == 0)
 }
 
 /// Gives the hub to a region; what the receipt says.
@@ -154,6 +175,14 @@ mod tests {
         let answer =
             json!({ "partitions": [partition(3.into()), partition(4.into()), partition(Value::Null)] });
         assert_eq!(lags(&answer, &places(9)), [0, 7, 0, 0, 0, 0, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_cluster_is_not_ready_for_faults_while_one_region_would_stop_something() {
+        let level = |stops: u32| json!({ "domains": [{ "stops": 0 }, { "stops": stops }] });
+        let is_ready = |stops| survives_any_loss(&json!({ "levels": [level(0), level(stops)] }));
+        assert!(is_ready(0) && !is_ready(1));
+        assert!(!survives_any_loss(&json!({ "levels": [] })));
     }
 
     #[test]

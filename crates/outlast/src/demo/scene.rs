@@ -79,7 +79,7 @@ impl Scene {
         })
     }
 
-    /// Starts the servers, then lets workers and customers in.
+    /// Starts the servers, then lets workers and customers in. Returns when faults may come.
     pub(super) async fn begin(&mut self, pace: Pace) -> Result<(), Failed> {
         self.cluster.start().await?;
         self.hire()?;
@@ -89,6 +89,9 @@ impl Scene {
         self.story.tell(&format!("{} up, orders are coming in", count(self.cluster.places.len(), "node")));
         if self.cluster.places.len() > 1 {
             self.others.spawn(tell_owners(self.leaders.clone(), Arc::clone(&self.story)));
+            if !leaders::until_spread(self.doors.http).await {
+                self.story.tell("the cluster does not say that it survives the loss of any one region");
+            }
         }
         Ok(())
     }

@@ -34,8 +34,8 @@ pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Ve
     scene.begin(Pace { rate: RATE_MIN.max(plan.orders / 10), at_least: plan.orders }).await?;
     let steps = u32::try_from(faults.len()).unwrap_or(0) + 1;
     let step = usize::try_from(plan.orders / steps).unwrap_or(0);
+    let mut wanted = step;
     for fault in faults {
-        let wanted = scene.book.read(|page| page.findings.finished) + step;
         let is_busy =
             scene.book.until(|page| page.findings.finished >= wanted && page.under_way.len() >= IN_FLIGHT);
         drop(timeout(STEP_MAX, is_busy).await);
@@ -47,6 +47,7 @@ pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Ve
         drop(timeout(STEP_MAX, is_over).await);
         scene.bring_back().await?;
         scene.come_home().await;
+        wanted = scene.book.read(|page| page.findings.finished) + step;
     }
     scene.end().await
 }
