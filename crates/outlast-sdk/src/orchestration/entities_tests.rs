@@ -140,25 +140,17 @@ fn histories_of_before_keep_the_end_of_a_given_up_lock_where_it_is() {
 }
 
 #[test]
-fn a_child_is_not_started_again_under_a_lock_unless_history_has_that() {
-    let pausing = || {
-        let (mut script, actions) = Script::start(async |ctx, _| {
-            let policy = Retry::new(3, Duration::from_secs(1));
-            let child = ctx.sub_orchestration(Named::<u32, u32>::new("child"), 1).retry(policy);
-            let _guard = ctx.lock([EntityId::of::<Account>("a")]).await;
-            child.await
-        });
-        let Message::EntityLockRequested(lock) = entity_messages(&actions)[0] else { panic!("{actions:?}") };
-        let failure_details = Some(Failure::from("busy").into_wire());
-        let failed = pb::SubOrchestrationInstanceFailedEvent { task_scheduled_id: 1, failure_details };
-        let failed = event(-1, Event::SubOrchestrationInstanceFailed(failed));
-        script.turn(vec![granted(&lock.critical_section_id), failed]);
-        script
-    };
-    assert!(failure(&pausing().turn(vec![fired(3)])).starts_with(LOCK_RULES));
-    let mut script = pausing();
-    let again = pb::SubOrchestrationInstanceCreatedEvent { name: "child".into(), ..Default::default() };
-    script.recorded(vec![fired(3)], vec![event(4, Event::SubOrchestrationInstanceCreated(again))]);
-    let done = pb::SubOrchestrationInstanceCompletedEvent { task_scheduled_id: 4, result: Some("5".into()) };
-    assert_eq!(output(&script.turn(vec![event(-1, Event::SubOrchestrationInstanceCompleted(done))])), "5");
+fn a_child_is_not_started_again_under_a_lock() {
+    let (mut script, actions) = Script::start(async |ctx, _| {
+        let policy = Retry::new(3, Duration::from_secs(1));
+        let child = ctx.sub_orchestration(Named::<u32, u32>::new("child"), 1).retry(policy);
+        let _guard = ctx.lock([EntityId::of::<Account>("a")]).await;
+        child.await
+    });
+    let Message::EntityLockRequested(lock) = entity_messages(&actions)[0] else { panic!("{actions:?}") };
+    let failure_details = Some(Failure::from("busy").into_wire());
+    let failed = pb::SubOrchestrationInstanceFailedEvent { task_scheduled_id: 1, failure_details };
+    let failed = event(-1, Event::SubOrchestrationInstanceFailed(failed));
+    script.turn(vec![granted(&lock.critical_section_id), failed]);
+    assert!(failure(&script.turn(vec![fired(3)])).starts_with(LOCK_RULES));
 }

@@ -30,8 +30,6 @@ pub(crate) struct Sections {
     abandoned: BTreeSet<String>,
     /// Which steps of the past end a section, and which.
     ends: BTreeMap<i32, String>,
-    /// Which steps of the past start a child: histories of before have next attempts inside a section.
-    children: BTreeSet<i32>,
 }
 
 impl Sections {
@@ -41,11 +39,7 @@ impl Sections {
             Some(Event::EntityUnlockSent(sent)) => Some((event.event_id, sent.critical_section_id.clone())),
             _ => None,
         });
-        let children = history
-            .iter()
-            .filter(|event| matches!(event.event_type, Some(Event::SubOrchestrationInstanceCreated(_))));
-        let children = children.map(|event| event.event_id).collect();
-        Self { ends: ends.collect(), children, ..Self::default() }
+        Self { ends: ends.collect(), ..Self::default() }
     }
 }
 
@@ -144,9 +138,8 @@ impl Turn {
 
     /// Schedules the next attempt of a call. That of a sub-orchestration is refused as a first one is, and is the last.
     pub(super) fn schedule_again(&mut self, action: Action, place: Place) -> i32 {
-        let is_new_child = matches!(action, Action::CreateSubOrchestration(_))
-            && !self.sections.children.contains(&self.next_id());
-        match self.refuse_in_section().filter(|_| is_new_child) {
+        let is_child = matches!(action, Action::CreateSubOrchestration(_));
+        match self.refuse_in_section().filter(|_| is_child) {
             Some(failure) => self.schedule_failed(failure.non_retriable()),
             None => self.schedule_at(action, place),
         }
