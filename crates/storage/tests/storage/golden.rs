@@ -115,6 +115,31 @@ fn version_1_of_a_cut_is_read_and_written_as_ever() {
 }
 
 #[test]
+fn version_1_of_the_append_after_a_cut_is_read_and_written_as_ever() {
+    let (disk, dir) = (SimDisk::new(1), Path::new("/log"));
+    let open = || NodeLog::open(Arc::new(disk.clone()), dir, Options::small()).unwrap();
+    let segment = dir.join("00000000000000000001.log");
+    let (mut log, _) = open();
+    log.append(&records()[0]).unwrap();
+    log.append(&records()[1]).unwrap();
+    log.sync().unwrap();
+    let end = log.usage().bytes;
+    drop(log);
+    assert!(disk.flip_bit(&segment, end - 20, 0));
+    let (mut log, found) = open();
+    log.append(&[Record::Opened { group: group(2) }]).unwrap();
+    log.sync().unwrap();
+    log.close().unwrap();
+    let written = disk.contents(&segment).unwrap();
+    let bytes = read("log-cut-repeated.bin", written.len(), &written);
+    assert!(bytes == written, "what is written as version 1 has changed");
+    // Without the append that recorded the cut, only the next one tells of it.
+    assert!(disk.flip_bit(&segment, found.tail.offset + 60, 0));
+    let (_log, found) = open();
+    assert!(found.groups[&group(1)].tail == Tail::Cut, "{found:?}");
+}
+
+#[test]
 fn version_1_of_a_table_is_read_as_ever() {
     let path = Path::new("/tables/1.redb");
     let open =
