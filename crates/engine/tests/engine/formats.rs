@@ -17,6 +17,8 @@ use prost::Message as _;
 
 use crate::scenarios::transcripts;
 use crate::script::Script;
+use crate::support::{Machine, Memory};
+use crate::words::Words;
 
 fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/v1").join(name)
@@ -264,4 +266,22 @@ fn a_purge_with_a_filter_is_read_as_it_was_written() {
     let written = golden("entries-purge-filter.txt", &now);
     assert_eq!(written, now);
     assert_eq!(Entry::decode(unhex(written.trim_end()).as_slice()).unwrap(), entry);
+}
+
+#[test]
+fn a_schedule_that_was_triggered_is_read_as_it_was_written() {
+    const SCHEDULE: u8 = 0x48;
+    let mut machine = Machine::led(Memory::Keeps);
+    // Each at a time of its own, so that no field passes for another.
+    for (seconds, text) in [(1_001, "schedule a create"), (1_002, "trigger a"), (1_003, "pause a")] {
+        machine.at = Timestamp::new(seconds, 0);
+        machine.apply(crate::schedules::command(&Words::parse(text), None, Moment::default()));
+    }
+    let (key, value) = machine.store.iter().find(|(key, _)| key[0] == SCHEDULE).unwrap();
+    let written = golden("rows-schedules-triggered.txt", &format!("{} {}\n", hex(key), hex(value)));
+    let (key, value) = written.trim_end().split_once(' ').unwrap();
+    let mut rows = WorkingSet::new();
+    rows.load(Key::from_bytes(Bytes::from(unhex(key))), Some(Bytes::from(unhex(value)))).unwrap();
+    let view = engine::partition::schedules::schedule(&rows, "a").unwrap().unwrap();
+    assert_eq!(view.triggered, Some(Timestamp::new(1_002, 0)));
 }
