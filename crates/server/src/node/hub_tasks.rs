@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::HubView;
+use engine::catalog::{Command, HubView, Reply};
 use engine::id::HubId;
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -91,6 +91,18 @@ pub async fn follow_late_changes(node: Arc<Node>, stop: impl Future<Output = ()>
 }
 
 impl Node {
+    /// Waits for all who have asked the catalog before now: they would undo what is opened or closed after a change.
+    pub(super) async fn after_older_looks(&self) {
+        drop(self.looking_at_hubs.write().await);
+    }
+
+    /// Changes a hub of which others here may have read. What is done about it afterwards stays done.
+    pub(super) async fn change_known_hub(&self, name: &str, command: Command) -> Result<Reply, HubError> {
+        let reply = self.change_catalog(name, command).await?;
+        self.after_older_looks().await;
+        Ok(reply)
+    }
+
     /// Drops the hubs that are no more. `here` is of before `known` was read, so that a new hub is not among them.
     pub(super) async fn drop_unknown(&self, mut here: BTreeSet<HubId>, known: &[HubView]) {
         for hub in known {
@@ -103,6 +115,7 @@ impl Node {
 
     /// Drops, closes and opens hubs as the catalog has them. One that does not open keeps no other from it.
     pub(super) async fn follow_hubs(&self) -> Result<(), HubError> {
+        let _looking = self.looking_at_hubs.read().await;
         let (here, known) = (self.hubs_here(), self.unless_older(self.hubs()).await?);
         self.drop_unknown(here, &known).await;
         let mut opened = Ok(());

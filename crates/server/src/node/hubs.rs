@@ -3,7 +3,7 @@
 //! A deleted hub is out of reach but whole; only removal takes its data away. Not here: what a hub's
 //! users can do (`hub`), and what the catalog allows (`engine::catalog`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
@@ -125,6 +125,7 @@ impl Node {
     }
 
     async fn open_known_hub(&self, name: &str) -> Result<Arc<Hub>, HubError> {
+        let _looking = self.looking_at_hubs.read().await;
         match Box::pin(self.unless_older(self.hubs())).await?.into_iter().find(|hub| hub.name == name) {
             Some(view) if view.deleted.is_some() => Err(HubError::Deleted(name.to_owned())),
             Some(view) => self.open_hub(&view).await,
@@ -204,12 +205,13 @@ impl Node {
         }
         let layout = self.layout_for(&wanted).await?;
         let new = self.new_hub(name, divided, (wanted, &layout)).await?;
-        self.change_and_open(name, audited(by, catalog::Command::CreateHub(new))).await
+        self.open_as_told(self.change_catalog(name, audited(by, catalog::Command::CreateHub(new))).await?)
+            .await
     }
 
     /// Opens a hub as the catalog's answer has it: no second question can fail after the change.
-    async fn change_and_open(&self, name: &str, command: catalog::Command) -> Result<Arc<Hub>, HubError> {
-        let opened = match self.change_catalog(name, command).await? {
+    async fn open_as_told(&self, reply: catalog::Reply) -> Result<Arc<Hub>, HubError> {
+        let opened = match reply {
             catalog::Reply::Done(view) | catalog::Reply::Unchanged(view) => self.open_hub(&view).await,
             _ => Err(mismatch().into()),
         };
@@ -228,6 +230,7 @@ impl Node {
             return Ok(reply);
         }
         self.catalog_moved();
+        self.after_older_looks().await;
         let followed = self.follow_hubs().await;
         // Opening takes its time, in which somebody may have deleted another one.
         self.hubs_in_doubt.notify_one();
@@ -249,9 +252,9 @@ impl Node {
         let command = catalog::Command::DeleteHub(catalog::DeleteHub { name: name.to_owned() });
         let (node, name, command) = (Arc::clone(self), name.to_owned(), audited(by, command));
         to_its_end(async move {
-            node.change_catalog(&name, command).await?;
+            node.change_known_hub(&name, command).await?;
             node.close_hub(&name).await;
-            // Whoever has read the catalog before may be about to open it.
+            // Whoever has just created it or brought it back may be about to open it.
             node.hubs_in_doubt.notify_one();
             Ok(())
         })
@@ -262,7 +265,7 @@ impl Node {
     pub async fn undelete_hub(self: &Arc<Self>, name: &str, by: &str) -> Result<Arc<Hub>, HubError> {
         let command = catalog::Command::UndeleteHub(catalog::UndeleteHub { name: name.to_owned() });
         let (node, name, command) = (Arc::clone(self), name.to_owned(), audited(by, command));
-        to_its_end(async move { node.change_and_open(&name, command).await }).await
+        to_its_end(async move { node.open_as_told(node.change_known_hub(&name, command).await?).await }).await
     }
 
     /// Removes a deleted hub for good, with everything in it.
@@ -271,7 +274,7 @@ impl Node {
         let command = catalog::Command::RemoveHub(catalog::RemoveHub { name: name.to_owned() });
         let (node, name, command) = (Arc::clone(self), name.to_owned(), audited(by, command));
         to_its_end(async move {
-            node.change_catalog(&name, command).await?;
+            node.change_known_hub(&name, command).await?;
             if let Some(view) = view {
                 node.drop_hub(view.id).await;
             }
@@ -321,7 +324,7 @@ impl Node {
         open.chain(closed).chain(recovered).chain(unopened).filter(|hub| *hub != CATALOG).collect()
     }
 
-    async fn change_catalog(
+    pub(super) async fn change_catalog(
         &self,
         name: &str,
         command: catalog::Command,
@@ -480,10 +483,7 @@ impl Node {
             // One that has halted said why, and stops no other.
             drop(futures_util::future::join_all(leads).await);
         }
-        let mut open: std::sync::RwLockWriteGuard<'_, BTreeMap<String, Arc<Hub>>> =
-            self.hubs.write().unwrap_or_else(PoisonError::into_inner);
-        open.insert(view.name.clone(), Arc::clone(&hub));
-        drop(open);
+        self.hubs.write().unwrap_or_else(PoisonError::into_inner).insert(hub.name.clone(), Arc::clone(&hub));
         closed().remove(&hub.id);
         self.hub_changes.send_modify(|count| *count += 1);
         Ok(hub)

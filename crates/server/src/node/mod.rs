@@ -101,6 +101,8 @@ pub struct Node {
     closed_hubs: Mutex<BTreeMap<HubId, Arc<Hub>>>,
     /// Held while a hub is being created, opened or removed.
     changing_hubs: tokio::sync::Mutex<()>,
+    /// Read from before the catalog is asked for hubs until they are opened and closed as it has answered.
+    looking_at_hubs: tokio::sync::RwLock<()>,
     ready: watch::Sender<bool>,
     /// Counts openings and closings of hubs.
     hub_changes: watch::Sender<u64>,
@@ -264,6 +266,7 @@ impl Node {
             hubs: RwLock::default(),
             closed_hubs: Mutex::default(),
             changing_hubs: tokio::sync::Mutex::new(()),
+            looking_at_hubs: tokio::sync::RwLock::new(()),
             ready: watch::channel(false).0,
             hub_changes: watch::channel(0).0,
             hubs_in_doubt: tokio::sync::Notify::new(),

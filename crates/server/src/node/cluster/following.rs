@@ -82,12 +82,13 @@ impl Node {
     }
 
     /// One look at the catalog, and everything that follows from it.
-    async fn follow(
+    pub(super) async fn follow(
         self: &Arc<Self>,
         about: Option<&RegisterNode>,
         last: &mut Option<LastAsked>,
         at_rest: &mut Option<Arc<Layout>>,
     ) -> Result<(), HubError> {
+        let looking = self.looking_at_hubs.read().await;
         // What is here already was created before the catalog is read: what that lacks is gone.
         let here = self.hubs_here();
         let (heard, layout) = (self.versions_heard(), self.layout_after(last).await?);
@@ -111,6 +112,7 @@ impl Node {
         for hub in &layout.hubs {
             self.follow_hub(&layout, hub).await?;
         }
+        drop(looking);
         self.tell_wanted(&layout);
         self.leave_unplaced(&layout).await;
         self.mend(&layout).await;
@@ -173,7 +175,7 @@ impl Node {
 
     pub(super) async fn follow_hub(&self, layout: &Layout, hub: &HubView) -> Result<(), HubError> {
         if hub.deleted.is_some() {
-            if self.open_hub_named(&hub.name).is_some() {
+            if self.open_hub_of(hub.id).is_some() {
                 self.close_hub(&hub.name).await;
             }
             self.keep_closed(hub).await;

@@ -17,6 +17,7 @@ mod work;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use engine::catalog::{self, Mode, NodeState, RemoveNode, SetNodeState};
@@ -278,6 +279,35 @@ async fn who_has_created_a_hub_that_does_not_open_yet_is_not_told_that_nothing_w
     let told = first.node.create_hub("orders", (1, Mode::Conservative), "ann").await.err();
     assert!(matches!(told, Some(HubError::Unavailable(Unavailable::Unknown))), "{told:?}");
     assert_eq!(first.node.hubs().await.expect("the catalog answers").len(), 1);
+    first.node.stop().await.expect("an orderly stop");
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hub_that_is_deleted_here_is_not_opened_again_by_who_has_read_the_catalog_before() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    first.has_voters(1).await;
+    drop(first.stop);
+    first.following.await.expect("no panic");
+    // Who follows the catalog pauses after each replica that he opens, and comes to this one before "orders".
+    let mails = first.node.create_hub("mails", (1, Mode::Conservative), "ann").await.expect("it is new").id();
+    let node = Arc::clone(&first.node);
+    let mut look = Box::pin(async move { node.follow(None, &mut None, &mut None).await });
+    let half_way = std::future::poll_fn(|context| {
+        assert!(look.as_mut().poll(context).is_pending(), "it pauses");
+        first.node.seats.get(mails, PartitionId(0)).map_or(Poll::Pending, |_| Poll::Ready(()))
+    });
+    tokio::time::timeout(PATIENCE, half_way).await.expect("the replica is opened");
+    let goes_on = async {
+        let is_deleted = |hub: &catalog::HubView| hub.deleted.is_some();
+        while !first.node.hubs().await.expect("the catalog answers").iter().any(is_deleted) {}
+        look.await.expect("the catalog answers");
+    };
+    let both = async { tokio::join!(biased; first.node.delete_hub("orders", "ann"), goes_on).0 };
+    tokio::time::timeout(PATIENCE, both).await.expect("both end").expect("it is deleted");
+    let found = first.node.known_hub("orders").await.err();
+    assert!(matches!(found, Some(HubError::Deleted(_))), "{found:?}");
     first.node.stop().await.expect("an orderly stop");
     net.cable.unplug();
 }
