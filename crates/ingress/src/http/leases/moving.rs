@@ -165,11 +165,15 @@ pub(super) async fn change(app: &App, command: Command) -> Result<Lease, Problem
 
 /// Brings a hub to the site of this node, and answers when it is there.
 pub(in super::super) async fn take_over(app: &App, hub: &str, by: &str) -> Result<(), Problem> {
-    let sight = app.backend.sight_of_lease(hub.to_owned()).await?;
-    if sight.lease.moving.is_none() && sight.lease.owner == sight.here {
-        return Ok(());
+    let new = NewLeaseMove { by: by.to_owned(), ..NewLeaseMove::default() };
+    let failed = match move_lease(app, hub, new).await {
+        Ok(moved) if moved.receipt.is_some() => return Ok(()),
+        Ok(_) => return Err(Problem::new(&codes::OUTCOME_UNKNOWN, "it is still on its way")),
+        Err(failed) => failed,
+    };
+    // It may have been here, or have come meanwhile by the move of somebody else.
+    match app.backend.sight_of_lease(hub.to_owned()).await {
+        Ok(sight) if sight.lease.moving.is_none() && sight.lease.owner == sight.here => Ok(()),
+        Ok(_) | Err(_) => Err(failed),
     }
-    let moved = move_lease(app, hub, NewLeaseMove { by: by.to_owned(), ..NewLeaseMove::default() }).await?;
-    let unended = || Problem::new(&codes::OUTCOME_UNKNOWN, "it is still on its way");
-    moved.receipt.map(|_| ()).ok_or_else(unended)
 }

@@ -220,6 +220,19 @@ async fn makeprimary_answers_when_the_hub_is_here_and_says_why_it_cannot_be() {
 }
 
 #[tokio::test]
+async fn makeprimary_is_content_with_a_hub_that_arrives_meanwhile() {
+    let mut leased = Leased::default();
+    let now = &mut leased.now.get_mut().expect("nobody has it").0;
+    let moving = Some(LeaseMove { to: "west".to_owned(), ..LeaseMove::default() });
+    leased.on_its_way = Mutex::new(Some(Lease { moving, ..now.clone() }));
+    now.owner = "west".to_owned();
+    let api = Api::new(Fake::leased(leased));
+    let path = "/runtime/webhooks/durabletask/makeprimary?taskHub=orders";
+    let reached = api.send(request("POST", path).body(Body::empty()).expect("a request")).await;
+    assert_eq!(reached.status.as_u16(), 200);
+}
+
+#[tokio::test]
 async fn what_is_left_out_of_a_policy_stays_as_it_is() {
     let api = Api::new(Fake::default());
     let path = "/api/v1/hubs/orders/lease/policy";
