@@ -233,6 +233,8 @@ pub struct NewLeaseMove {
     pub app: Option<String>,
     /// The owner is to have it no more, whoever has it then.
     pub release: bool,
+    /// It is refused unless this site owns it, in every mode. Absent: whichever does.
+    pub from: Option<String>,
     /// Who wants it.
     #[schema(max_length = 256)]
     pub by: String,

@@ -26,6 +26,10 @@ const LOOK_AFTER: Duration = Duration::from_millis(50);
 /// Moves a lease, or says what a move would be.
 pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Result<LeaseMoved, Problem> {
     let sight = app.backend.sight_of_lease(hub.to_owned()).await?;
+    if let Some(from) = new.from.as_ref().filter(|from| **from != sight.lease.owner) {
+        let detail = format!("{hub} is not at site {from:?}: its owner is {}", named(sight.lease.party()));
+        return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
+    }
     let (cause, to) = match (new.to, new.release) {
         (Some(to), false) => (LeaseCause::HandOver, Some(to)),
         (None, false) if new.app.is_some() => (LeaseCause::HandOver, Some(sight.lease.owner.clone())),

@@ -196,6 +196,17 @@ async fn a_hub_does_not_go_where_nobody_takes_its_work_unless_somebody_insists()
 }
 
 #[tokio::test]
+async fn a_hub_that_is_to_leave_one_site_is_not_taken_from_another() {
+    let (api, path) = (Api::new(Fake::default()), "/api/v1/hubs/orders/lease/move");
+    let release = |from: &str| json!({ "release": true, "from": from, "mode": "forced" });
+    let (status, problem) = ask(&api, "POST", path, release("north")).await;
+    let why = r#"orders is not at site "north": its owner is site "east""#;
+    assert_eq!((status, &problem["detail"]), (409, &json!(why)));
+    let (status, moved) = ask(&api, "POST", path, release("east")).await;
+    assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("west")), "{moved}");
+}
+
+#[tokio::test]
 async fn a_move_that_does_not_arrive_is_no_success() {
     let leased = Leased { ends: Some(LeaseCause::Expired), ..Leased::default() };
     let api = Api::new(Fake::leased(leased));

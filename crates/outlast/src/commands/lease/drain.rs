@@ -30,7 +30,7 @@ fn because(why: &Value) -> String {
 /// Closes a site for every hub, and sends away those that it owns.
 pub(super) async fn drain(global: &Global, site: &str, moving: Moving) -> Result<Exit, Failed> {
     let api = Api::of(global).dry_if(moving.dry_run);
-    let body = moving.body(json!({ "release": true }));
+    let body = moving.body(json!({ "release": true, "from": site }));
     let (mut told, mut is_unknown) = (Vec::new(), false);
     let hubs = hubs(&api).await?;
     for hub in &hubs {
@@ -41,7 +41,7 @@ pub(super) async fn drain(global: &Global, site: &str, moving: Moving) -> Result
         if item["moving"]["to"] == site {
             item["stays_because"] = "it is on its way there; drain again when it has arrived".into();
         } else if item["owner"] == site {
-            let moved = api.post_within(&(at + "/move"), &body, WAIT_MAX).await;
+            let moved = api.post_within(&(at.clone() + "/move"), &body, WAIT_MAX).await;
             is_unknown |= !moving.dry_run && may_have_moved(&moved);
             match moved {
                 Ok(moved) if moving.dry_run && moved["go"] == false => {
@@ -56,7 +56,14 @@ pub(super) async fn drain(global: &Global, site: &str, moving: Moving) -> Result
                     }
                     item["moved"] = moved;
                 }
-                Err(why) => item["stays_because"] = why.happened().into(),
+                Err(why) => match api.get(&at).await {
+                    // It has left by itself meanwhile, as by a failover.
+                    Ok(now) if now["owner"] != site && now["moving"].is_null() => {
+                        item["owner"] = now["owner"].clone();
+                        item["moving"] = Value::Null;
+                    }
+                    Ok(_) | Err(_) => item["stays_because"] = why.happened().into(),
+                },
             }
         }
         told.push(item);
