@@ -30,7 +30,8 @@ mod trickle;
 mod verdict;
 mod verify;
 
-use std::io::IsTerminal;
+use std::io::{ErrorKind, IsTerminal};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -94,9 +95,29 @@ async fn play(plan: Plan, dir: &Path, global: &Global) -> Result<Option<Verdict>
     played.map(Some)
 }
 
+/// A new directory that is nobody else's: what an earlier run or another user has left is not used.
 fn make_dir() -> Result<PathBuf, Failed> {
-    let dir = std::env::temp_dir().join(format!("outlast-demo-{}", std::process::id()));
-    std::fs::create_dir_all(&dir)
-        .map_err(|error| Failed::local(format!("make {}: {error}", dir.display())))?;
-    Ok(dir)
+    let mut number = 1_u64;
+    loop {
+        let dir = std::env::temp_dir().join(format!("outlast-demo-{}-{number}", std::process::id()));
+        match std::fs::DirBuilder::new().mode(0o700).create(&dir) {
+            Ok(()) => return Ok(dir),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
+            Err(error) => return Err(Failed::local(format!("make {}: {error}", dir.display()))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_that_is_there_already_is_not_used() {
+        let dirs = [make_dir(), make_dir()].map(|dir| dir.expect("there is room"));
+        assert_ne!(dirs[0], dirs[1]);
+        for dir in dirs {
+            std::fs::remove_dir(dir).expect("it is empty");
+        }
+    }
 }
