@@ -21,7 +21,7 @@ pub(crate) struct Demo {
     /// With --once: at least so many orders
     #[arg(long, default_value_t = 100, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     orders: u32,
-    /// Keep the data directory
+    /// Keep the data directory also when all went well
     #[arg(long)]
     keep: bool,
 }

@@ -71,8 +71,9 @@ pub(crate) fn run(plan: Plan, global: &Global) -> Result<Exit, Failed> {
     });
     // Dropping the runtime's tasks kills the server that is still there.
     drop(runtime);
-    if plan.keeps_data || played.is_err() {
-        note(&format!("data kept in {}", dir.display()));
+    let has_not_passed = matches!(&played, Ok(Some(verdict)) if verdict.exit() != Exit::Done);
+    if plan.keeps_data || played.is_err() || has_not_passed {
+        note(&format!("data and logs kept in {}", dir.display()));
     } else if let Err(error) = std::fs::remove_dir_all(&dir) {
         note(&format!("{} could not be removed: {error}", dir.display()));
     }

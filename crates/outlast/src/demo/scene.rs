@@ -265,6 +265,6 @@ fn count(number: usize, what: &str) -> String {
 fn sdk(error: &outlast_sdk::Error) -> Failed {
     let exit = if error.is_outcome_unknown() { Exit::Unavailable } else { Exit::Failure };
     let told = format!("the demo's servers: {error}");
-    Failed::told(exit, "OL-4001", &told, "run it again with --keep and look into server.log")
+    Failed::told(exit, "OL-4001", &told, "look into server.log in the directory that is kept")
         .not_happened("the demo has no verdict")
 }
