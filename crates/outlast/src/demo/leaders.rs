@@ -102,7 +102,8 @@ pub(super) async fn until_spread(http: SocketAddr) -> bool {
 fn survives_any_loss(plan: &Value) -> bool {
     let levels = plan["levels"].as_array().into_iter().flatten();
     let domains: Vec<&Value> = levels.filter_map(|level| level["domains"].as_array()).flatten().collect();
-    !domains.is_empty() && domains.iter().all(|domain| domain["stops"] == 0)
+    let is_sure = plan["hubs"].as_array().into_iter().flatten().all(|hub| hub["losses"].as_u64() > Some(1));
+    is_sure && !domains.is_empty() && domains.iter().all(|domain| domain["stops"] == 0)
 }
 
 /// Gives the hub to a region; what the receipt says.
@@ -183,6 +184,7 @@ mod tests {
         let is_ready = |stops| survives_any_loss(&json!({ "levels": [level(0), level(stops)] }));
         assert!(is_ready(0) && !is_ready(1));
         assert!(!survives_any_loss(&json!({ "levels": [] })));
+        assert!(!survives_any_loss(&json!({ "levels": [level(0)], "hubs": [{ "losses": 1 }] })));
     }
 
     #[test]

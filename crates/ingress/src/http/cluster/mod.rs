@@ -204,7 +204,7 @@ pub struct HubDistance {
     /// The fewest replicas that one of its partitions has.
     pub replicas: usize,
     /// How many more nodes must be lost, the right ones, until one of its partitions stops: its distance
-    /// to disaster.
+    /// to disaster. At most 1 while it is changing or not known which replicas vote.
     pub losses: usize,
 }
 

@@ -130,12 +130,13 @@ pub(super) fn plan(layout: &Layout) -> ClusterPlan {
     let down = layout.absent.nodes.keys().copied().collect();
     let seen = outlook(&layout.nodes, &layout.hubs, &voting(layout), &down);
     let next = next_moves(layout.cluster(&BTreeSet::new()), NAMED_MAX);
+    let unsure = unsure(layout);
     ClusterPlan {
         schema: SCHEMA,
         nodes: layout.nodes.len(),
         levels: seen.levels.iter().map(level).collect(),
-        hubs: distances(layout, &seen),
-        warnings: complaints(layout),
+        hubs: distances(layout, &seen, &unsure),
+        warnings: unsure.iter().map(|hub| doubt(layout, *hub)).chain(complaints(layout)).collect(),
         moves: next.moves.iter().map(|step| planned(layout, step)).collect(),
         blocked: next.blocked.iter().take(NAMED_MAX).map(|blocked| stuck(layout, blocked)).collect(),
     }
@@ -150,6 +151,23 @@ pub(super) fn voting(layout: &Layout) -> Vec<PlacementView> {
         }
     }
     placements
+}
+
+/// Hubs that may survive less than [`voting`] says: the leader of a partition does not tell who votes, or it counts
+/// on other majorities than those of replicas that are placed.
+fn unsure(layout: &Layout) -> BTreeSet<HubId> {
+    let is_sure = |placement: &PlacementView| {
+        let group = (placement.hub, placement.partition);
+        let is_placed = |voter: &u64| placement.replicas.iter().any(|replica| replica.replica == *voter);
+        let are_placed = layout.voters.get(&group).is_some_and(|voters| voters.iter().all(is_placed));
+        layout.nodes.is_empty() || (are_placed && !layout.joint.contains(&group))
+    };
+    layout.placements.iter().filter(|placement| !is_sure(placement)).map(|placement| placement.hub).collect()
+}
+
+fn doubt(layout: &Layout, hub: HubId) -> String {
+    let who = hub_name(layout, hub).map_or_else(|| "the catalog".to_owned(), |name| format!("hub {name}"));
+    format!("{who}: who votes is changing or not known, so a loss that counts as survived may stop it")
 }
 
 fn level(seen: &LevelOutlook) -> LevelPlan {
@@ -171,11 +189,12 @@ fn level(seen: &LevelOutlook) -> LevelPlan {
 }
 
 /// For each hub the partition that is nearest to its end.
-fn distances(layout: &Layout, seen: &Outlook) -> Vec<HubDistance> {
+fn distances(layout: &Layout, seen: &Outlook, unsure: &BTreeSet<HubId>) -> Vec<HubDistance> {
     let mut nearest: BTreeMap<HubId, (usize, usize)> = BTreeMap::new();
     for GroupOutlook { hub, replicas, losses, .. } in &seen.groups {
-        let entry = nearest.entry(*hub).or_insert((*replicas, *losses));
-        *entry = (entry.0.min(*replicas), entry.1.min(*losses));
+        let losses = if unsure.contains(hub) { (*losses).min(1) } else { *losses };
+        let entry = nearest.entry(*hub).or_insert((*replicas, losses));
+        *entry = (entry.0.min(*replicas), entry.1.min(losses));
     }
     // Without most of the nodes that hold the catalog no node serves.
     let seeds = nearest.get(&HubId(0)).map_or(usize::MAX, |(_, losses)| *losses);

@@ -2,7 +2,7 @@
 //!
 //! Not here: what the catalog does about a change (`engine`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -64,6 +64,7 @@ pub(in super::super) fn layout() -> Layout {
         planned: Vec::new(),
         is_kept: false,
         voters: [((HubId(1), PartitionId(1)), vec![1])].into(),
+        joint: BTreeSet::new(),
         lags: [((HubId(1), PartitionId(1)), [(1, 0)].into())].into(),
         queued: BTreeMap::new(),
         nodes: vec![node(1, "a"), node(2, "b"), node(3, "b")],
@@ -215,6 +216,25 @@ fn a_replica_that_does_not_vote_yet_saves_nothing() {
     }
 }
 
+#[test]
+fn no_loss_is_promised_to_be_survived_while_voters_change_or_are_not_known() {
+    let catalog = (HubId(0), PartitionId(0));
+    for (voters, is_joint, losses) in [
+        (Some(vec![1, 2, 3]), false, 2),
+        (None, false, 1),
+        (Some(vec![1, 2, 3]), true, 1),
+        (Some(vec![1, 2, 3, 4]), false, 1),
+    ] {
+        let mut layout = layout();
+        layout.placements[0].replicas = layout.placements[1].replicas.clone();
+        layout.voters.extend(voters.map(|voters| (catalog, voters)));
+        layout.joint.extend(is_joint.then_some(catalog));
+        let plan = plan(&layout);
+        assert_eq!(plan.hubs.iter().find(|hub| hub.hub.is_none()).map(|it| it.losses), Some(losses));
+        assert_eq!(plan.warnings.iter().any(|it| it.starts_with("the catalog: who votes")), losses == 1);
+    }
+}
+
 #[tokio::test]
 async fn the_plan_says_what_is_survived_and_how_near_the_end_is() {
     let (status, plan) = ask("GET", "/api/v1/cluster/plan").await;
@@ -243,6 +263,8 @@ async fn the_plan_says_what_is_survived_and_how_near_the_end_is() {
     assert_eq!(
         plan["warnings"],
         json!([
+            "the catalog: who votes is changing or not known, so a loss that counts as survived may stop it",
+            "hub orders: who votes is changing or not known, so a loss that counts as survived may stop it",
             "hub orders: 1 replicas where there should be 3",
             "hub orders: the loss of the zone /eu/a takes 1 of 1 replicas: no majority",
             "hub orders: the loss of the zone /eu/b takes 2 of 3 replicas: no majority"
