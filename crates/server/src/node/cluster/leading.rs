@@ -22,6 +22,8 @@ use crate::peers::frame::{self, Kind};
 const CALM: Duration = Duration::from_secs(5);
 /// Before a leader is asked again to hand over: meanwhile it proposes nothing, and the heir may be slow.
 const AGAIN: Duration = Duration::from_secs(20);
+/// The same while a person waits for it: longer than a leader waits for its heir.
+const AGAIN_SOON: Duration = Duration::from_secs(2);
 /// How long a partition is led where a person wants it.
 const HELD: Duration = Duration::from_secs(10 * 60);
 /// How long that may take.
@@ -34,8 +36,23 @@ type Group = (HubId, PartitionId);
 pub struct Leaders {
     known: BTreeMap<Group, NodeId>,
     since: Duration,
-    /// With the reason: the lease's epoch, and where a person wants it.
-    asked: BTreeMap<Group, ((u64, Option<NodeId>), Duration)>,
+    asked: BTreeMap<Group, Asked>,
+}
+
+/// That a leader was asked to hand over.
+#[derive(Debug)]
+struct Asked {
+    /// The lease's epoch, and where a person wants it.
+    why: (u64, Option<NodeId>),
+    first: Duration,
+    last: Duration,
+}
+
+impl Asked {
+    fn is_due(&self, now: Duration) -> bool {
+        let is_awaited = self.why.1.is_some() && now < self.first + MOVE_MAX;
+        self.last + if is_awaited { AGAIN_SOON } else { AGAIN } <= now
+    }
 }
 
 /// What a node knows at one moment.
@@ -67,6 +84,8 @@ impl Leaders {
             self.asked.retain(|group, _| self.known.get(group) == leaders.get(group));
             self.known.clone_from(&leaders);
         }
+        // Who has given up and asks again is not kept waiting by his first attempt.
+        self.asked.retain(|group, asked| asked.why.1 == held.get(group).copied());
         let one_site = leases.iter().filter(|lease| lease.policy.ownership() == Ownership::OneSite);
         let preferred = |hub: &HubView| {
             let nodes = layout.nodes.iter().filter(|node| hub.placement.prefers(node));
@@ -86,10 +105,11 @@ impl Leaders {
         let mut steps = leadership.hand_overs(&layout.placements);
         steps.retain(|step| {
             let why = (epoch(step.group.0), leadership.held.get(&step.group).copied());
-            let asked = self.asked.get(&step.group);
-            let asks = step.from == here && asked.is_none_or(|(of, at)| *of != why || *at + AGAIN <= now);
+            let asked = self.asked.get(&step.group).filter(|asked| asked.why == why);
+            let asks = step.from == here && asked.is_none_or(|asked| asked.is_due(now));
             if asks {
-                self.asked.insert(step.group, (why, now));
+                let first = asked.map_or(now, |asked| asked.first);
+                self.asked.insert(step.group, Asked { why, first, last: now });
             }
             asks
         });
@@ -206,5 +226,21 @@ mod tests {
         assert_eq!(asked(&mut memory, 102, &[(3, 3)]), [(3, 3)], "he has thought again");
         assert_eq!(asked_of(3, &mut memory, 103, &[(3, 3)]), []);
         assert_eq!(asked(&mut memory, 104, &[(3, 3)]), [(3, 3)], "it came back");
+    }
+
+    #[test]
+    fn while_a_person_waits_a_leader_is_asked_again_soon() {
+        let mut memory = Leaders::default();
+        let mut is_asked = |second| asked(&mut memory, second, &[(3, 2)]).contains(&(3, 2));
+        let seconds: Vec<u64> = (100..=124).filter(|second| is_asked(*second)).collect();
+        assert_eq!(seconds, [100, 102, 104, 124]);
+    }
+
+    #[test]
+    fn who_has_given_up_and_wants_the_same_leader_again_is_heard_at_once() {
+        let mut memory = Leaders::default();
+        assert_eq!(asked(&mut memory, 100, &[(3, 2)]), [(3, 2)]);
+        assert_eq!(asked(&mut memory, 101, &[]), []);
+        assert_eq!(asked(&mut memory, 101, &[(3, 2)]), [(3, 2)]);
     }
 }
