@@ -170,14 +170,28 @@ pub(super) async fn change(app: &App, command: Command) -> Result<Lease, Problem
 /// Brings a hub to the site of this node, and answers when it is there.
 pub(in super::super) async fn take_over(app: &App, hub: &str, by: &str) -> Result<(), Problem> {
     let new = NewLeaseMove { by: by.to_owned(), ..NewLeaseMove::default() };
+    let unended = || Problem::new(&codes::OUTCOME_UNKNOWN, "it is still on its way");
     let failed = match move_lease(app, hub, new).await {
         Ok(moved) if moved.receipt.is_some() => return Ok(()),
-        Ok(_) => return Err(Problem::new(&codes::OUTCOME_UNKNOWN, "it is still on its way")),
+        Ok(_) => return Err(unended()),
         Err(failed) => failed,
     };
-    // It may have been here, or have come meanwhile by the move of somebody else.
-    match app.backend.sight_of_lease(hub.to_owned()).await {
-        Ok(sight) if sight.lease.moving.is_none() && sight.lease.owner == sight.here => Ok(()),
-        Ok(_) | Err(_) => Err(failed),
+    // It may have been here, or come by the move of somebody else.
+    match tokio::time::timeout(app.http.wait_max, arrives(app, hub)).await {
+        Ok(Ok(true)) => Ok(()),
+        Ok(Ok(false) | Err(_)) => Err(failed),
+        Err(_) => Err(unended()),
+    }
+}
+
+/// Waits while a hub is on its way to the site of this node; whether it is there then.
+async fn arrives(app: &App, hub: &str) -> Result<bool, Problem> {
+    loop {
+        let Sight { lease, here, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;
+        match &lease.moving {
+            Some(moving) if moving.to == here => tokio::time::sleep(LOOK_AFTER).await,
+            Some(_) => return Ok(false),
+            None => return Ok(lease.owner == here),
+        }
     }
 }

@@ -23,8 +23,8 @@ use super::plan::{plan, successor};
 #[derive(Debug)]
 pub(in super::super) struct Leased {
     now: Mutex<(Lease, Vec<LeaseChange>)>,
-    /// What the next look finds of the lease: the move ends between that and the receipts being read.
-    on_its_way: Mutex<Option<Lease>>,
+    /// What the next looks find of the lease: the move ends between that and the receipts being read.
+    on_its_way: Mutex<Vec<Lease>>,
     /// How a move ends, if it does not arrive.
     ends: Option<LeaseCause>,
     /// What partitions say.
@@ -42,7 +42,7 @@ impl Default for Leased {
 impl Leased {
     pub(in super::super) fn now(&self) -> (Lease, Vec<LeaseChange>) {
         let (lease, changes) = self.now.lock().expect("no test panics with the lock").clone();
-        (self.on_its_way.lock().expect("no test panics with the lock").take().unwrap_or(lease), changes)
+        (self.on_its_way.lock().expect("no test panics with the lock").pop().unwrap_or(lease), changes)
     }
 
     pub(in super::super) fn sight(&self, hub: &str) -> Option<Sight> {
@@ -72,7 +72,7 @@ impl Leased {
             Command::MoveLease(asked) => {
                 let moving = Some(LeaseMove { operation: asked.operation.clone(), ..LeaseMove::default() });
                 let on_its_way = Lease { moving, ..lease.clone() };
-                *self.on_its_way.lock().expect("no test panics with the lock") = Some(on_its_way);
+                *self.on_its_way.lock().expect("no test panics with the lock") = vec![on_its_way];
                 let (from, epoch_before) = (lease.owner.clone(), lease.epoch);
                 let from_app = lease.app.clone();
                 lease.app = asked.app.clone().unwrap_or_else(|| from_app.clone());
@@ -231,16 +231,18 @@ async fn makeprimary_answers_when_the_hub_is_here_and_says_why_it_cannot_be() {
 }
 
 #[tokio::test]
-async fn makeprimary_is_content_with_a_hub_that_arrives_meanwhile() {
-    let mut leased = Leased::default();
-    let now = &mut leased.now.get_mut().expect("nobody has it").0;
-    let moving = Some(LeaseMove { to: "west".to_owned(), ..LeaseMove::default() });
-    leased.on_its_way = Mutex::new(Some(Lease { moving, ..now.clone() }));
-    now.owner = "west".to_owned();
-    let api = Api::new(Fake::leased(leased));
-    let path = "/runtime/webhooks/durabletask/makeprimary?taskHub=orders";
-    let reached = api.send(request("POST", path).body(Body::empty()).expect("a request")).await;
-    assert_eq!(reached.status.as_u16(), 200);
+async fn makeprimary_waits_for_a_hub_that_is_on_its_way_here_and_for_no_other() {
+    for (to, looks, status) in [("west", 1, 200), ("west", 3, 200), ("north", 3, 400)] {
+        let mut leased = Leased::default();
+        let now = &mut leased.now.get_mut().expect("nobody has it").0;
+        let moving = Some(LeaseMove { to: to.to_owned(), ..LeaseMove::default() });
+        leased.on_its_way = Mutex::new(vec![Lease { moving, ..now.clone() }; looks]);
+        now.owner = to.to_owned();
+        let api = Api::new(Fake::leased(leased));
+        let path = "/runtime/webhooks/durabletask/makeprimary?taskHub=orders";
+        let reached = api.send(request("POST", path).body(Body::empty()).expect("a request")).await;
+        assert_eq!(reached.status.as_u16(), status, "on its way to {to} for {looks} looks");
+    }
 }
 
 #[tokio::test]
@@ -261,7 +263,7 @@ async fn a_policy_is_set_although_a_move_ends_meanwhile_but_not_over_that_of_som
     async fn pause(meanwhile: fn(&mut Lease)) -> (u16, Value) {
         let mut leased = Leased::default();
         let now = &mut leased.now.get_mut().expect("nobody has it").0;
-        leased.on_its_way = Mutex::new(Some(now.clone()));
+        leased.on_its_way = Mutex::new(vec![now.clone()]);
         meanwhile(now);
         now.version += 1;
         let (api, wanted) = (Api::new(Fake::leased(leased)), json!({ "failover_paused_for": "1h" }));
