@@ -570,7 +570,6 @@ impl Node {
     }
 }
 
-/// One for each partition.
 /// Does it to its end, also when who asked for it goes away: on a node alone nobody else would close what the
 /// catalog has deleted.
 async fn to_its_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
@@ -584,6 +583,7 @@ async fn to_its_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 's
     }
 }
 
+/// One for each partition.
 fn watched(partitions: u32) -> Vec<watch::Sender<u64>> {
     (0..partitions).map(|_| watch::channel(0).0).collect()
 }
