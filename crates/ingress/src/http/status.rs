@@ -45,7 +45,6 @@ impl NodeApi {
             }
         };
         warnings.extend(removed(node));
-        warnings.extend(not_serving(node));
         warnings.extend(clock_wrong(node));
         warnings.extend(of_queue(node.queued()));
         let nodes = Arc::clone(&node.known().borrow());
@@ -85,7 +84,10 @@ impl NodeApi {
         let standing =
             standing.into_iter().chain(ending).map(|standing| warning(standing.code, standing.detail));
         let stuck = hubs.iter().filter_map(stuck);
-        let warnings = standing.chain(self.work_that_waits()).chain(stuck).chain(silent);
+        // One look for both, so that they agree.
+        let (is_ready, unserved) = (self.is_ready(), self.node().ok().and_then(|node| not_serving(node)));
+        let ready = is_ready && unserved.is_none();
+        let warnings = standing.chain(self.work_that_waits()).chain(stuck).chain(unserved).chain(silent);
         let warnings: Vec<Warning> = warnings.collect();
         NodeStatus {
             schema: SCHEMA,
@@ -93,7 +95,7 @@ impl NodeApi {
             version: outlast_proto::VERSION.to_owned(),
             started_at: rfc3339::since_1970(self.started),
             as_of: rfc3339::since_1970(self.platform.clock.wall()),
-            ready: self.is_ready() && self.serves(),
+            ready,
             data_dir: self.config.node.data_dir.display().to_string(),
             grpc: texts(&self.addresses.grpc),
             http: texts(&self.addresses.http),

@@ -10,9 +10,10 @@ use engine::catalog::Mode;
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
 use server::node::layout::ReplicasWanted;
+use server::observe::codes;
 use server::observe::metrics::Metrics;
 use server::partition::replica::looking::Looking;
-use server::testing::cluster::{Member, Net, begin, instance, start, three};
+use server::testing::cluster::{Member, Net, PATIENCE, begin, instance, start, three};
 
 use crate::http::{Addresses, Backend as _, Filter, NodeApi};
 
@@ -23,6 +24,22 @@ fn api(member: &Member) -> NodeApi {
     let api = NodeApi::new(config, platform, metrics, Addresses::default());
     api.serve_node(Arc::clone(&member.node));
     api
+}
+
+/// Waits until its status says that it is ready, or that it is not and why.
+async fn says_ready(member: &Member, ready: bool) {
+    let api = api(member);
+    let said = async {
+        loop {
+            let status = api.status().await.expect("it says how it is");
+            if status.ready == ready {
+                return status.warnings;
+            }
+        }
+    };
+    let warnings = tokio::time::timeout(PATIENCE, said).await.expect("it comes to that");
+    let is_warned = warnings.iter().any(|warning| warning.code == codes::NOT_SERVING.id);
+    assert_eq!(is_warned, !ready, "{warnings:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -38,20 +55,21 @@ async fn a_node_that_hears_too_few_seeds_serves_nobody_until_it_hears_them_again
     let alone = members.remove(members.iter().position(|member| member.id == at).expect("one of them"));
     let hub = alone.node.hub("lonely").await.expect("the hub opens");
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
-    assert!(api(&alone).status().await.expect("it says how it is").ready);
+    says_ready(&alone, true).await;
     let mut disks = Vec::new();
     for member in members {
         disks.push((member.id.0, member.end(&net).await));
     }
-    alone.serves(false).await;
-    assert!(!api(&alone).status().await.expect("it says how it is").ready);
+    says_ready(&alone, false).await;
     // Whoever asks now is held until somebody leads again.
     let waiting = Arc::clone(&hub);
     let asked = tokio::spawn(async move { begin(&waiting, "order-2").await });
+    says_ready(&alone, false).await;
+    assert!(!asked.is_finished(), "it is not served meanwhile");
     let (other, disk) = disks.remove(0);
     let back = start(&net, other, disk).await;
     assert!(matches!(asked.await.expect("no panic"), Reply::Started { .. }));
-    assert!(alone.node.serves());
+    alone.serves(true).await;
     assert!(hub.instance(&instance("order-1"), false).await.expect("an answer").is_some());
     drop(hub);
     for member in [alone, back] {
