@@ -177,7 +177,8 @@ impl Member {
         self.disk
     }
 
-    /// Waits until every partition of the hub, and the catalog, has so many voters and nobody else.
+    /// Waits until every partition of the hub, and the catalog, has so many voters and nobody else, and
+    /// this node has kept that they are placed.
     pub async fn has_voters(&self, count: usize) {
         let settled = async {
             let hub = self.hub().await;
@@ -185,7 +186,10 @@ impl Member {
             for (hub, partition) in groups {
                 loop {
                     let members = self.node.members(hub, partition).await.unwrap_or_default();
+                    let placed =
+                        self.node.known().borrow().placement(hub, partition).map(|it| it.replicas.len());
                     if members == Membership::of_voters(members.voters.clone())
+                        && placed == Some(count)
                         && members.voters.len() == count
                     {
                         break;
