@@ -89,6 +89,9 @@ async fn what_a_node_has_is_listed_and_what_it_lacks_is_named() {
     for number in 0..12 {
         assert!(matches!(begin(&hub, &format!("order-{number}")).await, Reply::Started { .. }));
     }
+    for partition in (0..6).map(PartitionId) {
+        hub.counts(partition).await.expect("it is open and led, also without an order");
+    }
     let placements = node.placements(hub.id()).await.expect("the catalog answers");
     let away = placements.iter().filter(|placement| placement.replicas[0].node != members[0].id);
     let away: Vec<PartitionId> = away.map(|placement| placement.partition).collect();

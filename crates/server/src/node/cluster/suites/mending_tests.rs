@@ -240,7 +240,15 @@ async fn check_all_is_back(net: &Net, disks: Vec<(u64, platform::fault::SimDisk)
     let heard = known.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept);
     drop(tokio::time::timeout(PATIENCE, heard).await.expect("the catalog has a leader"));
     has_all(&members).await;
-    assert!(members.iter().all(|member| member.node.metrics().partitions.halted.get() == 0));
+    // One that was late for the election is replaced, and has everything before it votes.
+    members[0].has_voters(3).await;
+    let is_mended = async {
+        let mut often = tokio::time::interval(Duration::from_millis(20));
+        while members.iter().any(|member| member.node.metrics().partitions.halted.get() != 0) {
+            often.tick().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, is_mended).await.expect("none counts as halted");
     members.pop().expect("the third").end(net).await;
     let hub = members[0].hub().await;
     for id in orders {

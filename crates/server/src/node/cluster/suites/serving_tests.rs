@@ -50,7 +50,14 @@ async fn replicas_that_were_given_up_are_a_majority_again_and_serve_nobody() {
     let is_over = members[0].node.begin_history(group, Lineage(2));
     tokio::time::timeout(PATIENCE, is_over).await.expect("most seeds are there");
     let closed = |member: &Member| member.node.seats.get(group.0, group.1).is_none();
-    assert!(members.iter().all(closed), "nobody serves by the old history");
+    for member in &members {
+        // One that was held up has no lease, and gets none before it has closed its replica.
+        assert!(!member.node.serves() || closed(member), "nobody serves by the old history");
+    }
+    for member in &members {
+        member.serves(true).await;
+        assert!(closed(member));
+    }
     // It comes back with one who has forgotten everything but what is on his disk.
     let second = members.remove(1);
     let again = second.end(&net).await;

@@ -63,7 +63,10 @@ async fn a_lost_node_is_replaced_and_comes_back_as_one_like_any_other() {
     let second = start(&net, 2, disk).await;
     // The first one is lost now, and this one is there to take its place.
     fourth.sees_replaced(NodeId(1)).await;
-    assert!(second.node.absent(&second.node.known().borrow().nodes).is_replaced(NodeId(1)));
+    // It counts the silence from its own first look.
+    let mut known = second.node.known();
+    let agrees = known.wait_for(|layout| layout.absent.is_replaced(NodeId(1)));
+    drop(tokio::time::timeout(PATIENCE, agrees).await.expect("it is lost to this one too").expect("it runs"));
     drop(there);
     for member in [second, third, fourth] {
         member.end(&net).await;
