@@ -11,24 +11,29 @@ use super::work::{ends, tick, work};
 use super::*;
 use crate::dispatch::{Filter, Names, PerKind, Worker};
 use crate::node::cluster::leases::prospect::takes_all;
+use crate::node::opening::CATALOG;
 use crate::partition::messages::{Answer, Question};
 
 impl Member {
     /// Waits until the hub's lease is at rest at a site.
     async fn is_owned_by(&self, site: &str) -> Lease {
+        self.is_owned_by_one_of(&[site]).await
+    }
+
+    async fn is_owned_by_one_of(&self, sites: &[&str]) -> Lease {
         let owned = async {
             let mut often = tokio::time::interval(Duration::from_millis(20));
             loop {
                 often.tick().await;
                 let leases = self.node.leases().await.unwrap_or_default();
-                if let Some(lease) = leases.into_iter().find(|lease| lease.owner == site)
+                if let Some(lease) = leases.into_iter().find(|lease| sites.contains(&lease.owner.as_str()))
                     && lease.moving.is_none()
                 {
                     return lease;
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, owned).await.unwrap_or_else(|_| panic!("{site} does not own it"))
+        tokio::time::timeout(PATIENCE, owned).await.unwrap_or_else(|_| panic!("none of {sites:?} owns it"))
     }
 }
 
@@ -80,7 +85,16 @@ async fn a_hub_goes_to_another_site_by_hand_and_when_its_owner_is_gone() {
 
     in_east.abort();
     second.end(&net).await;
-    let taken = third.is_owned_by("west").await;
+    let taken = third.is_owned_by_one_of(&["west", "south"]).await;
+    if taken.owner == "south" {
+        // After an election the third may decide, which sees another's worker only where it leads a partition.
+        assert_eq!(
+            third.node.leader_of((CATALOG, PartitionId(0))),
+            Some(third.id),
+            "the first sees its worker"
+        );
+        tasks.spawn(work(Arc::clone(&asking), Arc::clone(&west)));
+    }
     assert_eq!((taken.cause(), taken.epoch > handed.epoch), (LeaseCause::Failover, true));
     orders(&asking, "third").await;
     assert!(west.load(Ordering::SeqCst) >= before + 10);
