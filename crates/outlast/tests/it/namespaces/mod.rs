@@ -136,9 +136,12 @@ fn orders_go_on_when_the_disk_of_one_node_fails_to_sync() {
     let mut shop = Shop::open(&cluster, (1, 2));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     let mut fails = fail_a_sync(&cluster, 0);
+    fails.wait_for("it is attached", |line| line.contains("attached").then_some(()));
+    // There is something to sync however far the orders are by now. What comes of it does not matter.
+    let write = cluster.nodes[1].server().outlast(&["instance", "start", "unhosted", "--id", "synced"]);
     fails.wait_for("a sync has failed", |line| line.contains("INJECTED").then_some(()));
     until_warned(&cluster, 0, "OL-S001");
-    drop(fails);
+    drop((fails, write));
     shop.client.wait_for_lines(ORDERS / 4, "finished");
     cluster.kill(0);
     cluster.start_again(0);
