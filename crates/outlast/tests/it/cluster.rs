@@ -4,7 +4,7 @@
 //! Not here: what an order does and how it is judged (`tests/sdk/python/orders.py`), and links between nodes
 //! that are cut (`links`).
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -70,11 +70,12 @@ struct Site {
 
 /// An address that nobody listens on, and that stays free while a node is down: below the ports that the
 /// system gives away by itself.
-fn free() -> String {
+pub(crate) fn free() -> String {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     let first = std::process::id() % 500 * 20;
     let mut ports = (0..10_000).map(|_| 20_000 + (first + TAKEN.fetch_add(1, Ordering::Relaxed)) % 10_000);
-    let free = ports.find(|port| TcpListener::bind(format!("127.0.0.1:{port}")).is_ok());
+    // Not by listening: a child that another test starts meanwhile would hold the port until it runs its program.
+    let free = ports.find(|port| TcpStream::connect(format!("127.0.0.1:{port}")).is_err());
     format!("127.0.0.1:{}", free.expect("there is a free port"))
 }
 

@@ -1,4 +1,4 @@
-//! The server under test: `outlast dev` as a process, on ports of its own choice.
+//! The server under test: `outlast dev` as a process, on ports that stay free while it is down.
 //!
 //! Not here: clients. A server is ready when it has written where it listens and said so; it can be
 //! killed, told to stop, and started again on the same directory and ports.
@@ -10,11 +10,11 @@ use std::process::{Command, ExitStatus};
 
 use serde_json::Value;
 
+use crate::cluster::free;
 use crate::namespaces::host::Host;
 use crate::program::Program;
 use crate::until::until;
 
-const ANY_PORT: &str = "127.0.0.1:0";
 /// How commands end when the server does not answer or is not ready.
 pub(crate) const UNAVAILABLE: i32 = 6;
 
@@ -40,7 +40,7 @@ impl Server {
 
     /// Starts one with these settings, which it keeps over restarts.
     pub(crate) fn start_with(data: &Path, settings: Settings) -> Self {
-        let mut command = dev(data, ANY_PORT, ANY_PORT);
+        let mut command = dev(data, &free(), &free());
         let program = Program::start(command.envs(settings.iter().copied()));
         Self { settings, ..Self::ready(data, program) }
     }
