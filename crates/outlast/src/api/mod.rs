@@ -5,6 +5,7 @@
 //! what answers look like (`commands`).
 
 mod connect;
+mod exit;
 mod interrupt;
 pub(crate) mod path;
 
@@ -18,6 +19,7 @@ use serde_json::Value;
 use server::observe::codes;
 
 use self::connect::Http;
+use self::exit::exit_of;
 pub(crate) use self::interrupt::interrupted;
 use crate::cli::Global;
 use crate::endpoints;
@@ -266,26 +268,6 @@ impl Api {
         Failed::new(Exit::Failure, &codes::ROUTE_NOT_FOUND, happened).next(
             "name the server's HTTP address with --server URL; its default port is 4002, and 4001 is for SDKs",
         )
-    }
-}
-
-/// The exit code that goes with an error answer.
-fn exit_of(status: StatusCode, code: &str) -> Exit {
-    if [codes::CONFIRMATION_MISSING.id, codes::APPROVAL_MISSING.id].contains(&code) {
-        return Exit::RefusedForSafety;
-    }
-    match status {
-        StatusCode::UNAUTHORIZED => Exit::NotAuthenticated,
-        StatusCode::NOT_FOUND | StatusCode::GONE => Exit::NotFound,
-        StatusCode::BAD_REQUEST
-        | StatusCode::UNPROCESSABLE_ENTITY
-        | StatusCode::PAYLOAD_TOO_LARGE
-        | StatusCode::UNSUPPORTED_MEDIA_TYPE => Exit::Usage,
-        StatusCode::SERVICE_UNAVAILABLE
-        | StatusCode::INSUFFICIENT_STORAGE
-        | StatusCode::TOO_MANY_REQUESTS => Exit::Unavailable,
-        StatusCode::GATEWAY_TIMEOUT => Exit::OutcomeUnknown,
-        _ => Exit::Failure,
     }
 }
 

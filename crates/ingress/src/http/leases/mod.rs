@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::model::whole_number;
 pub(super) use moving::take_over;
+pub use moving::{MoveMode, NewLeaseMove};
 pub use policy::{HubFailBack, HubWorkerGrant, NewLeasePolicy};
 pub(super) use policy::{PAUSE_MAX, check_site, merged};
 pub(super) use shaped::{changed, ownership};
@@ -218,45 +218,6 @@ pub struct LeaseReceiptList {
     pub hub: String,
     /// The newest 100, the oldest of them first.
     pub changes: Vec<LeaseReceipt>,
-}
-
-/// What is to become of a lease.
-#[derive(Debug, Clone, Default, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct NewLeaseMove {
-    /// The site. Absent: with `release`, one that can have it; with `app`, where it is; else that of the node
-    /// that is asked.
-    pub to: Option<String>,
-    /// The app whose workers are given work from then on, as their credentials say; empty: every app's.
-    /// Absent: it stays the same.
-    #[schema(max_length = 64, pattern = "^[A-Za-z0-9._-]*$")]
-    pub app: Option<String>,
-    /// The owner is to have it no more, whoever has it then.
-    pub release: bool,
-    /// It is refused unless this site owns it, in every mode. Absent: whichever does.
-    pub from: Option<String>,
-    /// Who wants it.
-    #[schema(max_length = 256)]
-    pub by: String,
-    /// After so many seconds it goes back; 30 where absent.
-    #[schema(minimum = 1, maximum = 3600)]
-    #[serde(default, deserialize_with = "whole_number")]
-    pub seconds_max: Option<u32>,
-    /// What to do about what speaks against it.
-    pub mode: MoveMode,
-}
-
-/// What to do about what speaks against a move.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum MoveMode {
-    /// Refuse.
-    #[default]
-    Checked,
-    /// Move all the same.
-    Forced,
-    /// Change nothing either way, only say what would be.
-    DryRun,
 }
 
 /// What a move would be, and what came of it.

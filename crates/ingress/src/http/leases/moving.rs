@@ -7,21 +7,62 @@ use std::time::Duration;
 
 use engine::catalog::{Command, Lease, LeaseCause, LeaseChange, MoveLease, Party};
 use engine::id::HubId;
+use serde::{Deserialize, Serialize};
 use server::auth::Principal;
 use server::node::access::audited;
 use server::node::cluster::leases::sight::Sight;
 use server::observe::codes;
+use utoipa::ToSchema;
 
 use super::super::App;
-use super::super::model::SCHEMA;
+use super::super::model::{SCHEMA, whole_number};
 use super::super::problem::Problem;
 use super::plan::{judge, named, plan, successor};
-use super::{LeaseMoved, MoveMode, NewLeaseMove, shaped};
+use super::{LeaseMoved, shaped};
 
 /// After which time a move goes back, where nobody says.
 const SECONDS_MAX: u32 = 30;
 /// How often the catalog is asked whether a move has ended.
 const LOOK_AFTER: Duration = Duration::from_millis(50);
+
+/// What is to become of a lease.
+#[derive(Debug, Clone, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct NewLeaseMove {
+    /// The site. Absent: with `release`, one that can have it; with `app`, where it is; else that of the node
+    /// that is asked.
+    pub to: Option<String>,
+    /// The app whose workers are given work from then on, as their credentials say; empty: every app's.
+    /// Absent: it stays the same.
+    #[schema(max_length = 64, pattern = "^[A-Za-z0-9._-]*$")]
+    pub app: Option<String>,
+    /// The owner is to have it no more, whoever has it then.
+    pub release: bool,
+    /// It is refused unless this site owns it, in every mode. Absent: whichever does.
+    pub from: Option<String>,
+    /// Who wants it.
+    #[schema(max_length = 256)]
+    pub by: String,
+    /// After so many seconds it goes back; 30 where absent.
+    #[schema(minimum = 1, maximum = 3600)]
+    #[serde(default, deserialize_with = "whole_number")]
+    pub seconds_max: Option<u32>,
+    /// What to do about what speaks against it.
+    pub mode: MoveMode,
+}
+
+/// What to do about what speaks against a move.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MoveMode {
+    /// Refuse.
+    #[default]
+    Checked,
+    /// Move all the same.
+    Forced,
+    /// Change nothing either way, only say what would be.
+    DryRun,
+}
 
 /// Moves a lease, or says what a move would be.
 pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Result<LeaseMoved, Problem> {

@@ -1,0 +1,28 @@
+//! Which exit code a server's refusal ends a command with.
+//!
+//! Not here: what the codes mean to a script (`failed`).
+
+use http::StatusCode;
+use server::observe::codes;
+
+use crate::failed::Exit;
+
+/// The exit code that goes with an error answer.
+pub(super) fn exit_of(status: StatusCode, code: &str) -> Exit {
+    if [codes::CONFIRMATION_MISSING.id, codes::APPROVAL_MISSING.id].contains(&code) {
+        return Exit::RefusedForSafety;
+    }
+    match status {
+        StatusCode::UNAUTHORIZED => Exit::NotAuthenticated,
+        StatusCode::NOT_FOUND | StatusCode::GONE => Exit::NotFound,
+        StatusCode::BAD_REQUEST
+        | StatusCode::UNPROCESSABLE_ENTITY
+        | StatusCode::PAYLOAD_TOO_LARGE
+        | StatusCode::UNSUPPORTED_MEDIA_TYPE => Exit::Usage,
+        StatusCode::SERVICE_UNAVAILABLE
+        | StatusCode::INSUFFICIENT_STORAGE
+        | StatusCode::TOO_MANY_REQUESTS => Exit::Unavailable,
+        StatusCode::GATEWAY_TIMEOUT => Exit::OutcomeUnknown,
+        _ => Exit::Failure,
+    }
+}
