@@ -29,7 +29,7 @@ use crate::failed::{Exit, Failed};
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// A server, as commands see it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Api {
     server: String,
     http: Http,
@@ -110,8 +110,8 @@ impl Api {
     }
 
     /// For requests that may say themselves that they are a dry run: without an answer, too, nothing was changed.
-    pub(crate) fn dry_if(self, dry_run: bool) -> Self {
-        Self { run: if dry_run { Run::Dry } else { Run::Real }, ..self }
+    pub(crate) fn dry_if(&self, dry_run: bool) -> Self {
+        Self { run: if dry_run { Run::Dry } else { Run::Real }, ..self.clone() }
     }
 
     /// Reads.

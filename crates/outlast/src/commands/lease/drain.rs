@@ -28,8 +28,8 @@ fn because(why: &Value) -> String {
 }
 
 /// Closes a site for every hub, and sends away those that it owns.
-pub(super) async fn drain(global: &Global, site: &str, moving: Moving) -> Result<Exit, Failed> {
-    let api = Api::of(global).dry_if(moving.dry_run);
+pub(super) async fn drain(api: &Api, global: &Global, site: &str, moving: Moving) -> Result<Exit, Failed> {
+    let api = api.dry_if(moving.dry_run);
     let body = moving.body(json!({ "release": true, "from": site }));
     let (mut told, mut is_unknown) = (Vec::new(), false);
     let hubs = hubs(&api).await?;
@@ -83,8 +83,8 @@ fn may_have_moved(moved: &Result<Value, Failed>) -> bool {
 }
 
 /// Opens a site for every hub.
-pub(super) async fn resume(global: &Global, site: &str, dry_run: bool) -> Result<Exit, Failed> {
-    let api = Api::of(global).dry_if(dry_run);
+pub(super) async fn resume(api: &Api, global: &Global, site: &str, dry_run: bool) -> Result<Exit, Failed> {
+    let api = api.dry_if(dry_run);
     let mut told = Vec::new();
     let hubs = hubs(&api).await?;
     for hub in &hubs {

@@ -226,15 +226,15 @@ impl Lease {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let (api, look) = (Api::of(global), Look::of(global));
         let at = |hub: &str| format!("{}/lease", path::hub(hub));
-        let wants = async |hub: &str, body: Value| policy::want(hub, &body, global).await;
+        let wants = async |hub: &str, body: Value| policy::want(&api, hub, &body, global).await;
         let lease = match self {
             Self::Show { hub } => api.get(&at(hub.as_ref().unwrap_or(&global.hub))).await?,
             Self::Handover { hub, to, app, moving } => {
-                return moving.run(global, &at(&hub), json!({ "to": to, "app": app })).await;
+                return moving.run(&api, global, &at(&hub), json!({ "to": to, "app": app })).await;
             }
-            Self::TakeOver { hub, moving } => return moving.run(global, &at(&hub), json!({})).await,
+            Self::TakeOver { hub, moving } => return moving.run(&api, global, &at(&hub), json!({})).await,
             Self::Release { hub, moving } => {
-                return moving.run(global, &at(&hub), json!({ "release": true })).await;
+                return moving.run(&api, global, &at(&hub), json!({ "release": true })).await;
             }
             Self::GiveUp { hub, dry_run: true } => {
                 return would(&api.get(&at(&hub)).await?, |lease| lease["moving"].is_object(), &look);
@@ -244,8 +244,8 @@ impl Lease {
                 return would(&api.get(&at(&hub)).await?, |lease| lease["returning"].is_object(), &look);
             }
             Self::Approve { hub, dry_run: false } => api.post(&(at(&hub) + "/approve"), None).await?,
-            Self::Drain { site, moving } => return drain::drain(global, &site, moving).await,
-            Self::Resume { site, dry_run } => return drain::resume(global, &site, dry_run).await,
+            Self::Drain { site, moving } => return drain::drain(&api, global, &site, moving).await,
+            Self::Resume { site, dry_run } => return drain::resume(&api, global, &site, dry_run).await,
             Self::Silence { hub, span, dry_run } => {
                 wants(&hub, json!({ "silence_max": span, "dry_run": dry_run })).await?
             }

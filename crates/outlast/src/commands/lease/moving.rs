@@ -44,9 +44,15 @@ impl Moving {
     }
 
     /// Asks for a move and shows its receipt, or what it would be.
-    pub(super) async fn run(self, global: &Global, lease: &str, body: Value) -> Result<Exit, Failed> {
+    pub(super) async fn run(
+        self,
+        api: &Api,
+        global: &Global,
+        lease: &str,
+        body: Value,
+    ) -> Result<Exit, Failed> {
         let body = self.body(body);
-        let (api, look) = (Api::of(global).dry_if(self.dry_run), Look::of(global));
+        let (api, look) = (api.dry_if(self.dry_run), Look::of(global));
         let moved = api.post_within(&format!("{lease}/move"), &body, WAIT_MAX).await?;
         if !global.quiet {
             lines(&moved).iter().for_each(|line| note(line));

@@ -10,9 +10,9 @@ use crate::commands::tell_dry_run;
 use crate::failed::Failed;
 
 /// Changes what `body` names, and gives the lease.
-pub(super) async fn want(hub: &str, body: &Value, global: &Global) -> Result<Value, Failed> {
+pub(super) async fn want(api: &Api, hub: &str, body: &Value, global: &Global) -> Result<Value, Failed> {
     let dry_run = body["dry_run"] == true;
-    let api = Api::of(global).dry_if(dry_run);
+    let api = api.dry_if(dry_run);
     let lease = api.post(&format!("{}/lease/policy", path::hub(hub)), Some(body)).await?;
     tell_dry_run(dry_run, global);
     Ok(lease)
