@@ -155,7 +155,7 @@ pub(in super::super) fn has_room(layout: &Layout, node: &NodeView) -> Result<(),
     let blocked = blocked_by(cluster, node.id);
     let Some(first) = blocked.first() else { return stays_strong(layout, cluster, node) };
     let stuck = shaped::stuck(layout, first);
-    let hub = stuck.hub.map_or_else(|| "the catalog".to_owned(), |hub| format!("hub {hub}"));
+    let hub = shaped::called(stuck.hub);
     let (name, count) = (&node.name, blocked.len());
     let detail = format!(
         "{count} replicas could not leave {name}, such as partition {} of {hub}: {}",

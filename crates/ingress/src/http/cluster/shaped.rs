@@ -126,6 +126,11 @@ pub(super) fn hub_name(layout: &Layout, id: HubId) -> Option<String> {
     layout.hubs.iter().find(|hub| hub.id == id).map(|hub| hub.name.clone())
 }
 
+/// What a sentence calls the hub of such a name.
+pub(super) fn called(hub: Option<String>) -> String {
+    hub.map_or_else(|| "the catalog".to_owned(), |name| format!("hub {name}"))
+}
+
 pub(super) fn plan(layout: &Layout) -> ClusterPlan {
     let down = layout.absent.nodes.keys().copied().collect();
     let seen = outlook(&layout.nodes, &layout.hubs, &voting(layout), &down);
@@ -166,7 +171,7 @@ fn unsure(layout: &Layout) -> BTreeSet<HubId> {
 }
 
 fn doubt(layout: &Layout, hub: HubId) -> String {
-    let who = hub_name(layout, hub).map_or_else(|| "the catalog".to_owned(), |name| format!("hub {name}"));
+    let who = called(hub_name(layout, hub));
     format!("{who}: who votes is changing or not known, so a loss that counts as survived may stop it")
 }
 
