@@ -10,12 +10,10 @@ use std::process::Command;
 
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
-use crate::server::{Server, dev, outlast};
+use crate::server::{NOT_PASSED, Server, dev, outlast};
 use crate::until::until_it_is;
 
 const ANY_PORT: &str = "127.0.0.1:0";
-/// A check that ran and did not pass.
-const NOT_PASSED: i32 = 8;
 
 /// Flips one bit of a file.
 fn flip(path: &Path, position: u64) {

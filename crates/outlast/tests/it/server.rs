@@ -17,6 +17,8 @@ use crate::until::until;
 
 /// How commands end when the server does not answer or is not ready.
 pub(crate) const UNAVAILABLE: i32 = 6;
+/// How they end when a check or a dry run has found something.
+pub(crate) const NOT_PASSED: i32 = 8;
 
 /// A running server.
 #[derive(Debug)]

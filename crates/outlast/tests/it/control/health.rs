@@ -5,10 +5,8 @@
 use serde_json::Value;
 
 use crate::cluster::Cluster;
+use crate::server::NOT_PASSED;
 use crate::until::until;
-
-/// The exit code where the cluster is in error.
-const NOT_PASSED: i32 = 8;
 
 /// Waits until the first node says so of a subject, with these words among its findings.
 fn becomes(cluster: &Cluster, subject: &str, health: &str, words: &str) {

@@ -18,10 +18,8 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, ORDERS, Shop, orders};
 use crate::program::Program;
+use crate::server::NOT_PASSED;
 use crate::until::{until, until_it_is};
-
-/// The exit code of a dry run that something speaks against.
-const NOT_PASSED: i32 = 8;
 
 /// An event of the lease of `default`, about a site.
 fn is(event: &Value, what: &str, site: &str) -> bool {
