@@ -97,6 +97,20 @@ async fn replicas_whose_log_has_rotted_are_replaced_by_the_others() {
     check(|disk| rot_log(disk, |found| !found.quarantined.is_empty() && found.remains.is_empty())).await;
 }
 
+/// Ends a group that has ended once more, in an append of its own. The node's may hold records of other groups, which
+/// would rot with it.
+fn end_apart(disk: &platform::fault::SimDisk, group: GroupKey) {
+    let options = storage::log::Options { segment_bytes: 1 << 20, ..Default::default() };
+    let (mut log, _) =
+        NodeLog::open(Arc::new(disk.clone()), Path::new("/data/log"), options).expect("it opens");
+    log.append(&[storage::Record::Opened { group }]).expect("it has ended");
+    // More bytes than `rot_log` steps over.
+    let last = storage::Record::State { group, state: vec![7_u8; 100].into() };
+    log.append(&[last, storage::Record::Destroyed { group }]).expect("room");
+    log.vouch().expect("room");
+    log.close().expect("room");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_whose_end_has_rotted_is_not_in_the_way_of_its_successor() {
     let net = Net::new();
@@ -109,6 +123,7 @@ async fn a_replica_whose_end_has_rotted_is_not_in_the_way_of_its_successor() {
     first.has_caught_up(second.id).await;
     let (now, old) = (keys(&second), old.key);
     let disk = second.end(&net).await;
+    end_apart(&disk, old);
     rot_log(&disk, |found| found.quarantined.keys().eq([&old]) && found.groups.keys().eq(&now));
     let second = start(&net, 2, disk).await;
     third.end(&net).await;
