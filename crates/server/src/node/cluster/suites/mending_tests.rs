@@ -408,10 +408,15 @@ async fn a_leader_whose_rows_cannot_be_copied_makes_way_and_is_replaced_too() {
     // Nothing is left to do for it, so no leader looks at it.
     let ended = Terminate { instance: "order-1".to_owned(), ..Terminate::default() };
     hub.ask(&order, Command::Terminate(ended)).await.expect("a leader takes it");
+    // Leaders are evened out after a while. One that is on its way elsewhere still seems to be here, and another
+    // would have its rows copied.
+    let group = (hub.id(), order.partition(2));
+    assert!(first.node.move_leader(group, first.id).await);
     // They are sent copies, so the rows are in the file by then, and the log does not have them any more.
     let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
     first.has_voters(3).await;
-    let (before, group) = (keys(&first), (hub.id(), rot_rows_with(&first.disk, INPUT)));
+    let before = keys(&first);
+    assert_eq!(rot_rows_with(&first.disk, INPUT), group.1);
     assert!(second.node.move_leader(group, first.id).await);
     assert_eq!(keys(&first), before, "nothing has read the row yet");
 
