@@ -37,7 +37,9 @@ fn an_owner_that_sleeps_in_the_middle_of_its_work_changes_nothing_when_it_wakes(
 fn two_sites_that_do_not_hear_each_other_have_one_owner_whoever_the_third_hears() {
     let (mut told, runtime) = (Receiver::start(), Runtime::new().expect("threads can be started"));
     let (net, reached) = three_hosts(&runtime, DELAY);
-    let cluster = Cluster::of_three_sites_at(reached, (told.url(), "2s"), offering(&net));
+    // Twice as long as it takes to find the detour: until then the owner is silent to the other site, which may lead
+    // the catalog.
+    let cluster = Cluster::of_three_sites_at(reached, (told.url(), "5s"), offering(&net));
     let mut shop = Shop::open(&cluster, (0, 2));
     let standby = Program::start(&mut orders(&cluster, "worker", 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
