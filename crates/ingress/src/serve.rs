@@ -46,7 +46,7 @@ pub enum Error {
 /// A server that takes calls.
 #[derive(Debug)]
 pub struct Server {
-    node: Arc<Node>,
+    pub(crate) node: Arc<Node>,
     api: Arc<NodeApi>,
     addresses: Addresses,
     phase: watch::Sender<Phase>,

@@ -144,12 +144,19 @@ async fn a_stop_does_not_wait_for_those_who_wait() {
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
     client.call("POST", "/api/v1/hubs/orders/instances", Some(json!({"name": "Order", "id": "x"}))).await;
     let waiting = client.get("/api/v1/hubs/orders/instances/x/wait?timeout=60");
-    // Polled until its request is out, so that the stop meets it in flight.
+    let is_waited_for = async {
+        let hub = server.node.hub("orders").await.expect("it is there");
+        while hub.watchers().count() == 0 {
+            tokio::task::yield_now().await;
+        }
+    };
+    let is_waited_for = tokio::time::timeout(std::time::Duration::from_secs(60), is_waited_for);
+    // Polled until the server has its request, so that the stop meets it in flight.
     let mut waiting = std::pin::pin!(waiting);
     tokio::select! {
         biased;
         answered = &mut waiting => panic!("{answered:?}"),
-        () = tokio::time::sleep(std::time::Duration::from_millis(300)) => {}
+        in_time = is_waited_for => in_time.expect("the request arrives"),
     }
     let (answer, stopped) = tokio::join!(waiting, server.stop());
     stopped.expect("it stops");
