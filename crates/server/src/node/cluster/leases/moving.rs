@@ -53,7 +53,7 @@ impl Node {
                 pauses.remove(&HubId(lease.hub));
                 continue;
             };
-            let step = {
+            let (step, heirs) = {
                 let known = Known {
                     hub: hub.id(),
                     partitions: hub.partitions(),
@@ -65,7 +65,9 @@ impl Node {
                         hub.dispatch().has_workers_of(&Whose::from(heir))
                     },
                 };
-                watch.next(&lease, &known, times, self.config.lease.silence_max)
+                let step = watch.next(&lease, &known, times, self.config.lease.silence_max);
+                let fails_over = matches!(step, Step::Move(_, LeaseCause::Failover));
+                (step, if fails_over { known.heirs(&lease) } else { Vec::new() })
             };
             // After a loss there may be many at once, and when the site was last heard says more.
             if lease.moving.as_ref().is_some_and(|moving| moving.cause() != LeaseCause::Failover) {
@@ -75,26 +77,30 @@ impl Node {
             }
             if step != Step::Rest {
                 let silent = watch.silent_for(&lease.owner, times.0);
-                due.push((hub, lease, step, silent));
+                due.push((hub, lease, step, heirs, silent));
             }
         }
         // All at once: no hub waits for another's commit, nor for a partition of it that does not answer.
         let pauses = &*pauses;
-        let taken = due.iter().map(|(hub, lease, step, silent)| {
-            self.take_lease_step(hub, lease, step, (pauses.get(&hub.id()), *silent))
+        let taken = due.iter().map(|(hub, lease, step, heirs, silent)| {
+            self.take_lease_step(hub, lease, (step, heirs.as_slice()), (pauses.get(&hub.id()), *silent))
         });
         join_all(taken).await;
     }
 
+    /// `heirs`: the sites among which a failover may choose; none for any other step.
     async fn take_lease_step(
         &self,
         hub: &Arc<Hub>,
         lease: &Lease,
-        step: &Step,
+        (step, heirs): (&Step, &[String]),
         (pause, silent): (Option<&Pause>, Duration),
     ) {
         match (step, &lease.moving) {
-            (Step::Move(to, cause), _) => self.send_lease(lease, to.clone(), (*cause, 0)).await,
+            (Step::Move(to, cause), _) => {
+                let heir = self.first_with_workers(hub, heirs, lease.given().1.app).await;
+                self.send_lease(lease, heir.unwrap_or_else(|| to.clone()), (*cause, 0)).await;
+            }
             (Step::Note { is_gone }, _) => self.note_owner(lease, *is_gone).await,
             (Step::Carry, Some(moving)) => self.carry(hub, lease, (moving, pause, silent)).await,
             (Step::Rest | Step::Carry, _) => {}

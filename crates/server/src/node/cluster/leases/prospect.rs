@@ -2,14 +2,16 @@
 //!
 //! Not here: whether that speaks against a move (`ingress::http::leases`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::Party;
-use engine::id::PartitionId;
+use engine::id::{NodeId, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::view::InstancesFilter;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use tokio::task::JoinSet;
 
 use crate::dispatch::{Fitness, Needed, NeededKind};
@@ -27,6 +29,11 @@ const PAGES_MAX: usize = 16;
 const PAGE: usize = 256;
 /// How long it may take to look at all open instances of a partition.
 const ALL_WAIT: Duration = Duration::from_secs(120);
+/// How long the choice of a site waits for a leader that does not say where workers are.
+const WORKERS_WAIT: Duration = Duration::from_secs(1);
+/// Before leaders that know of no worker are asked once more: they may just have been elected. Short, since the next
+/// steps of all leases wait as long.
+const WORKERS_AGAIN: Duration = Duration::from_millis(100);
 
 /// See the file's header.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -57,6 +64,51 @@ impl Node {
             prospect = ask_all(hub, layout, to).await;
         }
         prospect
+    }
+
+    /// The first of these sites at which a hub has workers of an app, else the first of all.
+    ///
+    /// A node sees the workers of others only while it leads a partition of their hub, so leaders are asked.
+    pub async fn first_with_workers(&self, hub: &Hub, sites: &[String], app: &str) -> Option<String> {
+        let mut found: BTreeSet<String> = BTreeSet::new();
+        if sites.len() > 1 {
+            let asked = async {
+                self.ask_for_workers(hub, sites, app, &mut found).await;
+                if found.is_empty() {
+                    tokio::time::sleep(WORKERS_AGAIN).await;
+                    self.ask_for_workers(hub, sites, app, &mut found).await;
+                }
+            };
+            // What has been said by then counts.
+            let _late = tokio::time::timeout(WORKERS_WAIT, asked).await;
+        }
+        sites.iter().find(|site| found.contains(site.as_str())).or(sites.first()).cloned()
+    }
+
+    /// Adds the sites at which a leader sees workers, until the first of them is among these.
+    async fn ask_for_workers(&self, hub: &Hub, sites: &[String], app: &str, found: &mut BTreeSet<String>) {
+        // Partitions on one node see the same workers, and one that nobody leads is not waited for.
+        let leaders: BTreeMap<NodeId, PartitionId> = (0..hub.partitions())
+            .map(PartitionId)
+            .filter_map(|partition| Some((self.leader_of((hub.id(), partition))?, partition)))
+            .collect();
+        let mut asked = FuturesUnordered::new();
+        for partition in leaders.into_values() {
+            for site in sites {
+                let fitness = Fitness { site: site.clone(), app: app.to_owned(), ..Fitness::default() };
+                self.metrics.leases.messages.inc();
+                asked.push(hub.question(partition, Question::Fitness(fitness)));
+            }
+        }
+        while let Some(answer) = asked.next().await {
+            if let Ok(Answer::Fitness(Fitness { site, has_workers: true, .. })) = answer {
+                let is_first = sites.first() == Some(&site);
+                found.insert(site);
+                if is_first {
+                    return;
+                }
+            }
+        }
     }
 }
 

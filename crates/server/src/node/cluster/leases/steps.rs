@@ -224,6 +224,16 @@ impl Known<'_> {
         others.rev().max_by_key(worth).map(str::to_owned)
     }
 
+    /// Every site to which a lease could fail over, the best first.
+    pub(super) fn heirs(&self, lease: &Lease) -> Vec<String> {
+        let (mut heirs, mut without) = (Vec::new(), lease.policy.clone());
+        while let Some(site) = self.heir(lease.given().1.site, &without, Led::Some) {
+            without.drained.push(site.clone());
+            heirs.push(site);
+        }
+        heirs
+    }
+
     /// Whether every partition that has a replica at a site is led there.
     fn is_led_at(&self, site: &str) -> bool {
         self.all().all(|partition| {

@@ -12,28 +12,49 @@ use super::*;
 use crate::dispatch::{Filter, Names, PerKind, Worker};
 use crate::node::cluster::leases::prospect::takes_all;
 use crate::node::opening::CATALOG;
-use crate::partition::messages::{Answer, Question};
+use crate::partition::messages::{Answer, Event, Question};
 
 impl Member {
     /// Waits until the hub's lease is at rest at a site.
     async fn is_owned_by(&self, site: &str) -> Lease {
-        self.is_owned_by_one_of(&[site]).await
-    }
-
-    async fn is_owned_by_one_of(&self, sites: &[&str]) -> Lease {
         let owned = async {
             let mut often = tokio::time::interval(Duration::from_millis(20));
             loop {
                 often.tick().await;
                 let leases = self.node.leases().await.unwrap_or_default();
-                if let Some(lease) = leases.into_iter().find(|lease| sites.contains(&lease.owner.as_str()))
+                if let Some(lease) = leases.into_iter().find(|lease| lease.owner == site)
                     && lease.moving.is_none()
                 {
                     return lease;
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, owned).await.unwrap_or_else(|_| panic!("none of {sites:?} owns it"))
+        tokio::time::timeout(PATIENCE, owned).await.unwrap_or_else(|_| panic!("{site} does not own it"))
+    }
+
+    /// Has it lead both partitions of a hub, whoever owns that.
+    async fn comes_to_lead(&self, hub: &Hub) {
+        let leads = async {
+            for partition in [0, 1].map(PartitionId) {
+                while !self.node.move_leader((hub.id(), partition), self.id).await {}
+            }
+        };
+        tokio::time::timeout(PATIENCE, leads).await.expect("it leads the hub");
+    }
+
+    /// Has it lead the catalog, whichever of the others does now.
+    async fn takes_catalog_from(&self, others: [&Member; 2]) {
+        let leads = async {
+            let mut often = tokio::time::interval(Duration::from_millis(100));
+            while self.node.leader_of((CATALOG, PartitionId(0))) != Some(self.id) {
+                for other in others {
+                    let (seat, address) = other.node.seats.get(CATALOG, PartitionId(0)).expect("a replica");
+                    address.send(Event::HandOver { to: seat.replica_on(self.id).into_iter().collect() });
+                }
+                often.tick().await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, leads).await.expect("it leads the catalog");
     }
 }
 
@@ -83,18 +104,12 @@ async fn a_hub_goes_to_another_site_by_hand_and_when_its_owner_is_gone() {
     orders(&asking, "second").await;
     assert_eq!((west.load(Ordering::SeqCst), east.load(Ordering::SeqCst) >= 10), (before, true));
 
+    // Who decides leads no partition, so it does not see the worker in the west; by name the south comes first.
+    first.comes_to_lead(&asking).await;
+    third.takes_catalog_from([&first, &second]).await;
     in_east.abort();
     second.end(&net).await;
-    let taken = third.is_owned_by_one_of(&["west", "south"]).await;
-    if taken.owner == "south" {
-        // After an election the third may decide, which sees another's worker only where it leads a partition.
-        assert_eq!(
-            third.node.leader_of((CATALOG, PartitionId(0))),
-            Some(third.id),
-            "the first sees its worker"
-        );
-        tasks.spawn(work(Arc::clone(&asking), Arc::clone(&west)));
-    }
+    let taken = third.is_owned_by("west").await;
     assert_eq!((taken.cause(), taken.epoch > handed.epoch), (LeaseCause::Failover, true));
     orders(&asking, "third").await;
     assert!(west.load(Ordering::SeqCst) >= before + 10);
