@@ -192,6 +192,8 @@ pub trait Backend: Send + Sync + 'static {
     fn sight_of_lease(&self, hub: String) -> Answer<'_, Sight>;
     /// What a hub would find at another site.
     fn prospect(&self, hub: String, to: (String, String)) -> Answer<'_, Prospect>;
+    /// The first of these sites at which a hub has workers of an app, else the first of all.
+    fn first_with_workers(&self, hub: String, sites: Vec<String>, app: String) -> Answer<'_, Option<String>>;
     /// A hub's lease, and then the newest changes of it.
     fn lease_and_changes(&self, hub: HubId) -> Answer<'_, (Lease, Vec<LeaseChange>)>;
     /// Changes what the catalog says of a lease.

@@ -438,6 +438,13 @@ impl Backend for NodeApi {
         })
     }
 
+    fn first_with_workers(&self, hub: String, sites: Vec<String>, app: String) -> Answer<'_, Option<String>> {
+        Box::pin(async move {
+            let (node, open) = (self.node()?, self.hub(&hub).await?);
+            Ok(node.first_with_workers(&open, &sites, &app).await)
+        })
+    }
+
     fn lease_and_changes(&self, hub: HubId) -> Answer<'_, (Lease, Vec<LeaseChange>)> {
         Box::pin(async move { self.node()?.lease_and_changes(hub).await.map_err(unavailable) })
     }

@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 use super::super::App;
 use super::super::model::{SCHEMA, whole_number};
 use super::super::problem::Problem;
-use super::plan::{judge, named, plan, successor};
+use super::plan::{judge, named, plan, successors};
 use super::{LeaseMoved, shaped};
 
 /// After which time a move goes back, where nobody says.
@@ -75,7 +75,7 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
         (Some(to), false) => (LeaseCause::HandOver, Some(to)),
         (None, false) if new.app.is_some() => (LeaseCause::HandOver, Some(sight.lease.owner.clone())),
         (None, false) => (LeaseCause::TakeOver, Some(sight.here.clone())),
-        (None, true) => (LeaseCause::Release, successor(&sight)),
+        (None, true) => (LeaseCause::Release, successor(app, hub, &sight).await?),
         (Some(_), true) => {
             return Err(Problem::new(&codes::BODY_INVALID, "`to` and `release` contradict each other"));
         }
@@ -134,6 +134,11 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
     moved.lease = shaped::lease(&lease, hub);
     moved.receipt = receipt.as_ref().map(shaped::receipt);
     Ok(moved)
+}
+
+/// Where a lease goes that is released: to a site with workers, if one of those that can have it has some.
+async fn successor(app: &App, hub: &str, sight: &Sight) -> Result<Option<String>, Problem> {
+    app.backend.first_with_workers(hub.to_owned(), successors(sight), sight.lease.app.clone()).await
 }
 
 /// Who asks: as was proved, or as he says where no proof is asked for.

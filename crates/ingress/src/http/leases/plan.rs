@@ -106,15 +106,18 @@ fn at<'a>(sight: &'a Sight, site: &str) -> Vec<&'a NodeView> {
     sight.layout.nodes.iter().filter(|node| node.site == site).collect()
 }
 
-/// Where a lease goes that its owner is not to have any more: to the site that the hub prefers if that will
-/// do, else to the one with the most nodes that answer.
-pub(super) fn successor(sight: &Sight) -> Option<String> {
+/// Where a lease can go that its owner is not to have any more, the best first: the site that the hub prefers,
+/// then those with the most nodes that answer.
+pub(super) fn successors(sight: &Sight) -> Vec<String> {
     let mut sites: BTreeMap<&str, usize> = BTreeMap::new();
     for node in sight.layout.nodes.iter().filter(|node| node.site != sight.lease.owner) {
         *sites.entry(&node.site).or_default() += usize::from(sight.up.contains(&node.id));
     }
-    let will_do = |site: &&str| plan(sight, Party { site, app: &sight.lease.app }).against.is_empty();
-    let preferred = sight.lease.policy.preferred.as_deref().filter(|site| sites.contains_key(site));
-    let most = || sites.iter().filter(|(site, _)| will_do(site)).max_by_key(|(_, up)| **up).map(|it| *it.0);
-    preferred.filter(|site| will_do(site)).or_else(most).map(str::to_owned)
+    let preferred = sight.lease.policy.preferred.as_deref();
+    let ranked: BTreeSet<(bool, usize, &str)> = sites
+        .into_iter()
+        .filter(|&(site, _)| plan(sight, Party { site, app: &sight.lease.app }).against.is_empty())
+        .map(|(site, up)| (Some(site) == preferred, up, site))
+        .collect();
+    ranked.into_iter().rev().map(|(_, _, site)| site.to_owned()).collect()
 }

@@ -17,7 +17,7 @@ use server::node::cluster::leases::sight::Sight;
 
 use super::super::cluster;
 use super::super::tests::{Api, Fake, request};
-use super::plan::{plan, successor};
+use super::plan::{plan, successors};
 
 /// The lease of `orders`, and of `default`, which the first node's site `east` owns; the node that is asked is at `west`.
 #[derive(Debug)]
@@ -29,13 +29,24 @@ pub(in super::super) struct Leased {
     ends: Option<LeaseCause>,
     /// What partitions say.
     pub(in super::super) prospect: Prospect,
+    /// The site at which leaders see workers, when one is chosen.
+    pub(in super::super) workers_at: Option<&'static str>,
+    /// The nodes that answer.
+    up: BTreeSet<NodeId>,
 }
 
 impl Default for Leased {
     fn default() -> Self {
         let lease = Lease { hub: 1, epoch: 1, owner: "east".to_owned(), version: 1, ..Lease::default() };
         let prospect = Prospect { has_workers: true, ..Prospect::default() };
-        Self { now: Mutex::new((lease, Vec::new())), on_its_way: Mutex::default(), ends: None, prospect }
+        Self {
+            now: Mutex::new((lease, Vec::new())),
+            on_its_way: Mutex::default(),
+            ends: None,
+            prospect,
+            workers_at: None,
+            up: [NodeId(1), NodeId(2)].into(),
+        }
     }
 }
 
@@ -50,7 +61,7 @@ impl Leased {
         for (node, site) in layout.nodes.iter_mut().zip(["east", "west", "north"]) {
             site.clone_into(&mut node.site);
         }
-        let up = [NodeId(1), NodeId(2)].into();
+        let up = self.up.clone();
         ["orders", "default"].contains(&hub).then(|| Sight {
             lease: self.now().0,
             layout,
@@ -204,6 +215,16 @@ async fn a_hub_that_is_to_leave_one_site_is_not_taken_from_another() {
     assert_eq!((status, &problem["detail"]), (409, &json!(why)));
     let (status, moved) = ask(&api, "POST", path, release("east")).await;
     assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("west")), "{moved}");
+}
+
+#[tokio::test]
+async fn a_hub_that_is_released_goes_to_a_site_with_workers() {
+    for (workers_at, to) in [(None, "west"), (Some("north"), "north")] {
+        let leased = Leased { workers_at, up: [1, 2, 3].map(NodeId).into(), ..Leased::default() };
+        let (api, release) = (Api::new(Fake::leased(leased)), json!({ "release": true }));
+        let (status, moved) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", release).await;
+        assert_eq!((status, &moved["receipt"]["to"]), (200, &json!(to)), "{moved}");
+    }
 }
 
 #[tokio::test]
@@ -362,13 +383,13 @@ async fn what_a_policy_says_of_workers_gates_and_silence_is_read_and_shown() {
 #[test]
 fn who_gives_a_hub_up_gives_it_to_a_site_that_answers() {
     let mut sight = Leased::default().sight("orders").expect("a hub");
-    assert_eq!(successor(&sight).as_deref(), Some("west"));
+    assert_eq!(successors(&sight), ["west"]);
     sight.lease.policy.preferred = Some("north".to_owned());
-    assert_eq!(successor(&sight).as_deref(), Some("west"), "nobody answers in the north");
+    assert_eq!(successors(&sight), ["west"], "nobody answers in the north");
     sight.up.insert(NodeId(3));
-    assert_eq!(successor(&sight).as_deref(), Some("north"));
+    assert_eq!(successors(&sight), ["north", "west"]);
     sight.up = BTreeSet::new();
-    assert_eq!(successor(&sight), None);
+    assert!(successors(&sight).is_empty());
 }
 
 #[test]

@@ -125,6 +125,11 @@ impl Backend for Fake {
         answer(self.leased.prospect.clone())
     }
 
+    fn first_with_workers(&self, _: String, sites: Vec<String>, _: String) -> Answer<'_, Option<String>> {
+        let found = sites.iter().find(|site| Some(site.as_str()) == self.leased.workers_at);
+        answer(found.or(sites.first()).cloned())
+    }
+
     fn lease_and_changes(&self, _hub: HubId) -> Answer<'_, (Lease, Vec<LeaseChange>)> {
         answer(self.leased.now())
     }
