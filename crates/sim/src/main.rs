@@ -22,6 +22,9 @@ use arguments::{Arguments, Mutants};
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
+/// A seeded bug that takes more seeds than these is worth a note of the one that found it.
+const SEARCH_LONG: u64 = 20;
+
 fn main() -> ExitCode {
     match Arguments::parse(std::env::args().skip(1)) {
         Ok(arguments) => match arguments.mutants {
@@ -113,13 +116,13 @@ fn each_mutant(arguments: &Arguments) -> ExitCode {
         let mutant = all[usize::try_from(number).ok()?];
         mutants::set(Some(mutant));
         match found(arguments, mutant) {
-            Some((seeds, options, failure)) => eprintln!(
-                "{}: found after {seeds} seeds (--seed {} {}): {}",
-                name(mutant),
-                options.seed,
-                options.shape,
-                failure.violation
-            ),
+            Some((seeds, Options { seed, shape, .. }, failure)) => {
+                let (name, violation) = (name(mutant), failure.violation.to_string());
+                eprintln!("{name}: found after {seeds} seeds (--seed {seed} {shape}): {violation:.160}");
+                if seeds > SEARCH_LONG {
+                    eprintln!("  a long search; write ({:?}, {seed}) in FOUND_BY of mutants.rs", mutant.name);
+                }
+            }
             None => missed.lock().unwrap_or_else(PoisonError::into_inner).push(name(mutant)),
         }
         mutants::set(None);
@@ -136,11 +139,11 @@ fn name(mutant: Mutant) -> String {
 
 /// The first run that fails, and how many seeds it took.
 fn found(arguments: &Arguments, mutant: Mutant) -> Option<(u64, Options, Box<Failure>)> {
-    for seed in arguments.from..arguments.from + arguments.seeds {
+    for (tried, seed) in (1..).zip(mutant.search(arguments.from..arguments.from + arguments.seeds)) {
         for shape in arguments.shapes(mutant.shapes()) {
             let options = Options { seed, shape: *shape, keep_trace: false };
             if let Err(failure) = run(options) {
-                return Some((seed - arguments.from + 1, options, failure));
+                return Some((tried, options, failure));
             }
         }
     }

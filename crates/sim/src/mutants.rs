@@ -2,6 +2,8 @@
 //!
 //! Not here: the bugs. Without the feature `mutants` there are none to switch on.
 
+use std::ops::Range;
+
 use crate::scenario::Shape;
 
 /// A seeded bug and the crate it is in.
@@ -21,6 +23,13 @@ impl Mutant {
     pub fn shapes(&self) -> &'static [Shape] {
         if CLUSTERS.contains(&self.name) { &[Shape::Cluster] } else { PARTITIONS }
     }
+
+    /// Each of these seeds once, beginning with the one that is known to find it.
+    pub fn search(&self, seeds: Range<u64>) -> impl Iterator<Item = u64> + use<> {
+        let known = FOUND_BY.iter().find(|(name, seed)| *name == self.name && seeds.contains(seed));
+        let known = known.map(|(_, seed)| *seed);
+        known.into_iter().chain(seeds.filter(move |seed| Some(*seed) != known))
+    }
 }
 
 /// The seeded bugs that runs must find.
@@ -39,6 +48,22 @@ pub fn all() -> Vec<Mutant> {
     all.extend(of("server", server::partition::mutants::ALL));
     all
 }
+
+/// Seeded bugs that few seeds find, and one that did. A change of what is simulated makes other runs of the seeds:
+/// the search then goes through all of them, and says which to write here.
+const FOUND_BY: &[(&str, u64)] = &[
+    ("witness-lets-go-as-others-do", 247),
+    ("mailbox-reordered", 244),
+    ("lease-looked-at-when-asked", 176),
+    ("doubtful-vote-counts-in-full", 137),
+    ("vouched-without-sync", 92),
+    ("vote-forgotten", 84),
+    ("full-disk-keeps-the-lead", 72),
+    ("vote-leaves-unvouched", 65),
+    ("lost-entries-go-unnoticed", 52),
+    ("event-dropped-on-continue-as-new", 37),
+    ("recursion-stops-at-children", 29),
+];
 
 /// Seeded bugs of what a catalog says and what follows from it, such as replicas that move: whole clusters find them.
 const CLUSTERS: &[&str] = &[
@@ -107,3 +132,18 @@ pub fn set(mutant: Option<Mutant>) {
 /// Switches nothing: this program was built without seeded bugs.
 #[cfg(not(feature = "mutants"))]
 pub fn set(_mutant: Option<Mutant>) {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_known_seed_changes_the_order_of_a_search_and_not_its_seeds() {
+        for (name, known) in FOUND_BY.iter().copied() {
+            let mutant = sought().into_iter().find(|mutant| mutant.name == name).expect("it is sought");
+            let around: Vec<_> = mutant.search(known - 1..known + 2).collect();
+            assert_eq!(around, [known, known - 1, known + 1]);
+            assert!(mutant.search(0..known).eq(0..known));
+        }
+    }
+}
