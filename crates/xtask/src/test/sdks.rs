@@ -119,8 +119,8 @@ pub(super) fn black_box(
     binary: &Path,
     (cargos, tests): (&[&str], &[&str]),
 ) -> crate::process::Program {
-    cargo(super::sections::TEST)
-        .args(&["--test", "it"])
+    cargo(&["test", "--test", "it"])
+        .args(super::sections::TESTED)
         .args(cargos)
         .args(&["--"])
         .args(tests)

@@ -1,8 +1,8 @@
 //! The sections of `cargo xtask test`, in the order they run: cheap ones first.
 //!
-//! Not here: how results are counted and shown. Unit tests use the dev profile; simulation, demo and
-//! black-box tests the release binaries, which are built once, together, so that their dependencies
-//! are compiled with one set of features. Unit tests have the mutants in them, since those of some can be
+//! Not here: how results are counted and shown. Unit tests and samples use the dev profile; simulation,
+//! demo and black-box tests the release binaries, whose dependencies are compiled once, with one set of
+//! features. Unit tests have the mutants in them, since those of some can be
 //! found by tests of their own crates alone. For release only the simulation has them: their code must not be in a
 //! server that somebody might run.
 
@@ -69,11 +69,10 @@ pub(super) const SECTIONS: &[Section] = &[
 
 /// A section that hangs is ended after this, far over what it needs on two busy cores.
 const LIMIT: Duration = Duration::from_secs(30 * 60);
-/// Always these packages, and always with an example: for other features cargo builds all dependencies again.
-pub(super) const RELEASE: &[&str] =
-    &["build", "--release", "--package", "outlast", "--package", "sim", "--package", "outlast-sdk"];
-/// The same for tests.
-pub(super) const TEST: &[&str] = &["test", "--workspace", "--features", "sim/mutants"];
+/// Always these packages: for other features cargo builds all dependencies again.
+pub(super) const RELEASE: &[&str] = &["build", "--release", "--package", "outlast", "--package", "sim"];
+/// The same for tests, and for the samples that they run.
+pub(super) const TESTED: &[&str] = &["--workspace", "--features", "sim/mutants"];
 
 fn tidy_rules(tally: &mut Tally) -> Result<()> {
     let (held, broken) = tidy::check()?;
@@ -97,7 +96,7 @@ fn clippy(tally: &mut Tally) -> Result<()> {
 }
 
 fn unit(tally: &mut Tally) -> Result<()> {
-    tally.harness(cargo(TEST).args(&["--no-fail-fast"]), LIMIT)
+    tally.harness(cargo(&["test", "--no-fail-fast"]).args(TESTED), LIMIT)
 }
 
 fn build(tally: &mut Tally) -> Result<()> {
@@ -105,9 +104,8 @@ fn build(tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
-/// The server and the samples.
 fn build_release() -> Result<()> {
-    cargo(RELEASE).args(&["--bin", "outlast", "--examples"]).succeed().context("build for release")
+    cargo(RELEASE).args(&["--bin", "outlast"]).succeed().context("build for release")
 }
 
 fn demo(tally: &mut Tally) -> Result<()> {
@@ -121,10 +119,12 @@ fn demo(tally: &mut Tally) -> Result<()> {
 
 fn black_box(tally: &mut Tally) -> Result<()> {
     build_release()?;
+    cargo(&["build", "--examples"]).args(TESTED).succeed().context("build the samples")?;
+    let samples = std::path::absolute(target().join("debug/examples")).context("find the samples")?;
     let sdks = sdks::install()?;
     let tests = ["--test-threads", "4", "--skip", "namespaces::"];
     let run = sdks::black_box(&sdks, &release("outlast"), (&[], &tests));
-    tally.harness(run.env("OUTLAST_EXAMPLES", release("examples")), LIMIT)
+    tally.harness(run.env("OUTLAST_EXAMPLES", samples), LIMIT)
 }
 
 fn namespaces(tally: &mut Tally) -> Result<()> {

@@ -40,7 +40,7 @@ enum News {
 }
 
 pub(super) fn build() -> Result<()> {
-    let only = ["--bin", "sim", "--example", "greet", "--features", "sim/mutants"];
+    let only = ["--bin", "sim", "--features", "sim/mutants"];
     cargo(RELEASE).args(&only).succeed().context("build the simulation")
 }
 
