@@ -39,12 +39,12 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let (mut total, mut times) = (Tally::default(), Vec::new());
     let mut simulation = None;
     for section in chosen {
-        println!("\n=== {}: {}", section.name, section.about);
+        println!("\n=== {}: {} (after {} s)", section.name, section.about, began.elapsed().as_secs());
         let began = Instant::now();
         let mut tally = Tally::default();
         let outcome = match section.run {
-            Run::Busy(run) => run(&mut tally),
-            Run::Waiting(run) => {
+            Run::Early(run) => run(&mut tally),
+            Run::Beside(run) => {
                 if is_chosen("simulation") {
                     simulation.get_or_insert_with(simulation::begin);
                 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::tally::Tally;
-use super::{alerts, namespaces, sdks, simulation};
+use super::{alerts, namespaces, sdks};
 use crate::process::{cargo, program};
 use crate::repository::target;
 use crate::tidy;
@@ -24,41 +24,41 @@ pub(super) struct Section {
     pub(super) run: Run,
 }
 
-/// What a section does, and what it leaves of the processors meanwhile.
+/// What a section does, and whether the simulation runs meanwhile.
 pub(super) enum Run {
-    /// It keeps them busy.
-    Busy(fn(&mut Tally) -> Result<()>),
-    /// It mostly waits for servers, so the simulation runs beside it.
-    Waiting(fn(&mut Tally) -> Result<()>),
+    /// It tells of most mistakes, so it does not wait until the simulation is built.
+    Early(fn(&mut Tally) -> Result<()>),
+    /// The simulation has what it leaves of the processors.
+    Beside(fn(&mut Tally) -> Result<()>),
     /// What is left of the simulation.
     Simulation,
 }
 
 pub(super) const SECTIONS: &[Section] = &[
-    Section { name: "tidy", about: "the rules about the sources", run: Run::Busy(tidy_rules) },
-    Section { name: "format", about: "as rustfmt would write it", run: Run::Busy(format) },
-    Section { name: "clippy", about: "no warning anywhere", run: Run::Busy(clippy) },
-    Section { name: "unit", about: "unit, integration and documentation tests", run: Run::Busy(unit) },
+    Section { name: "tidy", about: "the rules about the sources", run: Run::Early(tidy_rules) },
+    Section { name: "format", about: "as rustfmt would write it", run: Run::Early(format) },
+    Section { name: "clippy", about: "no warning anywhere", run: Run::Early(clippy) },
+    Section { name: "unit", about: "unit, integration and documentation tests", run: Run::Beside(unit) },
     Section {
         name: "alerts",
         about: "Prometheus reads the alert rules, and they fire",
-        run: Run::Busy(alerts::run),
+        run: Run::Beside(alerts::run),
     },
-    Section { name: "build", about: "the release binaries", run: Run::Busy(build) },
+    Section { name: "build", about: "the server, for release", run: Run::Beside(build) },
     Section {
         name: "demo",
         about: "orders through lost nodes and a lost region, a verdict",
-        run: Run::Waiting(demo),
+        run: Run::Beside(demo),
     },
     Section {
         name: "blackbox",
         about: "the published SDKs against the real server",
-        run: Run::Waiting(black_box),
+        run: Run::Beside(black_box),
     },
     Section {
         name: "namespaces",
         about: "nodes on hosts with networks and clocks of their own",
-        run: Run::Waiting(namespaces),
+        run: Run::Beside(namespaces),
     },
     Section {
         name: "simulation",
@@ -100,7 +100,7 @@ fn unit(tally: &mut Tally) -> Result<()> {
 }
 
 fn build(tally: &mut Tally) -> Result<()> {
-    tally.check("build", build_release().and_then(|()| simulation::build()));
+    tally.check("build", build_release());
     Ok(())
 }
 

@@ -23,7 +23,7 @@ const CLUSTER_SEEDS: &str = "2160";
 /// Each mutant must be found within these.
 const MUTANT_SEEDS: &str = "2000";
 /// A part that hangs is ended after this, far over what it needs beside the other sections.
-const LIMIT: Duration = Duration::from_secs(45 * 60);
+const LIMIT: Duration = Duration::from_secs(80 * 60);
 /// It says a few hundred lines. With more than these unread it waits for its turn.
 const KEPT_MAX: usize = 4_096;
 
@@ -39,14 +39,10 @@ enum News {
     Done,
 }
 
-pub(super) fn build() -> Result<()> {
-    let only = ["--bin", "sim", "--features", "sim/mutants"];
-    cargo(RELEASE).args(&only).succeed().context("build the simulation")
-}
-
 /// Builds it, and lets it run.
 pub(super) fn begin() -> Result<Running> {
-    build()?;
+    let only = ["--bin", "sim", "--features", "sim/mutants"];
+    cargo(RELEASE).args(&only).succeed().context("build the simulation")?;
     let (news, told) = sync_channel(KEPT_MAX);
     std::thread::spawn(move || {
         let began = Instant::now();
