@@ -82,10 +82,11 @@ pub(super) fn meet_damage(
 }
 
 /// Takes out the damaged groups that have a successor here. Damage has hidden their end, and the table file is the
-/// successor's.
+/// successor's. That may be damaged itself: it would not have begun unless the one before it had left the group.
 pub(super) fn take_replaced(found: &mut Recovered) -> Vec<GroupKey> {
     let is_replaced = |old: &GroupKey| {
-        found.groups.keys().any(|new| new.partition == old.partition && new.replica > old.replica)
+        let mut here = found.groups.keys().chain(found.quarantined.keys());
+        here.any(|new| new.partition == old.partition && new.replica > old.replica)
     };
     let replaced: Vec<GroupKey> = found.quarantined.keys().copied().filter(is_replaced).collect();
     for group in &replaced {

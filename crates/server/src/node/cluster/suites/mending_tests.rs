@@ -135,6 +135,33 @@ async fn a_replica_whose_end_has_rotted_is_not_in_the_way_of_its_successor() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_whose_end_has_rotted_with_the_beginning_of_its_successor_is_ended_again() {
+    use storage::Record::{Destroyed, Opened, State};
+    let key =
+        |partition: u64, replica: u64| GroupKey { partition: (1_u64 << 32) + partition, lineage: 1, replica };
+    let (old, new, other) = (key(0, 3), key(0, 7), key(1, 4));
+    let disk = platform::fault::SimDisk::new(2);
+    let options = storage::log::Options { segment_bytes: 1 << 20, ..Default::default() };
+    let (mut log, _) = NodeLog::open(Arc::new(disk.clone()), Path::new("/data/log"), options).expect("room");
+    log.append(&[Opened { group: old }, Opened { group: other }]).expect("room");
+    // More bytes than `rot_log` steps over.
+    let vote = State { group: other, state: vec![7_u8; 100].into() };
+    log.append(&[Destroyed { group: old }, Opened { group: new }, vote]).expect("room");
+    log.vouch().expect("room");
+    log.close().expect("room");
+    rot_log(&disk, |found| found.quarantined.keys().eq([&old, &new, &other]));
+
+    // It hears nobody, so those without a successor stay as they are.
+    let net = Net::new();
+    let node = open(&net, (2, "none"), &disk).await;
+    assert_eq!(node.metrics().partitions.halted.get(), 2, "one for each partition");
+    node.stop().await.expect("an orderly stop");
+    let left: Vec<GroupKey> = found_on(&disk).expect("it opens").quarantined.into_keys().collect();
+    assert_eq!(left, [new, other]);
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_replicas_and_no_catalog_that_has_lost_its_identity_founds_none() {
     let disk = platform::fault::SimDisk::new(1);
     let options = storage::log::Options::default;
