@@ -117,7 +117,6 @@ fn orders_go_on_where_their_hub_is_handed_over_and_when_its_owner_is_killed() {
 fn a_site_that_stops_gives_its_hub_away_at_once_and_is_missed_where_it_may_not() {
     let mut told = Receiver::start();
     let mut cluster = Cluster::of_three_sites(told.url(), "10m");
-    // Events begin where the lease stands when the hub's first leader hears of it.
     has_one_owner(&cluster, "west");
     cluster.ask(1, &["lease", "prefer", "default", "east"]);
     cluster.ask(1, &["lease", "pause-failover", "default", "--for", "1h"]);

@@ -9,8 +9,9 @@
 //! too, and says nothing more to the others: they elect one that has room. Not here: who lets a node serve
 //! (`node::cluster::serving`).
 
-use engine::id::{Epoch, LeaseEpoch};
+use engine::id::{Epoch, LeaseEpoch, PartitionId};
 use engine::partition::command::Command;
+use engine::partition::feed::command::{LeasePlace, LeaseStands, TellOfLease};
 use engine::partition::{Cursor, feed};
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
@@ -20,6 +21,7 @@ use super::freshness::Whole;
 use crate::dispatch::Work;
 use crate::partition::core::{Halt, Partition, Room};
 use crate::partition::leader::Leader;
+use crate::partition::machine::Machine;
 use crate::partition::messages::{Answer, Event, Outputs, Perform, Request, Settled, Unavailable};
 use crate::partition::mutants;
 use crate::partition::owner::Owner;
@@ -119,13 +121,23 @@ impl Partition {
         self.begin_feed(now, outputs)
     }
 
-    /// Couriers come later than the first start of a new hub may, which would never be told.
+    /// Couriers come later than the first start of a new hub may, or the first move of its lease, which would never
+    /// be told.
     fn begin_feed(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         let Some(wanted) = self.tuning.feed.clone() else { return Ok(()) };
-        if self.see(feed::standing)?.first > 0 {
+        let standing = self.see(feed::standing)?;
+        if standing.first == 0 {
+            self.propose(Request::Partition(Command::ConfigureFeed(wanted)), None, now, outputs)?;
+        }
+        let tells_of_lease = matches!(self.machine, Machine::Partition { id: PartitionId(0), .. });
+        // No move ends before this log has its epoch. Of a later epoch only the catalog knows how it stands.
+        let has_moved = self.leads().is_some_and(|epoch| epoch.lease.0 > 1);
+        if !tells_of_lease || has_moved || standing.lease.is_some() {
             return Ok(());
         }
-        self.propose(Request::Partition(Command::ConfigureFeed(wanted)), None, now, outputs)
+        let upto = LeasePlace { epoch: 1, stands: LeaseStands::Granted.into() };
+        let begin = TellOfLease { after: None, upto, events: Vec::new() };
+        self.propose(Request::Partition(Command::TellOfLease(begin)), None, now, outputs)
     }
 
     /// Nothing is done any more for which one has to lead. What was not committed may never be.

@@ -1,6 +1,8 @@
 //! What a replica takes along into a new office, and what it does not.
 
 use engine::catalog::{self, DeleteHub};
+use engine::partition::command::RaiseEpoch;
+use engine::partition::feed::command::{ConfigureFeed, LeasePlace, LeaseStands};
 
 use super::*;
 use crate::partition::replica::MembersWanted;
@@ -19,6 +21,30 @@ fn a_new_leader_changes_no_members_by_what_it_heard_before() {
     assert_eq!(has(&solo), [true, false]);
     solo.feed(Event::Wanted(wanted));
     assert_eq!(has(&solo), [true, true]);
+}
+
+#[test]
+fn events_of_a_lease_that_has_never_moved_begin_before_its_first_move_can_end() {
+    let wanted = ConfigureFeed { keep: 10, subscriptions: Vec::new() };
+    let begin_after = |before: Option<Command>| {
+        let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+        if let Some(command) = before {
+            assert_eq!(solo.ask(command), Reply::Done);
+        }
+        solo.partition.tuning.feed = Some(wanted.clone());
+        // It leaves its office, and takes it again.
+        solo.feed(Event::TimeSet);
+        solo.feed(Event::Ticked(Duration::ZERO));
+        let standing = solo.partition.see(engine::partition::feed::standing).expect("healthy rows");
+        assert_eq!(standing.keep, 10);
+        standing.lease
+    };
+    let first = Some(LeasePlace { epoch: 1, stands: LeaseStands::Granted.into() });
+    assert_eq!(begin_after(None), first);
+    let begun = Command::ConfigureFeed(wanted.clone());
+    assert_eq!(begin_after(Some(begun)), first, "the last leader got no further than the feed");
+    let moved = RaiseEpoch { lease: 2, owner: "east".to_owned(), ..RaiseEpoch::default() };
+    assert_eq!(begin_after(Some(Command::RaiseEpoch(moved))), None, "old moves are no news");
 }
 
 #[test]
