@@ -92,8 +92,8 @@ pub struct Layout {
     /// The replicas that vote in some partitions, where somebody asked their leaders: during a change also those
     /// that are to go.
     pub voters: BTreeMap<(HubId, PartitionId), Vec<u64>>,
-    /// Those of them that are in the middle of a change, and need a majority of the old voters and one of the new.
-    pub joint: BTreeSet<(HubId, PartitionId)>,
+    /// Those of them that are in the middle of a change, with the new voters and the old: a majority of each is needed.
+    pub joint: BTreeMap<(HubId, PartitionId), Vec<Vec<u64>>>,
     /// Of the same partitions: how many entries of its leader's log each replica lacks.
     pub lags: BTreeMap<(HubId, PartitionId), BTreeMap<u64, u64>>,
     /// Writes that nodes have queued, as far as this one was told.
@@ -297,7 +297,10 @@ impl Node {
         for (group, (members, lags)) in futures_util::future::join_all(asked).await.into_iter().flatten() {
             let voters = members.voters.union(&members.outgoing).map(|replica| replica.0);
             layout.voters.insert(group, voters.collect());
-            layout.joint.extend(members.is_joint().then_some(group));
+            if members.is_joint() {
+                let halves = members.halves().map(|half| half.iter().map(|it| it.0).collect::<Vec<u64>>());
+                layout.joint.insert(group, halves.collect());
+            }
             layout.lags.insert(group, lags);
         }
         Ok(layout)

@@ -25,6 +25,7 @@ use super::super::extract::{Json, Params, parse_span};
 use super::super::model::{SCHEMA, whole_number};
 use super::super::problem::Problem;
 use super::super::shapes::time;
+use super::majorities::{Lack, lacking};
 use super::routes::{find, find_hub};
 use super::shaped;
 
@@ -143,6 +144,11 @@ pub(in super::super) async fn show(
             findings.push(Finding::own("voters", Health::Warning, told));
         }
     }
+    for ((hub, partition), lack) in lacking(&layout) {
+        if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(hub, partition))) {
+            findings.push(of_lack(lack));
+        }
+    }
     let (me, own) = app.backend.findings()?;
     let me = layout.node(me).map_or(Kind::Cluster, |node| Kind::Node(node.id));
     found.entry(me.into()).or_default().extend(own);
@@ -172,6 +178,14 @@ pub(in super::super) async fn show(
         subjects,
         heard_at: heard_at.map(rfc3339::since_1970),
     }))
+}
+
+fn of_lack(lack: Lack) -> Finding {
+    let (health, told) = match lack {
+        Lack::Perhaps => (Health::Warning, "it needs a replica that is to go, which may be lost"),
+        Lack::Surely => (Health::Error, "they are changing, and the old or the new have no majority"),
+    };
+    Finding::own("voters", health, told.to_owned())
 }
 
 fn told(layout: &Layout, subject: Subject, verdict: Verdict) -> SubjectHealth {

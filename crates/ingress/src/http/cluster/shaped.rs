@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::catalog::placement::{
-    Blocked, GroupOutlook, LevelOutlook, Loads, Move, Outlook, Why, Wish, next_moves, outlook, warnings,
+    Blocked, GroupOutlook, LevelOutlook, Loads, Move, Outlook, Why, Wish, next_moves, warnings,
 };
 use engine::catalog::{NodeState, NodeView, PlacementView, Refusal, Reply};
 use engine::id::{HubId, NodeId};
@@ -17,6 +17,7 @@ use server::observe::{codes, rfc3339};
 use super::super::model::SCHEMA;
 use super::super::problem::Problem;
 use super::super::shapes::{survive, time};
+use super::majorities::survived;
 use super::{
     ClusterNode, ClusterNodeState, ClusterPlan, DomainPlan, HubDistance, LevelPlan, Partition, PlannedMove,
     Replica, StuckReplica,
@@ -132,8 +133,7 @@ pub(super) fn called(hub: Option<String>) -> String {
 }
 
 pub(super) fn plan(layout: &Layout) -> ClusterPlan {
-    let down = layout.absent.nodes.keys().copied().collect();
-    let seen = outlook(&layout.nodes, &layout.hubs, &voting(layout), &down);
+    let seen = survived(layout);
     let next = next_moves(layout.cluster(&BTreeSet::new()), NAMED_MAX);
     let unsure = unsure(layout);
     ClusterPlan {
@@ -165,7 +165,7 @@ fn unsure(layout: &Layout) -> BTreeSet<HubId> {
         let group = (placement.hub, placement.partition);
         let is_placed = |voter: &u64| placement.replicas.iter().any(|replica| replica.replica == *voter);
         let are_placed = layout.voters.get(&group).is_some_and(|voters| voters.iter().all(is_placed));
-        layout.nodes.is_empty() || (are_placed && !layout.joint.contains(&group))
+        layout.nodes.is_empty() || (are_placed && !layout.joint.contains_key(&group))
     };
     layout.placements.iter().filter(|placement| !is_sure(placement)).map(|placement| placement.hub).collect()
 }

@@ -2,7 +2,7 @@
 //!
 //! Not here: what the catalog does about a change (`engine`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -64,7 +64,7 @@ pub(in super::super) fn layout() -> Layout {
         planned: Vec::new(),
         is_kept: false,
         voters: [((HubId(1), PartitionId(1)), vec![1])].into(),
-        joint: BTreeSet::new(),
+        joint: BTreeMap::new(),
         lags: [((HubId(1), PartitionId(1)), [(1, 0)].into())].into(),
         queued: BTreeMap::new(),
         nodes: vec![node(1, "a"), node(2, "b"), node(3, "b")],
@@ -228,10 +228,70 @@ fn no_loss_is_promised_to_be_survived_while_voters_change_or_are_not_known() {
         let mut layout = layout();
         layout.placements[0].replicas = layout.placements[1].replicas.clone();
         layout.voters.extend(voters.map(|voters| (catalog, voters)));
-        layout.joint.extend(is_joint.then_some(catalog));
+        layout.joint.extend(is_joint.then(|| (catalog, vec![vec![1, 2, 3], vec![1, 2]])));
         let plan = plan(&layout);
         assert_eq!(plan.hubs.iter().find(|hub| hub.hub.is_none()).map(|it| it.losses), Some(losses));
         assert_eq!(plan.warnings.iter().any(|it| it.starts_with("the catalog: who votes")), losses == 1);
+    }
+}
+
+/// Only partition 0 of `orders`, which has replicas 1 to 3 on the nodes of these numbers, with these sets of voters.
+fn with_voters(sets: &[Vec<u64>], silent: Option<u64>) -> Layout {
+    let (mut layout, group) = (layout(), (HubId(1), PartitionId(0)));
+    layout.placements.retain(|it| (it.hub, it.partition) == group);
+    layout.leaders.insert(group, NodeId(2));
+    let mut voters: Vec<u64> = sets.concat();
+    voters.sort_unstable();
+    voters.dedup();
+    layout.voters.insert(group, voters);
+    if sets.len() > 1 {
+        layout.joint.insert(group, sets.to_vec());
+    }
+    if let Some(node) = silent {
+        let absence = Absence { since: std::time::Duration::ZERO, replaced_at: None };
+        layout.absent.nodes.insert(NodeId(node), absence);
+    }
+    layout
+}
+
+#[test]
+fn a_domain_may_be_lost_only_if_each_set_of_voters_keeps_a_majority() {
+    // Replica 4 is placed no more.
+    let cases: [(Vec<Vec<u64>>, [usize; 3]); 5] = [
+        (vec![vec![1, 2, 3]], [0, 0, 0]),
+        (vec![vec![1, 2, 3], vec![1]], [1, 0, 0]),
+        (vec![vec![1, 2, 3, 4]], [1, 1, 1]),
+        (vec![vec![1, 2, 3, 4], vec![1, 2, 4]], [1, 1, 1]),
+        (vec![vec![1, 4], vec![4]], [1, 1, 1]),
+    ];
+    for (sets, stops) in cases {
+        let plan = plan(&with_voters(&sets, None));
+        let nodes = &plan.levels[0];
+        let found: Vec<usize> = nodes.domains.iter().map(|it| it.stops).collect();
+        assert_eq!(found, stops, "{sets:?}");
+        assert_eq!(nodes.pairs_survived, 0, "{sets:?}");
+        assert_eq!(nodes.domains[0].replicas, 1, "{sets:?}");
+    }
+    assert_eq!(plan(&with_voters(&[vec![1, 2, 3], vec![1]], Some(1))).hubs[0].losses, 0);
+}
+
+#[tokio::test]
+async fn health_tells_where_a_set_of_voters_lacks_a_majority() {
+    let cases = [
+        (vec![vec![1, 2, 3]], 1, None),
+        (vec![vec![1, 2, 3], vec![1]], 3, None),
+        (vec![vec![1, 2, 3], vec![1]], 1, Some("error")),
+        (vec![vec![1, 2, 3, 4]], 1, Some("warning")),
+    ];
+    for (sets, silent, health) in cases {
+        let mut fake = Fake::default();
+        fake.layout = with_voters(&sets, Some(silent));
+        let told = Api::new(fake).get("/api/v1/health").await.json();
+        let subjects = told["subjects"].as_array().expect("subjects");
+        let partition = subjects.iter().find(|it| it["subject"] == "hub/orders/0").expect("it is there");
+        let findings = partition["findings"].as_array().expect("findings");
+        let of_voters = findings.iter().find(|it| it["property"] == "voters");
+        assert_eq!(of_voters.and_then(|it| it["health"].as_str()), health, "{partition}");
     }
 }
 

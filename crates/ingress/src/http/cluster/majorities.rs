@@ -1,0 +1,95 @@
+//! Whose majorities a partition needs, for the plan and for health: while its voters change, those of the old and
+//! of the new ones.
+//!
+//! Not here: what a majority is ([`outlook`] is asked, of each set of voters as if it were a group). The one thing to
+//! know: the catalog does not say where a voter is that is placed no more, and often it is the one that was lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use engine::catalog::placement::{Outlook, outlook};
+use engine::catalog::{PlacementView, ReplicaView};
+use engine::id::{HubId, NodeId, PartitionId};
+use server::node::layout::Layout;
+
+use super::shaped::voting;
+
+type Group = (HubId, PartitionId);
+
+/// Stands for the node of a voter that is placed no more. No node has this number.
+const NOWHERE: NodeId = NodeId(0);
+
+/// How a group lacks a majority.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lack {
+    /// Unless voters live that are placed no more.
+    Perhaps,
+    /// Even if they do.
+    Surely,
+}
+
+/// Each set of a group's voters of which it needs a majority; where nobody says who votes, all that are placed.
+fn sets(layout: &Layout, placement: &PlacementView) -> Vec<PlacementView> {
+    let group = (placement.hub, placement.partition);
+    let located = |voter: &u64| {
+        let placed = placement.replicas.iter().find(|it| it.replica == *voter);
+        placed.copied().unwrap_or(ReplicaView { replica: *voter, node: NOWHERE })
+    };
+    let of = |voters: &[u64]| PlacementView {
+        replicas: voters.iter().map(located).collect(),
+        ..placement.clone()
+    };
+    match (layout.joint.get(&group), layout.voters.get(&group)) {
+        (Some(halves), _) => halves.iter().map(|half| of(half.as_slice())).collect(),
+        (None, Some(voters)) => vec![of(voters.as_slice())],
+        (None, None) => vec![placement.clone()],
+    }
+}
+
+/// The groups that lack a majority now, of those whose voters are not one set of placed replicas.
+pub(super) fn lacking(layout: &Layout) -> BTreeMap<Group, Lack> {
+    let mut changing: Vec<PlacementView> = Vec::new();
+    for placement in &layout.placements {
+        let needed = sets(layout, placement);
+        if needed.len() > 1 || needed.iter().flat_map(|set| &set.replicas).any(|it| it.node == NOWHERE) {
+            changing.extend(needed);
+        }
+    }
+    let silent: BTreeSet<NodeId> = layout.absent.nodes.keys().copied().collect();
+    let mut found = BTreeMap::new();
+    for (down, lack) in [(not_counted_on(layout), Lack::Perhaps), (silent, Lack::Surely)] {
+        for group in outlook(&[], &[], &changing, &down).groups {
+            if group.losses == 0 {
+                found.insert((group.hub, group.partition), lack);
+            }
+        }
+    }
+    found
+}
+
+fn not_counted_on(layout: &Layout) -> BTreeSet<NodeId> {
+    layout.absent.nodes.keys().copied().chain([NOWHERE]).collect()
+}
+
+/// What the layout survives. A loss does only if it leaves each set of voters a majority of replicas that are placed.
+pub(super) fn survived(layout: &Layout) -> Outlook {
+    let (down, lacks) = (not_counted_on(layout), lacking(layout));
+    let needed: Vec<PlacementView> = layout.placements.iter().flat_map(|it| sets(layout, it)).collect();
+    let of_sets = outlook(&layout.nodes, &layout.hubs, &needed, &down);
+    // Replicas and the room for them are counted here, where none is in two sets.
+    let mut seen = outlook(&layout.nodes, &layout.hubs, &voting(layout), &down);
+    for group in &mut seen.groups {
+        if lacks.get(&(group.hub, group.partition)) == Some(&Lack::Surely) {
+            group.losses = 0;
+        }
+    }
+    for (level, judged) in seen.levels.iter_mut().zip(of_sets.levels) {
+        // A voter that cannot be done without may be in any domain.
+        for (loss, fatal) in level.domains.iter_mut().zip(judged.domains) {
+            let stops: BTreeSet<Group> = fatal.stops.into_iter().chain(lacks.keys().copied()).collect();
+            loss.stops = stops.into_iter().collect();
+        }
+        level.pairs_survived = if lacks.is_empty() { judged.pairs_survived } else { 0 };
+        level.fatal_pairs = if lacks.is_empty() { judged.fatal_pairs } else { Vec::new() };
+    }
+    seen
+}
