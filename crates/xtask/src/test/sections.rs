@@ -1,10 +1,8 @@
 //! The sections of `cargo xtask test`, in the order they run: cheap ones first.
 //!
-//! Not here: how results are counted and shown. Unit tests and samples use the dev profile; simulation,
-//! demo and black-box tests the release binaries, whose dependencies are compiled once, with one set of
-//! features. Unit tests have the mutants in them, since those of some can be
-//! found by tests of their own crates alone. For release only the simulation has them: their code must not be in a
-//! server that somebody might run.
+//! Not here: how results are counted and shown. Unit tests and samples use the profile `dev`; simulation, demo and
+//! black-box tests `ci`. Both have the seeded bugs in them, switched off, so that no crate is built a third time: neither
+//! makes a server for anybody's work (`docs/decisions/2026-12-27-the-gate-builds-each-crate-twice.md`).
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -44,7 +42,7 @@ pub(super) const SECTIONS: &[Section] = &[
         about: "Prometheus reads the alert rules, and they fire",
         run: Run::Beside(alerts::run),
     },
-    Section { name: "build", about: "the server, for release", run: Run::Beside(build) },
+    Section { name: "build", about: "the server that the next three run", run: Run::Beside(build) },
     Section {
         name: "demo",
         about: "orders through lost nodes and a lost region, a verdict",
@@ -69,8 +67,9 @@ pub(super) const SECTIONS: &[Section] = &[
 
 /// A section that hangs is ended after this, far over what it needs on two busy cores.
 const LIMIT: Duration = Duration::from_secs(30 * 60);
-/// Always these packages: for other features cargo builds all dependencies again.
-pub(super) const RELEASE: &[&str] = &["build", "--release", "--package", "outlast", "--package", "sim"];
+/// Always both packages: for other features cargo builds all dependencies again.
+const PROGRAMS: &[&str] =
+    &["build", "--profile=ci", "--package=outlast", "--package=sim", "--features=sim/mutants"];
 /// The same for tests, and for the samples that they run.
 pub(super) const TESTED: &[&str] = &["--workspace", "--features", "sim/mutants"];
 
@@ -100,44 +99,44 @@ fn unit(tally: &mut Tally) -> Result<()> {
 }
 
 fn build(tally: &mut Tally) -> Result<()> {
-    tally.check("build", build_release());
+    tally.check("build", built("outlast").map(drop));
     Ok(())
 }
 
-fn build_release() -> Result<()> {
-    cargo(RELEASE).args(&["--bin", "outlast"]).succeed().context("build for release")
+/// Builds one of the two programs if need be, and says where it is.
+pub(super) fn built(binary: &str) -> Result<PathBuf> {
+    cargo(PROGRAMS).args(&["--bin", binary]).succeed().with_context(|| format!("build {binary}"))?;
+    in_target(&format!("ci/{binary}"))
 }
 
 fn demo(tally: &mut Tally) -> Result<()> {
-    build_release()?;
+    let server = built("outlast")?;
     for nodes in ["9", "1"] {
-        let run = program(release("outlast")).args(&["demo", "--once", "--nodes", nodes]);
+        let run = program(&server).args(&["demo", "--once", "--nodes", nodes]);
         tally.check(&format!("demo --once --nodes {nodes}"), finished(run));
     }
     Ok(())
 }
 
 fn black_box(tally: &mut Tally) -> Result<()> {
-    build_release()?;
+    let server = built("outlast")?;
     cargo(&["build", "--examples"]).args(TESTED).succeed().context("build the samples")?;
-    let samples = std::path::absolute(target().join("debug/examples")).context("find the samples")?;
     let sdks = sdks::install()?;
     let tests = ["--test-threads", "4", "--skip", "namespaces::"];
-    let run = sdks::black_box(&sdks, &release("outlast"), (&[], &tests));
-    tally.harness(run.env("OUTLAST_EXAMPLES", samples), LIMIT)
+    let run = sdks::black_box(&sdks, &server, (&[], &tests));
+    tally.harness(run.env("OUTLAST_EXAMPLES", in_target("debug/examples")?), LIMIT)
 }
 
 fn namespaces(tally: &mut Tally) -> Result<()> {
-    build_release()?;
-    namespaces::run(tally, &release("outlast"))
+    namespaces::run(tally, &built("outlast")?)
 }
 
 /// Shows how long task hubs stand still when they change their site.
 pub(crate) fn measure_sites() -> Result<()> {
-    build_release()?;
+    cargo(&["build", "--release", "--package", "outlast"]).succeed()?;
     let sdks = sdks::install()?;
     let tests = ["--nocapture", "how_long_work_stands_still"];
-    sdks::black_box(&sdks, &release("outlast"), (&[], &tests)).succeed()
+    sdks::black_box(&sdks, &in_target("release/outlast")?, (&[], &tests)).succeed()
 }
 
 /// Runs a program with its output shown, under the common limit.
@@ -147,6 +146,7 @@ fn finished(run: crate::process::Program) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn release(binary: &str) -> PathBuf {
-    std::path::absolute(target().join("release").join(binary)).expect("the working directory exists")
+/// Absolute, because programs are run at other places too.
+fn in_target(path: &str) -> Result<PathBuf> {
+    std::path::absolute(target().join(path)).context("find the target directory")
 }

@@ -4,15 +4,16 @@
 //! everything, and no seed depends on how fast it is run. What it says is kept until its turn comes. One program runs
 //! all of it, with the seeded bugs in it and switched off unless they are looked for. Not here: the runs (`sim`).
 
+use std::path::Path;
 use std::process::ExitStatus;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::sections::{RELEASE, release};
+use super::sections::built;
 use super::tally::Tally;
-use crate::process::{cargo, program};
+use crate::process::program;
 
 const SEEDS: &str = "2000";
 /// For all of it: whole clusters have what seeds and seeded bugs leave of it.
@@ -41,16 +42,15 @@ enum News {
 
 /// Builds it, and lets it run.
 pub(super) fn begin() -> Result<Running> {
-    let only = ["--bin", "sim", "--features", "sim/mutants"];
-    cargo(RELEASE).args(&only).succeed().context("build the simulation")?;
+    let sim = built("sim")?;
     let (news, told) = sync_channel(KEPT_MAX);
     std::thread::spawn(move || {
         let began = Instant::now();
-        part("simulation", &["--seeds", SEEDS], &news);
-        part("seeded bugs", &["--mutants", "--seeds", MUTANT_SEEDS], &news);
+        part(&sim, "simulation", &["--seeds", SEEDS], &news);
+        part(&sim, "seeded bugs", &["--mutants", "--seeds", MUTANT_SEEDS], &news);
         let left = TIME.saturating_sub(began.elapsed()).as_secs().to_string();
         let clusters = ["--clusters", "--seeds", CLUSTER_SEEDS, "--seconds", &left];
-        part("simulation of whole clusters", &clusters, &news);
+        part(&sim, "simulation of whole clusters", &clusters, &news);
         let _nobody_listens = news.send(News::Done);
     });
     Ok(Running(told))
@@ -69,9 +69,9 @@ impl Running {
     }
 }
 
-fn part(name: &str, arguments: &[&str], news: &SyncSender<News>) {
+fn part(sim: &Path, name: &str, arguments: &[&str], news: &SyncSender<News>) {
     let tell = |it| drop(news.send(it));
-    let run = program("nice").args(&["-n", "19"]).args(&[release("sim")]).args(arguments);
+    let run = program("nice").args(&["-n", "19"]).args(&[sim]).args(arguments);
     let status = run.lines(LIMIT, |line| {
         tell(News::Line(line.to_owned()));
         verdict(line).into_iter().for_each(tell);
