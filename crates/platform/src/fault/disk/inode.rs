@@ -52,10 +52,14 @@ impl Inode {
     pub(super) fn write(&mut self, bytes: &[u8], offset: u64) {
         for_sectors(offset, bytes.len(), |number, within, range| {
             let source = &bytes[range];
-            let mut sector = self.sector(number).copied().unwrap_or([0; SECTOR_LEN]);
+            let sector = self.dirty.entry(number).or_insert_with(|| {
+                // What is overwritten wholly need not be read.
+                let is_partly = source.len() < SECTOR_LEN;
+                let ghost = self.ghosts.remove(&number);
+                let before = ghost.or_else(|| is_partly.then(|| self.platter.get(&number).cloned())?);
+                before.unwrap_or_else(|| Box::new([0; SECTOR_LEN]))
+            });
             sector[within..within + source.len()].copy_from_slice(source);
-            self.ghosts.remove(&number);
-            self.dirty.insert(number, Box::new(sector));
         });
         self.len = self.len.max(offset + len_u64(bytes.len()));
     }
@@ -81,7 +85,8 @@ impl Inode {
 
     /// All that is dirty reaches the platter.
     pub(super) fn sync(&mut self) {
-        self.platter.append(&mut self.dirty);
+        // Not `append`, which builds the map of the whole file anew.
+        self.platter.extend(std::mem::take(&mut self.dirty));
         self.platter_len = self.len;
         self.trim();
     }
