@@ -98,6 +98,13 @@ groups:
         annotations:
           summary: "{{ $value }} instances of task hub {{ $labels.hub }} are stuck: no worker can take their next turn"
           next: "outlast instance list --status stuck --hub {{ $labels.hub }}; outlast explain OL-3009"
+      - alert: OutlastLocksTroubled
+        expr: max by (hub, trouble) (outlast_entity_locks_troubled) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} locks of task hub {{ $labels.hub }} would never be given back ({{ $labels.trouble }}): whatever wants their entities waits"
+          next: "outlast entity list --locked --hub {{ $labels.hub }}; outlast explain OL-3014 (orphaned), OL-3015 (deadlock)"
       - alert: OutlastWriteUndecided
         expr: outlast_writes_undecided > 0
         labels: { severity: warning }

@@ -194,6 +194,8 @@ pub struct Counts {
     pub by_status: BTreeMap<StatusName, u64>,
     /// Those of them that no worker can take.
     pub stuck: u64,
+    /// Whether any entity is locked.
+    pub has_locks: bool,
 }
 
 /// What a partition knows of itself.
@@ -544,7 +546,8 @@ pub fn counts(rows: &WorkingSet) -> Result<Counts, Needs> {
     let meta: Kept<MetaRow> = Transaction::new(rows).kept(&keys::meta())?.unwrap_or_default();
     let mut counts = meta.counts.unwrap_or_default();
     let by_status = StatusName::ALL.into_iter().map(|status| (status, *counts.of(status))).collect();
-    Ok(Counts { by_status, stuck: counts.stuck })
+    let locked = Transaction::new(rows).range(&Range::all(KeyBuilder::room(keys::LOCKED), 1))?;
+    Ok(Counts { by_status, stuck: counts.stuck, has_locks: !locked.is_empty() })
 }
 
 /// What the partition knows of itself.

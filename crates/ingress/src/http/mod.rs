@@ -65,7 +65,7 @@ pub use cluster::{
     ClusterNode, ClusterNodeList, ClusterPlan, DomainPlan, HubDistance, LevelPlan, Partition, PartitionList,
     PlannedMove, Replica, StuckReplica,
 };
-pub use entities::{Entity, EntityFilter, EntityList, EntityLock, EntityPage, LockTrouble};
+pub use entities::{Entity, EntityFilter, EntityList, EntityLock, EntityPage, HubLocks, LockTrouble};
 pub use feed::{EventList, Letter, LetterList, Resend, Resent, SubscriptionList, SubscriptionStatus};
 pub use leases::{
     HubFailBack, HubLease, HubLeaseMove, HubOtherApps, HubOwnership, HubReturn, HubWorkerGrant, LeaseMoved,

@@ -170,6 +170,9 @@ pub struct Hub {
     /// Those of them that are stuck: no worker can take their next turn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stuck: Option<u64>,
+    /// Told as warnings, findings and metrics.
+    #[serde(skip)]
+    pub locks: super::HubLocks,
     /// How old this is, where it was read from this node and not from who leads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub as_of: Option<AsOf>,

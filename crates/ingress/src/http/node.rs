@@ -33,7 +33,7 @@ use tokio::sync::watch;
 
 use super::backend::{Answer, Backend, Filter, Page};
 use super::cursor;
-use super::entities::{self, Entity, EntityFilter, EntityPage};
+use super::entities::{self, Entity, EntityFilter, EntityPage, HubLocks};
 use super::feed::{self, Letter, Resend, SubscriptionStatus};
 use super::leases;
 use super::model::{self, NewHub, NodeStatus, SCHEMA, Status};
@@ -130,12 +130,13 @@ impl NodeApi {
             Some(hub) => tokio::time::timeout(COUNTS_WITHIN, counts(hub)).await.ok().and_then(Result::ok),
             None => None,
         };
-        let (instances, stuck) = counts.unzip();
+        let locks = counts.as_ref().map_or(HubLocks::Unknown, |(.., locks)| *locks);
+        let (instances, stuck) = counts.map(|(instances, stuck, _)| (instances, stuck)).unzip();
         let lease = leases.iter().find(|lease| lease.hub == view.id.0);
         let now = self.platform.clock.monotonic();
         let workers = open.zip(lease).map(|(hub, lease)| shapes::workers(&hub, lease, now));
         let (owner, workers) = (lease.map(shapes::owner), workers.unwrap_or_default());
-        model::Hub { owner, workers, stuck, ..shapes::hub(view, instances) }
+        model::Hub { owner, workers, stuck, locks, ..shapes::hub(view, instances) }
     }
 
     /// What the node's settings say of a new hub where nobody else does.
@@ -255,18 +256,19 @@ fn shaped(hub: &Hub, view: InstanceView) -> model::Instance {
     shapes::instance(view, hub.partitions(), &standings)
 }
 
-/// How many instances there are by status, and how many of them are stuck.
-async fn counts(hub: &Hub) -> Result<(BTreeMap<Status, u64>, u64), Unavailable> {
+/// How many instances there are by status, how many of them are stuck, and whether locks are held.
+async fn counts(hub: &Hub) -> Result<(BTreeMap<Status, u64>, u64, HubLocks), Unavailable> {
     let mut sums: BTreeMap<Status, u64> = Status::ALL.into_iter().map(|status| (status, 0)).collect();
-    let mut stuck = 0;
+    let (mut stuck, mut has_locks) = (0, false);
     let asked = hub.partitions_shown().into_iter().map(|partition| hub.counts(partition));
     for counts in futures_util::future::try_join_all(asked).await? {
         stuck += counts.stuck;
+        has_locks |= counts.has_locks;
         for (name, count) in counts.by_status {
             *sums.entry(shapes::status(name)).or_default() += count;
         }
     }
-    Ok((sums, stuck))
+    Ok((sums, stuck, HubLocks::counted(has_locks)))
 }
 
 impl Backend for NodeApi {

@@ -6,18 +6,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::Lock;
+use engine::catalog::{HubView, Lease, Lock};
 use server::observe::{codes, health, rfc3339};
 use server::partition::messages::Unavailable;
 
 use super::backend::Backend as _;
+use super::entities::{self, HubLocks};
 use super::model::{self, NodeStatus, SCHEMA, Warning};
 use super::node::NodeApi;
 use super::queued::of_queue;
 use super::shapes;
 use super::warnings::{
-    catalog_silent, clock_wrong, degraded, ending, not_serving, of_work, one_domain, owner_missed, removed,
-    silent, stuck, warning,
+    catalog_silent, clock_wrong, degraded, ending, not_serving, of_locks, of_work, one_domain, owner_missed,
+    removed, silent, stuck, warning,
 };
 
 /// How long one part of the status may take; there are two, one after the other.
@@ -67,11 +68,25 @@ impl NodeApi {
             let view = views.iter().find(|view| view.id.0 == lease.hub && view.deleted.is_none());
             view.map(|view| owner_missed(&view.name, lease)).unwrap_or_default()
         }));
-        let counted = views.iter().map(async |view| {
-            let counted = tokio::time::timeout(SOON, self.with_counts(view, &leases)).await;
-            counted.unwrap_or_else(|_| shapes::hub(view, None))
-        });
+        let counted = views.iter().map(|view| self.hub_soon(view, &leases));
         (futures_util::future::join_all(counted).await, warnings)
+    }
+
+    /// A hub with its counts, and then with what is wrong with its locks, as far as that comes in time.
+    async fn hub_soon(&self, view: &HubView, leases: &[Lease]) -> model::Hub {
+        let mut shown = shapes::hub(view, None);
+        let looking = Box::pin(async {
+            shown = self.with_counts(view, leases).await;
+            let open = self.node.get().and_then(|node| node.open_hub_of(view.id));
+            if shown.locks == HubLocks::Held
+                && let Some(hub) = open
+                && let Ok(judged) = entities::judge(&hub, self.wall()).await
+            {
+                shown.locks = judged;
+            }
+        });
+        let _late = tokio::time::timeout(SOON, looking).await;
+        shown
     }
 
     /// What the node says of itself.
@@ -83,7 +98,7 @@ impl NodeApi {
         let standing = health::standing(&self.config, &self.metrics);
         let standing =
             standing.into_iter().chain(ending).map(|standing| warning(standing.code, standing.detail));
-        let stuck = hubs.iter().filter_map(stuck);
+        let stuck = hubs.iter().filter_map(stuck).chain(hubs.iter().flat_map(of_locks));
         // One look for both, so that they agree.
         let (is_ready, unserved) = (self.is_ready(), self.node().ok().and_then(|node| not_serving(node)));
         let ready = is_ready && unserved.is_none();

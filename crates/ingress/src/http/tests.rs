@@ -137,6 +137,7 @@ fn hub(name: &str, state: HubState) -> Hub {
         deleted_at: None,
         kept_until: None,
         stuck: instances.as_ref().map(|_| 2),
+        locks: HubLocks::Unknown,
         instances,
         as_of: None,
     }

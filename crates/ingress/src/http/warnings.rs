@@ -87,6 +87,12 @@ pub(super) fn stuck(hub: &model::Hub) -> Option<Warning> {
     Some(warning(&codes::INSTANCE_STUCK, format!("hub {name}: {count} {are} stuck; {listed} says why")))
 }
 
+/// That locks of a hub would never be given back, if that was found.
+pub(super) fn of_locks(hub: &model::Hub) -> Vec<Warning> {
+    let told = hub.locks.told(&hub.name).into_iter();
+    told.map(|(code, detail)| warning(code, format!("hub {}: {detail}", hub.name))).collect()
+}
+
 /// What is wrong with who owns a hub.
 pub(super) fn owner_missed(hub: &str, lease: &Lease) -> Vec<Warning> {
     let is_gone = lease.unowned_since.is_some().then(|| {

@@ -69,6 +69,24 @@ tests:
             exp_annotations:
               summary: "1 instances of task hub orders are stuck: no worker can take their next turn"
               next: outlast instance list --status stuck --hub orders; outlast explain OL-3009
+  - name: a deadlock stays, and an orphaned lock passes
+    interval: 10s
+    input_series:
+      - series: outlast_entity_locks_troubled{hub="orders", trouble="deadlock", instance="east"}
+        values: 0x3 2x20
+      - series: outlast_entity_locks_troubled{hub="orders", trouble="deadlock", instance="west"}
+        values: 0x3 2x20
+      - series: outlast_entity_locks_troubled{hub="orders", trouble="orphaned", instance="east"}
+        values: 0x16 1x2 0x4
+    alert_rule_test:
+      - { eval_time: 1m, alertname: OutlastLocksTroubled }
+      - eval_time: 3m
+        alertname: OutlastLocksTroubled
+        exp_alerts:
+          - exp_labels: { severity: warning, hub: orders, trouble: deadlock }
+            exp_annotations:
+              summary: "2 locks of task hub orders would never be given back (deadlock): whatever wants their entities waits"
+              next: outlast entity list --locked --hub orders; outlast explain OL-3014 (orphaned), OL-3015 (deadlock)
   - name: writes are queued while a partition has no leader, and one may have been carried out
     interval: 10s
     input_series:

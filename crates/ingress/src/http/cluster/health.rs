@@ -132,7 +132,8 @@ pub(in super::super) async fn show(
 ) -> Result<JsonBody<ClusterHealth>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     let policy = policy.parse()?;
-    let (heard, reports) = tokio::join!(app.backend.layout_as_heard(VotersOf::All), app.backend.reports());
+    let (heard, reports, status) =
+        tokio::join!(app.backend.layout_as_heard(VotersOf::All), app.backend.reports(), app.backend.status());
     let (layout, heard_at) = heard?;
     let (placements, changing) = (&shaped::voting(&layout), BTreeSet::new());
     let led = layout.leaders.keys().copied().collect();
@@ -147,6 +148,18 @@ pub(in super::super) async fn show(
     for ((hub, partition), lack) in lacking(&layout) {
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(hub, partition))) {
             findings.push(of_lack(lack));
+        }
+    }
+    for hub in status?.hubs {
+        let view = layout.hubs.iter().find(|view| view.name == hub.name && view.deleted.is_none());
+        if let Some(findings) = view.and_then(|view| found.get_mut(&Subject::from(Kind::Hub(view.id)))) {
+            findings.extend(hub.locks.told(&hub.name).into_iter().map(|(code, detail)| {
+                Finding::own(
+                    code.id,
+                    Health::Warning,
+                    format!("{detail}, `outlast explain {}` what to do", code.id),
+                )
+            }));
         }
     }
     let (me, own) = app.backend.findings()?;

@@ -2,11 +2,13 @@
 //!
 //! Not here: locks as they come and go (`engine`). These come as from a partition that was restored.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use engine::id::PartitionId;
 use engine::partition::command::{Command, LockEntities, Message, MessageBody, ReceiveMessages, Section};
 use outlast_proto::durable_task as proto;
+use platform::Clock;
 use proto::task_hub_sidecar_service_client::TaskHubSidecarServiceClient;
 
 use super::*;
@@ -28,9 +30,9 @@ async fn until_locked(client: &Client, wanted: &Value) {
     assert!(so.is_ok(), "{}", told().await);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deadlock_and_locks_of_nobody_are_told_of_and_taken() {
-    let server = Server::start(config(), platform(&SimDisk::new(1))).await.expect("it starts");
+/// A server with a hub in which two executions that never were wait for each other.
+async fn deadlocked(platform: Platform) -> (Server, Client) {
+    let server = Server::start(config(), platform).await.expect("it starts");
     let client = Client(server.http()[0]);
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "default", "partitions": 1}))).await;
     let hub = server.node().hub("default").await.expect("it is there");
@@ -41,6 +43,57 @@ async fn a_deadlock_and_locks_of_nobody_are_told_of_and_taken() {
     tokio::spawn(async move { hub.ask_partition(PartitionId(0), Command::ReceiveMessages(planted)).await });
     let both = ["orphaned", "deadlock"];
     until_locked(&client, &json!([["@k@a", ["y"], both], ["@k@b", ["x"], both]])).await;
+    (server, client)
+}
+
+/// The machine's clock, with a wall that is so many seconds ahead.
+#[derive(Debug)]
+struct Ahead(Arc<dyn Clock>, AtomicU64);
+
+impl Clock for Ahead {
+    fn wall(&self) -> Duration {
+        self.0.wall() + Duration::from_secs(self.1.load(Ordering::Relaxed))
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.0.monotonic()
+    }
+}
+
+/// Until status, health and metrics all tell of so many locks with each trouble.
+async fn until_told(server: &Server, client: &Client, count: usize) {
+    let told = async || {
+        let status = client.get("/api/v1/status").await.1["warnings"].to_string();
+        let health = client.get("/api/v1/health").await.1;
+        let mut subjects = health["subjects"].as_array().into_iter().flatten();
+        let of_hub = subjects.find(|it| it["subject"] == "hub/default").expect("it is there").to_string();
+        client.get("/metrics").await;
+        let metrics = server.node().metrics().open_metrics();
+        [("OL-3014", "orphaned"), ("OL-3015", "deadlock")].map(|(code, trouble)| {
+            let line =
+                format!("outlast_entity_locks_troubled{{hub=\"default\",trouble=\"{trouble}\"}} {count}");
+            (status.contains(code), of_hub.contains(code), metrics.lines().any(|it| it == line))
+        })
+    };
+    let wanted = [(count > 0, count > 0, true); 2];
+    let so = tokio::time::timeout(Duration::from_secs(30), async { while told().await != wanted {} }).await;
+    assert!(so.is_ok(), "{:?}", told().await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn troubled_locks_reach_status_health_and_metrics_once_they_are_a_minute_old() {
+    let usual = platform(&SimDisk::new(1));
+    let clock = Arc::new(Ahead(Arc::clone(&usual.clock), AtomicU64::new(0)));
+    let (server, client) = deadlocked(Platform { clock: clock.clone(), ..usual }).await;
+    until_told(&server, &client, 0).await;
+    clock.1.store(120, Ordering::Relaxed);
+    until_told(&server, &client, 2).await;
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deadlock_and_locks_of_nobody_are_told_of_and_taken() {
+    let (server, client) = deadlocked(platform(&SimDisk::new(1))).await;
     let (_, first) = client.get(&format!("{LOCKED}&limit=1")).await;
     assert_eq!(first["entities"][0]["locked_by"]["codes"], json!(["OL-3014", "OL-3015"]));
     let next = first["next"].as_str().expect("there is another");
@@ -55,5 +108,6 @@ async fn a_deadlock_and_locks_of_nobody_are_told_of_and_taken() {
         assert_eq!(cleaned.orphaned_locks_released, released);
     }
     until_locked(&client, &json!([])).await;
+    until_told(&server, &client, 0).await;
     server.stop().await.expect("it stops");
 }

@@ -1,12 +1,13 @@
 //! Entities in the API: what they are, who holds them, what waits for them, and signals.
 //!
-//! `routes` are the handlers, `node` asks the partitions. Not here: the paths of Durable Functions
-//! (`functions`), which show less.
+//! `routes` are the handlers, `node` asks the partitions, `troubles` looks at locks for a node's status. Not here:
+//! the paths of Durable Functions (`functions`), which show less.
 
 mod node;
 pub(super) mod routes;
 #[cfg(test)]
 pub(super) mod tests;
+mod troubles;
 
 use std::fmt;
 
@@ -17,6 +18,8 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 pub(super) use node::{list, show};
+pub use troubles::HubLocks;
+pub(super) use troubles::judge;
 
 use server::node::States;
 use server::observe::codes;
@@ -99,6 +102,15 @@ pub enum LockTrouble {
 }
 
 impl LockTrouble {
+    pub(super) const ALL: [Self; 2] = [Self::Orphaned, Self::Deadlock];
+
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::Orphaned => "orphaned",
+            Self::Deadlock => "deadlock",
+        }
+    }
+
     fn code(self) -> &'static codes::Code {
         match self {
             Self::Orphaned => &codes::ORPHANED_LOCK,

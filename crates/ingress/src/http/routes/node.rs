@@ -10,6 +10,7 @@ use server::auth::{Action, Resource};
 use server::observe::codes;
 use server::observe::metrics::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
 
+use super::super::entities::LockTrouble;
 use super::super::model::{NodeStatus, Status};
 use super::super::problem::Problem;
 use super::super::{App, openapi};
@@ -54,6 +55,9 @@ pub(in super::super) async fn metrics(
 fn set_instances(app: &App, status: &NodeStatus) {
     for hub in &status.hubs {
         app.metrics.set_stuck(&hub.name, hub.stuck);
+        for trouble in LockTrouble::ALL {
+            app.metrics.set_troubled_locks(&hub.name, trouble.word(), hub.locks.with(trouble));
+        }
         for word in Status::ALL {
             match &hub.instances {
                 Some(counts) => {

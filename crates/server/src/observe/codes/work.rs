@@ -69,12 +69,12 @@ super::codes! { WORK_CODES
         "Start by hand what must not be left out: `outlast schedule trigger NAME`, or `outlast instance start`."
     }
     Warning ORPHANED_LOCK "OL-3014" "an entity is locked by an execution that is over" {
-        "`outlast entity list --locked` found a lock whose holder has ended. For a moment that is so of every lock; one stays only where data were lost or restored."
+        "A lock was found whose holder has ended. For a moment that is so of every lock; one stays only where data were lost or restored."
         "Operations and orchestrations that want the entity wait; nothing of them is lost. Other entities are not affected."
-        "List again. If it stays, let a client clean the entity storage with orphaned locks released (`CleanEntityStorage`, `releaseOrphanedLocks`)."
+        "Look again with `outlast entity list --locked`. If it stays, let a client clean the entity storage with orphaned locks released (`CleanEntityStorage`, `releaseOrphanedLocks`)."
     }
     Warning DEADLOCK "OL-3015" "orchestrations wait for each other's locks" {
-        "`outlast entity list --locked` found a lock whose holder waits, directly or through others, for orchestrations that wait for each other. Locks are taken in one order, so this comes about only where data were lost or restored."
+        "A lock was found whose holder waits, directly or through others, for orchestrations that wait for each other. Locks are taken in one order, so this comes about only where data were lost or restored."
         "None of them goes on by itself, and whatever wants their entities waits; nothing is lost."
         "Terminate one of those that wait for each other, which gives its locks back: `outlast instance terminate ID`. If they have ended already, see OL-3014."
     }

@@ -90,6 +90,7 @@ pub struct HubMetrics {
 pub(super) struct HubFamilies {
     pub(super) instances: Gauges,
     pub(super) stuck: Gauges,
+    pub(super) troubled_locks: Gauges,
     pub(super) started: Counters,
     pub(super) ended: Counters,
     pub(super) purged: Counters,
@@ -123,6 +124,7 @@ impl HubFamilies {
         let families = Self {
             instances: Gauges::default(),
             stuck: Gauges::default(),
+            troubled_locks: Gauges::default(),
             started: Counters::default(),
             ended: Counters::default(),
             purged: Counters::default(),
@@ -225,6 +227,7 @@ impl HubFamilies {
             &self.in_flight,
             &self.workers,
             &self.stuck,
+            &self.troubled_locks,
             &self.instances,
         ];
         let histograms = [
@@ -240,6 +243,7 @@ impl HubFamilies {
             of("status", &["pending", "running", "suspended", "completed", "failed", "terminated"]),
             of("result", &["completed", "failed", "taken", "refused"]),
             of("kind", &["turn", "activity", "entity"]),
+            of("trouble", &["orphaned", "deadlock"]),
         ];
         for label in std::iter::once(None).chain(more.into_iter().flatten().map(Some)) {
             let mut labels = vec![("hub", hub.to_owned())];

@@ -217,6 +217,19 @@ impl Metrics {
         }
     }
 
+    /// Sets how many of a hub's locks have one trouble; `None`: it is not known.
+    pub fn set_troubled_locks(&self, hub: &str, trouble: &str, count: Option<usize>) {
+        let labels = vec![("hub", hub.to_owned()), ("trouble", trouble.to_owned())];
+        match count {
+            Some(count) => {
+                self.hubs.troubled_locks.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
+            }
+            None => {
+                self.hubs.troubled_locks.remove(&labels);
+            }
+        }
+    }
+
     /// Forgets a removed hub's time series of instances.
     pub fn forget_instances(&self, hub: &str, status: &str) {
         self.hubs.instances.remove(&vec![("hub", hub.to_owned()), ("status", status.to_owned())]);
@@ -259,6 +272,7 @@ mod tests {
         let metrics = Metrics::new("0.1.0", Duration::ZERO);
         drop((metrics.hub("old"), metrics.hub("new")));
         metrics.set_stuck("old", Some(1));
+        metrics.set_troubled_locks("old", "deadlock", Some(1));
         metrics.set_instances("old", "running", 1);
         metrics.forget_hub("old");
         let text = metrics.open_metrics();

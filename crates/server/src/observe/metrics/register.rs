@@ -104,6 +104,12 @@ impl Register {
     pub(super) fn hubs(&mut self, hubs: &HubFamilies) {
         self.add("instances", "hub, status", "Instances by status", hubs.instances.clone());
         self.add("instances_stuck", "hub", "Instances that no worker can take", hubs.stuck.clone());
+        self.add(
+            "entity_locks_troubled",
+            "hub, trouble",
+            "Locks that would never be given back: `orphaned`, or in a `deadlock`",
+            hubs.troubled_locks.clone(),
+        );
         self.add("instances_started", "hub", "Instances created", hubs.started.clone());
         self.add(
             "instances_completed",

@@ -133,6 +133,8 @@ pub(super) struct WireCounts {
     by_status: BTreeMap<i32, u64>,
     #[prost(uint64, tag = "2")]
     stuck: u64,
+    #[prost(bool, tag = "3")]
+    has_locks: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -318,7 +320,7 @@ impl WireFinished {
 impl From<&Counts> for WireCounts {
     fn from(counts: &Counts) -> Self {
         let by_status = counts.by_status.iter().map(|(status, count)| (status.wire(), *count)).collect();
-        Self { by_status, stuck: counts.stuck }
+        Self { by_status, stuck: counts.stuck, has_locks: counts.has_locks }
     }
 }
 
@@ -328,6 +330,7 @@ impl WireCounts {
         Ok(Counts {
             by_status: self.by_status.into_iter().map(known).collect::<Read<_>>()?,
             stuck: self.stuck,
+            has_locks: self.has_locks,
         })
     }
 }

@@ -306,7 +306,7 @@ fn answers() -> Vec<Answer> {
         Answer::Entity(Some(entity_of.clone())),
         Answer::Entities(EntitiesPage { entities: vec![entity_of], next: None }),
         Answer::Locks(vec![locked]),
-        Answer::Counts(Counts { by_status: [(StatusName::Running, 4)].into(), stuck: 1 }),
+        Answer::Counts(Counts { by_status: [(StatusName::Running, 4)].into(), stuck: 1, has_locks: true }),
         Answer::Schedule(None),
         Answer::Schedule(Some(Box::new(schedule()))),
         Answer::Schedules(vec![schedule()]),
