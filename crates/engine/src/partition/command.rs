@@ -299,6 +299,9 @@ pub struct PurgeFilter {
     /// Created before.
     #[prost(message, optional, tag = "3")]
     pub created_to: Option<Moment>,
+    /// Ended at least so many seconds before the entry's time.
+    #[prost(uint64, tag = "4")]
+    pub ended_for_seconds: u64,
 }
 
 /// Who held the work item: an orchestrator turn counts only if this is exact.

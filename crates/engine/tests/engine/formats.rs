@@ -259,11 +259,27 @@ fn the_catalogs_rows_of_version_1_are_read_as_they_were_written() {
 #[test]
 fn a_purge_with_a_filter_is_read_as_it_was_written() {
     let at = |seconds| Timestamp::new(seconds, 7).into();
-    let only = PurgeFilter { statuses: vec![1, 3], created_from: Some(at(1)), created_to: Some(at(2)) };
+    let only = PurgeFilter {
+        statuses: vec![1, 3],
+        created_from: Some(at(1)),
+        created_to: Some(at(2)),
+        ended_for_seconds: 0,
+    };
     let purge = Purge { instance: "a".to_owned(), request: None, recursive: true, only: Some(only) };
     let entry = Entry { at: at(3), command: Some(Command::Purge(purge)) };
     let now = format!("{}\n", hex(&entry.encode_to_vec()));
     let written = golden("entries-purge-filter.txt", &now);
+    assert_eq!(written, now);
+    assert_eq!(Entry::decode(unhex(written.trim_end()).as_slice()).unwrap(), entry);
+}
+
+#[test]
+fn a_purge_by_age_is_read_as_it_was_written() {
+    let only = PurgeFilter { ended_for_seconds: 3_600, ..PurgeFilter::default() };
+    let purge = Purge { instance: "a".to_owned(), only: Some(only), ..Purge::default() };
+    let entry = Entry { at: Timestamp::new(3, 7).into(), command: Some(Command::Purge(purge)) };
+    let now = format!("{}\n", hex(&entry.encode_to_vec()));
+    let written = golden("entries-purge-age.txt", &now);
     assert_eq!(written, now);
     assert_eq!(Entry::decode(unhex(written.trim_end()).as_slice()).unwrap(), entry);
 }

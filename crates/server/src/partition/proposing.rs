@@ -55,8 +55,10 @@ impl Partition {
                 if self.joined.len() < JOINED_MAX { Ok(()) } else { self.propose_joined(now, outputs) }
             }
             (None, Request::Partition(Command::Purge(mut purge))) => {
-                // An older node would pass over the filter, and remove what this one keeps.
-                purge.only.take_if(|_| self.tuning.agreed.edition() < PURGE_FILTER_SINCE);
+                // An older node would pass over the filter, and remove what this one keeps. Who asks
+                // for an age has heard that there is none, if this one has not yet.
+                let is_early = self.tuning.agreed.edition() < PURGE_FILTER_SINCE;
+                purge.only.take_if(|only| is_early && only.ended_for_seconds == 0);
                 self.propose(Request::Partition(Command::Purge(purge)), ticket, now, outputs)
             }
             (None, request) => self.propose(self.as_own(request), ticket, now, outputs),

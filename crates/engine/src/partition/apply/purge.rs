@@ -15,7 +15,7 @@ use crate::time::Timestamp;
 
 pub(super) fn apply(state: &mut State, command: &Purge) -> Loaded<Reply> {
     let instance = state.instance_named(&command.instance)?.filter(|instance| instance.is_ended());
-    let instance = instance.filter(|it| command.only.as_ref().is_none_or(|only| passes(it, only)));
+    let instance = instance.filter(|it| command.only.as_ref().is_none_or(|only| passes(it, only, state.at)));
     let Some(instance) = instance else { return Ok(Reply::Purged { count: 0 }) };
     let reach = if command.recursive { Reach::Children } else { Reach::Instance };
     // Where requests have no ids there is one node, and no start can come again.
@@ -33,16 +33,19 @@ impl From<&InstancesFilter> for PurgeFilter {
             statuses: filter.statuses.iter().map(|status| status.wire()).collect(),
             created_from: filter.created_from.map(Into::into),
             created_to: filter.created_to.map(Into::into),
+            ended_for_seconds: 0,
         }
     }
 }
 
-fn passes(instance: &Instance, only: &PurgeFilter) -> bool {
+fn passes(instance: &Instance, only: &PurgeFilter, now: Timestamp) -> bool {
     let filter = InstancesFilter {
         statuses: only.statuses.iter().copied().filter_map(StatusName::from_wire).collect(),
         created_from: only.created_from.map(Timestamp::from),
         created_to: only.created_to.map(Timestamp::from),
         prefix: String::new(),
     };
-    filter.accepts(&bare(instance))
+    let view = bare(instance);
+    let ended_for = now.since(view.completed.unwrap_or(now));
+    filter.accepts(&view) && ended_for.as_secs() >= only.ended_for_seconds
 }

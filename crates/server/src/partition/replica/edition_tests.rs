@@ -68,4 +68,8 @@ fn a_purge_leaves_what_does_not_pass_its_filter_any_more_once_every_node_knows_f
     assert_eq!(purged(Agreed::default(), older), Reply::Purged { count: 0 });
     assert_eq!(purged(Agreed::default(), of(StatusName::Completed)), Reply::Purged { count: 1 });
     assert_eq!(purged(Agreed::not_yet(), of(StatusName::Failed)), Reply::Purged { count: 1 });
+    for agreed in [Agreed::default(), Agreed::not_yet()] {
+        let old = PurgeFilter { ended_for_seconds: 3_600, ..PurgeFilter::default() };
+        assert_eq!(purged(agreed, old), Reply::Purged { count: 0 });
+    }
 }
