@@ -14,7 +14,7 @@ use server::node::{Node, Platform, StartError};
 use server::observe::metrics::{Certificate, Metrics};
 use server::observe::{codes, health};
 use server::peers::Refusal;
-use server::{events, queued, schedules};
+use server::{events, queued, retention, schedules};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -107,6 +107,8 @@ impl Server {
         listeners.spawn(events::run(Arc::clone(&node), stopped));
         let stopped = reached(phase.subscribe(), Phase::Draining);
         listeners.spawn(schedules::run(Arc::clone(&node), stopped));
+        let stopped = reached(phase.subscribe(), Phase::Draining);
+        listeners.spawn(retention::run(Arc::clone(&node), stopped));
         let stopped = reached(phase.subscribe(), Phase::Draining);
         listeners.spawn(queued::run(Arc::clone(&node), stopped));
         let (told, stopped) = (Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped));

@@ -14,6 +14,7 @@ pub mod observe;
 pub mod partition;
 pub mod peers;
 pub mod queued;
+pub mod retention;
 pub mod schedules;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -2,9 +2,19 @@
 //!
 //! Not here: what each field means, which the rows of `settings` say.
 
-use engine::catalog::Mode;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
+use engine::catalog::{Mode, is_hub_name};
+
+use super::load::Origin;
+use super::problem::Problem;
 use super::typed::Read;
+use super::value::{Kind, Value};
+use crate::observe::codes;
+
+/// From an hour on: who writes `6m` may mean months.
+const KEPT: Kind = Kind::Duration { min: 3_600_000, max: u64::MAX };
 
 /// `[hubs]`
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,6 +25,8 @@ pub struct Hubs {
     pub mode: Mode,
     /// `hubs.id_reuse_policy`
     pub id_reuse_policy: IdReusePolicy,
+    /// `hubs.retention`
+    pub retention: Retention,
     /// `hubs.create_on_use`
     pub create_on_use: bool,
 }
@@ -40,7 +52,79 @@ impl Hubs {
                 "replace_finished" => IdReusePolicy::ReplaceFinished,
                 _ => IdReusePolicy::Reject,
             },
+            retention: Retention::default(),
             create_on_use: read.flag("hubs.create_on_use"),
+        }
+    }
+}
+
+/// For how long task hubs keep instances that have ended, by name or `*`; `None`: for ever.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Retention(BTreeMap<String, Option<Duration>>);
+
+impl Retention {
+    /// That of one hub; `None`: it keeps everything.
+    pub fn of(&self, hub: &str) -> Option<Duration> {
+        self.0.get(hub).or_else(|| self.0.get("*")).copied().flatten()
+    }
+
+    /// Reads the setting, or says what is wrong with each of its texts.
+    pub(super) fn build((value, origin): &(Value, Origin), problems: &mut Vec<Problem>) -> Self {
+        let mut retention = Self::default();
+        let Value::Texts(texts) = value else { return retention };
+        for text in texts {
+            if let Err(why) = retention.add(text) {
+                let detail = format!(
+                    "hubs.retention: {why}; allowed: `HUB=TIME` or `*=TIME`, from 1h on or `forever`"
+                );
+                problems.push(Problem { code: &codes::CONFIG_VALUE, place: origin.to_string(), detail });
+            }
+        }
+        retention
+    }
+
+    fn add(&mut self, text: &str) -> Result<(), String> {
+        let parts = text.split_once('=').map(|(hub, time)| (hub.trim(), time.trim()));
+        let parts = parts.filter(|(hub, _)| *hub == "*" || is_hub_name(hub));
+        let (hub, time) = parts.ok_or_else(|| format!("`{text}` names no task hub"))?;
+        let keep = match (time != "forever").then(|| Value::parse(KEPT, time)).transpose()? {
+            Some(Value::Duration(keep)) => Some(keep),
+            _ => None,
+        };
+        match self.0.insert(hub.to_owned(), keep) {
+            Some(_) => Err(format!("`{hub}` is named twice")),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::{Loader, Profile};
+
+    #[test]
+    fn a_hub_keeps_everything_unless_a_time_is_said_of_it_or_of_all() {
+        let days = |file: &str, hub: &str| {
+            let loaded = Loader::new(Profile::Serve).file("o.toml", file).load().expect("it loads");
+            loaded.config.hubs.retention.of(hub).map(|keep| keep.as_secs() / 86_400)
+        };
+        assert_eq!(days("", "orders"), None);
+        assert_eq!(days("[hubs]\nretention = [\"mail=1d\"]\n", "orders"), None);
+        let file = "[hubs]\nretention = [\"orders=30d\", \"ledger=forever\", \"*=90d\"]\n";
+        assert_eq!(["orders", "ledger", "mail"].map(|hub| days(file, hub)), [Some(30), None, Some(90)]);
+    }
+
+    #[test]
+    fn a_retention_that_may_be_meant_otherwise_is_refused() {
+        for (text, why) in [
+            ("30d", "`30d` names no task hub"),
+            ("orders=6m", "`6m` is too small"),
+            ("orders=0", "`0` is too small"),
+            ("orders=30d,orders=1d", "`orders` is named twice"),
+        ] {
+            let loaded = Loader::new(Profile::Serve).flag("--keep", "hubs.retention", text).load();
+            let told = loaded.expect_err("it is wrong").0[0].to_string();
+            assert!(told.contains(&format!("--keep: hubs.retention: {why}")), "{told}");
         }
     }
 }

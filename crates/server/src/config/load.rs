@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::file;
+use super::hubs::Retention;
 use super::problem::{Problem, Problems};
 use super::settings::{Profile, SETTINGS, Setting};
 use super::subscriptions;
@@ -147,6 +148,7 @@ impl Loader {
             .collect();
         let mut config = Config::from_values(&values);
         config.events.subscriptions = subscriptions::build(subscriptions, &mut self.problems);
+        config.hubs.retention = Retention::build(&values["hubs.retention"], &mut self.problems);
         self.problems.extend(config.check(|key| values[key].1.clone()));
         if self.problems.is_empty() { Ok(Loaded { config, shown }) } else { Err(Problems(self.problems)) }
     }

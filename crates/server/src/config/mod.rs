@@ -18,7 +18,7 @@ mod subscriptions;
 mod typed;
 mod value;
 
-pub use hubs::{Hubs, IdReusePolicy};
+pub use hubs::{Hubs, IdReusePolicy, Retention};
 pub use load::{Loaded, Loader, Origin, Shown};
 pub use location::Location;
 pub use problem::{Problem, Problems};

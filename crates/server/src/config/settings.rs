@@ -262,6 +262,12 @@ pub const SETTINGS: &[Setting] = &[
         "reject",
         "What a client's start does over gRPC where its id is that of a finished instance and it brings no policy of its own. `reject`: it is refused. `replace_finished`: the finished one is replaced, as with Microsoft's scheduler and Durable Functions. The same on all nodes.",
     ),
+    setting(
+        "hubs.retention",
+        Kind::Texts,
+        "",
+        "For how long task hubs keep instances that have ended, each as `HUB=TIME`, such as `orders=30d`: from `1h` on, or `forever`. `*` is every hub that is not named. Older instances are purged, and gone for good; a hub of which nothing is said keeps everything. The same on all nodes.",
+    ),
     in_dev(
         setting(
             "hubs.create_on_use",

@@ -2,7 +2,7 @@
 //!
 //! A node alone also has one that opens and closes hubs where nobody else has.
 //!
-//! Not here: what such a task does (`events`, `schedules`).
+//! Not here: what such a task does (`events`, `schedules`, `retention`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

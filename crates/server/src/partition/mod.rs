@@ -30,3 +30,5 @@ mod storing;
 #[cfg(test)]
 mod tests;
 pub mod watch;
+
+pub(crate) use proposing::PURGE_FILTER_SINCE;

@@ -21,7 +21,7 @@ use crate::dispatch::{Ended, Work};
 /// The edition from which on outcomes of activities may share an entry.
 const JOINED_SINCE: u32 = 2;
 /// The edition from which on a purge may have a filter.
-const PURGE_FILTER_SINCE: u32 = 3;
+pub(crate) const PURGE_FILTER_SINCE: u32 = 3;
 /// Outcomes of activities in one entry.
 const JOINED_MAX: usize = 256;
 /// Bytes of a result that shares its entry with others.

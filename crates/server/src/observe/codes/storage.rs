@@ -21,7 +21,7 @@ super::codes! { STORAGE_CODES
     Error DISK_FULL "OL-S004" "the disk is full" {
         "The disk of the data directory has no room for new work, or refused to write for lack of space."
         "The node refuses new work and keeps everything it has. Reads still work, except of partitions whose nodes are all full. A node without others refuses new work while it still has room to finish, terminate and purge what there is."
-        "Purge old instances, make room, or enlarge the disk. The node accepts work again by itself; after a failed write it may need a restart, and says so."
+        "Purge old instances (`hubs.retention` does it by their age), make room, or enlarge the disk. The node accepts work again by itself; after a failed write it may need a restart, and says so."
     }
     Error FORMAT_UNKNOWN "OL-S005" "the data was written by another version" {
         "The data directory has a format version that this program does not know."

@@ -23,6 +23,8 @@ pub struct HubMetrics {
     pub terminated: Counter,
     /// Instances removed.
     pub purged: Counter,
+    /// Of these, the ones that `hubs.retention` has removed.
+    pub expired: Counter,
     /// External events accepted.
     pub events_raised: Counter,
     /// Turns accepted from workers.
@@ -94,6 +96,7 @@ pub(super) struct HubFamilies {
     pub(super) started: Counters,
     pub(super) ended: Counters,
     pub(super) purged: Counters,
+    pub(super) expired: Counters,
     pub(super) events: Counters,
     pub(super) turns: Counters,
     pub(super) turn_seconds: Histograms,
@@ -128,6 +131,7 @@ impl HubFamilies {
             started: Counters::default(),
             ended: Counters::default(),
             purged: Counters::default(),
+            expired: Counters::default(),
             events: Counters::default(),
             turns: Counters::default(),
             turn_seconds: seconds(),
@@ -168,6 +172,7 @@ impl HubFamilies {
             failed: self.ended.get_or_create_owned(&and("status", "failed")),
             terminated: self.ended.get_or_create_owned(&and("status", "terminated")),
             purged: self.purged.get_or_create_owned(&plain),
+            expired: self.expired.get_or_create_owned(&plain),
             events_raised: self.events.get_or_create_owned(&plain),
             turns: self.turns.get_or_create_owned(&plain),
             turn_seconds: self.turn_seconds.get_or_create_owned(&plain),
@@ -207,6 +212,7 @@ impl HubFamilies {
             &self.started,
             &self.ended,
             &self.purged,
+            &self.expired,
             &self.events,
             &self.turns,
             &self.activities,

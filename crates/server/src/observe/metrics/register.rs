@@ -118,6 +118,7 @@ impl Register {
             hubs.ended.clone(),
         );
         self.add("instances_purged", "hub", "Instances removed", hubs.purged.clone());
+        self.add("instances_expired", "hub", "Instances removed for their age", hubs.expired.clone());
         self.add("events_raised", "hub", "External events accepted", hubs.events.clone());
         self.add("lifecycle_events", "hub, result", "Events told to receivers", hubs.deliveries.clone());
         self.add("lifecycle_posts_failed", "hub", "Posts that are repeated", hubs.posts_failed.clone());

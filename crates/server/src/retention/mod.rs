@@ -1,0 +1,119 @@
+//! Purges instances that ended longer ago than their hub keeps them (`hubs.retention`).
+//!
+//! One task a partition that is led here, which goes through the list of ended instances from its oldest end and
+//! reads nothing of those that are not due. This node's clock only says where to look: the partition measures the age
+//! again, by the time of its log, so neither a clock that has jumped nor an instance that has ended anew does harm.
+//!
+//! Not here: what a purge does (`engine::partition`).
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::id::{InstanceId, PartitionId};
+use engine::partition::StatusName;
+use engine::partition::command::{Command, Purge, PurgeFilter};
+use engine::partition::effect::Reply;
+use engine::time::Timestamp;
+use futures_util::future::join_all;
+use tokio::task::JoinSet;
+
+use crate::node::{Hub, Node, for_each_open_hub, while_led_here};
+use crate::partition::PURGE_FILTER_SINCE;
+use crate::partition::clock::timestamp;
+use crate::partition::messages::Unavailable;
+
+/// Instances that are purged together.
+const PAGE: usize = 32;
+/// Between two pages: years of instances may be due at once, and other work goes on.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Between two looks at a partition.
+const REST: Duration = Duration::from_secs(10 * 60);
+
+/// Purges until `stop`.
+pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
+    for_each_open_hub(&node, stop, |hub| purge_hub(Arc::clone(&node), hub)).await;
+}
+
+async fn purge_hub(node: Arc<Node>, hub: Arc<Hub>) {
+    // A task that ends is begun again.
+    let Some(keep) = node.config().hubs.retention.of(hub.name()) else { return std::future::pending().await };
+    let mut partitions = JoinSet::new();
+    for partition in (0..hub.partitions()).map(PartitionId) {
+        if let Some(route) = hub.route(partition) {
+            let purger = Purger { node: Arc::clone(&node), hub: Arc::clone(&hub), partition, keep };
+            partitions.spawn(while_led_here(route, move || purger.clone().go()));
+        }
+    }
+    while partitions.join_next().await.is_some() {}
+}
+
+#[derive(Debug, Clone)]
+struct Purger {
+    node: Arc<Node>,
+    hub: Arc<Hub>,
+    partition: PartitionId,
+    keep: Duration,
+}
+
+impl Purger {
+    async fn go(self) {
+        loop {
+            if let Err(why) = self.look().await {
+                let (hub, partition) = (self.hub.name(), self.partition.0);
+                tracing::debug!(hub, partition, %why, "old instances are purged later");
+            }
+            tokio::time::sleep(REST).await;
+        }
+    }
+
+    /// Purges what is due now.
+    async fn look(&self) -> Result<(), Unavailable> {
+        // An older node would pass over the age. And a clock that nobody has confirmed may be wrong since the start.
+        if self.node.gateway().agreed().edition() < PURGE_FILTER_SINCE || !self.node.knows_time() {
+            return Ok(());
+        }
+        let due = timestamp(self.node.clock().wall()).minus(self.keep);
+        let mut after = None;
+        loop {
+            let page = self.hub.finished(self.partition, Timestamp::ZERO..due, after, PAGE).await?;
+            let goes_on = join_all(page.iter().map(|ended| self.purge(&ended.instance))).await;
+            let goes_on: Vec<bool> = goes_on.into_iter().collect::<Result<_, _>>()?;
+            if page.len() < PAGE || goes_on.contains(&false) {
+                return Ok(());
+            }
+            after = page.last().map(|last| (last.at, last.instance.clone()));
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// `false`: the partition has kept it, so it is likely to keep the younger ones too.
+    async fn purge(&self, instance: &InstanceId) -> Result<bool, Unavailable> {
+        // A parent that cannot be seen holds up its own children only.
+        if self.is_needed(instance).await.unwrap_or(true) {
+            return Ok(true);
+        }
+        let only = PurgeFilter { ended_for_seconds: self.keep.as_secs(), ..PurgeFilter::default() };
+        // Not recursive: a child may have ended later than its parent.
+        let purge = Purge { instance: instance.as_str().to_owned(), only: Some(only), ..Purge::default() };
+        let is_gone = self.hub.ask_now(instance, Command::Purge(purge)).await? == Reply::Purged { count: 1 };
+        if is_gone {
+            self.hub.metrics().expired.inc();
+        }
+        Ok(is_gone)
+    }
+
+    /// Whether a rewind of its parent may ask for it: one that is gone would be run again from its beginning.
+    ///
+    /// Of a parent that goes on as new for years, the completed children of earlier executions are not asked for.
+    /// The others stay, since a rewind begins another execution too, and the next may go further back.
+    async fn is_needed(&self, instance: &InstanceId) -> Result<bool, Unavailable> {
+        let Some(child) = self.hub.instance(instance, false).await? else { return Ok(false) };
+        let Some(step) = child.parent else { return Ok(false) };
+        let Ok(parent) = InstanceId::parse(&step.instance) else { return Ok(false) };
+        let Some(parent) = self.hub.instance(&parent, false).await? else { return Ok(false) };
+        Ok(parent.execution == step.execution || child.status != StatusName::Completed)
+    }
+}

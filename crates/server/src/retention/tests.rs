@@ -1,0 +1,150 @@
+//! A node alone, with one partition and a wall clock that can be set.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use engine::event::{Action, ActionKind, CompleteOrchestration, CreateSubOrchestration};
+use engine::partition::command::{CompleteOrchestrationTurn, Terminate, TokenEpoch};
+use outlast_proto::durable_task::OrchestrationStatus;
+use platform::Clock;
+use platform::fault::{SimDisk, SimEntropy};
+use platform::real::RealClock;
+
+use super::*;
+use crate::config::{Loader, Profile};
+use crate::node::Platform;
+use crate::node::cluster::Place;
+use crate::observe::metrics::Metrics;
+use crate::partition::messages::{Answer, Question};
+use crate::testing::cluster::{PATIENCE, begin, instance};
+
+const HOUR: Duration = Duration::from_secs(60 * 60);
+
+/// The machine's clock, whose wall is so many seconds ahead.
+#[derive(Debug)]
+struct Ahead(RealClock, AtomicU64);
+
+impl Clock for Ahead {
+    fn wall(&self) -> Duration {
+        self.0.wall() + Duration::from_secs(self.1.load(Ordering::Relaxed))
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.0.monotonic()
+    }
+}
+
+fn clock() -> Arc<Ahead> {
+    Arc::new(Ahead(RealClock::new(), AtomicU64::new(0)))
+}
+
+async fn start(disk: &SimDisk, clock: Arc<Ahead>) -> Purger {
+    let loader = Loader::new(Profile::Dev)
+        .flag("--data", "node.data_dir", "/data")
+        .flag("--segment", "storage.segment_bytes", "1MiB")
+        .flag("--partitions", "hubs.partitions", "1")
+        .flag("--threads", "runner.threads", "1")
+        .flag("--retention", "hubs.retention", "orders=1h");
+    let config = loader.load().expect("the settings are valid").config;
+    let platform =
+        Platform { disk: Arc::new(disk.clone()), clock, entropy: Arc::new(SimEntropy::new(1)), calm: || {} };
+    let metrics = Arc::new(Metrics::new("test", Duration::ZERO));
+    let node = Node::start(config, platform, metrics, Place::alone("")).await.expect("the node starts");
+    let hub = node.hub("orders").await.expect("the hub opens");
+    Purger { node, hub, partition: PartitionId(0), keep: HOUR }
+}
+
+async fn until(mut is_so: impl AsyncFnMut() -> bool) {
+    let comes = async {
+        let mut often = tokio::time::interval(Duration::from_millis(10));
+        while !is_so().await {
+            often.tick().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, comes).await.expect("it comes to that");
+}
+
+async fn is_there(hub: &Hub, id: &str) -> bool {
+    hub.instance(&instance(id), false).await.expect("an answer").is_some()
+}
+
+async fn begin_and_end(hub: &Hub, id: &str) {
+    begin(hub, id).await;
+    let end = Command::Terminate(Terminate { instance: id.to_owned(), ..Terminate::default() });
+    assert_eq!(hub.ask(&instance(id), end).await, Ok(Reply::Done));
+}
+
+/// Does a turn of an instance, as soon as that is there.
+async fn answer(hub: &Hub, id: &str, asked: Vec<ActionKind>) {
+    until(async || is_there(hub, id).await).await;
+    let view = hub.instance(&instance(id), false).await.expect("an answer").expect("it is there");
+    let route = hub.route(PartitionId(0)).expect("a partition");
+    let meta = route.ask(hub.admission(), Question::Meta, None).await;
+    let Ok(Answer::Meta(meta)) = meta else { panic!("{meta:?}") };
+    let command = Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
+        instance: id.to_owned(),
+        execution: view.execution,
+        epoch: TokenEpoch { lineage: meta.epoch.lineage.0, lease: meta.epoch.lease.0, term: meta.epoch.term },
+        turn: view.turn,
+        started_at: meta.at.into(),
+        delivered: view.inbox,
+        actions: (1..).zip(asked).map(|(id, kind)| Action { id, kind: Some(kind) }).collect(),
+        ..CompleteOrchestrationTurn::default()
+    });
+    assert_eq!(hub.ask(&instance(id), command).await, Ok(Reply::Done));
+}
+
+fn child(id: &str) -> ActionKind {
+    let (instance_id, name) = (id.to_owned(), "child".to_owned());
+    ActionKind::CreateSubOrchestration(CreateSubOrchestration { instance_id, name, ..Default::default() })
+}
+
+fn end(status: OrchestrationStatus) -> Vec<ActionKind> {
+    let end = CompleteOrchestration { orchestration_status: status.into(), ..Default::default() };
+    vec![ActionKind::CompleteOrchestration(end)]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ended_instances_go_when_their_time_has_passed_and_not_when_the_clock_jumps() {
+    let (disk, clock) = (SimDisk::new(1), clock());
+    let first = start(&disk, Arc::clone(&clock)).await;
+    let old: Vec<String> = (0..=PAGE).map(|number| format!("old-{number}")).collect();
+    join_all(old.iter().map(|id| begin_and_end(&first.hub, id))).await;
+    begin(&first.hub, "open").await;
+    clock.1.store(2 * HOUR.as_secs(), Ordering::Relaxed);
+    first.look().await.expect("it is led");
+    assert_eq!(first.hub.metrics().expired.get(), 0);
+    first.node.stop().await.expect("an orderly stop");
+    drop(first);
+
+    // For a node that starts, the time has passed.
+    let Purger { node, hub, .. } = start(&disk, clock).await;
+    begin_and_end(&hub, "young").await;
+    let all = u64::try_from(old.len()).expect("a few");
+    run(Arc::clone(&node), until(async || hub.metrics().expired.get() == all)).await;
+    assert!(!is_there(&hub, "old-0").await);
+    assert!(is_there(&hub, "open").await && is_there(&hub, "young").await);
+    node.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_child_stays_while_a_rewind_of_its_parent_may_ask_for_it() {
+    let purger = Purger { keep: Duration::ZERO, ..start(&SimDisk::new(1), clock()).await };
+    let hub = &*purger.hub;
+    let goes = async |id: &str| until(async || purger.look().await.is_ok() && !is_there(hub, id).await).await;
+    begin(hub, "parent").await;
+    answer(hub, "parent", vec![child("good"), child("bad")]).await;
+    answer(hub, "good", end(OrchestrationStatus::Completed)).await;
+    answer(hub, "bad", end(OrchestrationStatus::Failed)).await;
+    begin_and_end(hub, "later").await;
+    goes("later").await;
+    assert!(is_there(hub, "good").await && is_there(hub, "bad").await);
+
+    answer(hub, "parent", end(OrchestrationStatus::ContinuedAsNew)).await;
+    goes("good").await;
+    assert!(is_there(hub, "bad").await);
+
+    answer(hub, "parent", end(OrchestrationStatus::Completed)).await;
+    goes("bad").await;
+    assert!(!is_there(hub, "parent").await);
+    purger.node.stop().await.expect("an orderly stop");
+}
