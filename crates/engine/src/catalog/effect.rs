@@ -50,69 +50,70 @@ pub enum Reply {
     Refused(Refusal),
 }
 
-/// A normal "no".
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A normal "no". Numbers are never used again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
 pub enum Refusal {
     /// No such hub, or the hub has no such partition.
-    NotFound,
+    NotFound = 1,
     /// A hub of this name exists.
-    Exists,
+    Exists = 2,
     /// A deleted hub has this name: bring it back, or remove it for good.
-    Deleted,
+    Deleted = 3,
     /// Only a deleted hub can be removed.
-    NotDeleted,
+    NotDeleted = 4,
     /// The name, the number of partitions or replicas, or the key is not allowed.
-    Invalid,
+    Invalid = 5,
     /// No node has this number.
-    NodeNotFound,
+    NodeNotFound = 6,
     /// The node of this number was removed for good.
-    NodeRemoved,
+    NodeRemoved = 7,
     /// Another node has this name.
-    NodeExists,
+    NodeExists = 8,
     /// There are [`super::NODES_MAX`] nodes.
-    NodesFull,
+    NodesFull = 9,
     /// Replicas are placed on the node.
-    NodeInUse,
+    NodeInUse = 10,
     /// The node's name, address, site, upgrade domain, labels, attempt or state is not allowed.
-    NodeInvalid,
+    NodeInvalid = 11,
     /// The first node cannot be a witness, and no node becomes one or stops being one.
-    WitnessInvalid,
+    WitnessInvalid = 22,
     /// Its fault domain is no path, see [`super::is_domain_path`].
-    DomainInvalid,
+    DomainInvalid = 12,
     /// The placement is of another version by now.
-    PlacementMoved,
+    PlacementMoved = 13,
     /// No node, one twice or where the hub may not be, too many nodes or witnesses, or not one placement for each partition.
-    PlacementInvalid,
+    PlacementInvalid = 14,
     /// The lease is of another version by now, or another move is under way than was meant.
-    LeaseChanged,
+    LeaseChanged = 15,
     /// The lease is on its way, and this has to wait until it is there or given up.
-    LeaseMoving,
+    LeaseMoving = 16,
     /// The lease is at that site, or on its way there.
-    LeaseThere,
+    LeaseThere = 17,
     /// The text, the policy or the cause is not allowed.
-    LeaseInvalid,
+    LeaseInvalid = 18,
     /// No node that could lead is at this site.
-    SiteUnknown,
+    SiteUnknown = 19,
     /// The site is not to have the hub until somebody says so.
-    SiteDrained,
+    SiteDrained = 20,
     /// Nobody has proposed that the hub goes back, or too long ago.
-    ReturnNotProposed,
+    ReturnNotProposed = 21,
     /// Some nodes do not know the command yet.
-    NodesOlder,
+    NodesOlder = 23,
     /// Hubs and nodes are changed only by plans.
-    Locked,
+    Locked = 24,
     /// Something has changed since the plan was made.
-    PlanOutdated,
+    PlanOutdated = 25,
     /// Another person has to approve it, and is asked from now on.
-    NeedsApproval,
+    NeedsApproval = 26,
     /// Who wants to do something cannot approve it.
-    ApprovedBySelf,
+    ApprovedBySelf = 27,
     /// A name, the description or the time to live of a report is not allowed.
-    ReportInvalid,
+    ReportInvalid = 28,
     /// A report with a higher number has come before.
-    ReportOutdated,
+    ReportOutdated = 29,
     /// There are as many reports as there may be.
-    ReportsFull,
+    ReportsFull = 30,
 }
 
 impl fmt::Display for Refusal {

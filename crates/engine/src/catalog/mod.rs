@@ -12,6 +12,7 @@ mod constraints;
 mod credentials;
 mod deeds;
 mod effect;
+pub mod encoding;
 pub mod health;
 mod hubs;
 pub mod invariants;

@@ -1,6 +1,6 @@
 //! What the catalog answers about who may come in and who did what.
 //!
-//! Not here: hubs, nodes and placements (`catalog`).
+//! Not here: hubs, nodes and placements (`engine::catalog::encoding`).
 
 use bytes::Bytes;
 use engine::catalog::{CredentialView, DeedView, DeedsPage, Link, Outcome, Role};

@@ -1,10 +1,11 @@
 //! Answers to questions.
 //!
-//! Not here: the parts they are made of (`instances`, `entities`, `feeds`, `catalog`).
+//! Not here: the parts they are made of (`instances`, `entities`, `feeds`, `engine::catalog::encoding`).
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use engine::catalog::encoding::{WireHub, WireNode, WirePlacement};
 use engine::catalog::health::Report;
 use engine::catalog::{Approval, Charter, Lease, LeaseChange, PlacementView};
 use engine::partition::feed::Standing;
@@ -14,7 +15,6 @@ use engine::partition::view::{HistoryPage, Meta};
 use prost::Message;
 
 use super::access::{WireCredential, WireDeeds};
-use super::catalog::{WireHub, WireNode, WirePlacement};
 use super::entities::{WireEntities, WireEntity, WireLocked};
 use super::feeds::{WireLetter, WireLifecycle, WireSchedule, WireStanding};
 use super::instances::{WireCounts, WireFinished, WireHistory, WireInstance, WireInstances, WireMeta};
@@ -187,8 +187,10 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<Answer, Unavailable>> {
         Kind::FeedEvents(page) => Answer::FeedEvents(all(page.items, WireLifecycle::read)?),
         Kind::FeedLetters(page) => Answer::FeedLetters(all(page.items, WireLetter::read)?),
         Kind::Meta(meta) => Answer::Meta(Meta::from(meta)),
-        Kind::Hubs(hubs) => Answer::Hubs(all(hubs.items, WireHub::read)?),
-        Kind::Nodes(nodes) => Answer::Nodes(nodes.charter, all(nodes.items, WireNode::read)?),
+        Kind::Hubs(hubs) => Answer::Hubs(all(hubs.items, |hub| hub.read().map_err(Malformed))?),
+        Kind::Nodes(nodes) => {
+            Answer::Nodes(nodes.charter, all(nodes.items, |node| node.read().map_err(Malformed))?)
+        }
         Kind::Placements(of) => Answer::Placements(of.items.into_iter().map(PlacementView::from).collect()),
         Kind::Leases(leases) => Answer::Leases(leases.items),
         Kind::LeaseChanges(changes) => Answer::LeaseChanges(changes.items),

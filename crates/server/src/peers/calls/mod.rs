@@ -5,7 +5,6 @@
 
 mod access;
 mod answers;
-mod catalog;
 mod entities;
 mod feeds;
 mod filter;

@@ -3,11 +3,11 @@
 //! Not here: answers to questions (`answers`).
 
 use bytes::Bytes;
+use engine::catalog::encoding::WireReply as CatalogReply;
 use engine::id::LogId;
 use engine::partition::effect::{Refusal, Reply};
 use prost::Message;
 
-use super::catalog::WireReply as CatalogReply;
 use super::{Malformed, Numbered as _, Read, instance_id, number, numbered};
 use crate::partition::messages::{Outcome, Unavailable};
 
@@ -119,7 +119,7 @@ pub fn read_outcome(bytes: Bytes) -> Read<Result<Outcome, Unavailable>> {
     match wire.kind.ok_or(Malformed("an outcome of an unknown kind"))? {
         Kind::Unavailable(why) => Ok(Err(why.read()?)),
         Kind::Partition(reply) => Ok(Ok(Outcome::Partition(reply.read()?))),
-        Kind::Catalog(reply) => Ok(Ok(Outcome::Catalog(reply.read()?))),
+        Kind::Catalog(reply) => Ok(Ok(Outcome::Catalog(reply.read().map_err(Malformed)?))),
     }
 }
 

@@ -357,7 +357,11 @@ fn outcomes() -> Vec<Result<Outcome, Unavailable>> {
         Err(Unavailable::Unknown),
     ];
     all.extend((1..).map_while(Refusal::of).map(|refusal| partition(Reply::Refused(refusal))));
-    all.extend((1..).map_while(No::of).map(|refusal| catalog(Told::Refused(refusal))));
+    all.extend(
+        (1..)
+            .map_while(|number: i32| No::try_from(number).ok())
+            .map(|refusal| catalog(Told::Refused(refusal))),
+    );
     all
 }
 

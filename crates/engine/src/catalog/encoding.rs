@@ -1,59 +1,27 @@
-//! What the catalog answers.
+//! What the catalog answers, as bytes (version 1): field numbers are never reused.
 //!
-//! Not here: its commands, which are encoded as in its log.
+//! Not here: its commands, which are encoded as in its log. What is read may come from another node, so it is validated.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use engine::catalog::{
-    HubView, Lease, Mode, NodeState, NodeView, PlacementPolicy, PlacementView, Refusal, ReplicaView, Reply,
-    Survive,
+
+use crate::catalog::{
+    HubView, Lease, Mode, NodeState, NodeView, PARTITIONS_MAX, PlacementPolicy, PlacementView, Refusal,
+    ReplicaView, Reply, Survive,
 };
-use engine::id::{HubId, NodeId, PartitionId};
-use engine::partition::command::Moment;
+use crate::id::{HubId, NodeId, PartitionId};
+use crate::partition::command::Moment;
 
-use super::{Malformed, Numbered as _, Read, moment, numbered, time};
-
-numbered!(Refusal:
-    NotFound = 1,
-    Exists = 2,
-    Deleted = 3,
-    NotDeleted = 4,
-    Invalid = 5,
-    NodeNotFound = 6,
-    NodeRemoved = 7,
-    NodeExists = 8,
-    NodesFull = 9,
-    NodeInUse = 10,
-    NodeInvalid = 11,
-    DomainInvalid = 12,
-    PlacementMoved = 13,
-    PlacementInvalid = 14,
-    LeaseChanged = 15,
-    LeaseMoving = 16,
-    LeaseThere = 17,
-    LeaseInvalid = 18,
-    SiteUnknown = 19,
-    SiteDrained = 20,
-    ReturnNotProposed = 21,
-    WitnessInvalid = 22,
-    NodesOlder = 23,
-    Locked = 24,
-    PlanOutdated = 25,
-    NeedsApproval = 26,
-    ApprovedBySelf = 27,
-    ReportInvalid = 28,
-    ReportOutdated = 29,
-    ReportsFull = 30,
-);
-
+/// What an entry's author is told.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireReply {
+pub struct WireReply {
     #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 30")]
     kind: Option<Kind>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
+#[expect(clippy::large_enum_variant, reason = "the catalog answers seldom")]
 enum Kind {
     #[prost(message, tag = "1")]
     Done(WireHub),
@@ -75,7 +43,7 @@ enum Kind {
 
 /// A hub as it stands.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireHub {
+pub struct WireHub {
     #[prost(uint32, tag = "1")]
     id: u32,
     #[prost(string, tag = "2")]
@@ -102,7 +70,7 @@ pub(super) struct WireHub {
 
 /// A node as it stands.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireNode {
+pub struct WireNode {
     #[prost(uint64, tag = "1")]
     id: u64,
     #[prost(string, tag = "2")]
@@ -131,7 +99,7 @@ pub(super) struct WireNode {
 
 /// Where the replicas of one partition are to be.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WirePlacement {
+pub struct WirePlacement {
     #[prost(uint32, tag = "1")]
     hub: u32,
     #[prost(uint32, tag = "2")]
@@ -164,15 +132,16 @@ impl From<&Reply> for WireReply {
             Reply::Placement(placement) => Kind::Placement(placement.into()),
             Reply::Lease(lease) => Kind::Lease(lease.clone()),
             Reply::Noted => Kind::Noted(()),
-            Reply::Refused(refusal) => Kind::Refused(refusal.number()),
+            Reply::Refused(refusal) => Kind::Refused((*refusal).into()),
         };
         Self { kind: Some(kind) }
     }
 }
 
 impl WireReply {
-    pub(super) fn read(self) -> Read<Reply> {
-        match self.kind.ok_or(Malformed("a reply of the catalog of an unknown kind"))? {
+    /// What it says, or why that makes no sense.
+    pub fn read(self) -> Result<Reply, &'static str> {
+        match self.kind.ok_or("a reply of the catalog of an unknown kind")? {
             Kind::Done(hub) => Ok(Reply::Done(hub.read()?)),
             Kind::Unchanged(hub) => Ok(Reply::Unchanged(hub.read()?)),
             Kind::Removed(hub) => Ok(Reply::Removed(HubId(hub))),
@@ -180,7 +149,9 @@ impl WireReply {
             Kind::Placement(placement) => Ok(Reply::Placement(placement.into())),
             Kind::Lease(lease) => Ok(Reply::Lease(lease)),
             Kind::Noted(()) => Ok(Reply::Noted),
-            Kind::Refused(refusal) => Ok(Reply::Refused(Refusal::read(refusal)?)),
+            Kind::Refused(refusal) => {
+                Refusal::try_from(refusal).map(Reply::Refused).map_err(|_| "a refusal of an unknown kind")
+            }
         }
     }
 }
@@ -193,7 +164,7 @@ impl From<&HubView> for WireHub {
             partitions: hub.partitions,
             key: hub.key.clone(),
             created: hub.created.into(),
-            deleted: moment(hub.deleted),
+            deleted: hub.deleted.map(Into::into),
             mode: hub.mode.into(),
             survive: hub.survive.into(),
             replicas_target: hub.replicas_target,
@@ -204,9 +175,10 @@ impl From<&HubView> for WireHub {
 }
 
 impl WireHub {
-    pub(super) fn read(self) -> Read<HubView> {
-        if !(1..=engine::catalog::PARTITIONS_MAX).contains(&self.partitions) {
-            return Err(Malformed("a hub with a number of partitions that none has"));
+    /// What it says, or why that makes no sense.
+    pub fn read(self) -> Result<HubView, &'static str> {
+        if !(1..=PARTITIONS_MAX).contains(&self.partitions) {
+            return Err("a hub with a number of partitions that none has");
         }
         Ok(HubView {
             id: HubId(self.id),
@@ -214,10 +186,10 @@ impl WireHub {
             partitions: self.partitions,
             key: self.key,
             created: self.created.into(),
-            deleted: time(self.deleted),
-            mode: Mode::try_from(self.mode).map_err(|_| Malformed("a hub of an unknown mode"))?,
+            deleted: self.deleted.map(Into::into),
+            mode: Mode::try_from(self.mode).map_err(|_| "a hub of an unknown mode")?,
             survive: Survive::try_from(self.survive)
-                .map_err(|_| Malformed("a hub that is to survive something unknown"))?,
+                .map_err(|_| "a hub that is to survive something unknown")?,
             replicas_target: self.replicas_target,
             replicas_min: self.replicas_min,
             placement: self.placement,
@@ -245,7 +217,8 @@ impl From<&NodeView> for WireNode {
 }
 
 impl WireNode {
-    pub(super) fn read(self) -> Read<NodeView> {
+    /// What it says, or why that makes no sense.
+    pub fn read(self) -> Result<NodeView, &'static str> {
         Ok(NodeView {
             id: NodeId(self.id),
             name: self.name,
@@ -255,7 +228,7 @@ impl WireNode {
             upgrade_domain: self.upgrade_domain,
             site: self.site,
             labels: self.labels,
-            state: NodeState::try_from(self.state).map_err(|_| Malformed("a node in an unknown state"))?,
+            state: NodeState::try_from(self.state).map_err(|_| "a node in an unknown state")?,
             joined: self.joined.into(),
             witness: self.witness,
             capacity: self.capacity,
