@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 
+use crate::catalog::encoding::WireReply;
 use crate::catalog::{Lease, LeaseChange, rows as catalog};
 use crate::partition::command::Message;
 use crate::partition::feed::rows as feed;
@@ -85,12 +86,19 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::DEED => is::<catalog::DeedRow>(value),
         catalog::REPORT => is::<crate::catalog::health::Report>(value),
         catalog::APPROVAL => is::<crate::catalog::Approval>(value),
+        catalog::REQUEST => reply(value),
+        catalog::REQUEST_AGE => is::<catalog::RequestAgeRow>(value),
         tag => Err(format!("no room has the tag {tag:#04x}")),
     }
 }
 
 fn is<R: Row>(value: &Bytes) -> Result<(), String> {
     R::decode(value.clone()).map(|_| ()).map_err(|error| error.to_string())
+}
+
+fn reply(value: &Bytes) -> Result<(), String> {
+    let kept = WireReply::decode(value.clone()).map_err(|error| error.to_string())?;
+    kept.read().map(|_| ()).map_err(str::to_owned)
 }
 
 fn inbox(value: &Bytes) -> Result<(), String> {

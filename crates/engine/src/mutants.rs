@@ -89,6 +89,8 @@ pub const LEASE_TOLD_AGAIN: &str = "lease-told-again";
 pub const SINGLETON_TAKEN_EARLY: &str = "singleton-taken-early";
 /// The hash of a deed does not cover the one before.
 pub const DEED_WITHOUT_THE_ONE_BEFORE: &str = "deed-without-the-one-before";
+/// A change of the catalog that is sent again is done again.
+pub const CHANGE_DONE_AGAIN: &str = "change-done-again";
 /// A node believes that its clock is as fast as those of the seeds.
 pub const NODE_LEASE_WITHOUT_MARGIN: &str = "node-lease-without-margin";
 /// A node counts its lease from when it heard of it, not from when it asked.
@@ -141,6 +143,7 @@ pub const ALL: &[&str] = &[
     LEASE_TOLD_AGAIN,
     SINGLETON_TAKEN_EARLY,
     DEED_WITHOUT_THE_ONE_BEFORE,
+    CHANGE_DONE_AGAIN,
     NODE_LEASE_WITHOUT_MARGIN,
     NODE_LEASE_FROM_THE_ANSWER,
     NODE_LEASE_BEFORE_ITS_NEWS,

@@ -106,6 +106,7 @@ const ELSEWHERE: &[&str] = &[
     "lease-told-again",
     "singleton-taken-early",
     "deed-without-the-one-before",
+    "change-done-again",
     "overtaken-report-counts",
     "node-lease-before-its-news",
     "seed-forgets-what-it-granted",

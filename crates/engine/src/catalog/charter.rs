@@ -25,6 +25,8 @@ pub const EDITION: u32 = 3;
 /// The first edition: all that a cluster uses until its nodes have agreed on a later one. Nodes of edition 2 name
 /// this one when they ask to join.
 pub const EDITION_OLDEST: u32 = 1;
+/// The edition from which on a change may have a request id: an older node would do it twice.
+pub const REQUESTS_SINCE: u32 = 3;
 
 /// See the file's header.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -97,6 +99,10 @@ pub struct BreakLock {
 
 /// The edition from which on a command may be used.
 pub fn since(command: &Command) -> u32 {
+    since_carried_out(command).max(if command.request().is_some() { REQUESTS_SINCE } else { EDITION_OLDEST })
+}
+
+fn since_carried_out(command: &Command) -> u32 {
     match command {
         Command::CreateHub(CreateHub { placement: Some(_), .. })
         | Command::SetNodeState(SetNodeState { version: Some(_), .. })

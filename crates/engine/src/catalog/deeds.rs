@@ -14,6 +14,7 @@ use crate::catalog::{
     BreakLock, Command, CreateCredential, Lock, NodeState, Refusal, Reply, State, is_node_name,
 };
 use crate::mutants;
+use crate::partition::command::RequestId;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
@@ -34,6 +35,9 @@ pub struct Audited {
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51"
     )]
     pub command: Option<Command>,
+    /// By which it is known when it is sent again; a step of a plan has none. From edition 3 on.
+    #[prost(message, optional, tag = "2")]
+    pub request: Option<RequestId>,
 }
 
 /// Something that was done elsewhere, or is about to be.

@@ -30,7 +30,7 @@ pub type Effects = Vec<Effect>;
 
 /// What an entry's author is told.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "the catalog answers seldom, and no reply is kept")]
+#[expect(clippy::large_enum_variant, reason = "the catalog answers seldom, and keeps replies as bytes")]
 pub enum Reply {
     /// Done, and this entry did it; the hub as it is now.
     Done(HubView),

@@ -21,6 +21,7 @@ mod nodes;
 pub mod placement;
 mod plan;
 mod replicas;
+mod requests;
 pub(crate) mod rows;
 
 use crate::catalog::rows::{CatalogRow, HubRow, hub_key, meta_key};
@@ -30,7 +31,8 @@ use crate::time::Timestamp;
 
 pub use approvals::{APPROVAL_SECONDS, Approval, Approve, approvals};
 pub use charter::{
-    BreakLock, Charter, EDITION, EDITION_OLDEST, Lock, RaiseEdition, SetCharter, charter, since,
+    BreakLock, Charter, EDITION, EDITION_OLDEST, Lock, REQUESTS_SINCE, RaiseEdition, SetCharter, charter,
+    since,
 };
 pub use command::{
     Command, CreateHub, DeleteHub, Entry, Mode, NodeState, PlaceReplicas, Placed, RegisterNode, RemoveHub,
@@ -139,7 +141,10 @@ impl State<'_> {
         if since(command) > self.charter().edition() {
             return Ok(Reply::Refused(Refusal::NodesOlder));
         }
-        self.carry_out(command)
+        match command.request() {
+            Some(request) => self.once(request, command),
+            None => self.carry_out(command),
+        }
     }
 
     fn carry_out(&mut self, command: &Command) -> Loaded<Reply> {

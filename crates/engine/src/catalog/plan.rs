@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use crate::catalog::{Audited, Refusal, Reply, State};
+use crate::partition::command::RequestId;
 use crate::rows::Loaded;
 
 /// Changes of one plan.
@@ -23,6 +24,9 @@ pub struct ApplyPlan {
     /// In order, each with the name of who wants it.
     #[prost(message, repeated, tag = "3")]
     pub steps: Vec<Audited>,
+    /// Of this attempt, whose reply is kept also where another plan follows. From edition 3 on.
+    #[prost(message, optional, tag = "4")]
+    pub request: Option<RequestId>,
 }
 
 impl State<'_> {

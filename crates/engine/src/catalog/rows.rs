@@ -6,13 +6,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::catalog::encoding::WireReply;
 use crate::catalog::{
     Charter, CredentialView, DeedView, HubView, Mode, NodeState, NodeView, Outcome, PlacementPolicy,
     PlacementView, REPLICAS_MIN, REPLICAS_TARGET, ReplicaView, Role, Survive, WITNESSES_FROM,
 };
 use crate::id::{HubId, NodeId, PartitionId};
-use crate::partition::command::Moment;
+use crate::partition::command::{Moment, RequestId};
 use crate::rows::{Key, KeyBuilder, Row};
+use crate::time::Timestamp;
 
 pub(crate) const META: u8 = 0xc1;
 pub(crate) const HUB: u8 = 0xc2;
@@ -27,6 +29,8 @@ pub(crate) const CREDENTIAL: u8 = 0xd0;
 pub(crate) const DEED: u8 = 0xd1;
 pub(crate) const APPROVAL: u8 = 0xd2;
 pub(crate) const REPORT: u8 = 0xd3;
+pub(crate) const REQUEST: u8 = 0xd4;
+pub(crate) const REQUEST_AGE: u8 = 0xd5;
 
 /// The catalog's own row.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -341,6 +345,28 @@ impl DeedRow {
             hash: self.hash,
         }
     }
+}
+
+/// What a change was answered; its key is the request id.
+impl Row for WireReply {}
+
+/// That a reply is kept, found by since when.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct RequestAgeRow {
+    #[prost(message, required, tag = "1")]
+    pub(crate) request: RequestId,
+    #[prost(message, required, tag = "2")]
+    pub(crate) at: Moment,
+}
+
+impl Row for RequestAgeRow {}
+
+pub(crate) fn request_key(request: &RequestId) -> Key {
+    KeyBuilder::room(REQUEST).number(request.counter).text(&request.source).key()
+}
+
+pub(crate) fn request_age_key(at: Timestamp, request: &RequestId) -> Key {
+    KeyBuilder::room(REQUEST_AGE).time(at).number(request.counter).text(&request.source).key()
 }
 
 pub(crate) fn credential_key(name: &str) -> Key {

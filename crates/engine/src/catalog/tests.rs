@@ -6,6 +6,8 @@ use bytes::Bytes;
 
 use super::*;
 use crate::id::HubId;
+use crate::limits::CALL_WINDOW_SECONDS;
+use crate::partition::command::RequestId;
 
 struct Machine {
     rows: WorkingSet,
@@ -163,4 +165,27 @@ fn the_placements_of_a_named_hub_are_found_without_going_through_all_hubs() {
     };
     assert_eq!(partitions(HubId(1), "orders"), 8);
     assert_eq!(partitions(HubId(3), "orders"), 0, "the name is another hub's");
+}
+
+#[test]
+fn a_change_is_written_down_once_and_its_reply_is_kept_for_a_minute() {
+    let mut machine = Machine::new();
+    machine.apply(Command::RaiseEdition(RaiseEdition { to: EDITION, nodes: Vec::new() }));
+    let note = |counter| {
+        let command = Some(Command::NoteDeed(NoteDeed { verb: "look".to_owned(), ..NoteDeed::default() }));
+        let request = Some(RequestId { source: "1.a".to_owned(), counter });
+        Command::Audited(Box::new(Audited { by: "ann".to_owned(), command, request }))
+    };
+    let count =
+        |machine: &Machine, room: u8| machine.rows.iter().filter(|(key, _)| key.room() == room).count();
+    let counts =
+        |machine: &Machine| [rows::DEED, rows::REQUEST, rows::REQUEST_AGE].map(|room| count(machine, room));
+    machine.apply(note(1));
+    // Each entry is a second later than the one before.
+    machine.index += CALL_WINDOW_SECONDS - 1;
+    machine.apply(note(2));
+    assert_eq!(machine.apply(note(1)), [Effect::Reply(Reply::Noted)]);
+    assert_eq!(counts(&machine), [2, 2, 2]);
+    machine.apply(note(3));
+    assert_eq!(counts(&machine), [3, 2, 2]);
 }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use engine::catalog::{placement as catalog_placement, *};
 use engine::id::{HubId, LogId, NodeId};
+use engine::partition::command::RequestId;
 use engine::rows::{Key, Needs, WorkingSet};
 use engine::time::Timestamp;
 
@@ -172,12 +173,18 @@ impl<'a> Line<'a> {
             "by" => Command::Audited(Box::new(Audited {
                 by: name,
                 command: Some(Line(self.0.get(2..).unwrap_or_default().to_vec()).command()),
+                request: self.request(),
             })),
             "delete-hub" => Command::DeleteHub(DeleteHub { name }),
             "undelete-hub" => Command::UndeleteHub(UndeleteHub { name }),
             "remove-hub" => Command::RemoveHub(RemoveHub { name }),
             _ => self.of_charter(),
         }
+    }
+
+    /// `call=`: the number that a gateway has given it.
+    fn request(&self) -> Option<RequestId> {
+        Some(RequestId { source: "1.a".to_owned(), counter: self.value("call").parse().ok()? })
     }
 
     /// `report SOURCE PROPERTY`, of the cluster or of `node=`.
@@ -198,8 +205,10 @@ impl<'a> Line<'a> {
                     .map(|words| Audited {
                         by: "ann".to_owned(),
                         command: Some(Line(words.to_vec()).command()),
+                        request: None,
                     })
                     .collect(),
+                request: self.request(),
             }),
             "charter" => Command::SetCharter(SetCharter {
                 lock: i32::try_from(self.number("locked")).unwrap(),
@@ -358,7 +367,7 @@ pub(crate) fn tell(text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 18] = [
+pub(crate) const TRANSCRIPTS: [&str; 19] = [
     "nodes.txt",
     "placement.txt",
     "lost-on-the-way.txt",
@@ -377,6 +386,7 @@ pub(crate) const TRANSCRIPTS: [&str; 18] = [
     "health.txt",
     "constraints.txt",
     "drains.txt",
+    "sent-again.txt",
 ];
 
 fn path_of(transcript: &str) -> PathBuf {

@@ -16,7 +16,7 @@ const TEXT_CHARS_MAX: usize = 1_000;
 
 /// A command with the name of who gives it, so that the audit log has it.
 pub fn audited(by: &str, command: catalog::Command) -> catalog::Command {
-    catalog::Command::Audited(Box::new(Audited { by: by.to_owned(), command: Some(command) }))
+    catalog::Command::Audited(Box::new(Audited { by: by.to_owned(), command: Some(command), request: None }))
 }
 
 /// A deed outside the catalog, in words that fit into the audit log: what is too long is cut, so that nothing

@@ -11,6 +11,7 @@ use engine::catalog::{self, Charter, HubView, NodeView, Placed, PlacementPolicy,
 use engine::id::{HubId, NodeId, PartitionId};
 
 use super::Node;
+use super::cluster::leases::steps::BY;
 use super::hub::{Hub, mismatch};
 use super::opening::CATALOG;
 use crate::partition::messages::{Answer, Outcome, Question, Request, Unavailable};
@@ -356,12 +357,28 @@ impl Node {
         if self.catalog.route.at_home(|_| ()).is_none() {
             Box::pin(self.unless_older(std::future::ready(Ok(())))).await?;
         }
-        let request = Request::Catalog(command);
+        let request = Request::Catalog(self.numbered(command));
         let outcome = self.catalog.route.ask(&self.catalog_admission, request, None).await;
         match outcome.inspect_err(|_| self.hubs_in_doubt.notify_one())? {
             Outcome::Catalog(reply) => Ok(reply),
             Outcome::Partition(_) => Err(mismatch()),
         }
+    }
+
+    /// What somebody has asked for gets a number, with which it is sent again to the next leader.
+    fn numbered(&self, mut command: catalog::Command) -> catalog::Command {
+        let is_known = self.gateway().agreed().edition() >= catalog::REQUESTS_SINCE;
+        let request = self.gateway().numbering().next().filter(|_| is_known);
+        // What a leader has decided of a lease is not pressed on the next one: it may have been the one who was cut off.
+        let is_asked_for = |audited: &catalog::Audited| {
+            audited.by != BY || matches!(audited.command, Some(catalog::Command::CreateHub(_)))
+        };
+        match &mut command {
+            catalog::Command::Audited(audited) if is_asked_for(audited) => audited.request = request,
+            catalog::Command::ApplyPlan(plan) => plan.request = request,
+            _ => {}
+        }
+        command
     }
 }
 

@@ -130,7 +130,7 @@ impl Gateway {
         self.removed.load(Ordering::Relaxed)
     }
 
-    pub(super) fn numbering(&self) -> &Numbering {
+    pub(crate) fn numbering(&self) -> &Numbering {
         &self.numbering
     }
 

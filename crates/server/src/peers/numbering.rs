@@ -1,7 +1,7 @@
 //! Numbers the calls of this node's clients, so that a leader knows one again that another has had.
 //!
 //! Published clients do not try again, so this node does it for them when a leader dies. Not here: trying
-//! again (`route`), and what is remembered (`engine::partition`). A node alone gives no numbers: there is
+//! again (`route`), and what is remembered (`engine`). A node alone gives no numbers: there is
 //! no other leader to ask.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -43,7 +43,8 @@ impl Numbering {
         request.is_some()
     }
 
-    fn next(&self) -> Option<RequestId> {
+    /// A number that was not given before, where there are any.
+    pub(crate) fn next(&self) -> Option<RequestId> {
         let source = self.source.clone()?;
         Some(RequestId { source, counter: self.last.fetch_add(1, Ordering::Relaxed) + 1 })
     }

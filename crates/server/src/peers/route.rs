@@ -78,7 +78,7 @@ impl Asked for Request {
     fn may_repeat(&mut self, numbering: &Numbering) -> bool {
         match self {
             Self::Partition(command) => numbering.number(command),
-            Self::Catalog(_) => false,
+            Self::Catalog(command) => command.request().is_some(),
         }
     }
 

@@ -36,7 +36,12 @@ async fn a_hub_that_may_not_be_wiped_stays_as_it_is() {
         let Command::Audited(step) = audited("ann", set) else { panic!("it has a name") };
         let step: &Audited = &step;
         let version = node.charter().await.expect("an answer").version;
-        let plan = ApplyPlan { token: version.to_string().into(), version, steps: vec![step.clone()] };
+        let plan = ApplyPlan {
+            token: version.to_string().into(),
+            version,
+            steps: vec![step.clone()],
+            request: None,
+        };
         assert_eq!(node.apply_plan(plan).await.expect("an answer"), Reply::Noted);
     };
     let wipe = async || {

@@ -49,8 +49,8 @@ pub(in super::super) async fn apply(
         let (version, steps) =
             if given == name { (layout.charter.version, steps) } else { (u64::MAX, Vec::new()) };
         let by = app.caller()?.name().to_owned();
-        let plan =
-            ApplyPlan { token: given.clone().into(), version, steps: written_down(&by, &given, steps) };
+        let steps = written_down(&by, &given, steps);
+        let plan = ApplyPlan { token: given.clone().into(), version, steps, request: None };
         match app.backend.apply_plan(plan).await? {
             Reply::Refused(refusal) => {
                 let detail = format!("nothing was changed: {refusal}");
@@ -66,7 +66,8 @@ pub(in super::super) async fn apply(
 fn written_down(by: &str, plan: &str, steps: Vec<Step>) -> Vec<Audited> {
     let begun = Command::NoteDeed(deed("apply-plan", plan, &format!("{} changes", steps.len())));
     let commands = steps.into_iter().flat_map(|(_, commands)| commands);
-    [begun].into_iter().chain(commands).map(|it| Audited { by: by.to_owned(), command: Some(it) }).collect()
+    let step = |command| Audited { by: by.to_owned(), command: Some(command), request: None };
+    [begun].into_iter().chain(commands).map(step).collect()
 }
 
 /// Why a lock is broken.

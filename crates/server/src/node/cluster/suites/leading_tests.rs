@@ -134,3 +134,32 @@ async fn a_caller_with_a_long_deadline_is_held_when_others_have_been_refused() {
     }
     net.cable.unplug();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hub_is_created_once_and_its_creator_told_so_when_the_catalogs_leader_dies_before_it_answers() {
+    let net = Net::new();
+    let (members, hub) = three(&net).await;
+    drop(hub);
+    let mut members = Vec::from(members);
+    let leads = members.iter().position(|member| member.node.catalog.route.at_home(|_| ()).is_some());
+    let leader = members.remove(leads.expect("one of them has just answered"));
+    let node = &members[0].node;
+    let mut known = node.known();
+    let raised = known.wait_for(|layout| layout.charter.edition() == catalog::EDITION);
+    drop(tokio::time::timeout(PATIENCE, raised).await.expect("all know request ids"));
+    net.cable.swallow_outcomes(true);
+    let dies = async {
+        while !node.hubs().await.expect("the catalog answers").iter().any(|hub| hub.name == "bills") {}
+        net.cable.swallowed(1).await;
+        net.cable.swallow_outcomes(false);
+        leader.end(&net).await;
+    };
+    let both = async { tokio::join!(node.create_hub("bills", (1, Mode::Conservative), "ann"), dies).0 };
+    drop(tokio::time::timeout(PATIENCE, Box::pin(both)).await.expect("both end").expect("it is created"));
+    let deeds = node.deeds(0, 100).await.expect("the catalog answers").deeds;
+    assert_eq!(deeds.iter().filter(|deed| deed.on == "bills").count(), 1, "{deeds:?}");
+    for member in members {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}

@@ -1,0 +1,57 @@
+//! What changes were answered, so that one that is sent again is answered alike and done once.
+//!
+//! Not here: giving them their ids (`server`). A refusal is kept too: its caller was told that nothing has changed,
+//! which a copy that comes late must not make untrue. Replies are kept for [`CALL_WINDOW_SECONDS`] at least; later
+//! changes clear older ones away, a few at a time.
+
+use std::time::Duration;
+
+use crate::catalog::encoding::WireReply;
+use crate::catalog::rows::{self, RequestAgeRow, request_age_key, request_key};
+use crate::catalog::{Command, Reply, State};
+use crate::limits::CALL_WINDOW_SECONDS;
+use crate::mutants;
+use crate::partition::command::RequestId;
+use crate::rows::{KeyBuilder, Loaded, Range, decode};
+use crate::time::Timestamp;
+
+/// Old replies that one change clears away at most.
+const CLEARED_MAX: usize = 8;
+
+impl Command {
+    /// The id by which it is known again.
+    pub fn request(&self) -> Option<&RequestId> {
+        if let Self::Audited(audited) = self {
+            return audited.request.as_ref();
+        }
+        if let Self::ApplyPlan(plan) = self { plan.request.as_ref() } else { None }
+    }
+}
+
+impl State<'_> {
+    /// Carries a command out, unless that was done before: then its reply is that of then, and it has no effects.
+    pub(super) fn once(&mut self, request: &RequestId, command: &Command) -> Loaded<Reply> {
+        let kept: Option<WireReply> = self.tx.get(&request_key(request))?;
+        if let Some(kept) = kept.filter(|_| !mutants::active(mutants::CHANGE_DONE_AGAIN)) {
+            return Ok(kept.read().expect("it was written from a reply, and checked when it was loaded"));
+        }
+        let reply = self.carry_out(command)?;
+        // Afterwards: a plan that is refused undoes all that its entry has changed.
+        self.clear_old_requests()?;
+        self.tx.put(request_key(request), &WireReply::from(&reply))?;
+        let age = RequestAgeRow { request: request.clone(), at: self.at.into() };
+        self.tx.put(request_age_key(self.at, request), &age)?;
+        Ok(reply)
+    }
+
+    fn clear_old_requests(&mut self) -> Loaded<()> {
+        for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::REQUEST_AGE), CLEARED_MAX))? {
+            let age: RequestAgeRow = decode(&bytes);
+            if self.at.since(Timestamp::from(age.at)) > Duration::from_secs(CALL_WINDOW_SECONDS) {
+                self.tx.remove(key)?;
+                self.tx.remove(request_key(&age.request))?;
+            }
+        }
+        Ok(())
+    }
+}
