@@ -65,5 +65,6 @@ fn settles(world: &mut World) -> Result<(), Violation> {
         world.run(world.now + LOOK_EVERY, |_| false)?;
     }
     world.look_at_spread()?;
+    world.look_at_deeds()?;
     world.look_at_all()
 }

@@ -42,6 +42,7 @@
 //! | DamageIsNeverSilent      | `scenario`     |
 //! | LostLeaderIsMissed       | `scenario`     |
 //! | ClusterComesUp           | `control::operating` |
+//! | ChangesCountOnce         | `control::operating` |
 //! | MovesAreHeard            | `control::placing` |
 //! | ReplicasAreSpread        | `control::settled` |
 //! | ClusterSettles           | `control::settled` |

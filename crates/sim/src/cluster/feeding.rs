@@ -435,8 +435,12 @@ impl World {
         }
         self.checkers.committed.on_committed(partition, node, committed)?;
         self.look_at_members(node, partition, committed.index)?;
-        if leads.is_some() && led != leads && partition != CATALOG {
-            self.ask_older_leaders(partition);
+        if leads.is_some() && led != leads {
+            if partition == CATALOG {
+                self.ask_for_hand_over();
+            } else {
+                self.ask_older_leaders(partition);
+            }
         }
         Ok(())
     }

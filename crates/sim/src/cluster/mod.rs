@@ -94,6 +94,8 @@ pub struct World {
     pub liar: Option<usize>,
     /// What whoever runs the cluster was told last.
     pub operator: Option<Settled>,
+    /// The last hand-over that he has asked for.
+    pub hand_over: Option<engine::catalog::Command>,
     /// Nobody hears what the catalog's replicas say, until then.
     pub catalog_mute_until: Micros,
     /// One that is an hour off; never two.
@@ -133,6 +135,7 @@ impl World {
             lost: None,
             liar: None,
             operator: None,
+            hand_over: None,
             catalog_mute_until: 0,
             wrong_clock: None,
             healed: false,

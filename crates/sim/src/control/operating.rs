@@ -2,13 +2,16 @@
 //!
 //! Not here: faults, and when these things happen (`faults`).
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use engine::catalog::placement::{self, Loads, Wish};
 use engine::catalog::{
-    self, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, MoveLease, NodeState, NodeView, Placed,
+    self, Audited, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, MoveLease, NodeState, NodeView, Placed,
     PlacementPolicy, RaiseEdition, RegisterNode, RemoveNode, SetNodeState, SetPlacementPolicy, Survive,
 };
 use engine::id::{NodeId, PartitionId};
+use engine::partition::command::RequestId;
 use engine::rows::WorkingSet;
 use server::node::cluster::leases::steps;
 use server::partition::messages::{Outcome, Request, Settled};
@@ -110,7 +113,30 @@ impl World {
             epoch_known: 0,
             app: Some(app(lease.epoch)),
         };
-        self.tell_catalog(catalog::Command::MoveLease(command), Asker::Peer);
+        // Each under a name of its own, by which the audit log tells them apart.
+        let counter =
+            self.hand_over.as_ref().and_then(catalog::Command::request).map_or(0, |last| last.counter) + 1;
+        self.hand_over = Some(catalog::Command::Audited(Box::new(Audited {
+            by: format!("operator-{counter}"),
+            command: Some(catalog::Command::MoveLease(command)),
+            request: Some(RequestId { source: "operator".to_owned(), counter }),
+        })));
+        self.ask_for_hand_over();
+    }
+
+    /// The last hand-over is sent to whoever leads the catalog now, as by a gateway that has had no answer.
+    pub(crate) fn ask_for_hand_over(&mut self) {
+        if let Some(command) = self.hand_over.clone() {
+            self.tell_catalog(command, Asker::Peer);
+        }
+    }
+
+    /// ChangesCountOnce: however often a hand-over was sent, the audit log has it once at most.
+    pub fn look_at_deeds(&self) -> Result<(), Violation> {
+        let page = self.catalog_rows().and_then(|rows| catalog::deeds(&rows, 0, usize::MAX).ok());
+        let mut seen = BTreeSet::new();
+        let again = page.into_iter().flat_map(|page| page.deeds).find(|deed| !seen.insert(deed.by.clone()));
+        require(again.is_none(), "ChangesCountOnce", || format!("{again:?} was done before"))
     }
 
     /// A hand-over that is under way is to be given up.
