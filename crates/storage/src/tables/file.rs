@@ -26,6 +26,7 @@ use crate::scrub::ScrubReport;
 
 pub(super) const ROWS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("rows");
 pub(super) const FACTS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("facts");
+const PANICKED: &str = "redb panicked on what it read";
 
 /// One open table file. Reads may run while another thread stores.
 pub struct Tables {
@@ -35,7 +36,7 @@ pub struct Tables {
     used: AtomicBool,
     /// Whether something is in memory that a closed file would not have.
     pub(super) buffered: AtomicBool,
-    /// Held by a store until it is known what became of it.
+    /// Held by a store, or a step of scrubbing, until it is known what became of it.
     storing: Mutex<()>,
     pub(super) backend: Backend,
     disk: Arc<dyn Disk>,
@@ -254,6 +255,28 @@ impl Tables {
         })
     }
 
+    /// Verifies about `bytes_max` of the rows from `from` on, and says from where to go on; `None`: that was the last.
+    /// Nobody needs these rows, so whatever is wrong with them does not end the tables.
+    pub fn scrub_from(&self, from: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>, Error> {
+        let _storing = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
+        let read = || -> Result<Option<Vec<u8>>, Trouble> {
+            let database = self.database()?;
+            let transaction = database.begin_read()?;
+            let rows = transaction.open_table(ROWS)?;
+            facts_of(&transaction.open_table(FACTS)?)?;
+            check_from(&rows, from, bytes_max)
+        };
+        self.guarded(|| {
+            let outcome = catch_unwind(AssertUnwindSafe(read))
+                .unwrap_or_else(|_panic| Err(Trouble::Rot(None, PANICKED.to_owned())));
+            let has_failed = matches!(outcome, Err(Trouble::Redb(redb::Error::Io(_))));
+            if has_failed && !self.buffered.load(Ordering::Acquire) {
+                self.give_up();
+            }
+            outcome
+        })
+    }
+
     pub(super) fn facts(&self) -> Result<Facts, Error> {
         self.read(|transaction| facts_of(&transaction.open_table(FACTS)?))
     }
@@ -334,7 +357,7 @@ impl Tables {
 }
 
 fn panicked(path: &Path) -> Error {
-    Error::CorruptTable { file: path.to_owned(), key: None, why: "redb panicked on what it read".to_owned() }
+    Error::CorruptTable { file: path.to_owned(), key: None, why: PANICKED.to_owned() }
 }
 
 fn error(path: &Path, trouble: Trouble) -> Error {
@@ -424,6 +447,33 @@ fn check_before(rows: &ReadOnlyTable<&'static [u8], &'static [u8]>, key: &[u8]) 
     let Some((before, stored)) = rows.range::<&[u8]>(..key)?.next_back().transpose()? else { return Ok(()) };
     in_order(Some(before.value()), key)?;
     verified(before.value(), stored.value()).map(drop)
+}
+
+/// See [`Tables::scrub_from`].
+fn check_from(
+    rows: &ReadOnlyTable<&'static [u8], &'static [u8]>,
+    from: &[u8],
+    bytes_max: usize,
+) -> Result<Option<Vec<u8>>, Trouble> {
+    check_before(rows, from)?;
+    let (mut next, mut bytes) = (from.to_vec(), 0);
+    for row in rows.range::<&[u8]>(from..)? {
+        if bytes >= bytes_max {
+            return Ok(Some(next));
+        }
+        let (key, stored) = row?;
+        let (key, stored) = (key.value(), stored.value());
+        if key < next.as_slice() {
+            return Err(Trouble::Rot(Some(key.to_vec()), "the key is out of its place".to_owned()));
+        }
+        verified(key, stored)?;
+        bytes += key.len() + stored.len();
+        // The smallest key after this one.
+        next.clear();
+        next.extend_from_slice(key);
+        next.push(0);
+    }
+    Ok(None)
 }
 
 pub(super) fn in_order(last: Option<&[u8]>, key: &[u8]) -> Result<(), Trouble> {

@@ -175,6 +175,37 @@ fn a_key_that_rots_behind_an_open_table_hides_no_row() {
 }
 
 #[test]
+fn scrubbing_in_steps_finds_rot_in_any_row_and_does_not_end_the_tables() {
+    let (disk, path) = (SimDisk::new(3), Path::new(PATH));
+    let options = Options { cache_bytes: 0, ..Options::default() };
+    let tables = Tables::open(Arc::new(disk.clone()), path, options).unwrap();
+    let keys: Vec<String> = (0..60).map(|number| format!("row{number:03}")).collect();
+    let value = format!("value{}", "x".repeat(200));
+    let rows: Vec<_> = keys.iter().map(|key| (&key[..], Some(&value[..]))).collect();
+    tables.store(batch(1, &rows), Durability::Checkpoint).unwrap();
+    let steps = || -> Result<u32, Error> {
+        let (mut from, mut steps) = (Vec::new(), 1);
+        while let Some(next) = tables.scrub_from(&from, 1_000)? {
+            (from, steps) = (next, steps + 1);
+        }
+        Ok(steps)
+    };
+    let is_found = |at: &u64| {
+        assert!(disk.flip_bit(path, *at, 7));
+        let found = steps().is_err_and(|error| error.is_damage());
+        assert!(disk.flip_bit(path, *at, 7));
+        assert_eq!(steps().unwrap(), 12, "five rows at a time, after byte {at}");
+        found
+    };
+    let bytes = disk.contents(path).unwrap();
+    let values = (0_u64..).zip(bytes.windows(5)).filter(|(_, there)| *there == b"value");
+    assert!(values.map(|(at, _)| at).filter(is_found).count() >= keys.len());
+    // Where a page of rows says what it is, and where its first key ends: redb trusts both.
+    let pages = (0_u64..).zip(&bytes).step_by(4096).filter(|(_, kind)| **kind == 1);
+    assert!(pages.flat_map(|(at, _)| [at, at + 7]).filter(is_found).count() > 0);
+}
+
+#[test]
 fn a_truncated_table_is_refused_by_name_and_position() {
     let disk = SimDisk::new(4);
     run(&disk, 11);
