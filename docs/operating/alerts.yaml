@@ -65,6 +65,13 @@ groups:
         annotations:
           summary: "{{ $value }} replicas of {{ $labels.instance }} differ from another, and nobody knows which is right"
           next: "outlast explain OL-4013"
+      - alert: OutlastRowsRotted
+        expr: outlast_tables_rotted > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} table files of {{ $labels.instance }} have damaged rows, and are not replaced"
+          next: "outlast explain OL-S014"
       - alert: OutlastLogPoisoned
         expr: outlast_log_poisoned > 0
         labels: { severity: critical }

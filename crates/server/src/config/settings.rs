@@ -326,6 +326,12 @@ pub const SETTINGS: &[Setting] = &[
         "Size of one file of the node log. Files are allocated ahead and used again.",
     ),
     setting(
+        "storage.scrub_interval",
+        span(0, 365 * 24 * HOUR),
+        "24h",
+        "How long the node waits after it has read all its rows to find rot, until it does so again. It reads half a MiB a second, more where this is below 100s, and begins an hour after its start at the latest. 0s: never.",
+    ),
+    setting(
         "work.item_bytes_max",
         Kind::Bytes { min: 4 * MIB, max: 256 * MIB },
         "4MiB",

@@ -306,6 +306,8 @@ pub struct Storage {
     pub checkpoint_bytes: usize,
     /// `storage.segment_bytes`
     pub segment_bytes: u64,
+    /// `storage.scrub_interval`
+    pub scrub_interval: Duration,
 }
 
 /// `[work]`
@@ -507,6 +509,7 @@ fn read_storage(read: &Read<'_>) -> Storage {
         checkpoint_interval: read.time("storage.checkpoint_interval"),
         checkpoint_bytes: read.size("storage.checkpoint_bytes"),
         segment_bytes: read.bytes("storage.segment_bytes"),
+        scrub_interval: read.time("storage.scrub_interval"),
     }
 }
 

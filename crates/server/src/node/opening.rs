@@ -165,6 +165,7 @@ impl Node {
         })?;
         let seat = Seat::new((hub, partition), key, (path, options), (disk, self.gateway().links().clone()));
         let seat = Arc::new(seat);
+        seat.holds(&core.tables());
         seated.others.iter().for_each(|(replica, node)| seat.learn(*replica, *node));
         let address = self.next_address();
         self.seats.put(Arc::clone(&seat), address.clone());

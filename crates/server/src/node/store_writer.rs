@@ -2,7 +2,8 @@
 //!
 //! A full disk puts a checkpoint off, because the log still has everything; any other failure halts
 //! the partition. Files that nobody uses for a while give back their memory, of which each has a part whatever is in
-//! it. Not here: when a checkpoint is due (`partition::core`).
+//! it. Between checkpoints it looks for rot (`cluster::scrubber`). Not here: when a checkpoint is due
+//! (`partition::core`).
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use platform::Clock;
 use storage::tables::{Batch, Durability, Tables};
 
+use super::cluster::scrubber::Scrubber;
 use crate::observe::metrics::LogMetrics;
 use crate::partition::address::Address;
 use crate::partition::core::Halt;
@@ -40,15 +42,22 @@ pub enum Job {
 const REST_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until told to stop.
-pub fn run(mailbox: &Mailbox<Job>, metrics: &LogMetrics, (clock, calm): (&dyn Clock, fn())) {
+pub(super) fn run(
+    mailbox: &Mailbox<Job>,
+    metrics: &LogMetrics,
+    mut scrubber: Scrubber,
+    (clock, calm): (&dyn Clock, fn()),
+) {
     let mut jobs = Vec::new();
     let mut open: Vec<Weak<Tables>> = Vec::new();
     let mut look_at = clock.monotonic() + REST_AFTER;
     loop {
-        mailbox.receive_calmly(&mut jobs, || Some(look_at.saturating_sub(clock.monotonic())), calm);
+        let wake_at = look_at.min(scrubber.step(clock));
+        mailbox.receive_calmly(&mut jobs, || Some(wake_at.saturating_sub(clock.monotonic())), calm);
         if clock.monotonic() >= look_at {
             let is_short = metrics.disk_full.get() != 0;
             open.retain(|tables| tables.upgrade().is_some_and(|tables| rests(&tables, is_short)));
+            scrubber.count();
             look_at = clock.monotonic() + REST_AFTER;
         }
         for job in jobs.drain(..) {

@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use storage::log::NodeLog;
 
 use super::cluster::copies::Copies;
+use super::cluster::scrubber::Scrubber;
 use super::{Node, log_writer, store_writer};
 use crate::partition::runner::Runner;
 use crate::partition::runner::tray::{Tray, or_abort};
@@ -17,11 +18,13 @@ impl Node {
         let (shared_log, store_jobs) = (self.log.clone(), self.stores.clone());
         let (store_metrics, calm) = (self.metrics.log.clone(), self.platform.calm);
         let clock = Arc::clone(&self.platform.clock);
+        let interval = self.config.storage.scrub_interval;
+        let scrubber = Scrubber::new(self.seats.clone(), store_metrics.clone(), interval, clock.monotonic());
         shared_log.open(log, self.metrics.log.clone(), Arc::clone(&self.platform.clock));
         let mut threads = vec![
             begin("outlast-log", move || log_writer::run(&shared_log, calm))?,
             begin("outlast-tables", move || {
-                store_writer::run(&store_jobs, &store_metrics, (&*clock, calm));
+                store_writer::run(&store_jobs, &store_metrics, scrubber, (&*clock, calm));
             })?,
         ];
         if self.is_one_of_several() {

@@ -45,6 +45,10 @@ pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Standing> {
     if metrics.log.disk_full.get() != 0 {
         add(&codes::DISK_FULL, format!("the disk of {directory} has no room for new work"));
     }
+    let rotted = metrics.log.rotted.get();
+    if rotted > 0 {
+        add(&codes::ROWS_ROTTED, format!("{rotted} table files in {directory} have rot; the log names them"));
+    }
     if let Some(open) = open_to_others(config) {
         add(&codes::INSECURE, format!("others can reach {open} without encryption or proof"));
     }

@@ -209,6 +209,7 @@ impl Outside {
             return;
         };
         self.stores.send(store_writer::Job::Opened(Arc::downgrade(&partition.tables())));
+        self.seat.holds(&partition.tables());
         if let Err(error) = storage::tables::copy::adopt(self.seat.disk.as_ref(), &self.seat.path) {
             return self.address.send(Event::Failed { why: error.to_string() });
         }

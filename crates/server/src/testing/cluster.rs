@@ -33,6 +33,8 @@ pub struct Net {
     pub lease: Duration,
     /// `storage.cache_bytes` of its nodes.
     pub cache: &'static str,
+    /// Their `storage.scrub_interval`.
+    pub scrub: &'static str,
 }
 
 impl Default for Net {
@@ -47,7 +49,7 @@ impl Net {
     }
 
     pub fn with_leases(lease: Duration) -> Self {
-        Self { cable: Cable::new(), there: Mutex::default(), lease, cache: "16MiB" }
+        Self { cable: Cable::new(), there: Mutex::default(), lease, cache: "16MiB", scrub: "24h" }
     }
 
     pub fn join(&self, id: NodeId, gateway: Arc<Gateway>) {
@@ -98,6 +100,7 @@ pub async fn try_open(
         .flag("--data", "node.data_dir", "/data")
         .flag("--segment", "storage.segment_bytes", "1MiB")
         .flag("--cache", "storage.cache_bytes", net.cache)
+        .flag("--scrub", "storage.scrub_interval", net.scrub)
         .flag("--partitions", "hubs.partitions", "2")
         .flag("--threads", "runner.threads", "1")
         .load()

@@ -2,13 +2,15 @@
 //!
 //! Its node asks the catalog to place the partition without it. The group carries that out as any change of
 //! members, so a replica goes only where a majority does without it; then its rows are put aside for whoever
-//! looks for the cause, and the node may be given another. Not here: finding damage (`storage`, `partition`),
-//! and where replicas should be (`placing`).
+//! looks for the cause, and the node may be given another. One in which only the scrubber has found rot still
+//! works, and votes until it has left; the catalog agrees to that for one replica of a group at a time. Not here:
+//! finding damage (`storage`, `partition`, `scrubber`), and where replicas should be (`placing`).
 
+use engine::catalog::placement::Absent;
 use engine::catalog::{self, PlaceReplicas, PlacementView};
 use engine::id::{HubId, PartitionId};
 use futures_util::future::join_all;
-use replication::Membership;
+use replication::{Membership, ReplicaId};
 use storage::GroupKey;
 use storage::tables::copy;
 
@@ -19,6 +21,7 @@ use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::place_of;
 use crate::observe::codes;
+use crate::partition::replica::Seat;
 
 /// What is left of a partition's replicas must have a majority that can lose one.
 const OTHERS_MIN: usize = 2;
@@ -27,8 +30,9 @@ impl Node {
     /// One step for each replica of this node that is damaged or did not open. One that is open leaves like any that is
     /// placed elsewhere; one that is not damaged waits for the next start, or for a person who has it replaced.
     pub(super) async fn mend(&self, layout: &Layout) {
-        let open = self.seats.all().into_iter().filter(|(seat, _)| seat.is_damaged());
-        let open = open.map(|(seat, _)| (seat.key, None));
+        let mut open = self.seats.all();
+        open.retain(|(seat, _)| is_to_go(layout, seat));
+        let open = open.into_iter().map(|(seat, _)| (seat.key, None));
         let closed = self.hearing.unopened().into_iter().map(|(key, why)| (key, Some(why)));
         // Whoever leads can say who takes part. All are asked at once: where nobody leads, nobody else waits for it.
         let asked = open.chain(closed).map(async |(key, closed)| {
@@ -90,6 +94,9 @@ impl Node {
                 replica = key.replica,
                 "a damaged replica is replaced by the others"
             );
+            if let Some((seat, _)) = self.seats.get(hub, partition).filter(|(seat, _)| seat.key == key) {
+                seat.damaged();
+            }
         }
         self.catalog_moved();
     }
@@ -108,6 +115,21 @@ impl Node {
     }
 }
 
+/// Whether an open replica is damaged; or has rot that nobody has met, and would not be missed.
+fn is_to_go(layout: &Layout, seat: &Seat) -> bool {
+    let spares = |placement: &PlacementView| is_spare(placement, &layout.absent, seat.key.replica);
+    seat.is_damaged()
+        || (seat.rot().is_some() && layout.placement(seat.hub, seat.partition).is_some_and(spares))
+}
+
+/// Whether a partition goes on without this replica: it has enough others, all are heard, and one has rows.
+fn is_spare(placement: &PlacementView, absent: &Absent, replica: u64) -> bool {
+    let others = || placement.replicas.iter().filter(|placed| placed.replica != replica);
+    others().count() >= OTHERS_MIN
+        && others().all(|placed| !absent.is_silent(placed.node))
+        && others().any(|placed| !ReplicaId(placed.replica).is_witness())
+}
+
 /// What to ask the catalog for, so that a replica goes; `None`: too few would be left.
 pub fn without(placement: &PlacementView, replica: u64) -> Option<PlaceReplicas> {
     let others = placement.replicas.iter().filter(|placed| placed.replica != replica);
@@ -118,4 +140,38 @@ pub fn without(placement: &PlacementView, replica: u64) -> Option<PlaceReplicas>
         version: placement.version,
         nodes,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use engine::catalog::placement::Absence;
+    use engine::catalog::{ReplicaView, WITNESSES_FROM};
+    use engine::id::NodeId;
+
+    use super::*;
+
+    /// Whether the first of these is spare, each on the node of its number.
+    fn first_is_spare(replicas: &[u64], silent: &[u64]) -> bool {
+        let placement = PlacementView {
+            hub: HubId(1),
+            partition: PartitionId(0),
+            first: vec![1],
+            replicas: replicas.iter().map(|it| ReplicaView { replica: *it, node: NodeId(*it) }).collect(),
+            version: 1,
+            left: Vec::new(),
+        };
+        let absence = Absence { since: Duration::ZERO, replaced_at: None };
+        let nodes = silent.iter().map(|node| (NodeId(*node), absence)).collect();
+        is_spare(&placement, &Absent { at: Duration::ZERO, nodes }, 1)
+    }
+
+    #[test]
+    fn rot_that_nobody_has_met_takes_no_replica_that_its_partition_needs() {
+        assert!(first_is_spare(&[1, 2, 3], &[4]) && first_is_spare(&[1, 2, WITNESSES_FROM], &[]));
+        assert!(!first_is_spare(&[1], &[]) && !first_is_spare(&[1, 2], &[]));
+        assert!(!first_is_spare(&[1, 2, 3], &[3]), "the second would be alone");
+        assert!(!first_is_spare(&[1, WITNESSES_FROM, WITNESSES_FROM + 1], &[]), "nobody else has rows");
+    }
 }

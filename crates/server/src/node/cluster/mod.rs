@@ -5,9 +5,9 @@
 //!   others say to them; `twins`: two processes of one node
 //! - [`following`]: this node becomes what the catalog says; [`placing`]: where replicas should be;
 //!   `remembering`: what it said last; `editions`: what all nodes know; `reporting`: what is wrong here
-//! - `mending`: a damaged replica is replaced; `suspects`: where too many are; [`leading`]: who should lead
+//! - `scrubber`: looks for rot; `mending`: a damaged replica is replaced; `suspects`: where too many are
 //! - [`serving`]: whether this node may act for its partitions at all; `histories`: and by which history
-//! - `leases`: which site owns a hub, and what follows from it; `leaving`: an orderly end
+//! - `leases`: which site owns a hub, and what follows; [`leading`]: who should lead; `leaving`: an orderly end
 //!
 //! Not here: sessions (`peers`), consensus (`replication`).
 
@@ -23,6 +23,7 @@ pub mod mending;
 pub mod placing;
 mod remembering;
 mod reporting;
+pub(super) mod scrubber;
 mod seats;
 pub mod serving;
 mod suspects;

@@ -87,6 +87,10 @@ pub struct LogMetrics {
     pub cached_bytes: Gauge,
     /// Bytes of changed rows that are not in the tables yet.
     pub unstored_bytes: Gauge,
+    /// When the scrubber was last through with all table files, in seconds since 1970.
+    pub scrubbed_at: Gauge,
+    /// Table files in which it has found damage.
+    pub rotted: Gauge,
 }
 
 /// Of the node's partitions.

@@ -260,6 +260,10 @@ impl Register {
             "Changed rows that are not in the tables yet",
             log.unstored_bytes.clone(),
         );
+        let scrubbed =
+            "When all table files were last looked through for rot, since 1970; 0: not since the start";
+        self.seconds("tables_scrubbed_timestamp", "", scrubbed, log.scrubbed_at.clone());
+        self.add("tables_rotted", "", "Table files in which damaged rows were found", log.rotted.clone());
     }
 
     pub(super) fn partitions(&mut self, partitions: &PartitionMetrics) {

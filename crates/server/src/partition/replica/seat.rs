@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
 use engine::id::{HubId, NodeId, PartitionId};
 use platform::disk::Disk;
 use storage::GroupKey;
-use storage::tables::{Options, copy};
+use storage::tables::{Options, Tables, copy};
 
 use super::MembersWanted;
 use crate::peers::frame::{Kind, Raft};
@@ -46,6 +46,10 @@ pub struct Seat {
     halted: AtomicBool,
     /// Who should take part, as the replica was told last.
     wanted: Mutex<MembersWanted>,
+    /// The open file of its rows.
+    tables: Mutex<Weak<Tables>>,
+    /// What the scrubber has found in that.
+    rot: Mutex<Option<String>>,
 }
 
 impl Seat {
@@ -71,6 +75,8 @@ impl Seat {
             damaged: AtomicBool::new(false),
             halted: AtomicBool::new(false),
             wanted: Mutex::default(),
+            tables: Mutex::default(),
+            rot: Mutex::default(),
         }
     }
 
@@ -161,6 +167,27 @@ impl Seat {
     /// Whether that is so.
     pub fn is_damaged(&self) -> bool {
         self.damaged.load(Ordering::Acquire)
+    }
+
+    /// These are the replica's rows from now on.
+    pub fn holds(&self, tables: &Arc<Tables>) {
+        *self.tables.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(tables);
+        self.scrubbed(None);
+    }
+
+    /// Its rows, while it runs.
+    pub fn tables(&self) -> Option<Arc<Tables>> {
+        self.tables.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
+    }
+
+    /// The scrubber is through with them, and has found this.
+    pub fn scrubbed(&self, rot: Option<String>) {
+        *self.rot.lock().unwrap_or_else(PoisonError::into_inner) = rot;
+    }
+
+    /// What it has found last. The replica itself knows nothing of it.
+    pub fn rot(&self) -> Option<String> {
+        self.rot.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Rows lie beside this replica's from now on; `false`: others do already, or it has halted and would not take them.

@@ -459,3 +459,57 @@ async fn a_leader_whose_rows_cannot_be_copied_makes_way_and_is_replaced_too() {
     second.end(&net).await;
     net.cable.unplug();
 }
+
+const COLD: &str = "what nobody reads but the scrubber";
+
+/// A first node with an order that has ended, whose input is too large for its memory of pages.
+async fn first_with_cold_rows(net: &Net) -> Member {
+    let first = start(net, 1, platform::fault::SimDisk::new(1)).await;
+    let (hub, order, input) = (first.hub().await, instance("order-1"), Some(COLD.repeat(20_000)));
+    let begun = StartOrchestration { instance: "order-1".to_owned(), input, ..StartOrchestration::default() };
+    hub.ask(&order, Command::StartOrchestration(begun)).await.expect("a leader takes it");
+    let ended = Terminate { instance: "order-1".to_owned(), ..Terminate::default() };
+    hub.ask(&order, Command::Terminate(ended)).await.expect("a leader takes it");
+    first
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_with_rot_in_a_row_that_nobody_reads_is_replaced() {
+    let net = Net { cache: "1MiB", scrub: "200ms", ..Net::new() };
+    let first = first_with_cold_rows(&net).await;
+    // They are sent copies, so the rows are in the file by then.
+    let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
+    first.has_voters(3).await;
+    let (hub, before) = (first.hub().await, keys(&first));
+    rot_rows_with(&first.disk, COLD);
+    first.has_others_than(&before).await;
+    end(&net, [first, second, third], hub).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_only_replica_with_rot_in_a_row_that_nobody_reads_says_so_and_goes_on() {
+    let net = Net { cache: "1MiB", scrub: "200ms", ..Net::new() };
+    // An orderly stop leaves all rows in the files.
+    let disk = first_with_cold_rows(&net).await.end(&net).await;
+    let first = start(&net, 1, disk).await;
+    let mut known = first.node.known();
+    known.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept).await.expect("the node is there");
+    first.has_voters(1).await;
+    rot_rows_with(&first.disk, COLD);
+    let metrics = Arc::clone(first.node.metrics());
+    let found = async {
+        let mut often = tokio::time::interval(Duration::from_millis(20));
+        while metrics.log.rotted.get() == 0 || metrics.log.scrubbed_at.get() == 0 {
+            often.tick().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, found).await.expect("it is found");
+    let standing = crate::observe::health::standing(first.node.config(), &metrics);
+    assert!(standing.iter().any(|it| it.code.id == "OL-S014"), "{standing:?}");
+    first.node.mend(&first.node.layout().await.expect("an answer")).await;
+    // Whoever leads says so, after all that it was told before.
+    first.has_voters(1).await;
+    assert_eq!((metrics.log.rotted.get(), metrics.partitions.halted.get()), (1, 0));
+    first.end(&net).await;
+    net.cable.unplug();
+}
