@@ -12,12 +12,13 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::event::HistoryEvent;
 use engine::id::{InstanceId, PartitionId};
-use engine::partition::StatusName;
 use engine::partition::command::{Command, Purge, PurgeFilter};
 use engine::partition::effect::Reply;
 use engine::time::Timestamp;
 use futures_util::future::join_all;
+use prost::Message as _;
 use tokio::task::JoinSet;
 
 use crate::node::{Hub, Node, for_each_open_hub, while_led_here};
@@ -107,13 +108,19 @@ impl Purger {
 
     /// Whether a rewind of its parent may ask for it: one that is gone would be run again from its beginning.
     ///
-    /// Of a parent that goes on as new for years, the completed children of earlier executions are not asked for.
-    /// The others stay, since a rewind begins another execution too, and the next may go further back.
+    /// Of a parent that goes on as new for years, the children of earlier histories are not asked for. Another execution
+    /// does not say that: a rewind begins one too, and its message to the child may still be under way.
     async fn is_needed(&self, instance: &InstanceId) -> Result<bool, Unavailable> {
         let Some(child) = self.hub.instance(instance, false).await? else { return Ok(false) };
         let Some(step) = child.parent else { return Ok(false) };
+        let Some(ended) = child.completed else { return Ok(true) };
         let Ok(parent) = InstanceId::parse(&step.instance) else { return Ok(false) };
-        let Some(parent) = self.hub.instance(&parent, false).await? else { return Ok(false) };
-        Ok(parent.execution == step.execution || child.status != StatusName::Completed)
+        let Some(history) = self.hub.history(&parent, 0, 1).await? else { return Ok(false) };
+        // A rewind keeps the first event.
+        let Some(first) = history.events.into_iter().next() else { return Ok(false) };
+        let begun = HistoryEvent::decode(first.event).ok().and_then(|event| event.timestamp);
+        // The times are of two logs, which are never as far apart as instances are kept.
+        let is_earlier = begun.is_some_and(|begun| ended.plus(self.keep) < Timestamp::from(begun));
+        Ok(history.execution == step.execution || !is_earlier)
     }
 }

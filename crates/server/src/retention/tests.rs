@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use engine::event::{Action, ActionKind, CompleteOrchestration, CreateSubOrchestration};
-use engine::partition::command::{CompleteOrchestrationTurn, Terminate, TokenEpoch};
+use engine::partition::command::{CompleteOrchestrationTurn, Rewind, Terminate, TokenEpoch};
 use outlast_proto::durable_task::OrchestrationStatus;
 use platform::Clock;
 use platform::fault::{SimDisk, SimEntropy};
@@ -132,14 +132,22 @@ async fn a_child_stays_while_a_rewind_of_its_parent_may_ask_for_it() {
     let hub = &*purger.hub;
     let goes = async |id: &str| until(async || purger.look().await.is_ok() && !is_there(hub, id).await).await;
     begin(hub, "parent").await;
-    answer(hub, "parent", vec![child("good"), child("bad")]).await;
+    answer(hub, "parent", vec![child("good")]).await;
     answer(hub, "good", end(OrchestrationStatus::Completed)).await;
-    answer(hub, "bad", end(OrchestrationStatus::Failed)).await;
     begin_and_end(hub, "later").await;
     goes("later").await;
-    assert!(is_there(hub, "good").await && is_there(hub, "bad").await);
+    assert!(is_there(hub, "good").await);
+
+    answer(hub, "parent", end(OrchestrationStatus::Failed)).await;
+    let rewind = Command::Rewind(Rewind { instance: "parent".to_owned(), ..Rewind::default() });
+    assert_eq!(hub.ask(&instance("parent"), rewind).await, Ok(Reply::Done));
+    begin_and_end(hub, "latest").await;
+    goes("latest").await;
+    assert!(is_there(hub, "good").await, "it cannot tell whether a message of the rewind is under way");
 
     answer(hub, "parent", end(OrchestrationStatus::ContinuedAsNew)).await;
+    answer(hub, "parent", vec![child("bad")]).await;
+    answer(hub, "bad", end(OrchestrationStatus::Failed)).await;
     goes("good").await;
     assert!(is_there(hub, "bad").await);
 
