@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::limits::REQUEST_WINDOW_SECONDS;
-use engine::partition::command::{Command, Entry, Moment};
+use engine::partition::command::{Command, Entry, Moment, RequestId};
 use platform::{Clock, Disk};
 use prost::Message as _;
 use storage::tables::Options;
@@ -73,6 +73,9 @@ pub struct Write {
     /// Of a start: by which its instance is known.
     #[prost(string, tag = "11")]
     pub execution: String,
+    /// By which a caller's repeat of it is known.
+    #[prost(message, optional, tag = "12")]
+    pub request: Option<RequestId>,
 }
 
 /// How a write has ended. Numbers are never used again.
@@ -244,8 +247,31 @@ impl Store {
         self.open_writes().any(|(_, write)| is_before(write))
     }
 
-    /// Queues a write durably, and gives it a number.
-    pub(super) fn push(&mut self, mut write: Write, command: Command) -> Result<u64, Trouble> {
+    /// The write that a new one repeats. Queued again, it might be sent when its partition has forgotten the first.
+    fn repeated(&self, new: &Write) -> Option<u64> {
+        let (request, now) = (new.request.as_ref()?, self.now_ms());
+        let stands_for_it = |write: &Write| match write.standing(now) {
+            // An attempt of the new one has to be remembered.
+            Standing::Waiting | Standing::Undecided => new.unsure_ms.is_none(),
+            Standing::Ended(Ended::Done) => {
+                let sent = write.unsure_ms.unwrap_or(0).max(write.queued_ms);
+                now.saturating_sub(sent) < REQUEST_WINDOW_SECONDS * 1_000
+            }
+            Standing::Ended(Ended::Refused | Ended::Dropped) => false,
+        };
+        let is_same = |write: &Write| write.hub == new.hub && write.request.as_ref() == Some(request);
+        self.writes
+            .iter()
+            .find(|(_, write)| is_same(write) && stands_for_it(write))
+            .map(|(number, _)| *number)
+    }
+
+    /// Queues a write durably, and gives it a number; a repeat has that of its first time.
+    pub(super) fn push(&mut self, mut write: Write, mut command: Command) -> Result<u64, Trouble> {
+        write.request = command.request_mut().and_then(|request| request.clone());
+        if let Some(number) = self.repeated(&write) {
+            return Ok(number);
+        }
         let moment = Moment { seconds: 0, nanos: 0 };
         let command = Bytes::from(Entry { at: moment, command: Some(command) }.encode_to_vec());
         write.bytes = u64::try_from(command.len()).unwrap_or(u64::MAX);
@@ -474,6 +500,26 @@ mod tests {
         assert_eq!(next(&mut store), None);
         assert_eq!(standings(&store), [Standing::Ended(Ended::Done); 3]);
         assert_eq!(store.push(write("a"), event("four")), Ok(4), "no number is given twice");
+    }
+
+    #[test]
+    fn a_repeat_with_the_same_key_is_not_queued_again() {
+        let world = World::new();
+        let keyed = |key: &str| {
+            let request = Some(RequestId { source: key.to_owned(), counter: 0 });
+            Command::RaiseEvent(RaiseEvent { request, ..RaiseEvent::default() })
+        };
+        let mut store = world.open(9);
+        assert_eq!(store.push(write("a"), keyed("one")), Ok(1));
+        let mut store = world.reopen(store);
+        assert_eq!(store.push(write("a"), keyed("one")), Ok(1));
+        assert_eq!(store.push(write("a"), keyed("two")), Ok(2));
+        assert_eq!(store.end(1, Ended::Done, String::new()), Ok(true));
+        assert_eq!(store.push(write("a"), keyed("one")), Ok(1));
+        assert_eq!(store.end(2, Ended::Dropped, String::new()), Ok(true));
+        assert_eq!(store.push(write("a"), keyed("two")), Ok(3), "it was not carried out");
+        world.clock.advance(Duration::from_secs(REQUEST_WINDOW_SECONDS));
+        assert_eq!(store.push(write("a"), keyed("one")), Ok(4), "the key is free again");
     }
 
     #[test]
