@@ -105,6 +105,12 @@ groups:
         annotations:
           summary: "{{ $value }} instances of task hub {{ $labels.hub }} are stuck: no worker can take their next turn"
           next: "outlast instance list --status stuck --hub {{ $labels.hub }}; outlast explain OL-3009"
+      - alert: OutlastEntitiesStuck
+        expr: max by (hub) (outlast_entities_stuck) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} entities of task hub {{ $labels.hub }} are stuck: no worker can run them, and calls of them fail"
+          next: "outlast entity list --stuck --hub {{ $labels.hub }}; outlast explain OL-3016"
       - alert: OutlastLocksTroubled
         expr: max by (hub, trouble) (outlast_entity_locks_troubled) > 0
         for: 2m

@@ -32,6 +32,7 @@ const UNMOVED: &[(&str, &str)] = &[
     ("outlast_build_info", "says what runs, and that does not change"),
     ("outlast_up_since_timestamp_seconds", "set once, at the start"),
     ("outlast_instances_stuck", "this run's worker can take all: `ingress/src/http/routes/node.rs`"),
+    ("outlast_entities_stuck", "as above: below one gets stuck"),
     ("outlast_entity_locks_troubled", "lost or restored data: `ingress/src/http/entities/locks_tests.rs`"),
     ("outlast_instances_expired_total", "this run keeps everything: `retention/tests.rs`"),
     ("outlast_lifecycle_events_total", "nobody has subscribed: `suites/events.rs` has receivers"),
@@ -238,6 +239,34 @@ async fn an_orchestration_that_no_worker_survives_is_held_and_listed_until_it_is
     assert!(is_of(&work, "poison"), "{work:?}");
     bench.answer(&token, vec![ended(Shown::Completed)]).await;
     drop(bench);
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stuck_entity_is_told_of_by_status_and_metrics_until_it_is_resumed() {
+    let server = start_on(platform::fault::SimDisk::new(1), &[("work.redeliveries_max", "1")]).await;
+    let http = crate::suites::Client(server.http()[0]);
+    let told = async || {
+        let warnings = http.get("/api/v1/status").await.1["warnings"].to_string();
+        (warnings.contains("OL-3016"), scrape(&server).await.get("outlast_entities_stuck").copied())
+    };
+    let mut dying = Bench::connect(&server).await;
+    let signal = proto::SignalEntityRequest {
+        instance_id: "@counter@a".into(),
+        name: "add".into(),
+        ..Default::default()
+    };
+    dying.client.signal_entity(signal).await.expect("accepted");
+    dying.next().await;
+    drop(dying);
+
+    let bench = Bench::connect(&server).await;
+    let stuck = async { while told().await != (true, Some(1.0)) {} };
+    tokio::time::timeout(DEADLINE, stuck).await.expect("it is told of");
+    drop(bench);
+    http.call("POST", "/api/v1/hubs/default/entities/@counter@a/resume", None).await;
+    let resumed = async { while told().await != (false, Some(0.0)) {} };
+    tokio::time::timeout(DEADLINE, resumed).await.expect("it is told of no more");
     server.stop().await.expect("it stops");
 }
 

@@ -38,7 +38,7 @@ use crate::time::Timestamp;
 pub enum Violation {
     /// The kept state digest is not the sum over the rows.
     DigestMatchesRows(String),
-    /// The counts by status are not those of the instances.
+    /// The counts by status are not those of the instances, or that of stuck entities is wrong.
     CountsMatchInstances(String),
     /// A history's chunks, events or bytes are not what its head says.
     HistoryIsWhole(String),
@@ -226,8 +226,9 @@ fn counts_match_instances(all: &Everything) -> Option<Violation> {
         *counts.of(instance.status().shown()) += 1;
         counts.stuck += u64::from(matches!(instance.status(), Status::Stuck(_)));
     }
-    let kept = all.meta().counts.unwrap_or_default();
-    unless(kept == counts, Violation::CountsMatchInstances, || format!("kept {kept:?}, instances {counts:?}"))
+    let found = (counts, all.entities().map(|entity| u64::from(entity.row.stuck.is_some())).sum::<u64>());
+    let kept = (all.meta().counts.unwrap_or_default(), all.meta().stuck_entities);
+    unless(kept == found, Violation::CountsMatchInstances, || format!("kept {kept:?}, found {found:?}"))
 }
 
 fn numbers_are_unique(all: &Everything) -> Option<Violation> {

@@ -194,6 +194,8 @@ pub struct Counts {
     pub by_status: BTreeMap<StatusName, u64>,
     /// Those of them that no worker can take.
     pub stuck: u64,
+    /// Entities that no worker can run.
+    pub stuck_entities: u64,
     /// Whether any entity is locked.
     pub has_locks: bool,
 }
@@ -547,7 +549,12 @@ pub fn counts(rows: &WorkingSet) -> Result<Counts, Needs> {
     let mut counts = meta.counts.unwrap_or_default();
     let by_status = StatusName::ALL.into_iter().map(|status| (status, *counts.of(status))).collect();
     let locked = Transaction::new(rows).range(&Range::all(KeyBuilder::room(keys::LOCKED), 1))?;
-    Ok(Counts { by_status, stuck: counts.stuck, has_locks: !locked.is_empty() })
+    Ok(Counts {
+        by_status,
+        stuck: counts.stuck,
+        stuck_entities: meta.stuck_entities,
+        has_locks: !locked.is_empty(),
+    })
 }
 
 /// What the partition knows of itself.

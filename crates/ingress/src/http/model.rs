@@ -170,6 +170,9 @@ pub struct Hub {
     /// Those of them that are stuck: no worker can take their next turn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stuck: Option<u64>,
+    /// Entities that are stuck: no worker can run them, and calls of them fail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stuck_entities: Option<u64>,
     /// Told as warnings, findings and metrics.
     #[serde(skip)]
     pub locks: super::HubLocks,
@@ -238,8 +241,7 @@ pub enum HubState {
     Deleted,
 }
 
-/// When a task hub's activities may run. Answers, messages and reads always wait until what they
-/// depend on is durable.
+/// When a task hub's activities may run. Answers, messages and reads always wait until what they depend on is durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum HubMode {

@@ -126,17 +126,16 @@ impl NodeApi {
             Some(_) => None,
             None => self.hub(&view.name).await.ok(),
         };
-        let counts = match &open {
-            Some(hub) => tokio::time::timeout(COUNTS_WITHIN, counts(hub)).await.ok().and_then(Result::ok),
+        let shown = match &open {
+            Some(hub) => tokio::time::timeout(COUNTS_WITHIN, counted(hub, view)).await.ok(),
             None => None,
         };
-        let locks = counts.as_ref().map_or(HubLocks::Unknown, |(.., locks)| *locks);
-        let (instances, stuck) = counts.map(|(instances, stuck, _)| (instances, stuck)).unzip();
+        let shown = shown.and_then(Result::ok).unwrap_or_else(|| shapes::hub(view, None));
         let lease = leases.iter().find(|lease| lease.hub == view.id.0);
         let now = self.platform.clock.monotonic();
         let workers = open.zip(lease).map(|(hub, lease)| shapes::workers(&hub, lease, now));
         let (owner, workers) = (lease.map(shapes::owner), workers.unwrap_or_default());
-        model::Hub { owner, workers, stuck, locks, ..shapes::hub(view, instances) }
+        model::Hub { owner, workers, ..shown }
     }
 
     /// What the node's settings say of a new hub where nobody else does.
@@ -256,19 +255,21 @@ fn shaped(hub: &Hub, view: InstanceView) -> model::Instance {
     shapes::instance(view, hub.partitions(), &standings)
 }
 
-/// How many instances there are by status, how many of them are stuck, and whether locks are held.
-async fn counts(hub: &Hub) -> Result<(BTreeMap<Status, u64>, u64, HubLocks), Unavailable> {
+/// A hub with how many instances it has by status, what is stuck, and whether locks are held.
+async fn counted(hub: &Hub, view: &HubView) -> Result<model::Hub, Unavailable> {
     let mut sums: BTreeMap<Status, u64> = Status::ALL.into_iter().map(|status| (status, 0)).collect();
-    let (mut stuck, mut has_locks) = (0, false);
+    let (mut stuck, mut stuck_entities, mut has_locks) = (0, 0, false);
     let asked = hub.partitions_shown().into_iter().map(|partition| hub.counts(partition));
     for counts in futures_util::future::try_join_all(asked).await? {
         stuck += counts.stuck;
+        stuck_entities += counts.stuck_entities;
         has_locks |= counts.has_locks;
         for (name, count) in counts.by_status {
             *sums.entry(shapes::status(name)).or_default() += count;
         }
     }
-    Ok((sums, stuck, HubLocks::counted(has_locks)))
+    let (stuck, stuck_entities, locks) = (Some(stuck), Some(stuck_entities), HubLocks::counted(has_locks));
+    Ok(model::Hub { stuck, stuck_entities, locks, ..shapes::hub(view, Some(sums)) })
 }
 
 impl Backend for NodeApi {

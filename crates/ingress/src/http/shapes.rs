@@ -103,6 +103,7 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
         workers: Vec::new(),
         instances,
         stuck: None,
+        stuck_entities: None,
         locks: super::HubLocks::Unknown,
         as_of: None,
     }

@@ -18,7 +18,7 @@ use super::queued::of_queue;
 use super::shapes;
 use super::warnings::{
     catalog_silent, clock_wrong, degraded, ending, not_serving, of_locks, of_work, one_domain, owner_missed,
-    removed, silent, stuck, warning,
+    removed, silent, stuck, stuck_entities, warning,
 };
 
 /// How long one part of the status may take; there are two, one after the other.
@@ -98,7 +98,8 @@ impl NodeApi {
         let standing = health::standing(&self.config, &self.metrics);
         let standing =
             standing.into_iter().chain(ending).map(|standing| warning(standing.code, standing.detail));
-        let stuck = hubs.iter().filter_map(stuck).chain(hubs.iter().flat_map(of_locks));
+        let stuck = hubs.iter().filter_map(stuck).chain(hubs.iter().filter_map(stuck_entities));
+        let stuck = stuck.chain(hubs.iter().flat_map(of_locks));
         // One look for both, so that they agree.
         let (is_ready, unserved) = (self.is_ready(), self.node().ok().and_then(|node| not_serving(node)));
         let ready = is_ready && unserved.is_none();

@@ -137,6 +137,7 @@ fn hub(name: &str, state: HubState) -> Hub {
         deleted_at: None,
         kept_until: None,
         stuck: instances.as_ref().map(|_| 2),
+        stuck_entities: None,
         locks: HubLocks::Unknown,
         instances,
         as_of: None,

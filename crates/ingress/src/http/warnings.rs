@@ -87,6 +87,14 @@ pub(super) fn stuck(hub: &model::Hub) -> Option<Warning> {
     Some(warning(&codes::INSTANCE_STUCK, format!("hub {name}: {count} {are} stuck; {listed} says why")))
 }
 
+/// That entities of a hub are stuck, if any are.
+pub(super) fn stuck_entities(hub: &model::Hub) -> Option<Warning> {
+    let count = hub.stuck_entities.filter(|count| *count > 0)?;
+    let (name, are) = (&hub.name, if count == 1 { "entity is" } else { "entities are" });
+    let listed = format!("`outlast entity list --stuck --hub {name}`");
+    Some(warning(&codes::ENTITY_STUCK, format!("hub {name}: {count} {are} stuck; {listed} says why")))
+}
+
 /// That locks of a hub would never be given back, if that was found.
 pub(super) fn of_locks(hub: &model::Hub) -> Vec<Warning> {
     let told = hub.locks.told(&hub.name).into_iter();

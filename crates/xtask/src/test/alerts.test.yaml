@@ -69,6 +69,22 @@ tests:
             exp_annotations:
               summary: "1 instances of task hub orders are stuck: no worker can take their next turn"
               next: outlast instance list --status stuck --hub orders; outlast explain OL-3009
+  - name: no worker can run an entity
+    interval: 10s
+    input_series:
+      - series: outlast_entities_stuck{hub="orders", instance="east"}
+        values: 0x3 1x3
+      - series: outlast_entities_stuck{hub="orders", instance="west"}
+        values: 0x3 1x3
+    alert_rule_test:
+      - { eval_time: 20s, alertname: OutlastEntitiesStuck }
+      - eval_time: 50s
+        alertname: OutlastEntitiesStuck
+        exp_alerts:
+          - exp_labels: { severity: warning, hub: orders }
+            exp_annotations:
+              summary: "1 entities of task hub orders are stuck: no worker can run them, and calls of them fail"
+              next: outlast entity list --stuck --hub orders; outlast explain OL-3016
   - name: a deadlock stays, and an orphaned lock passes
     interval: 10s
     input_series:

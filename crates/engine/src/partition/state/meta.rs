@@ -58,6 +58,9 @@ pub(crate) struct MetaRow {
     /// The owning app; empty: every app's workers are given work.
     #[prost(string, tag = "26")]
     pub(crate) app: String,
+    /// Invariant: the number of entities that no worker can run.
+    #[prost(uint64, tag = "27")]
+    pub(crate) stuck_entities: u64,
 }
 
 impl Row for MetaRow {}

@@ -54,7 +54,7 @@ pub(in super::super) async fn metrics(
 
 fn set_instances(app: &App, status: &NodeStatus) {
     for hub in &status.hubs {
-        app.metrics.set_stuck(&hub.name, hub.stuck);
+        app.metrics.set_stuck(&hub.name, hub.stuck, hub.stuck_entities);
         for trouble in LockTrouble::ALL {
             app.metrics.set_troubled_locks(&hub.name, trouble.word(), hub.locks.with(trouble));
         }

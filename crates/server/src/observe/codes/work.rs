@@ -78,6 +78,11 @@ super::codes! { WORK_CODES
         "None of them goes on by itself, and whatever wants their entities waits; nothing is lost."
         "Terminate one of those that wait for each other, which gives its locks back: `outlast instance terminate ID`. If they have ended already, see OL-3014."
     }
+    Warning ENTITY_STUCK "OL-3016" "an entity is stuck" {
+        "A batch of the entity's operations could not be given to any worker. The entity carries the reason."
+        "The entity is held: calls of it fail with `EntityStuck`, its state and its signals are kept. Others are not affected."
+        "`outlast entity list --stuck` names them with their reasons. Remove the reason (OL-3003 and OL-3004 are the usual ones), then `outlast entity resume ID`."
+    }
     Warning EVENTS_WAIT "OL-3020" "lifecycle events are not configured yet" {
         "A partition did not answer when its feed of lifecycle events was to be set up as the settings say."
         "Nothing was changed; it is tried again every second. Events of this partition are not kept until then, unless they were before."

@@ -92,6 +92,7 @@ pub struct HubMetrics {
 pub(super) struct HubFamilies {
     pub(super) instances: Gauges,
     pub(super) stuck: Gauges,
+    pub(super) stuck_entities: Gauges,
     pub(super) troubled_locks: Gauges,
     pub(super) started: Counters,
     pub(super) ended: Counters,
@@ -127,6 +128,7 @@ impl HubFamilies {
         let families = Self {
             instances: Gauges::default(),
             stuck: Gauges::default(),
+            stuck_entities: Gauges::default(),
             troubled_locks: Gauges::default(),
             started: Counters::default(),
             ended: Counters::default(),
@@ -233,6 +235,7 @@ impl HubFamilies {
             &self.in_flight,
             &self.workers,
             &self.stuck,
+            &self.stuck_entities,
             &self.troubled_locks,
             &self.instances,
         ];

@@ -208,15 +208,17 @@ impl Metrics {
         self.hubs.instances.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
-    /// Sets how many of a hub's instances no worker can take; `None`: the hub is not open.
-    pub fn set_stuck(&self, hub: &str, count: Option<u64>) {
+    /// Sets how many of a hub's instances and entities no worker can take; `None`: the hub is not open.
+    pub fn set_stuck(&self, hub: &str, instances: Option<u64>, entities: Option<u64>) {
         let labels = vec![("hub", hub.to_owned())];
-        match count {
-            Some(count) => {
-                self.hubs.stuck.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
-            }
-            None => {
-                self.hubs.stuck.remove(&labels);
+        for (gauges, count) in [(&self.hubs.stuck, instances), (&self.hubs.stuck_entities, entities)] {
+            match count {
+                Some(count) => {
+                    gauges.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
+                }
+                None => {
+                    gauges.remove(&labels);
+                }
             }
         }
     }
@@ -275,7 +277,7 @@ mod tests {
     fn nothing_stays_of_a_hub_that_is_no_more() {
         let metrics = Metrics::new("0.1.0", Duration::ZERO);
         drop((metrics.hub("old"), metrics.hub("new")));
-        metrics.set_stuck("old", Some(1));
+        metrics.set_stuck("old", Some(1), Some(1));
         metrics.set_troubled_locks("old", "deadlock", Some(1));
         metrics.set_instances("old", "running", 1);
         metrics.forget_hub("old");

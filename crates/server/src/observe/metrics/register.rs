@@ -104,6 +104,7 @@ impl Register {
     pub(super) fn hubs(&mut self, hubs: &HubFamilies) {
         self.add("instances", "hub, status", "Instances by status", hubs.instances.clone());
         self.add("instances_stuck", "hub", "Instances that no worker can take", hubs.stuck.clone());
+        self.add("entities_stuck", "hub", "Entities that no worker can run", hubs.stuck_entities.clone());
         self.add(
             "entity_locks_troubled",
             "hub, trouble",

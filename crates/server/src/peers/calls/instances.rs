@@ -135,6 +135,8 @@ pub(super) struct WireCounts {
     stuck: u64,
     #[prost(bool, tag = "3")]
     has_locks: bool,
+    #[prost(uint64, tag = "4")]
+    stuck_entities: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -320,7 +322,12 @@ impl WireFinished {
 impl From<&Counts> for WireCounts {
     fn from(counts: &Counts) -> Self {
         let by_status = counts.by_status.iter().map(|(status, count)| (status.wire(), *count)).collect();
-        Self { by_status, stuck: counts.stuck, has_locks: counts.has_locks }
+        Self {
+            by_status,
+            stuck: counts.stuck,
+            stuck_entities: counts.stuck_entities,
+            has_locks: counts.has_locks,
+        }
     }
 }
 
@@ -330,6 +337,7 @@ impl WireCounts {
         Ok(Counts {
             by_status: self.by_status.into_iter().map(known).collect::<Read<_>>()?,
             stuck: self.stuck,
+            stuck_entities: self.stuck_entities,
             has_locks: self.has_locks,
         })
     }

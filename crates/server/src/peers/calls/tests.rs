@@ -291,6 +291,7 @@ fn answers() -> Vec<Answer> {
         digest: u64::MAX,
         orphans: 1,
     };
+    let by_status = [(StatusName::Running, 4)].into();
     vec![
         Answer::Instance(None),
         Answer::Instance(views.first().cloned()),
@@ -306,7 +307,7 @@ fn answers() -> Vec<Answer> {
         Answer::Entity(Some(entity_of.clone())),
         Answer::Entities(EntitiesPage { entities: vec![entity_of], next: None }),
         Answer::Locks(vec![locked]),
-        Answer::Counts(Counts { by_status: [(StatusName::Running, 4)].into(), stuck: 1, has_locks: true }),
+        Answer::Counts(Counts { by_status, stuck: 1, stuck_entities: 2, has_locks: true }),
         Answer::Schedule(None),
         Answer::Schedule(Some(Box::new(schedule()))),
         Answer::Schedules(vec![schedule()]),

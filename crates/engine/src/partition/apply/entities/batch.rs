@@ -131,6 +131,7 @@ pub(in crate::partition::apply) fn mark_stuck(state: &mut State, command: &MarkE
     state.put_operations_back(&mut entity, signals)?;
     entity.row.turn += 1;
     entity.row.stuck = Some(command.reason.clone());
+    state.meta.stuck_entities += 1;
     entity.row.sifting = fail_calls_ahead(state, &mut entity)? || entity.row.lock.is_none();
     state.settle(entity)?;
     Ok(Reply::Done)

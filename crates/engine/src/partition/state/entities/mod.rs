@@ -153,6 +153,9 @@ impl State<'_> {
         self.hand_on_lock(&mut entity)?;
         let key = keys::entity(&entity.id);
         if entity.is_over() {
+            if entity.row.stuck.is_some() {
+                self.meta.stuck_entities = self.meta.stuck_entities.saturating_sub(1);
+            }
             return self.tx.remove(key);
         }
         self.tx.put(key, &entity.row)?;
