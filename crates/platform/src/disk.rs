@@ -23,6 +23,11 @@ pub enum Mode {
     CreateNew,
 }
 
+/// Whether the device could not do it (`EIO`), as opposed to a system that is short of memory or of descriptors.
+pub fn is_device_error(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+}
+
 /// One open file. Positions are absolute; there is no cursor to share.
 pub trait File: Send + Sync + fmt::Debug {
     /// Fills `bytes` from `offset`; reading past the end is `UnexpectedEof`.

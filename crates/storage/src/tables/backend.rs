@@ -7,9 +7,10 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use platform::File;
+use platform::disk::is_device_error;
 
 /// One open file as redb wants it. Clones are the same file.
 #[derive(Clone)]
@@ -17,6 +18,8 @@ pub(super) struct Backend {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn File>,
     pub(super) syncs: Arc<AtomicU64>,
+    /// What was said of the first bad sector that a read has met.
+    pub(super) bad_sector: Arc<OnceLock<String>>,
     /// How often redb has been given up with the file open; held while it uses that.
     given_up: Arc<RwLock<u64>>,
     /// The same when this one was made: it is over when they differ.
@@ -25,7 +28,8 @@ pub(super) struct Backend {
 
 impl Backend {
     pub(super) fn new(path: PathBuf, file: Arc<dyn File>) -> Self {
-        Self { path, file, syncs: Arc::default(), given_up: Arc::default(), made_at: 0 }
+        let (syncs, bad_sector) = (Arc::default(), Arc::default());
+        Self { path, file, syncs, bad_sector, given_up: Arc::default(), made_at: 0 }
     }
 
     /// The file, for redb to open it once more.
@@ -37,6 +41,13 @@ impl Backend {
     /// Whoever has the file open reads and writes it no more: it is about to have pages where others were.
     pub(super) fn give_up(&self) {
         *self.given_up.write().unwrap_or_else(PoisonError::into_inner) += 1;
+    }
+
+    /// Whether either end of the file can be read. If neither can, the disk is gone rather than the file damaged: a new
+    /// file would be no better there, and this one may be whole when the disk is back.
+    fn answers(&self) -> bool {
+        let reads = |at: u64| self.file.read_at(&mut [0], at).is_ok();
+        reads(0) || self.file.len().is_ok_and(|len| reads(len.saturating_sub(1)))
     }
 
     fn in_use(&self) -> io::Result<RwLockReadGuard<'_, u64>> {
@@ -63,6 +74,10 @@ impl redb::StorageBackend for Backend {
             if error.kind() == io::ErrorKind::UnexpectedEof {
                 let why = format!("the file ends before byte {}", offset.saturating_add(len_u64(out.len())));
                 io::Error::new(io::ErrorKind::UnexpectedEof, why)
+            } else if is_device_error(&error) && self.answers() {
+                let why = format!("{} bytes at {offset} cannot be read: {error}", out.len());
+                self.bad_sector.get_or_init(|| why.clone());
+                io::Error::new(io::ErrorKind::InvalidData, why)
             } else {
                 error
             }

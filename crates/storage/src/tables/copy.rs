@@ -39,7 +39,7 @@ pub struct Rows {
     /// Those that were not read yet; `None`: their position counts, and none of them.
     rest: Option<OwnedRange<&'static [u8], &'static [u8]>>,
     /// After them, so that the file does not rest before their transaction has ended.
-    _open: Arc<Database>,
+    open: Arc<Database>,
     facts: Facts,
     /// Of those that were read.
     read: Facts,
@@ -60,7 +60,7 @@ impl Rows {
             let facts = facts_of(&transaction.open_table(FACTS)?)?;
             Ok((open, transaction.open_table(ROWS)?.range_owned::<&[u8]>(..)?, facts))
         })?;
-        Ok(Self { tables: Arc::clone(tables), rest: Some(rest), _open: open, facts, read: Facts::default() })
+        Ok(Self { tables: Arc::clone(tables), rest: Some(rest), open, facts, read: Facts::default() })
     }
 
     /// The position of these rows without the rows: for whoever keeps the log alone.
@@ -92,7 +92,7 @@ impl Rows {
     /// The next rows in key order, of about this many bytes and at least one; none at the end.
     pub fn page(&mut self, bytes_max: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
         let Some(rest) = &mut self.rest else { return Ok(Vec::new()) };
-        self.tables.guarded(|| {
+        let page = self.tables.guarded(|| {
             let (mut page, mut bytes) = (Vec::new(), 0);
             let mut memory = BytesMut::new();
             let mut keep = |piece: &[u8]| {
@@ -121,7 +121,8 @@ impl Rows {
                 return Err(Trouble::Rot(None, why));
             }
             Ok(page)
-        })
+        });
+        page.inspect_err(|_| self.tables.go_on_after(&self.open))
     }
 }
 

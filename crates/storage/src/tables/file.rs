@@ -195,6 +195,17 @@ impl Tables {
         *open = None;
     }
 
+    /// After a failed read of rows that their owner has not asked for: a bad sector among them leaves it the others.
+    pub(super) fn go_on_after(&self, read: &Arc<Database>) {
+        if self.backend.bad_sector.get().is_none() || self.was_given_up(read) {
+            return;
+        }
+        let _storing = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
+        if !self.buffered.load(Ordering::Acquire) {
+            self.give_up();
+        }
+    }
+
     /// Whether a store has given up what somebody has read from; waits for one that is about to.
     fn was_given_up(&self, read: &Arc<Database>) -> bool {
         drop(self.storing.lock().unwrap_or_else(PoisonError::into_inner));
@@ -352,7 +363,13 @@ impl Tables {
     }
 
     fn error(&self, trouble: Trouble) -> Error {
-        error(&self.path, trouble)
+        match (trouble, self.backend.bad_sector.get()) {
+            // redb tells only the first who meets it why it has stopped, and the replica may halt for the second.
+            (Trouble::Redb(redb::Error::PreviousIo), Some(why)) => {
+                error(&self.path, Trouble::Rot(None, format!("found before: {why}")))
+            }
+            (trouble, _) => error(&self.path, trouble),
+        }
     }
 }
 

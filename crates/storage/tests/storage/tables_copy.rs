@@ -259,3 +259,44 @@ fn rows_that_a_page_has_stopped_counting_are_missed_by_whoever_reads_all() {
         (0..100).map(|_| rows.page(2000)).find(|page| !page.as_ref().is_ok_and(|page| !page.is_empty()));
     assert!(matches!(&end, Some(Err(error)) if error.is_damage()), "{} rows are missing: {end:?}", leaf[2]);
 }
+
+/// Tables that keep no pages in memory, with a bad sector under the row 151.
+fn with_a_bad_sector(disk: &SimDisk) -> Arc<Tables> {
+    const TEXT: &[u8] = b"on a bad sector";
+    let writes = vec![(Bytes::from_static(&[0, 0, 0, 151]), Some(Bytes::from_static(TEXT)))];
+    filled(disk)
+        .store(Batch { writes, applied: applied(11) }, Durability::Checkpoint)
+        .expect("there is room");
+    let bytes = disk.contents(Path::new(PATH)).expect("it is there");
+    for (at, _) in (0_u64..).zip(bytes.windows(TEXT.len())).filter(|(_, there)| *there == TEXT) {
+        assert!(disk.fail_reads(Path::new(PATH), at..at + 1));
+    }
+    let options = Options { verify_bytes_max: 0, cache_bytes: 0, ..Options::default() };
+    Arc::new(Tables::open(Arc::new(disk.clone()), Path::new(PATH), options).expect("nothing is verified"))
+}
+
+#[test]
+fn a_bad_sector_is_damage_and_one_that_a_copy_meets_leaves_the_other_rows() {
+    let disk = SimDisk::new(1);
+    let tables = with_a_bad_sector(&disk);
+    let mut rows = Rows::of(&tables).expect("its facts are whole");
+    assert!(rows.page(1 << 20).expect_err("one row cannot be read").is_damage());
+    drop(rows);
+    assert_eq!(tables.get(&[0; 4]).expect("it is on another page"), Some(value(0)));
+    for who in ["the first", "the next"] {
+        assert!(tables.get(&[0, 0, 0, 151]).expect_err(who).is_damage(), "{who}");
+    }
+    drop(tables);
+    let opened = Tables::open(Arc::new(disk.clone()), Path::new(PATH), Options::default());
+    assert!(opened.expect_err("a small file is verified").is_damage());
+}
+
+#[test]
+fn a_disk_that_reads_nothing_has_damaged_no_file() {
+    let disk = SimDisk::new(1);
+    let tables = with_a_bad_sector(&disk);
+    assert!(disk.fail_reads(Path::new(PATH), 0..u64::MAX));
+    for who in ["the first", "the next"] {
+        assert!(!tables.get(&[0; 4]).expect_err(who).is_damage(), "{who}");
+    }
+}

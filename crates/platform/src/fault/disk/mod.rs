@@ -12,6 +12,7 @@ mod world;
 
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -127,6 +128,11 @@ impl SimDisk {
     /// This many of a thousand reads hand out one flipped bit.
     pub fn corrupt_reads(&self, per_mille: u64) {
         self.world().faults.corrupt_reads = per_mille;
+    }
+
+    /// Reads of these bytes of a file fail for good, as of a bad sector. False if the file is not there.
+    pub fn fail_reads(&self, path: &Path, bytes: Range<u64>) -> bool {
+        self.world().fail_reads(path, bytes)
     }
 
     /// Limits the disk to so many bytes of files; `None` is no limit.

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ pub(super) struct Faults {
     /// Syncs of files do nothing, and say that all is well.
     pub(super) lies: bool,
     pub(super) corrupt_reads: u64,
+    /// Reads that touch these bytes of these files fail.
+    unreadable: Vec<(InodeId, Range<u64>)>,
     pub(super) capacity: Option<u64>,
     /// After so many writes one finds no room.
     pub(super) full_after: Option<u64>,
@@ -156,6 +159,12 @@ impl World {
         self.inodes.get_mut(&inode)
     }
 
+    pub(super) fn fail_reads(&mut self, path: &Path, bytes: Range<u64>) -> bool {
+        let Some(inode) = self.names.get(path) else { return false };
+        self.faults.unreadable.push((inode, bytes));
+        true
+    }
+
     pub(super) fn open(&mut self, path: &Path, mode: Mode) -> io::Result<InodeId> {
         match (self.names.get(path), mode) {
             (Some(_), Mode::CreateNew) => return Err(io::ErrorKind::AlreadyExists.into()),
@@ -190,6 +199,11 @@ impl World {
         let file = self.inode(inode)?;
         if offset.checked_add(len_u64(bytes.len())).is_none_or(|end| end > file.len()) {
             return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let end = offset + len_u64(bytes.len());
+        if self.faults.unreadable.iter().any(|(of, bad)| *of == inode && bad.start < end && offset < bad.end)
+        {
+            return Err(io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error()));
         }
         file.read(bytes, offset);
         if self.faults.corrupt_reads > 0

@@ -14,7 +14,7 @@ super::codes! { STORAGE_CODES
         "Start a node of a cluster as it is, never from an older copy: the others fill its replicas again. Of a node alone, `outlast doctor` says what is damaged and changes nothing. Where it finds that nothing is lost, `outlast doctor --salvage` lets the node start again; else restore the directory from a backup, or keep it and report."
     }
     Error TABLES_CORRUPT "OL-S003" "a table is corrupt" {
-        "A value in a partition's tables does not match its checksum, or the tables' file cannot be opened. The message names file and key."
+        "A value in a partition's tables does not match its checksum, the disk cannot read a part of the tables' file, or that file cannot be opened. The message names file and key."
         "The partition stops on this node, and a node without others does not start; nothing is guessed. The log that the tables are made from may still hold everything since the last checkpoint."
         "Start a node of a cluster as it is, never from an older copy: the others replace the replica. Of a node alone, restore the directory from a backup, or keep it and report. `outlast doctor` says what is damaged."
     }

@@ -92,6 +92,11 @@ async fn a_replica_whose_rows_have_rotted_is_replaced_by_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_on_a_bad_sector_is_replaced_by_the_others() {
+    check(|disk| assert!(disk.fail_reads(Path::new("/data/tables/hub-1-partition-0.redb"), 0..512))).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_whose_log_has_rotted_are_replaced_by_the_others() {
     // One that knew how it ended would begin blank if there were an election.
     check(|disk| rot_log(disk, |found| !found.quarantined.is_empty() && found.remains.is_empty())).await;
