@@ -48,6 +48,7 @@ fn absent(words: &Line<'_>) -> Absent {
     Absent {
         at: Duration::ZERO,
         nodes: silent.iter().chain(&replaced).map(|node| (*node, absence(node))).collect(),
+        ..Absent::default()
     }
 }
 

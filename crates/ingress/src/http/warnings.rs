@@ -247,7 +247,8 @@ mod tests {
         let minutes = |count: u64| Duration::from_secs(60 * count);
         let told = |replaced_at: Option<Duration>| {
             let absence = Absence { since: minutes(7), replaced_at };
-            let absent = Absent { at: minutes(10), nodes: [(NodeId(2), absence)].into() };
+            let absent =
+                Absent { at: minutes(10), nodes: [(NodeId(2), absence)].into(), ..Absent::default() };
             let warnings: Vec<Warning> =
                 layout().nodes.iter().filter_map(|node| silent(node, &absent)).collect();
             assert_eq!(warnings.len(), 1);

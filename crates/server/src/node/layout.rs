@@ -9,6 +9,7 @@ use std::time::Duration;
 use engine::catalog::placement::{self, Absent, Cluster, Level, NotPlaced, Passed, Wish};
 use engine::catalog::{self, Charter, HubView, NodeView, Placed, PlacementPolicy, PlacementView, Survive};
 use engine::id::{HubId, NodeId, PartitionId};
+use engine::time::Timestamp;
 
 use super::Node;
 use super::cluster::leases::steps::BY;
@@ -33,6 +34,8 @@ pub(super) struct LastAsked {
     at: Duration,
     hubs: Vec<HubView>,
     placements: Vec<PlacementView>,
+    /// Nodes that have said that their disk is full, and until when that holds.
+    full: Vec<(NodeId, Timestamp)>,
 }
 
 /// What somebody wants of a new hub's replicas.
@@ -101,7 +104,7 @@ pub struct Layout {
     pub queued: BTreeMap<NodeId, u32>,
     /// When the catalog said so, since 1970.
     pub heard_at: Duration,
-    /// Who nobody hears, as far as this node is told.
+    /// Who nobody hears, and whose disk is full, as far as this node is told.
     pub absent: Absent,
     /// Where the partitions of hubs are to be that a plan would create.
     pub planned: Vec<Placed>,
@@ -166,16 +169,16 @@ impl Layout {
             *loads.entry(NodeId(*node)).or_default() += 1;
         }
         let only = placement::place_beside_catalog(nodes, &self.placements, wish);
-        let is_heard = |node: NodeId| !self.absent.is_silent(node);
-        let heard: Vec<NodeView> = nodes.iter().filter(|node| is_heard(node.id)).cloned().collect();
+        let is_able = |node: NodeId| self.absent.bars(node).is_none();
+        let able: Vec<NodeView> = nodes.iter().filter(|node| is_able(node.id)).cloned().collect();
         // Only a leader changes a group, so one that begins without a majority stays so.
-        let has_majority = |on: &[NodeId]| on.iter().filter(|node| is_heard(**node)).count() > on.len() / 2;
+        let has_majority = |on: &[NodeId]| on.iter().filter(|node| is_able(**node)).count() > on.len() / 2;
         for _ in 0..partitions {
             let of_all = placement::place(nodes, &loads, wish, &[])?.nodes;
-            let chosen = match placement::place(&heard, &loads, wish, &[]) {
-                Ok(of_heard) => of_heard.nodes,
+            let chosen = match placement::place(&able, &loads, wish, &[]) {
+                Ok(of_able) => of_able.nodes,
                 Err(_) if has_majority(only.as_ref().map_or(&of_all[..], std::slice::from_ref)) => of_all,
-                Err(why) => return Err(self.with_the_silent(why)),
+                Err(why) => return Err(self.with_the_absent(why)),
             };
             let chosen = only.map_or(chosen, |only| vec![only]);
             chosen.iter().for_each(|node| *loads.entry(*node).or_default() += 1);
@@ -184,11 +187,12 @@ impl Layout {
         Ok(placed)
     }
 
-    /// Why the nodes that are heard will not do, as a reason about all nodes.
-    fn with_the_silent(&self, mut why: NotPlaced) -> NotPlaced {
+    /// Why the nodes that are heard and have room will not do, as a reason about all nodes.
+    fn with_the_absent(&self, mut why: NotPlaced) -> NotPlaced {
         let (NotPlaced::TooFew { of, passed, .. } | NotPlaced::OneDomain { of, passed, .. }) = &mut why;
-        let silent = self.nodes.iter().filter(|node| self.absent.is_silent(node.id));
-        passed.extend(silent.map(|node| Passed { node: node.name.clone(), is: "silent" }));
+        let absent =
+            |node: &NodeView| Some(Passed { node: node.name.clone(), is: self.absent.bars(node.id)? });
+        passed.extend(self.nodes.iter().filter_map(absent));
         *of = self.nodes.len();
         why
     }
@@ -214,7 +218,7 @@ impl Node {
                 break;
             }
             tokio::time::sleep(self.config.peers.silence_max / LOOKS_FOR_NEW_NODES).await;
-            layout.absent = self.absent(&layout.nodes);
+            layout.absent = Absent { full: layout.absent.full.clone(), ..self.absent(&layout.nodes) };
         }
         Ok(layout)
     }
@@ -229,18 +233,20 @@ impl Node {
         let holds = last.take().filter(|last| {
             Some(last.position) == position && last.hubs == hubs && at < last.at + PLACEMENTS_AGE_MAX
         });
-        if let Some(holds) = holds {
-            placements.extend_from_slice(&holds.placements);
-            *last = Some(holds);
+        let asked = if let Some(holds) = holds {
+            holds
         } else {
-            let asked = self.placements_of_hubs(&hubs).await?;
-            placements.extend_from_slice(&asked);
-            *last =
-                position.map(|position| LastAsked { position, at, hubs: hubs.clone(), placements: asked });
-        }
+            let (placements, full) =
+                tokio::try_join!(biased; self.placements_of_hubs(&hubs), self.full_disks())?;
+            LastAsked { position: position.unwrap_or_default(), at, hubs: hubs.clone(), placements, full }
+        };
+        placements.extend_from_slice(&asked.placements);
+        let now = Timestamp::ZERO.plus(self.clock().wall());
+        let full = asked.full.iter().filter(|(_, until)| now < *until).map(|(node, _)| *node).collect();
+        *last = position.map(|_| asked);
         let leaders = self.leaders(&placements);
         let heard_at = self.platform.clock.wall();
-        let (absent, mut queued) = (self.absent(&nodes), self.hearing.queued());
+        let (absent, mut queued) = (Absent { full, ..self.absent(&nodes) }, self.hearing.queued());
         queued.insert(self.gateway().me(), self.queued.waiting());
         let mut layout =
             Layout { charter, nodes, hubs, leaders, queued, heard_at, absent, ..Layout::default() };
@@ -387,7 +393,6 @@ pub(super) mod tests {
     use std::sync::Arc;
 
     use engine::catalog::NodeState;
-    use engine::time::Timestamp;
     use futures_util::FutureExt as _;
 
     use super::*;
@@ -485,7 +490,7 @@ pub(super) mod tests {
         let placed = |all: u64, silent: &[u64], min: Option<u32>| {
             let absence = placement::Absence { since: Duration::ZERO, replaced_at: None };
             let nodes = silent.iter().map(|id| (NodeId(*id), absence)).collect();
-            let absent = Absent { at: Duration::ZERO, nodes };
+            let absent = Absent { nodes, ..Absent::default() };
             let layout = Layout { nodes: (1..=all).map(node).collect(), absent, ..Layout::default() };
             let placed = layout.first_placements(1, &ReplicasWanted { min, ..ReplicasWanted::default() });
             placed.ok().map(|mut placed| placed.remove(0).nodes)
@@ -494,6 +499,18 @@ pub(super) mod tests {
         assert_eq!(placed(3, &[1], None), Some(vec![2, 3]));
         assert_eq!(placed(3, &[1], Some(3)), Some(vec![1, 2, 3]));
         assert_eq!(placed(3, &[1, 2], None), None, "nobody could lead it");
+    }
+
+    #[test]
+    fn a_new_hub_gets_nothing_on_a_full_disk_and_says_so_where_too_few_are_left() {
+        let placed = |all: u64| {
+            let absent = Absent { full: [NodeId(1), NodeId(2)].into(), ..Absent::default() };
+            let layout = Layout { nodes: (1..=all).map(node).collect(), absent, ..Layout::default() };
+            layout.first_placements(1, &ReplicasWanted::default())
+        };
+        assert_eq!(placed(5).unwrap()[0].nodes, [3, 4, 5]);
+        let refused = placed(3).unwrap_err().to_string();
+        assert!(refused.ends_with(r#""n1" is out of disk space, "n2" is out of disk space"#), "{refused}");
     }
 
     #[test]

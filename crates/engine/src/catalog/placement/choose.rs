@@ -163,8 +163,10 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Without nodes that nobody hears, as far as that matters already.
+    /// Without nodes that nobody hears or whose disk is full, as far as that matters already.
     pub(super) fn without_silent(mut self, absent: &Absent) -> Self {
+        let others = self.candidates.iter().filter(|it| !it.is_kept);
+        self.barred.extend(others.filter_map(|it| Some((it.node.id, absent.bars(it.node.id)?))));
         self.candidates.retain(|it| absent.lets_hold(it.node.id, it.is_kept));
         self.silent = absent.nodes.keys().copied().collect();
         self.count = self.target.min(usable(&self.candidates));

@@ -28,7 +28,7 @@ pub struct Cluster<'a> {
     pub placements: &'a [PlacementView],
     /// Groups that have not yet become what they are to be: left alone.
     pub changing: &'a BTreeSet<(HubId, PartitionId)>,
-    /// Nodes that nobody hears.
+    /// Nodes that nobody hears, or whose disk is full.
     pub absent: &'a Absent,
 }
 
@@ -169,7 +169,7 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, policy: &PlacementPolicy
         let (partition, now) = (placement.partition, nodes_of(placement));
         let wish = Wish { policy, min: now.len(), one_domain_is_fine: true, ..Wish::of(hub) };
         let mut heard = cluster.nodes.to_vec();
-        heard.retain(|node| now.contains(&node.id) || !cluster.absent.is_silent(node.id));
+        heard.retain(|node| now.contains(&node.id) || cluster.absent.bars(node.id).is_none());
         let after = match place(&heard, &loads, wish, &now) {
             Ok(after) => after,
             Err(why) => return Some(format!("partition {partition}: {why}")),

@@ -15,7 +15,7 @@ use crate::id::NodeId;
 pub struct Passed {
     /// Its name.
     pub node: String,
-    /// What it is: draining, removed, silent, full, or where the hub may not be.
+    /// What it is: draining, removed, silent, full, out of disk space, or where the hub may not be.
     pub is: &'static str,
 }
 

@@ -53,17 +53,19 @@ impl Silence {
             replaced_at: (!self.too_many).then(|| self.counts_from.max(*since) + replace_after),
         };
         let nodes = self.since.iter().map(|(node, since)| (*node, absence(since))).collect();
-        Absent { at: self.looked_at, nodes }
+        Absent { at: self.looked_at, nodes, full: BTreeSet::new() }
     }
 }
 
-/// The nodes that nobody hears at one moment.
+/// The nodes that nobody hears at one moment, and those that could not write what they are sent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Absent {
     /// That moment, as all times here by the clock of whoever listens.
     pub at: Duration,
-    /// Each of them.
+    /// Each that nobody hears.
     pub nodes: BTreeMap<NodeId, Absence>,
+    /// Each that says that its disk is full. It keeps what it holds, however long that lasts.
+    pub full: BTreeSet<NodeId>,
 }
 
 /// A node that nobody hears.
@@ -87,10 +89,16 @@ impl Absent {
         replaced_at.is_some_and(|at| at <= self.at)
     }
 
-    /// Whether a node may hold a replica: a silent one for a while what it holds already, and nothing new.
+    /// Why a node gets no new replica now, as what it is.
+    pub fn bars(&self, node: NodeId) -> Option<&'static str> {
+        let is_full = self.full.contains(&node);
+        self.is_silent(node).then_some("silent").or(is_full.then_some("out of disk space"))
+    }
+
+    /// Whether a node may hold a replica: a full one what it holds already, a silent one that for a while.
     pub(super) fn lets_hold(&self, node: NodeId, holds_it: bool) -> bool {
         let may_stay = holds_it || mutants::active(mutants::SILENT_CHOSEN);
-        !self.is_silent(node) || (may_stay && !self.is_replaced(node))
+        self.bars(node).is_none() || (may_stay && !self.is_replaced(node))
     }
 }
 

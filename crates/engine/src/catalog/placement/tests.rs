@@ -545,6 +545,20 @@ fn a_policy_is_objected_to_that_packs_one_zone_or_counts_on_a_silent_node() {
 }
 
 #[test]
+fn a_node_whose_disk_is_full_keeps_its_replicas_and_gets_no_other() {
+    let nodes: &Vec<NodeView> = &(1..=4).map(|id| node(id, "", "", "")).collect();
+    let (hubs, changing) = (&[hub(1, Survive::Host, 3)], &BTreeSet::new());
+    let absent = &Absent { full: [NodeId(3)].into(), ..Absent::default() };
+    let placements = &[placement(1, 0, &ids(&[1, 2, 3])), placement(1, 1, &ids(&[1, 2, 4]))];
+    let cluster = Cluster { nodes, hubs, placements, changing, absent };
+    assert_eq!(next_moves(cluster, 9), Plan::default());
+    let blocked = blocked_by(cluster, NodeId(4));
+    assert!(blocked.len() == 1 && blocked[0].why.to_string().contains("is out of disk space"), "{blocked:?}");
+    let plan = next_moves(Cluster { placements: &[placement(1, 0, &ids(&[1, 2]))], ..cluster }, 9);
+    assert_eq!(plan.moves[0].nodes, ids(&[1, 2, 4]));
+}
+
+#[test]
 fn a_replica_that_was_given_up_comes_back_to_its_node_although_that_is_full() {
     let nodes: Vec<NodeView> =
         (1..=3).map(|id| NodeView { capacity: Some(1), ..node(id, "", "", "") }).collect();

@@ -164,7 +164,7 @@ mod tests {
         };
         let absence = Absence { since: Duration::ZERO, replaced_at: None };
         let nodes = silent.iter().map(|node| (NodeId(*node), absence)).collect();
-        is_spare(&placement, &Absent { at: Duration::ZERO, nodes }, 1)
+        is_spare(&placement, &Absent { nodes, ..Absent::default() }, 1)
     }
 
     #[test]

@@ -92,6 +92,7 @@ fn needs_the_same(one: &Layout, other: &Layout) -> bool {
     one.nodes == other.nodes
         && one.hubs == other.hubs
         && one.placements == other.placements
+        && one.absent.full == other.absent.full
         && one.absent.nodes.keys().chain(other.absent.nodes.keys()).all(is_as_absent)
 }
 
@@ -169,7 +170,7 @@ mod tests {
         };
         let absence = Absence { since: Duration::ZERO, replaced_at: Some(Duration::ZERO) };
         let nodes = lost.iter().map(|node| (NodeId(*node), absence)).collect();
-        let absent = Absent { at: Duration::ZERO, nodes };
+        let absent = Absent { nodes, ..Absent::default() };
         let layout = Layout { placements: vec![placement], absent, ..Layout::default() };
         (layout, Membership { learners: set(learners), ..Membership::of_voters(set(voters)) })
     }
@@ -207,6 +208,7 @@ mod tests {
         assert!(is_same_after(|it| it.absent.at = Duration::from_secs(9)));
         assert!(!is_same_after(|it| it.absent.at = Duration::from_secs(11)), "others take its place");
         assert!(!is_same_after(|it| it.absent.nodes.clear()));
+        assert!(!is_same_after(|it| it.absent.full.extend([NodeId(2)])));
         assert!(!is_same_after(|it| it.nodes.push(node(5))));
         assert!(!is_same_after(|it| it.placements.clear()));
     }

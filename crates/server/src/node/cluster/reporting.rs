@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use engine::catalog::Command;
-use engine::catalog::health::{About, Finding, Health, Kind, Report};
+use engine::catalog::health::{About, Finding, Health, Kind, Report, SOURCE_OWN};
+use engine::id::NodeId;
+use engine::time::Timestamp;
 
 use crate::node::Node;
 use crate::node::hub::mismatch;
@@ -32,6 +34,16 @@ impl Node {
             Answer::Reports(reports) => Ok(reports),
             _ => Err(mismatch()),
         }
+    }
+
+    /// Nodes that have reported a full disk, and until when that holds.
+    pub(in crate::node) async fn full_disks(&self) -> Result<Vec<(NodeId, Timestamp)>, Unavailable> {
+        let full = |report: &Report| {
+            let About { subject, source, property } = &report.about;
+            let Kind::Node(node) = subject.kind() else { return None };
+            (source == SOURCE_OWN && property == codes::DISK_FULL.id).then(|| (node, report.expires()))
+        };
+        Ok(self.reports().await?.iter().filter_map(full).collect())
     }
 
     fn keeps_reports(&self) -> bool {
@@ -77,5 +89,28 @@ impl Node {
             self.change_layout(Command::ReportHealth(report)).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::cluster::{Net, PATIENCE, start};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn whoever_places_replicas_hears_of_a_full_disk() {
+        let net = Net::new();
+        let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+        let (mut known, mut last) = (member.node.known(), None);
+        let raised = known.wait_for(|layout| layout.charter.edition() >= REPORTS_SINCE);
+        drop(tokio::time::timeout(PATIENCE, raised).await.expect("the catalog keeps reports"));
+        assert!(member.node.layout_after(&mut last).await.expect("an answer").absent.full.is_empty());
+        member.node.metrics().log.disk_full.set(1);
+        member.node.report().await.expect("the catalog takes it");
+        member.node.metrics().log.disk_full.set(0);
+        let layout = member.node.layout_after(&mut last).await.expect("an answer");
+        assert!(layout.absent.full.contains(&NodeId(1)));
+        member.end(&net).await;
+        net.cable.unplug();
     }
 }
