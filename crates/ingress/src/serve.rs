@@ -49,6 +49,7 @@ pub struct Server {
     pub(crate) node: Arc<Node>,
     api: Arc<NodeApi>,
     addresses: Addresses,
+    guarded: Vec<SocketAddr>,
     phase: watch::Sender<Phase>,
     listeners: JoinSet<()>,
     /// Where the node is one of a cluster.
@@ -70,7 +71,7 @@ impl Server {
     /// `/readyz` says "not yet" while the node replays.
     pub async fn start(config: Config, platform: Platform) -> Result<Self, Error> {
         let listening = Listening::open(&config).await?;
-        let addresses = listening.addresses();
+        let (addresses, guarded) = (listening.addresses(), listening.guarded());
         let mut membership = Membership::open(&config, &platform).await?;
         let place =
             membership.as_ref().map_or_else(|| Place::alone(&config.location.site), Membership::place);
@@ -84,7 +85,7 @@ impl Server {
             let stopped = reached(phase.subscribe(), Phase::Stopped);
             let door = doors.of(&listener, Protocol::Http);
             let router = http::router(api.clone(), Arc::clone(&metrics), &config.http, &door);
-            listeners.spawn(http::serve(listener, router, door, stopped));
+            listeners.spawn(http::serve(listener.socket, router, door, stopped));
         }
         let node = Node::start(config, platform, metrics, place).await?;
         if let Some(membership) = &mut membership {
@@ -99,7 +100,7 @@ impl Server {
         api.serve_node(Arc::clone(&node));
         for listener in listening.grpc {
             let door = doors.of(&listener, Protocol::Grpc);
-            listeners.spawn(serve_grpc(Arc::clone(&node), listener, phase.subscribe(), door));
+            listeners.spawn(serve_grpc(Arc::clone(&node), listener.socket, phase.subscribe(), door));
         }
         doors.watch(&node, &mut listeners, &phase);
         listeners.spawn(tick_dispatch(Arc::clone(&node), phase.subscribe()));
@@ -117,7 +118,7 @@ impl Server {
             let stopped = reached(phase.subscribe(), Phase::Stopped);
             listeners.spawn(repeat(WARN_EVERY, stopped, move || warn_open(&open)));
         }
-        Ok(Self { node, api, addresses, phase, listeners, membership })
+        Ok(Self { node, api, addresses, guarded, phase, listeners, membership })
     }
 
     /// The node behind the listeners.
@@ -128,20 +129,24 @@ impl Server {
     /// Whether nobody can come in: whoever calls has to prove who he is, and there is no credential, nor anybody who
     /// could make one. Other nodes of a cluster may let somebody make one later.
     pub async fn locks_everybody_out(&self) -> bool {
-        let config = self.node.config();
-        let is_closed = self.grpc().iter().chain(self.http()).all(|address| config.asks_for_proof(address));
+        let is_closed = self.grpc().iter().chain(self.http()).all(|address| self.guarded.contains(address));
         let is_only_one = self.membership.as_ref().is_none_or(Membership::is_only_one);
         is_closed && is_only_one && self.node.credentials().await.is_ok_and(|known| known.is_empty())
     }
 
-    /// Where gRPC is served.
+    /// Where gRPC is served; the addresses of `grpc.listen_guarded` come last.
     pub fn grpc(&self) -> &[SocketAddr] {
         &self.addresses.grpc
     }
 
-    /// Where HTTP is served.
+    /// Where HTTP is served; the addresses of `http.listen_guarded` come last.
     pub fn http(&self) -> &[SocketAddr] {
         &self.addresses.http
+    }
+
+    /// Those of its addresses for gRPC and HTTP that ask for TLS and a proof.
+    pub fn guarded(&self) -> &[SocketAddr] {
+        &self.guarded
     }
 
     /// Where other nodes of its cluster come in, if it has one.
@@ -195,7 +200,6 @@ const RELOAD_EVERY: Duration = Duration::from_secs(5);
 
 /// The doors of all listeners; `None`: nobody has to prove anything.
 struct Doors {
-    config: Config,
     guarded: Option<[Arc<Porter>; 2]>,
 }
 
@@ -218,13 +222,12 @@ impl Doors {
                 })
             })
         });
-        Ok(Self { config: config.clone(), guarded })
+        Ok(Self { guarded })
     }
 
-    fn of(&self, listener: &TcpListener, protocol: Protocol) -> Door {
-        let asks = listener.local_addr().is_ok_and(|address| self.config.asks_for_proof(&address));
+    fn of(&self, listener: &Listener, protocol: Protocol) -> Door {
         let porters = self.guarded.iter().flatten();
-        let porter = porters.filter(|_| asks).find(|porter| porter.protocol == protocol);
+        let porter = porters.filter(|_| listener.is_guarded).find(|porter| porter.protocol == protocol);
         porter.map_or(Door::Open, |porter| Door::Proof(Arc::clone(porter)))
     }
 
@@ -243,33 +246,62 @@ impl Doors {
     }
 }
 
+#[derive(Debug)]
+struct Listener {
+    socket: TcpListener,
+    /// Whether it asks for TLS and a proof. Its address does not tell: an open one may differ only by a port that the
+    /// system chose.
+    is_guarded: bool,
+}
+
+impl Listener {
+    fn address(&self) -> Option<SocketAddr> {
+        self.socket.local_addr().ok()
+    }
+}
+
 #[derive(Debug, Default)]
 struct Listening {
-    grpc: Vec<TcpListener>,
-    http: Vec<TcpListener>,
+    grpc: Vec<Listener>,
+    http: Vec<Listener>,
 }
 
 impl Listening {
     async fn open(config: &Config) -> Result<Self, BindError> {
         let mut listening = Self::default();
         for address in &config.grpc.listen {
-            listening.grpc.push(bind(*address, "grpc.listen").await?);
+            let socket = bind(*address, "grpc.listen").await?;
+            listening.grpc.push(Listener { socket, is_guarded: config.asks_for_proof(address) });
         }
         for address in &config.grpc.listen_if_free {
-            listening.grpc.extend(bind_if_free(*address, "grpc.listen_if_free").await);
+            if let Some(socket) = bind_if_free(*address, "grpc.listen_if_free").await {
+                listening.grpc.push(Listener { socket, is_guarded: config.asks_for_proof(address) });
+            }
+        }
+        for address in &config.guarded.grpc {
+            let socket = bind(*address, "grpc.listen_guarded").await?;
+            listening.grpc.push(Listener { socket, is_guarded: true });
         }
         for address in &config.http.listen {
-            listening.http.push(bind(*address, "http.listen").await?);
+            let socket = bind(*address, "http.listen").await?;
+            listening.http.push(Listener { socket, is_guarded: config.asks_for_proof(address) });
+        }
+        for address in &config.guarded.http {
+            let socket = bind(*address, "http.listen_guarded").await?;
+            listening.http.push(Listener { socket, is_guarded: true });
         }
         Ok(listening)
     }
 
     /// The addresses as they are, where the settings asked for any free port.
     fn addresses(&self) -> Addresses {
-        let of = |listeners: &[TcpListener]| {
-            listeners.iter().filter_map(|listener| listener.local_addr().ok()).collect()
-        };
+        let of = |listeners: &[Listener]| listeners.iter().filter_map(Listener::address).collect();
         Addresses { grpc: of(&self.grpc), http: of(&self.http) }
+    }
+
+    fn guarded(&self) -> Vec<SocketAddr> {
+        let all = self.grpc.iter().chain(&self.http);
+        all.filter(|listener| listener.is_guarded).filter_map(Listener::address).collect()
     }
 }
 

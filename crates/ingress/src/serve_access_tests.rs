@@ -54,6 +54,10 @@ struct Guarded {
 
 impl Guarded {
     async fn start() -> Self {
+        Self::start_with(&[("security.trust_loopback", "false")]).await
+    }
+
+    async fn start_with(settings: &[(&str, &str)]) -> Self {
         let platform = Platform {
             disk: Arc::new(platform::fault::SimDisk::new(1)),
             clock: Arc::new(platform::real::RealClock::new()),
@@ -74,8 +78,8 @@ impl Guarded {
             .flag("--partitions", "hubs.partitions", "1")
             .flag("--certificate", "tls.certificate", "/tls/server.pem")
             .flag("--key", "tls.key", "/tls/server.key")
-            .flag("--clients", "tls.client_authority", "/tls/clients.pem")
-            .flag("--trust", "security.trust_loopback", "false");
+            .flag("--clients", "tls.client_authority", "/tls/clients.pem");
+        let config = settings.iter().fold(config, |config, (key, value)| config.flag("test", key, value));
         let config = config.load().expect("the settings are valid").config;
         let server = Server::start(config, platform).await.expect("the server starts");
         Self { server, authority, disk }
@@ -133,7 +137,8 @@ impl Guarded {
     }
 
     async fn grpc_showing(&self, shown: Option<(&str, &str)>) -> Channel {
-        let stream = self.tls(self.server.grpc()[0], b"h2", shown).await.expect("a connection");
+        let address = *self.server.grpc().last().expect("it listens");
+        let stream = self.tls(address, b"h2", shown).await.expect("a connection");
         let mut stream = Some(TokioIo::new(stream));
         let connector = tower_service(move |_: Uri| {
             std::future::ready(stream.take().ok_or_else(|| std::io::Error::other("there is one connection")))
@@ -143,7 +148,8 @@ impl Guarded {
     }
 
     async fn http(&self) -> SendRequest<Full<bytes::Bytes>> {
-        let stream = self.tls(self.server.http()[0], b"http/1.1", None).await.expect("a connection");
+        let address = *self.server.http().last().expect("it listens");
+        let stream = self.tls(address, b"http/1.1", None).await.expect("a connection");
         let (sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.expect("it speaks HTTP");
         tokio::spawn(connection);
@@ -323,6 +329,33 @@ async fn without_a_proof_there_is_health_and_nothing_else() {
     let plain = TaskHubSidecarServiceClient::connect(format!("http://{}", guarded.server.grpc()[0])).await;
     if let Ok(mut plain) = plain {
         plain.hello(()).await.expect_err("it is not encrypted");
+    }
+    guarded.server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_guarded_address_at_loopback_asks_for_a_proof_and_the_open_one_beside_it_does_not() {
+    let settings = [
+        ("grpc.listen_guarded", "127.0.0.1:0"),
+        ("http.listen_guarded", "127.0.0.1:0"),
+        ("security.insecure", "true"),
+    ];
+    let guarded = Guarded::start_with(&settings).await;
+    let server = &guarded.server;
+    assert_eq!(server.guarded(), [server.grpc()[1], server.http()[1]]);
+    assert!(!server.locks_everybody_out().await, "a credential can be made at the open one");
+    let open = TaskHubSidecarServiceClient::connect(format!("http://{}", server.grpc()[0])).await;
+    open.expect("it listens").hello(()).await.expect("nothing is asked");
+    assert_eq!(crate::suites::Client(server.http()[0]).get("/api/v1/hubs").await.0, 200);
+
+    guarded.let_in("ann", Role::Viewer, &[]).await;
+    guarded.let_in("worker", Role::Worker, &[]).await;
+    let (grpc, mut http) = (guarded.grpc().await, guarded.http().await);
+    let refused = call(&grpc, Rpc::Hello, None, OWN).await.expect_err("there is no proof");
+    assert_eq!(refused.code(), Code::Unauthenticated);
+    call(&grpc, Rpc::Hello, Some("worker"), OWN).await.expect("it is known");
+    for (token, status) in [(None, 401), (Some("ann"), 200)] {
+        assert_eq!(ask(&mut http, ("GET", "/api/v1/hubs"), token, OWN).await.status(), status);
     }
     guarded.server.stop().await.expect("an orderly stop");
 }
@@ -564,7 +597,7 @@ fn access_page() -> String {
 
 <!-- Written from `crates/ingress/src/`; do not edit. `UPDATE_DOCS=1 cargo test -p ingress fresh` writes it again. -->
 
-Where an address asks for a proof, each call and route needs one of these roles. A credential for some task hubs counts there, and for nothing that belongs to no task hub. At loopback addresses everybody may do everything, unless `security.trust_loopback` is off.
+Where an address asks for a proof, each call and route needs one of these roles. A credential for some task hubs counts there, and for nothing that belongs to no task hub. At loopback addresses everybody may do everything, unless `security.trust_loopback` is off or they are of `grpc.listen_guarded` or `http.listen_guarded`.
 ".to_owned();
     let roles = |needs: &dyn Fn(Role) -> bool| {
         let named: Vec<&str> = ROLES.into_iter().filter(|role| needs(*role)).map(role_name).collect();

@@ -27,6 +27,9 @@ pub(crate) struct Endpoints {
     pub(crate) grpc: Vec<SocketAddr>,
     /// Where commands and browsers reach it.
     pub(crate) http: Vec<SocketAddr>,
+    /// Those of `grpc` and `http` that ask for TLS and a proof.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) guarded: Vec<SocketAddr>,
     /// Where other nodes of its cluster reach it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) peers: Option<SocketAddr>,
@@ -78,7 +81,14 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("outlast-endpoints-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         let address = "127.0.0.1:4001".parse().unwrap();
-        let mine = Endpoints { schema: 1, pid: 7, grpc: vec![address], http: vec![], peers: Some(address) };
+        let mine = Endpoints {
+            schema: 1,
+            pid: 7,
+            grpc: vec![address],
+            http: vec![],
+            guarded: vec![address],
+            peers: Some(address),
+        };
         mine.write(&dir).unwrap();
         assert_eq!(Endpoints::read(&dir), Some(mine.clone()));
         Endpoints { pid: 8, ..mine.clone() }.remove(&dir);

@@ -52,6 +52,7 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
         pid,
         grpc: server.grpc().to_vec(),
         http: server.http().to_vec(),
+        guarded: server.guarded().to_vec(),
         peers: server.peers(),
     };
     if let Err(error) = endpoints.write(data) {

@@ -8,6 +8,7 @@
 //! that all replicas must agree on (`engine::limits`).
 
 mod file;
+mod guarded;
 mod hubs;
 mod load;
 mod location;
@@ -18,6 +19,7 @@ mod subscriptions;
 mod typed;
 mod value;
 
+pub use guarded::Guarded;
 pub use hubs::{Hubs, IdReusePolicy, Retention};
 pub use load::{Loaded, Loader, Origin, Shown};
 pub use location::Location;

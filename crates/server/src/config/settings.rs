@@ -122,6 +122,12 @@ pub const SETTINGS: &[Setting] = &[
         "127.0.0.1:8080",
     ),
     setting(
+        "grpc.listen_guarded",
+        Kind::Addresses,
+        "",
+        "Further gRPC addresses, which ask for TLS and a proof even at loopback: for a proxy or a tunnel on this machine. The start fails without `tls.certificate`, or if one of them is taken.",
+    ),
+    setting(
         "grpc.message_bytes_max",
         Kind::Bytes { min: 17 * MIB, max: 32 * MIB },
         "17MiB",
@@ -147,6 +153,12 @@ pub const SETTINGS: &[Setting] = &[
         Kind::Addresses,
         "127.0.0.1:4002",
         "Addresses for the HTTP API, metrics and health. The start fails if one of them is taken.",
+    ),
+    setting(
+        "http.listen_guarded",
+        Kind::Addresses,
+        "",
+        "Further HTTP addresses, which ask for TLS and a proof even at loopback: for a proxy or a tunnel on this machine. The start fails without `tls.certificate`, or if one of them is taken.",
     ),
     setting(
         "http.body_bytes_max",
@@ -402,7 +414,7 @@ pub const SETTINGS: &[Setting] = &[
         "security.trust_loopback",
         Kind::Flag,
         "true",
-        "Whether whoever can reach a loopback address may do everything, without encryption or proof. `false` where others have accounts on this machine; create a security-admin's credential first, or nobody gets in.",
+        "Whether whoever can reach a loopback address may do everything, without encryption or proof; never at those of `grpc.listen_guarded` and `http.listen_guarded`. `false` where others have accounts on this machine; create a security-admin's credential first, or nobody gets in.",
     ),
     setting(
         "security.insecure",

@@ -11,6 +11,7 @@ use std::time::Duration;
 use engine::catalog::is_address;
 use engine::partition::feed::command::ConfigureFeed;
 
+use super::guarded::Guarded;
 use super::hubs::Hubs;
 use super::load::Origin;
 use super::location::Location;
@@ -38,6 +39,8 @@ pub struct Config {
     pub grpc: Grpc,
     /// `[http]`
     pub http: Http,
+    /// `grpc.listen_guarded` and `http.listen_guarded`
+    pub guarded: Guarded,
     /// `[peers]`
     pub peers: Peers,
     /// `[lease]`
@@ -353,6 +356,7 @@ impl Config {
                 hosts_allowed: read.texts("http.hosts_allowed"),
                 wait_max: read.time("http.wait_max"),
             },
+            guarded: Guarded::read(&read),
             peers: Peers {
                 listen: read.addresses("peers.listen"),
                 advertise: Some(read.text("peers.advertise")).filter(|address| address != "auto"),
@@ -393,7 +397,7 @@ impl Config {
         }
     }
 
-    /// Whether whoever connects to an address of this node is asked for a proof, over TLS.
+    /// Whether whoever connects to an address that is not of [`Guarded`] is asked for a proof, over TLS.
     pub fn asks_for_proof(&self, address: &SocketAddr) -> bool {
         self.tls.is_some() && !self.is_trusted(address)
     }
@@ -414,7 +418,7 @@ impl Config {
             ("grpc.listen_if_free", &self.grpc.listen_if_free),
             ("http.listen", &self.http.listen),
         ];
-        let mut problems = Vec::new();
+        let mut problems = self.guarded.check(self.tls.as_ref(), &origin);
         for (key, addresses) in listens {
             for address in addresses.iter().filter(|address| !self.insecure && self.is_exposed(address)) {
                 problems.push(Problem {
@@ -455,7 +459,7 @@ impl Config {
                 detail: format!("{key}: {detail}"),
             });
         }
-        if self.grpc.listen.is_empty() {
+        if self.grpc.listen.is_empty() && self.guarded.grpc.is_empty() {
             problems.push(Problem {
                 code: &codes::CONFIG_CONTRADICTION,
                 place: origin("grpc.listen").to_string(),
@@ -546,7 +550,7 @@ impl Read<'_> {
         }
     }
 
-    fn addresses(&self, key: &'static str) -> Vec<SocketAddr> {
+    pub(super) fn addresses(&self, key: &'static str) -> Vec<SocketAddr> {
         match &self.0[key].0 {
             Value::Addresses(addresses) => addresses.clone(),
             other => wrong(key, other),

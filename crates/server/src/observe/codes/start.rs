@@ -9,9 +9,9 @@ super::codes! { START_CODES
         "Stop the other process, or choose another address: the message names the setting, and `outlast dev` has `--grpc` and `--http` for it. Two nodes on one machine need different addresses and different data directories."
     }
     Error BIND_REFUSED "OL-1002" "an address that others can reach was refused" {
-        "A listen address is not a loopback address, and there is neither a certificate (`tls.certificate`) nor `security.insecure`."
+        "A listen address is not a loopback address, and there is neither a certificate (`tls.certificate`) nor `security.insecure`. Or it is one of `grpc.listen_guarded` or `http.listen_guarded`, for which only a certificate will do."
         "The node did not start. Whoever can reach the address could read and change everything: nothing is encrypted and nobody is asked who they are."
-        "Give it a certificate (`tls.certificate`, `tls.key`): then everybody who connects proves who he is; docs/howto/open-to-a-network.md shows how. Or listen on 127.0.0.1 or [::1]. If the network in front of this machine lets only the right callers through, set `security.insecure = true`."
+        "Give it a certificate (`tls.certificate`, `tls.key`): then everybody who connects proves who he is; docs/howto/open-to-a-network.md shows how. Unless it is an address of `listen_guarded`, there are two other ways. Listen on 127.0.0.1 or [::1]. Or, if the network in front of this machine lets only the right callers through, set `security.insecure = true`."
     }
     Error DATA_DIR_IN_USE "OL-1003" "the data directory is in use" {
         "Another process holds the lock on the data directory. The message names its process id where the system tells it."
