@@ -48,21 +48,29 @@ pub(super) fn http(authorities: RootCertStore) -> Http {
 
 /// Whom to trust where the server's address is encrypted: the file of `--ca`, else whom the system trusts.
 pub(super) fn authorities(global: &Global, server: &str) -> Result<RootCertStore, Failed> {
-    let mut roots = RootCertStore::empty();
     if let Some(path) = &global.ca {
-        let unusable = |why: String| Failed::usage(format!("--ca {}: {why}", path.display()));
-        let all = CertificateDer::pem_file_iter(path).map_err(|error| unusable(error.to_string()))?;
-        for root in all {
-            let added = root.map_err(|error| error.to_string());
-            let added = added.and_then(|root| roots.add(root).map_err(|error| error.to_string()));
-            added.map_err(unusable)?;
-        }
-        if roots.is_empty() {
-            return Err(unusable("there is no certificate in it".to_owned()));
-        }
-    } else if server.starts_with("https://") {
+        return authorities_in(path);
+    }
+    let mut roots = RootCertStore::empty();
+    if server.starts_with("https://") {
         // A system may trust some that are not good any more.
         let _counts = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    }
+    Ok(roots)
+}
+
+/// The authorities of a file, PEM.
+pub(super) fn authorities_in(path: &Path) -> Result<RootCertStore, Failed> {
+    let mut roots = RootCertStore::empty();
+    let unusable = |why: String| Failed::usage(format!("--ca {}: {why}", path.display()));
+    let all = CertificateDer::pem_file_iter(path).map_err(|error| unusable(error.to_string()))?;
+    for root in all {
+        let added = root.map_err(|error| error.to_string());
+        let added = added.and_then(|root| roots.add(root).map_err(|error| error.to_string()));
+        added.map_err(unusable)?;
+    }
+    if roots.is_empty() {
+        return Err(unusable("there is no certificate in it".to_owned()));
     }
     Ok(roots)
 }
@@ -74,11 +82,15 @@ pub(super) fn proof(global: &Global) -> Result<Option<HeaderValue>, Failed> {
         Some(path) => Some(std::fs::read_to_string(path).map_err(|error| unreadable(path, error))?),
         None => std::env::var("OUTLAST_TOKEN").ok(),
     };
-    let Some(token) = token else { return Ok(None) };
+    token.as_deref().map(bearer).transpose()
+}
+
+/// A token, as it is shown.
+pub(super) fn bearer(token: &str) -> Result<HeaderValue, Failed> {
     let mut proof = HeaderValue::try_from(format!("Bearer {}", token.trim()))
         .map_err(|_| Failed::usage("the token cannot be one: it has characters that none has"))?;
     proof.set_sensitive(true);
-    Ok(Some(proof))
+    Ok(proof)
 }
 
 /// Whether HTTP/2 alone is spoken there. Such a port may end a connection before one could see why.

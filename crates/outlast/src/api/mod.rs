@@ -9,6 +9,7 @@ mod exit;
 mod interrupt;
 pub(crate) mod path;
 
+use std::path::Path;
 use std::time::Duration;
 
 use http::{HeaderValue, Method, Request, StatusCode, header};
@@ -106,6 +107,14 @@ impl Api {
             trouble: None,
             telling: Telling::Nothing,
             run: Run::Real,
+        }
+    }
+
+    /// The same for an `https` address: trusts the authority in this file, and shows this token.
+    pub(crate) fn proving(self, authority: &Path, token: &str) -> Self {
+        match (connect::authorities_in(authority), connect::bearer(token)) {
+            (Ok(known), Ok(proof)) => Self { http: connect::http(known), proof: Some(proof), ..self },
+            (Err(failed), _) | (_, Err(failed)) => Self { trouble: Some(failed), ..self },
         }
     }
 

@@ -88,6 +88,20 @@ impl Child {
         self.endpoints.http.first().copied()
     }
 
+    /// Where workers and clients reach it with TLS and a proof.
+    pub(super) fn grpc_guarded(&self) -> Option<SocketAddr> {
+        self.guarded(&self.endpoints.grpc)
+    }
+
+    /// Where commands reach it with TLS and a proof.
+    pub(super) fn http_guarded(&self) -> Option<SocketAddr> {
+        self.guarded(&self.endpoints.http)
+    }
+
+    fn guarded(&self, listens: &[SocketAddr]) -> Option<SocketAddr> {
+        listens.iter().copied().find(|address| self.endpoints.guarded.contains(address))
+    }
+
     /// Where other nodes reach it.
     pub(super) fn peers(&self) -> Option<SocketAddr> {
         self.endpoints.peers

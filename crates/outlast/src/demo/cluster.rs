@@ -1,18 +1,20 @@
 //! The demo's servers: a cluster over three regions, or one server alone. They are started, killed, cut off
 //! and brought back here.
 //!
-//! They find each other as nodes of any cluster do: the first founds it, the others join with tokens. Not
-//! here: whom it hits (`faults`), processes (`child`), the network between them (`net`).
+//! They find each other as nodes of any cluster do: the first founds it, the others join with tokens. They
+//! listen at loopback only, as nodes behind a proxy do: at open addresses, and at guarded ones that ask for TLS and a
+//! proof. Not here: whom it hits (`faults`), processes (`child`), the network between them (`net`).
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
+use outlast_sdk::Access;
+use serde_json::{Value, json};
 use server::node::Platform;
 use server::peers::Refusal;
 use server::peers::identity::files::Files;
-use server::peers::identity::{founding, tokens};
+use server::peers::identity::{clients, founding, tokens};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -27,6 +29,8 @@ use crate::failed::Failed;
 pub(super) const GRPC: u16 = 4001;
 pub(super) const HTTP: u16 = 4002;
 const PEERS: u16 = 4003;
+pub(super) const GRPC_GUARDED: u16 = 4441;
+pub(super) const HTTP_GUARDED: u16 = 4443;
 
 /// Divided over nine nodes, so that each leads something or other.
 const PARTITIONS: u32 = 6;
@@ -47,6 +51,17 @@ pub(super) enum State {
     Up,
     /// It runs, and nobody can reach it.
     CutOff,
+}
+
+/// What the demo's own programs come into a cluster with.
+#[derive(Debug, Clone)]
+pub(super) struct Proofs {
+    /// The file with the cluster's authority.
+    pub(super) authority: PathBuf,
+    /// The operator's token.
+    pub(super) operator: String,
+    /// For workers and customers.
+    pub(super) shop: Access,
 }
 
 /// See the file's header.
@@ -83,19 +98,42 @@ impl Cluster {
         Ok(Self { places, net, launches, children, states })
     }
 
-    /// Starts all of them, and gives them a hub that survives the loss of a region.
-    pub(super) async fn start(&mut self) -> Result<(), Failed> {
-        let others: Vec<usize> = (1..self.places.len()).collect();
-        if !others.is_empty() {
-            self.found()?;
+    /// Starts the first one. A node alone has no authority, and asks nobody for a proof.
+    ///
+    /// Credentials are made before the others join, so that none of them can take a token for an unknown one.
+    pub(super) async fn start_first(&mut self, dir: &Path) -> Result<Option<Proofs>, Failed> {
+        if self.places.len() == 1 {
+            return self.begin(vec![0]).await.map(|()| None);
         }
+        let authority = self.found(dir)?;
         self.begin(vec![0]).await?;
-        self.begin(others).await?;
-        self.create_hub().await
+        let api = self.first()?;
+        let operator = token(&api, &json!({ "name": "demo", "roles": ["operator"] })).await?;
+        let shop = json!({ "name": "shop", "roles": ["worker", "client"], "hubs": ["default"] });
+        let shop = token(&api, &shop).await?;
+        let pem = std::fs::read_to_string(&authority)
+            .map_err(|error| Failed::local(format!("read {}: {error}", authority.display())))?;
+        let shop = Access::token(&shop).and_then(|access| access.authority(&pem));
+        let shop = shop.map_err(|error| Failed::local(format!("the demo's proofs: {error}")))?;
+        Ok(Some(Proofs { authority, operator, shop }))
     }
 
-    /// Makes the first directory the begin of a cluster, and a token for each of the others.
-    fn found(&mut self) -> Result<(), Failed> {
+    /// Starts the others, and gives all of them a hub that survives the loss of a region.
+    pub(super) async fn start_others(&mut self, operator: &Api) -> Result<(), Failed> {
+        self.begin((1..self.places.len()).collect()).await?;
+        self.create_hub(operator).await
+    }
+
+    /// The first one, where nothing need be proved.
+    fn first(&self) -> Result<Api, Failed> {
+        let http = self.children[0].as_ref().and_then(Child::http);
+        let http = http.ok_or_else(|| Failed::local("the demo's first server has no HTTP address"))?;
+        Ok(Api::at(format!("http://{http}")))
+    }
+
+    /// Makes the first directory the begin of a cluster, a token for each of the others, and in `dir` a certificate
+    /// that all of them show at their guarded addresses. Gives back the file with its authority.
+    fn found(&mut self, dir: &Path) -> Result<PathBuf, Failed> {
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
         let files = Files::new(disk, &self.launches[0].data());
         let told = |refusal: Refusal| failed("the demo's cluster", &refusal);
@@ -110,12 +148,28 @@ impl Cluster {
                 format!("--address={}", address(place)),
             ]);
         }
-        Ok(())
+        // All doors have this address.
+        let made = clients::certificate(&files, &["127.0.0.1".to_owned()], clock.wall()).map_err(told)?;
+        // Only this user can enter the directory.
+        let put = |name: &str, text: &str| {
+            let path = dir.join(name);
+            std::fs::write(&path, text)
+                .map_err(|error| Failed::local(format!("write {}: {error}", path.display())))?;
+            Ok::<PathBuf, Failed>(path)
+        };
+        let (certificate, key) = (put("server.pem", &made.certificate)?, put("server.key", &made.key)?);
+        for launch in &mut self.launches {
+            launch.settings.extend([
+                ("OUTLAST_TLS__CERTIFICATE", certificate.display().to_string()),
+                ("OUTLAST_TLS__KEY", key.display().to_string()),
+                ("OUTLAST_GRPC__LISTEN_GUARDED", "127.0.0.1:0".to_owned()),
+                ("OUTLAST_HTTP__LISTEN_GUARDED", "127.0.0.1:0".to_owned()),
+            ]);
+        }
+        put("ca.pem", &made.ca)
     }
 
-    async fn create_hub(&self) -> Result<(), Failed> {
-        let Some(http) = self.children[0].as_ref().and_then(Child::http) else { return Ok(()) };
-        let api = Api::at(format!("http://{http}"));
+    async fn create_hub(&self, api: &Api) -> Result<(), Failed> {
         let count = self.places.len();
         let all_known = async {
             while api.get("/api/v1/nodes").await?["nodes"].as_array().map_or(0, Vec::len) < count {
@@ -143,7 +197,13 @@ impl Cluster {
         while let Some(started) = starting.join_next().await {
             let (node, child) = started.map_err(|error| Failed::local(format!("start a server: {error}")))?;
             let child = child?;
-            let listens = [(GRPC, child.grpc()), (HTTP, child.http()), (PEERS, child.peers())];
+            let listens = [
+                (GRPC, child.grpc()),
+                (HTTP, child.http()),
+                (PEERS, child.peers()),
+                (GRPC_GUARDED, child.grpc_guarded()),
+                (HTTP_GUARDED, child.http_guarded()),
+            ];
             let listens = listens.into_iter().filter_map(|(port, address)| Some((port, address?)));
             self.net.offer(node, listens.collect());
             self.children[node] = Some(child);
@@ -212,6 +272,12 @@ impl Cluster {
     fn set(&self, node: usize, state: State) {
         self.states.send_modify(|states| states[node] = state);
     }
+}
+
+/// Creates a credential.
+async fn token(api: &Api, credential: &Value) -> Result<String, Failed> {
+    let created = api.post("/api/v1/credentials", Some(credential)).await?;
+    Ok(created["token"].as_str().unwrap_or_default().to_owned())
 }
 
 fn settings(proxy: &str) -> Vec<(&'static str, String)> {

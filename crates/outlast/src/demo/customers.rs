@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use outlast_sdk::{Client, Error, Instance, Step};
 
 use super::book::Book;
+use super::doors::Doors;
 use super::order::{self, Order};
 use super::verify::Outcome;
 
@@ -44,8 +45,11 @@ pub(super) struct Customer {
 }
 
 impl Market {
-    pub(super) fn new(addresses: &[String], book: &Arc<Book>) -> Result<Arc<Self>, Error> {
-        let clients = addresses.iter().map(|address| Ok(Client::new(address)?.deadline(CALL_MAX)));
+    pub(super) fn new(doors: &Doors, book: &Arc<Book>) -> Result<Arc<Self>, Error> {
+        let clients = doors.regions.iter().map(|address| {
+            let client = Client::new(address)?.deadline(CALL_MAX);
+            Ok(doors.access().into_iter().fold(client, Client::access))
+        });
         let clients = clients.collect::<Result<_, Error>>()?;
         Ok(Arc::new(Self { clients, book: Arc::clone(book), closed: OnceLock::new() }))
     }

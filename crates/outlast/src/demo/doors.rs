@@ -1,13 +1,16 @@
 //! Where people come in: addresses that stay, whichever node lives.
 //!
-//! One door for everybody, at the ports that SDKs and commands look at, and one for each region's own workers
-//! and customers. Not here: how a door leads to a node (`net`).
+//! One open door for everybody, at the ports that SDKs and commands look at. The demo's operator has one of his own,
+//! and so have each region's workers and customers; in a cluster these lead to where TLS and a proof are asked for.
+//! Not here: how a door leads to a node (`net`).
 
 use std::net::SocketAddr;
 
+use outlast_sdk::Access;
 use tokio::net::TcpListener;
 
-use super::cluster::{Cluster, GRPC, HTTP};
+use super::cluster::{Cluster, GRPC, GRPC_GUARDED, HTTP, HTTP_GUARDED, Proofs};
+use crate::api::Api;
 use crate::failed::Failed;
 
 /// The port of the emulator, which its samples look at.
@@ -31,11 +34,18 @@ pub(super) struct Doors {
     pub(super) http: SocketAddr,
     /// For those of each region.
     pub(super) regions: Vec<String>,
+    /// For the demo's operator.
+    operator: String,
+    proofs: Option<Proofs>,
 }
 
 impl Doors {
     /// Opens them.
-    pub(super) async fn open(cluster: &Cluster, ports: Ports) -> Result<Self, Failed> {
+    pub(super) async fn open(
+        cluster: &Cluster,
+        ports: Ports,
+        proofs: Option<Proofs>,
+    ) -> Result<Self, Failed> {
         let all: Vec<usize> = (0..cluster.places.len()).collect();
         let door = async |wanted: u16, port: u16, nodes: Vec<usize>| {
             let listener = listen(wanted, ports).await?;
@@ -48,12 +58,29 @@ impl Doors {
             grpc.push(door(EMULATOR, GRPC, all.clone()).await?);
         }
         let http = door(HTTP, HTTP, all.clone()).await?;
+        let (scheme, own_grpc, own_http) =
+            if proofs.is_some() { ("https", GRPC_GUARDED, HTTP_GUARDED) } else { ("http", GRPC, HTTP) };
+        let operator = format!("{scheme}://{}", door(0, own_http, all.clone()).await?);
         let mut regions = Vec::new();
         for region in 0..=cluster.places.last().map_or(0, |place| place.region) {
             let nodes = all.iter().copied().filter(|node| cluster.places[*node].region == region).collect();
-            regions.push(format!("http://{}", door(0, GRPC, nodes).await?));
+            regions.push(format!("{scheme}://{}", door(0, own_grpc, nodes).await?));
         }
-        Ok(Self { grpc, http, regions })
+        Ok(Self { grpc, http, regions, operator, proofs })
+    }
+
+    /// The operator's client, a new one each time: the connection of the last one may lead to a node that is gone.
+    pub(super) fn api(&self) -> Api {
+        let api = Api::at(self.operator.clone());
+        match &self.proofs {
+            Some(proofs) => api.proving(&proofs.authority, &proofs.operator),
+            None => api,
+        }
+    }
+
+    /// What workers and customers show, where they are asked.
+    pub(super) fn access(&self) -> Option<&Access> {
+        self.proofs.as_ref().map(|proofs| &proofs.shop)
     }
 }
 

@@ -1,10 +1,9 @@
 //! Who owns the hub, who leads how many of its partitions and who is how far behind, as the cluster says when it is
 //! asked; and moving the hub from region to region, as an operator does.
 //!
-//! Asked once a second over the door for everybody, so that it is known whoever lives. Not here: what moves the
+//! Asked once a second over the operator's door, so that it is known whoever lives. Not here: what moves the
 //! hub when its region is gone. Nobody has to ask for that.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,9 +11,9 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::doors::Doors;
 use super::places::Place;
 use super::story::Story;
-use crate::api::Api;
 use crate::failed::Failed;
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -41,11 +40,11 @@ pub(super) struct Said {
 pub(super) type Leaders = watch::Receiver<Said>;
 
 /// Keeps asking for as long as somebody listens.
-pub(super) fn follow(http: SocketAddr, places: Vec<Place>) -> Leaders {
+pub(super) fn follow(doors: Doors, places: Vec<Place>) -> Leaders {
     let (told, leaders) = watch::channel(Said::default());
     tokio::spawn(async move {
         while !told.is_closed() {
-            let api = api(http);
+            let api = doors.api();
             if let Ok(Ok(answer)) = timeout(ANSWER_MAX, api.get("/api/v1/hubs/default/partitions")).await {
                 told.send_modify(|said| {
                     (said.leads, said.lags) = (count(&answer, &places), lags(&answer, &places))
@@ -90,9 +89,9 @@ fn lags(answer: &Value, places: &[Place]) -> Vec<u64> {
 ///
 /// A new one does not survive that: its catalog begins on the first node and grows by two voters at a time, and a
 /// hub begins on the nodes that were heard first.
-pub(super) async fn until_spread(http: SocketAddr) -> bool {
+pub(super) async fn until_spread(doors: &Doors) -> bool {
     let spread = async {
-        while !api(http).get("/api/v1/cluster/plan").await.is_ok_and(|plan| survives_any_loss(&plan)) {
+        while !doors.api().get("/api/v1/cluster/plan").await.is_ok_and(|plan| survives_any_loss(&plan)) {
             tokio::time::sleep(AGAIN).await;
         }
     };
@@ -107,27 +106,22 @@ fn survives_any_loss(plan: &Value) -> bool {
 }
 
 /// Gives the hub to a region; what the receipt says.
-pub(super) async fn hand_over(http: SocketAddr, to: &str) -> Result<String, Failed> {
+pub(super) async fn hand_over(doors: &Doors, to: &str) -> Result<String, Failed> {
     let wanted = json!({ "to": to, "by": "demo" });
-    let moved = api(http).post("/api/v1/hubs/default/lease/move", Some(&wanted)).await?;
+    let moved = doors.api().post("/api/v1/hubs/default/lease/move", Some(&wanted)).await?;
     Ok(told(&moved["receipt"]))
 }
 
-/// A client of its own each time: the connection of the last one may lead to a node that is gone.
-fn api(http: SocketAddr) -> Api {
-    Api::at(format!("http://{http}"))
-}
-
 /// Gives the hub back to the region that lost it, as soon as nothing speaks against it. Whether it came to that.
-pub(super) async fn come_home(http: SocketAddr, home: String, story: Arc<Story>) -> bool {
+pub(super) async fn come_home(doors: Doors, home: String, story: Arc<Story>) -> bool {
     let began = Instant::now();
     loop {
-        let lease = api(http).get("/api/v1/hubs/default/lease").await;
+        let lease = doors.api().get("/api/v1/hubs/default/lease").await;
         // It was back before anybody had taken over.
         if lease.is_ok_and(|lease| lease["owner"] == home[..] && lease["moving"].is_null()) {
             return true;
         }
-        let why = match hand_over(http, &home).await {
+        let why = match hand_over(&doors, &home).await {
             Ok(receipt) => {
                 story.tell(&receipt);
                 return true;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
-use outlast_sdk::Running;
+use outlast_sdk::{Running, Worker};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -50,19 +50,20 @@ pub(super) struct Scene {
 }
 
 impl Scene {
-    /// Puts up the stage. Nobody is on it yet.
+    /// Puts up the stage, with the first server. Nobody else is on it yet.
     pub(super) async fn set(
         dir: &Path,
         nodes: usize,
         ports: Ports,
         story: Arc<Story>,
     ) -> Result<Self, Failed> {
-        let cluster = Cluster::prepare(dir, nodes).await?;
-        let doors = Doors::open(&cluster, ports).await?;
+        let mut cluster = Cluster::prepare(dir, nodes).await?;
+        let proofs = cluster.start_first(dir).await?;
+        let doors = Doors::open(&cluster, ports, proofs).await?;
         let book = Arc::new(Book::default());
-        let market = Market::new(&doors.regions, &book).map_err(|error| sdk(&error))?;
+        let market = Market::new(&doors, &book).map_err(|error| sdk(&error))?;
         Ok(Self {
-            leaders: leaders::follow(doors.http, cluster.places.clone()),
+            leaders: leaders::follow(doors.clone(), cluster.places.clone()),
             workers: doors.regions.iter().map(|_| None).collect(),
             cluster,
             doors,
@@ -79,9 +80,9 @@ impl Scene {
         })
     }
 
-    /// Starts the servers, then lets workers and customers in. Returns when faults may come.
+    /// Starts the other servers, then lets workers and customers in. Returns when faults may come.
     pub(super) async fn begin(&mut self, pace: Pace) -> Result<(), Failed> {
-        self.cluster.start().await?;
+        self.cluster.start_others(&self.doors.api()).await?;
         self.hire()?;
         self.orders.spawn(trickle(Arc::clone(&self.market), pace, self.enough.subscribe()));
         let asking = Customer::new(&self.market, 0);
@@ -89,7 +90,7 @@ impl Scene {
         self.story.tell(&format!("{} up, orders are coming in", count(self.cluster.places.len(), "node")));
         if self.cluster.places.len() > 1 {
             self.others.spawn(tell_owners(self.leaders.clone(), Arc::clone(&self.story)));
-            if !leaders::until_spread(self.doors.http).await {
+            if !leaders::until_spread(&self.doors).await {
                 self.story.tell("the cluster does not say that it survives the loss of any one region");
             }
         }
@@ -101,7 +102,7 @@ impl Scene {
         let owner = self.owner().unwrap_or_default();
         let told = match self.cluster.next_region(&owner) {
             Some(to) => {
-                leaders::hand_over(self.doors.http, to).await.map_err(|failed| failed.happened().to_owned())
+                leaders::hand_over(&self.doors, to).await.map_err(|failed| failed.happened().to_owned())
             }
             None => Err("no other region is up".to_owned()),
         };
@@ -116,7 +117,8 @@ impl Scene {
     /// A worker for each region that has none.
     fn hire(&mut self) -> Result<(), Failed> {
         for (region, worker) in self.workers.iter_mut().enumerate().filter(|(_, worker)| worker.is_none()) {
-            let hired = order::worker(&self.doors.regions[region], region, &self.world).start();
+            let hired = order::worker(&self.doors.regions[region], region, &self.world);
+            let hired = self.doors.access().cloned().into_iter().fold(hired, Worker::access).start();
             *worker = Some(hired.map_err(|error| sdk(&error))?);
         }
         Ok(())
@@ -189,7 +191,7 @@ impl Scene {
             self.story.tell(&format!("{} back after {took:.2} s, with the same data", names.join(", ")));
         }
         if let Some(home) = self.home.take() {
-            self.homecoming.spawn(leaders::come_home(self.doors.http, home, Arc::clone(&self.story)));
+            self.homecoming.spawn(leaders::come_home(self.doors.clone(), home, Arc::clone(&self.story)));
         }
         Ok(())
     }

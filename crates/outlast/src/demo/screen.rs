@@ -154,12 +154,19 @@ fn head(scene: &Scene, dir: &Path) -> Vec<String> {
         regions => format!("{nodes} nodes in {regions} regions"),
     };
     let grpc: Vec<String> = scene.doors.grpc.iter().map(ToString::to_string).collect();
-    vec![
+    let mut lines = vec![
         format!("outlast {} demo · {what} · data in {}", env!("CARGO_PKG_VERSION"), dir.display()),
         String::new(),
         format!("  SDKs   {}, hub \"default\": whichever node lives answers", grpc.join(" and ")),
         format!("  API    http://{}/api/v1/docs", scene.doors.http),
-    ]
+    ];
+    if scene.doors.access().is_some() {
+        lines.push(
+            "  TLS    between nodes, and with tokens for the demo's own programs; yours need neither"
+                .to_owned(),
+        );
+    }
+    lines
 }
 
 /// Draws over the last picture, `height` lines up. Long lines are cut, because one that goes on below would

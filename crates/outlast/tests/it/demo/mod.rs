@@ -4,6 +4,7 @@
 
 use std::process::Command;
 
+use crate::open::shell;
 use crate::program::{Program, given};
 use crate::scratch::Scratch;
 use crate::server::outlast;
@@ -17,12 +18,32 @@ fn orders(line: &str) -> Option<(usize, usize)> {
     Some((finished.parse().ok()?, rest.split_once(" in flight")?.0.parse().ok()?))
 }
 
+fn at_a_terminal(scratch: &Scratch, nodes: &str) -> Program {
+    let mut command = Command::new(given("OUTLAST_PYTHON"));
+    command.args(["-c", AT_A_TERMINAL]).arg(outlast().get_program()).args(["demo", "--nodes", nodes]);
+    Program::start(command.env("NO_COLOR", "1").env("TMPDIR", scratch.join("")))
+}
+
+#[test]
+fn the_workers_of_a_cluster_prove_who_they_are_and_who_looks_on_need_not() {
+    let scratch = Scratch::new();
+    let mut demo = at_a_terminal(&scratch, "3");
+    let server = demo.wait_for("the address of the API", |line| {
+        Some(line.split_once("  API ")?.1.split_once("/api/")?.0.trim().to_owned())
+    });
+    demo.wait_for("a finished order", |line| orders(line).filter(|(finished, _)| *finished > 0));
+    // Their app is that of their credential, which only counts where TLS and a proof are asked for.
+    let hub = shell(&scratch.join(""), &server, "outlast hub show default -o wide").succeeded();
+    assert!(hub.contains("/shop: "), "{hub}");
+    // ^C: a verdict would wait until the cluster survives a fault.
+    demo.tell("\u{3}");
+    demo.failed_with(130);
+}
+
 #[test]
 fn one_key_kills_the_node_and_another_asks_for_the_verdict() {
     let scratch = Scratch::new();
-    let mut command = Command::new(given("OUTLAST_PYTHON"));
-    command.args(["-c", AT_A_TERMINAL]).arg(outlast().get_program()).args(["demo", "--nodes", "1"]);
-    let mut demo = Program::start(command.env("NO_COLOR", "1").env("TMPDIR", scratch.join("")));
+    let mut demo = at_a_terminal(&scratch, "1");
     demo.wait_for("a finished order", |line| orders(line).filter(|(finished, _)| *finished > 0));
     demo.tell("k");
     demo.wait_for("the node is back", |line| line.contains("here-1 back after").then_some(()));
