@@ -122,11 +122,12 @@ fn is_to_go(layout: &Layout, seat: &Seat) -> bool {
         || (seat.rot().is_some() && layout.placement(seat.hub, seat.partition).is_some_and(spares))
 }
 
-/// Whether a partition goes on without this replica: it has enough others, all are heard, and one has rows.
+/// Whether a partition goes on without this replica: it has enough others, all are heard and can write, and one has
+/// rows.
 fn is_spare(placement: &PlacementView, absent: &Absent, replica: u64) -> bool {
     let others = || placement.replicas.iter().filter(|placed| placed.replica != replica);
     others().count() >= OTHERS_MIN
-        && others().all(|placed| !absent.is_silent(placed.node))
+        && others().all(|placed| absent.bars(placed.node).is_none())
         && others().any(|placed| !ReplicaId(placed.replica).is_witness())
 }
 
@@ -153,7 +154,7 @@ mod tests {
     use super::*;
 
     /// Whether the first of these is spare, each on the node of its number.
-    fn first_is_spare(replicas: &[u64], silent: &[u64]) -> bool {
+    fn first_is_spare(replicas: &[u64], silent: &[u64], full: &[u64]) -> bool {
         let placement = PlacementView {
             hub: HubId(1),
             partition: PartitionId(0),
@@ -164,14 +165,18 @@ mod tests {
         };
         let absence = Absence { since: Duration::ZERO, replaced_at: None };
         let nodes = silent.iter().map(|node| (NodeId(*node), absence)).collect();
-        is_spare(&placement, &Absent { nodes, ..Absent::default() }, 1)
+        let full = full.iter().copied().map(NodeId).collect();
+        is_spare(&placement, &Absent { nodes, full, ..Absent::default() }, 1)
     }
 
     #[test]
     fn rot_that_nobody_has_met_takes_no_replica_that_its_partition_needs() {
-        assert!(first_is_spare(&[1, 2, 3], &[4]) && first_is_spare(&[1, 2, WITNESSES_FROM], &[]));
-        assert!(!first_is_spare(&[1], &[]) && !first_is_spare(&[1, 2], &[]));
-        assert!(!first_is_spare(&[1, 2, 3], &[3]), "the second would be alone");
-        assert!(!first_is_spare(&[1, WITNESSES_FROM, WITNESSES_FROM + 1], &[]), "nobody else has rows");
+        assert!(
+            first_is_spare(&[1, 2, 3], &[4], &[1, 5]) && first_is_spare(&[1, 2, WITNESSES_FROM], &[], &[])
+        );
+        assert!(!first_is_spare(&[1], &[], &[]) && !first_is_spare(&[1, 2], &[], &[]));
+        assert!(!first_is_spare(&[1, 2, 3], &[3], &[]), "the second would be alone");
+        assert!(!first_is_spare(&[1, 2, 3], &[], &[3]), "only the second could write");
+        assert!(!first_is_spare(&[1, WITNESSES_FROM, WITNESSES_FROM + 1], &[], &[]), "nobody else has rows");
     }
 }

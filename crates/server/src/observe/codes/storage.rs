@@ -70,7 +70,7 @@ super::codes! { STORAGE_CODES
     }
     Warning ROWS_ROTTED "OL-S014" "rows that nobody has asked for are damaged" {
         "The node reads all its rows now and then (`storage.scrub_interval`), and could not read one back as it was written. The message names the file, and the key if it is known."
-        "The replica is replaced as soon as its partition has two others and their nodes are heard (OL-4008). Until then it goes on: it stops when that row is read, changed or removed, and its file may not open at the next start."
+        "The replica is replaced as soon as its partition has two others whose nodes are heard and have room on their disks (OL-4008). Until then it goes on: it stops when that row is read, changed or removed, and its file may not open at the next start."
         "Look at the disk. In a cluster, start the nodes that are down, or give the partition three replicas while another one is whole. Where this is the only replica, do not restart the node before you have a backup from before the damage at hand, or its work is done."
     }
 }
