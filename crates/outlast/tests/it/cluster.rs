@@ -547,7 +547,7 @@ fn an_operator_moves_a_replica_has_one_made_anew_and_takes_a_node_out() {
                 return Ok(shown());
             }
             let said = asked.transcript();
-            // Nor is anything changed where the catalog does not say soon whether the node's disk is full.
+            // Nor is anything changed while the catalog does not answer.
             assert!(said.contains("OL-2086") || status.code() == Some(UNAVAILABLE), "{said}");
             Err(said)
         })

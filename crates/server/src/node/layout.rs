@@ -423,11 +423,18 @@ pub(super) mod tests {
         let (hub, mut last) = (member.hub().await.id(), None::<LastAsked>);
         let stands_still = async {
             // What is taken out of the last answer is missed unless it is asked for again.
-            while member.node.layout_after(&mut last).await.expect("an answer").placements.len() > 1 {
-                last.as_mut().expect("the catalog says where it stands").placements.clear();
+            loop {
+                let layout = member.node.layout_after(&mut last).await.expect("an answer");
+                if layout.placements.len() <= 1 {
+                    break layout;
+                }
+                let asked = last.as_mut().expect("the catalog says where it stands");
+                asked.placements.clear();
+                asked.full.push((NodeId(1), Timestamp::ZERO));
             }
         };
-        tokio::time::timeout(PATIENCE, stands_still).await.expect("no hub is asked about");
+        let kept = tokio::time::timeout(PATIENCE, stands_still).await.expect("no hub is asked about");
+        assert!(kept.absent.full.is_empty(), "the report of a full disk ends all the same");
         let version = member.node.placements(hub).await.expect("an answer")[0].version;
         let place = catalog::PlaceReplicas { hub: hub.0, partition: 0, version, nodes: vec![1] };
         let reply = member.node.change_layout(catalog::Command::PlaceReplicas(place)).await;

@@ -5,7 +5,6 @@
 
 use axum::Json as JsonBody;
 use axum::extract::State;
-use engine::catalog::health::{About, Kind, SOURCE_OWN};
 use engine::catalog::placement::{Warning, Wish, barred, loads, warnings};
 use engine::catalog::{
     Command, HubView, Lock, NodeState, NodeView, PlaceReplicas, PlacementView, Refusal, Reply,
@@ -57,20 +56,9 @@ pub(in super::super) async fn add(
     let gone = instead_of.map(|name| find(&layout, &name)).transpose()?;
     let node = find(&layout, &on)?;
     let nodes = with(&layout, (view, placement), node, gone).map_err(stays)?;
-    if reports_full_disk(&app, node.id).await? {
-        return Err(stays(format!("the disk of {} is full", node.name)));
-    }
     let (partition, version) = (placement.partition.0, placement.version);
     let command = PlaceReplicas { hub: view.id.0, partition, version, nodes };
     place(app, (hub, number), command, dry_run).await
-}
-
-/// Whether a node has said lately that it could not write what a new replica is sent.
-async fn reports_full_disk(app: &App, node: NodeId) -> Result<bool, Problem> {
-    let (source, property) = (SOURCE_OWN.to_owned(), codes::DISK_FULL.id.to_owned());
-    let full = About { subject: Kind::Node(node).into(), source, property };
-    let reports = app.backend.reports().await?;
-    Ok(reports.iter().any(|report| report.about == full && report.expires() > app.backend.wall()))
 }
 
 /// Which replica of a partition is to be made anew.
@@ -166,6 +154,9 @@ fn with(
     }
     if layout.absent.nodes.contains_key(&node.id) {
         return Err(format!("no node hears {name}"));
+    }
+    if layout.absent.full.contains(&node.id) {
+        return Err(format!("the disk of {name} is full"));
     }
     if let Some(why) = barred(node, &hub.placement, &loads(&layout.placements), &[]) {
         return Err(format!("{name} is {why}"));

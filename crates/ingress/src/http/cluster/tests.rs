@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use bytes::Bytes;
-use engine::catalog::health::{About, Kind, Report, SOURCE_OWN};
 use engine::catalog::placement::{Absence, Absent};
 use engine::catalog::{
     Charter, Command, HubView, Mode, NodeState, NodeView, PlacementView, Refusal, ReplicaView, Reply, Survive,
@@ -410,12 +409,9 @@ async fn a_dry_run_does_not_promise_a_second_witness() {
 
 #[tokio::test]
 async fn a_node_whose_disk_is_full_is_given_no_replica_by_hand() {
-    // Of another node, or not said again: nothing speaks against it.
-    for (node, ttl_seconds, status) in [(4, 25, 409), (2, 25, 200), (4, 0, 200)] {
-        let (source, property) = (SOURCE_OWN.to_owned(), "OL-S004".to_owned());
-        let about = About { subject: Kind::Node(NodeId(node)).into(), source, property };
+    for (node, status) in [(4, 409), (2, 200)] {
         let mut fake = with_spare_node();
-        fake.reports.push(Report { about, ttl_seconds, ..Report::default() });
+        fake.layout.absent.full.insert(NodeId(node));
         let reached = Api::new(fake).plain("POST", &format!("{ADD_SPARE}n2")).await;
         assert_eq!(reached.status.as_u16(), status, "{}", reached.text);
     }

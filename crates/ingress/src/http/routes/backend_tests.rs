@@ -80,7 +80,7 @@ impl Backend for Fake {
     }
 
     fn reports(&self) -> Answer<'_, Vec<catalog::health::Report>> {
-        answer(self.reports.clone())
+        answer(Vec::new())
     }
 
     fn findings(&self) -> Result<(NodeId, Vec<catalog::health::Finding>), Problem> {
