@@ -118,8 +118,7 @@ impl Node {
 /// Whether an open replica is damaged; or has rot that nobody has met, and would not be missed.
 fn is_to_go(layout: &Layout, seat: &Seat) -> bool {
     let spares = |placement: &PlacementView| is_spare(placement, &layout.absent, seat.key.replica);
-    seat.is_damaged()
-        || (seat.rot().is_some() && layout.placement(seat.hub, seat.partition).is_some_and(spares))
+    seat.is_damaged() || (seat.has_rot() && layout.placement(seat.hub, seat.partition).is_some_and(spares))
 }
 
 /// Whether a partition goes on without this replica: it has enough others, all are heard and can write, and one has

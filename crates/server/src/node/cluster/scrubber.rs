@@ -1,7 +1,7 @@
 //! Reads all rows of all replicas of the node, a little at a time, so that rot is found while others are whole.
 //!
-//! Nothing is held between two steps but a key, so files neither grow nor stay open for it. Not here: what becomes
-//! of a replica that has rot (`mending`). The one thing to know: it halts none.
+//! Nothing is held between two steps but a key, so no file grows for it, and each rests again as after any use. Not
+//! here: what becomes of a replica that has rot (`mending`). The one thing to know: it halts none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,15 +68,19 @@ impl Scrubber {
     /// From where to go on in this replica's rows. The first damage ends that: no key behind it can be trusted to lead on.
     fn read(&self, seat: &Seat, from: Vec<u8>) -> Option<Vec<u8>> {
         let tables = seat.tables().filter(|_| !seat.has_halted())?;
+        let (hub, partition) = (seat.hub.0, seat.partition.0);
         match tables.scrub_from(&from, STEP_BYTES) {
             Ok(Some(next)) => return Some(next),
-            Ok(None) => seat.scrubbed(None),
+            Ok(None) => seat.scrubbed(false),
             // A file that rests is written to when it is opened.
             Err(storage::Error::Full { .. }) => return Some(from),
+            Err(error) if !error.is_damage() => {
+                tracing::warn!(code = error.code(), hub, partition, %error, "rows are left for the next pass");
+            }
             Err(error) => {
-                let (code, hub, partition) = (codes::ROWS_ROTTED.id, seat.hub.0, seat.partition.0);
+                let code = codes::ROWS_ROTTED.id;
                 tracing::warn!(code, hub, partition, %error, "rows that nobody has asked for are damaged");
-                seat.scrubbed(Some(error.to_string()));
+                seat.scrubbed(true);
                 self.count();
             }
         }
@@ -85,7 +89,57 @@ impl Scrubber {
 
     /// Says how many replicas have rot. To be called now and then: they go without a word.
     pub(in crate::node) fn count(&self) {
-        let rotted = self.seats.all().iter().filter(|(seat, _)| seat.rot().is_some()).count();
+        let rotted = self.seats.all().iter().filter(|(seat, _)| seat.has_rot()).count();
         self.metrics.rotted.set(i64::try_from(rotted).unwrap_or(i64::MAX));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use bytes::Bytes;
+    use engine::id::{HubId, PartitionId};
+    use platform::fault::{SimClock, SimDisk};
+    use storage::tables::Options;
+    use storage::{Batch, Durability, GroupKey, Tables};
+
+    use super::*;
+    use crate::partition::address::Address;
+    use crate::partition::runner::tray::Tray;
+    use crate::peers::links::Links;
+
+    /// A replica among `seats` with one row and no pages in memory; these bytes of its file cannot be read.
+    fn seated(seats: &Seats, partition: u32, bad: std::ops::Range<u64>) -> (Arc<Seat>, Arc<Tables>) {
+        let (disk, path) = (Arc::new(SimDisk::new(1)), Path::new("/data/p.redb"));
+        let options = Options { cache_bytes: 0, ..Options::default() };
+        let tables = Arc::new(Tables::open(disk.clone(), path, options.clone()).expect("a new file"));
+        let writes = vec![(Bytes::from_static(b"key"), Some(Bytes::from_static(b"value")))];
+        tables.store(Batch { writes, ..Batch::default() }, Durability::Checkpoint).expect("there is room");
+        assert!(disk.fail_reads(path, bad));
+        let key = GroupKey { partition: (1 << 32) + u64::from(partition), lineage: 1, replica: 1 };
+        let (place, disk): (_, Arc<dyn platform::Disk>) = ((HubId(1), PartitionId(partition)), disk);
+        let seat = Arc::new(Seat::new(place, key, (path.to_owned(), options), (disk, Links::none())));
+        seat.holds(&tables);
+        seats.put(Arc::clone(&seat), Address::new(Tray::default(), 1));
+        (seat, tables)
+    }
+
+    /// The first step of a node that is started at this time.
+    fn first_step(seats: &Seats, wall: Duration) {
+        let (clock, interval) = (SimClock::new(wall), Duration::from_secs(1));
+        let mut scrubber = Scrubber::new(seats.clone(), LogMetrics::default(), interval, Duration::ZERO);
+        clock.advance(interval);
+        scrubber.step(&clock);
+    }
+
+    #[test]
+    fn a_bad_sector_is_rot_and_a_disk_that_reads_nothing_is_none() {
+        for (first_bad, has_rot) in [(1, true), (0, false)] {
+            let seats = Seats::default();
+            let (seat, _tables) = seated(&seats, 0, first_bad..u64::MAX);
+            first_step(&seats, Duration::ZERO);
+            assert_eq!(seat.has_rot(), has_rot, "from byte {first_bad} on");
+        }
     }
 }

@@ -48,8 +48,8 @@ pub struct Seat {
     wanted: Mutex<MembersWanted>,
     /// The open file of its rows.
     tables: Mutex<Weak<Tables>>,
-    /// What the scrubber has found in that.
-    rot: Mutex<Option<String>>,
+    /// Whether the scrubber has found damage in that.
+    rot: AtomicBool,
 }
 
 impl Seat {
@@ -76,7 +76,7 @@ impl Seat {
             halted: AtomicBool::new(false),
             wanted: Mutex::default(),
             tables: Mutex::default(),
-            rot: Mutex::default(),
+            rot: AtomicBool::new(false),
         }
     }
 
@@ -172,7 +172,7 @@ impl Seat {
     /// These are the replica's rows from now on.
     pub fn holds(&self, tables: &Arc<Tables>) {
         *self.tables.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(tables);
-        self.scrubbed(None);
+        self.scrubbed(false);
     }
 
     /// Its rows, while it runs.
@@ -180,14 +180,14 @@ impl Seat {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
     }
 
-    /// The scrubber is through with them, and has found this.
-    pub fn scrubbed(&self, rot: Option<String>) {
-        *self.rot.lock().unwrap_or_else(PoisonError::into_inner) = rot;
+    /// The scrubber is through with them.
+    pub fn scrubbed(&self, has_rot: bool) {
+        self.rot.store(has_rot, Ordering::Release);
     }
 
     /// What it has found last. The replica itself knows nothing of it.
-    pub fn rot(&self) -> Option<String> {
-        self.rot.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub fn has_rot(&self) -> bool {
+        self.rot.load(Ordering::Acquire)
     }
 
     /// Rows lie beside this replica's from now on; `false`: others do already, or it has halted and would not take them.
