@@ -47,6 +47,10 @@ impl Scrubber {
         }
         if self.left.is_empty() {
             self.left = self.seats.all().into_iter().map(|(seat, _)| seat).collect();
+            // A restart ends a pass. If each began with the same replica, the last ones might never be read.
+            let any = usize::try_from(clock.wall().subsec_micros()).unwrap_or(0);
+            let first = any.checked_rem(self.left.len()).unwrap_or(0);
+            self.left.rotate_left(first);
         }
         if let Some(seat) = self.left.pop() {
             let from = std::mem::take(&mut self.from);
@@ -141,5 +145,14 @@ mod tests {
             first_step(&seats, Duration::ZERO);
             assert_eq!(seat.has_rot(), has_rot, "from byte {first_bad} on");
         }
+    }
+
+    #[test]
+    fn passes_that_restarts_cut_short_do_not_all_read_the_same_replica() {
+        let seats = Seats::default();
+        let both = [0, 1].map(|partition| seated(&seats, partition, 1..u64::MAX));
+        first_step(&seats, Duration::ZERO);
+        first_step(&seats, Duration::from_micros(1));
+        assert!(both.iter().all(|(seat, _)| seat.has_rot()));
     }
 }
