@@ -193,8 +193,12 @@ impl Outside {
                     let send = copies::Send { seat: Arc::clone(&self.seat), to, rows, members };
                     self.copies.send(copies::Job::Send(Box::new(send)));
                 }
-                // The tables are older than the log, or damaged: the partition learns of that itself.
-                Ok((None, _)) | Err(_) => self.seat.end_carrying(to),
+                // The tables are older than the log: the partition learns of that itself.
+                Ok((None, _)) => self.seat.end_carrying(to),
+                Err(why) => {
+                    let (seat, members) = (Arc::clone(&self.seat), partition.group().members().clone());
+                    self.copies.send(copies::Job::Failed { seat, to, members, why: Box::new(why) });
+                }
             }
         }
     }

@@ -19,6 +19,7 @@ use storage::tables::copy::{Copy, Rows, Totals};
 use super::seats::Seats;
 use crate::observe::codes;
 use crate::partition::address::Address;
+use crate::partition::core::Halt;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
 use crate::partition::replica::Seat;
@@ -43,6 +44,17 @@ const REST: Duration = Duration::from_secs(1);
 pub enum Job {
     /// Send these rows to a replica.
     Send(Box<Send>),
+    /// The rows that a replica needs cannot be read at all.
+    Failed {
+        /// The replica here.
+        seat: Arc<Seat>,
+        /// The replica that needs them.
+        to: u64,
+        /// Who takes part.
+        members: Membership,
+        /// What went wrong.
+        why: Box<Halt>,
+    },
     /// A part has come.
     Part {
         /// From this node.
@@ -74,16 +86,19 @@ pub struct Send {
     pub members: Membership,
 }
 
-impl Send {
-    /// The rows are damaged where the partition itself may never read. Another voter is to lead, and has them copied;
-    /// this one is replaced after that. It does not halt: its vote may be needed until then, and no bad row is used.
-    fn make_way(&self, seats: &Seats) {
-        self.seat.damaged();
-        let others =
-            self.members.voters.iter().map(|voter| voter.0).filter(|it| *it != self.seat.key.replica);
-        if let Some((_, address)) = seats.get(self.seat.hub, self.seat.partition) {
-            address.send(Event::HandOver { to: others.collect() });
-        }
+/// Rows cannot be read for another replica. If they are damaged, where the partition itself may never read, another voter
+/// is to lead, and has them copied; this one is replaced after that. It does not halt: its vote may be needed until then,
+/// and no bad row is used.
+fn make_way(seats: &Seats, seat: &Seat, members: &Membership, why: &Halt) {
+    let code = why.storage().map_or(codes::UNAVAILABLE.id, storage::Error::code);
+    tracing::error!(code, error = %why, "rows cannot be read for another replica");
+    if !why.is_damage() {
+        return;
+    }
+    seat.damaged();
+    let others = members.voters.iter().map(|voter| voter.0).filter(|it| *it != seat.key.replica);
+    if let Some((_, address)) = seats.get(seat.hub, seat.partition) {
+        address.send(Event::HandOver { to: others.collect() });
     }
 }
 
@@ -143,6 +158,10 @@ impl Copies {
             for job in jobs.drain(..) {
                 match job {
                     Job::Send(send) => self.begin(*send),
+                    Job::Failed { seat, to, members, why } => {
+                        make_way(&self.seats, &seat, &members, &why);
+                        self.resting.push((self.clock.monotonic() + REST, seat, to));
+                    }
                     Job::Taken { from, taken } => self.taken(from, &taken),
                     Job::Part { from, part } => self.part(from, part),
                     Job::Stop => return,
@@ -189,10 +208,7 @@ impl Copies {
                     sending.ahead.push_back(part);
                 }
                 Err(error) => {
-                    tracing::error!(code = error.code(), %error, "rows cannot be read for another replica");
-                    if error.is_damage() {
-                        sending.send.make_way(&self.seats);
-                    }
+                    make_way(&self.seats, &sending.send.seat, &sending.send.members, &Halt::Tables(error));
                     return self.end(copy);
                 }
             }

@@ -1,8 +1,10 @@
-//! A replica that halts leaves nobody waiting.
+//! A replica that halts, or cannot read its rows for another, leaves nobody waiting.
 //!
 //! Not here: why it halts (`storage`), and who leads then (`agreement_tests`).
 
 use super::*;
+use crate::node::cluster::Seats;
+use crate::node::cluster::copies::{Copies, Job};
 
 /// Who is told what when this meets a history that has rotted.
 fn told(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
@@ -29,4 +31,22 @@ fn so_does_who_only_reads() {
     let question = || Question::History { instance: order(), after: 0, limit: 100 };
     let told = told(|_| Event::Questioned { question: question(), ticket: Ticket(8) });
     assert!(matches!(told[..], [(Ticket(8), Settled::Answer(Err(Unavailable::Halted(_))))]), "{told:?}");
+}
+
+#[test]
+fn a_leader_whose_rows_are_too_damaged_to_begin_a_copy_makes_way() {
+    let disk = Arc::new(SimDisk::new(7));
+    let mut solo = with_stored_history(&disk);
+    assert!(disk.fail_reads(Path::new(TABLES), 1..u64::MAX));
+    let (tray, seats) = (Tray::default(), Seats::default());
+    let outside = outside(&tray);
+    seats.put(Arc::clone(&outside.seat), outside.address.clone());
+    outside.carry(&mut solo.partition, [2].into_iter());
+    outside.copies.send(Job::Stop);
+    let (clock, received) = (SimClock::new(Duration::ZERO), outside.metrics.partitions.copied_bytes.clone());
+    Copies::new(outside.copies.clone(), seats, Arc::new(clock), received).run();
+    assert!(outside.seat.is_damaged(), "it can be replaced");
+    let mut heard = Vec::new();
+    tray.mail().receive(&mut heard, || None);
+    assert!(matches!(heard[..], [Delivery::Event { event: Event::HandOver { .. }, .. }]), "{heard:?}");
 }
