@@ -397,6 +397,9 @@ pub struct Hears {
     /// Which process of each of `nodes`, in their order. Older nodes do not say.
     #[prost(fixed64, repeated, tag = "4")]
     pub incarnations: Vec<u64>,
+    /// The sender's node log has failed: none of its replicas takes part before it is started again.
+    #[prost(bool, tag = "5")]
+    pub has_failed: bool,
 }
 
 /// A person wants a partition to be led by a node for a while.

@@ -1,8 +1,9 @@
 //! Hears what other nodes say to the replicas of this one, that the catalog has changed, and who is there.
 //!
 //! Nodes tell each other whom they hear, so that one is silent only where nobody hears it: a link that is
-//! broken is no lost node. Not here: calls, work and waits (`peers::gateway`, which hands on what is for
-//! here), and what follows from silence (`engine::catalog::placement`).
+//! broken is no lost node. One that says that its log has failed counts as silent too. Not here: calls, work and
+//! waits (`peers::gateway`, which hands on what is for here), and what follows from silence
+//! (`engine::catalog::placement`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -71,6 +72,8 @@ struct Heard {
     queued: BTreeMap<NodeId, u32>,
     /// Nodes that have said that they leave, and have not come back.
     left: BTreeSet<NodeId>,
+    /// Nodes that have said in this session that their log has failed; this one too, once it has.
+    failed: BTreeSet<NodeId>,
     silence: Silence,
     /// Where a person wants partitions to be led: until when, as soon as that was looked up.
     held: BTreeMap<(HubId, PartitionId), (frame::Hold, Option<Duration>)>,
@@ -151,7 +154,7 @@ impl Hearing {
     fn absent(&self, nodes: &[NodeView], me: NodeId, (now, replace_after): (Duration, Duration)) -> Absent {
         let mut heard = self.lock();
         let others = heard.connected.iter().flat_map(|(node, hears)| hears.iter().chain([node]));
-        let all = others.copied().chain([me]).collect();
+        let all = others.copied().chain([me]).filter(|node| !heard.failed.contains(node)).collect();
         heard.silence.look(nodes, &all, now);
         heard.silence.absent(replace_after)
     }
@@ -220,11 +223,16 @@ impl Node {
         self.gateway().links().refuse(twins);
     }
 
-    /// Tells the others whom this node hears and how many writes it has queued, if that has changed.
+    /// Tells the others whom this node hears, how many writes it has queued and whether its log has failed, if that
+    /// has changed.
     pub(super) fn tell_heard(&self) {
         let queued = self.queued.waiting();
+        let has_failed = self.is_one_of_several() && self.metrics.log.poisoned.get() != 0;
         let connected = {
             let mut heard = self.hearing.lock();
+            if has_failed && heard.failed.insert(self.gateway().me()) {
+                heard.is_news = true;
+            }
             let is_more = std::mem::replace(&mut heard.told_queued, queued) != queued;
             if !std::mem::take(&mut heard.is_news) && !is_more {
                 return;
@@ -233,7 +241,7 @@ impl Node {
         };
         let (nodes, incarnations) =
             connected.iter().map(|(node, incarnation)| (node.0, *incarnation)).unzip();
-        let hears = frame::Hears { nodes, edition: EDITION, queued, incarnations };
+        let hears = frame::Hears { nodes, edition: EDITION, queued, incarnations, has_failed };
         for node in connected.into_keys() {
             self.gateway().send(node, Kind::Hears(hears.clone()));
         }
@@ -247,6 +255,7 @@ impl Hears for Hearing {
             heard.connected.insert(peer.node, BTreeSet::new());
             heard.twins.own.insert(peer.node, peer.incarnation);
             heard.left.remove(&peer.node);
+            heard.failed.remove(&peer.node);
             heard.silence.ends(peer.node);
             heard.is_news = true;
         }
@@ -271,13 +280,18 @@ impl Hears for Hearing {
                 self.lock().left.insert(from);
                 self.leases_moved.notify_one();
             }
-            Some(Kind::Hears(frame::Hears { nodes, edition, queued, incarnations })) => {
+            Some(Kind::Hears(frame::Hears { nodes, edition, queued, incarnations, has_failed })) => {
                 let mut heard = self.lock();
                 heard.twins.said.insert(from, nodes.iter().copied().map(NodeId).zip(incarnations).collect());
                 heard.queued.insert(from, queued);
                 heard.editions.insert(from, edition);
                 let hears: BTreeSet<NodeId> = nodes.into_iter().map(NodeId).collect();
-                hears.iter().for_each(|node| heard.silence.ends(*node));
+                heard.failed.extend(has_failed.then_some(from));
+                for node in &hears {
+                    if !heard.failed.contains(node) {
+                        heard.silence.ends(*node);
+                    }
+                }
                 if let Some(known) = heard.connected.get_mut(&from) {
                     *known = hears;
                 }
@@ -294,6 +308,8 @@ impl Hears for Hearing {
         heard.twins.own.remove(&peer.node);
         heard.twins.said.remove(&peer.node);
         heard.editions.remove(&peer.node);
+        // It may be started again where only others hear it.
+        heard.failed.remove(&peer.node);
         heard.is_news = true;
         drop(heard);
         self.heard_moved.notify_one();

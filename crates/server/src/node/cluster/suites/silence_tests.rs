@@ -75,6 +75,37 @@ async fn a_lost_node_is_replaced_and_comes_back_as_one_like_any_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_log_has_failed_is_replaced_while_it_runs_and_counts_again_after_a_start() {
+    let net = Net::new();
+    let ([first, second, third], hub) = leading::three(&net).await;
+    third.disk.fail_syncs(u64::MAX);
+    // That another joins is the first thing that it cannot write.
+    let fourth = first.with_another(&net, 4).await;
+    first.sees_replaced(third.id).await;
+    assert!(first.node.hearing.connected().contains(&third.id), "it is heard all the time");
+    assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
+
+    let Member { id, node, following, stop, disk } = third;
+    net.leave(id);
+    drop(stop);
+    following.await.expect("no panic");
+    disk.fail_syncs(0);
+    assert!(node.stop().await.is_err(), "such a log is not closed");
+    drop(node);
+    let third = start(&net, id.0, disk).await;
+    for member in [&first, &third] {
+        let mut known = member.node.known();
+        let counts = known.wait_for(|layout| layout.nodes.len() == 4 && layout.absent.nodes.is_empty());
+        drop(tokio::time::timeout(PATIENCE, counts).await.expect("nobody is silent").expect("it runs"));
+    }
+    drop(hub);
+    for member in [first, second, third, fourth] {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_one_other_still_hears_is_not_silent() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
