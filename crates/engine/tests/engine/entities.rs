@@ -67,6 +67,21 @@ fn cancelled_lock_requests_are_passed_over_a_page_at_a_time() {
     assert_eq!(locks[0].holder.section, section(count));
 }
 
+#[test]
+fn many_locks_are_read_in_as_few_rounds_as_one() {
+    let mut peer = Peer { machine: Machine::led(Memory::Forgets), sent: 0 };
+    // The first section for each entity gets its lock, and the second waits.
+    for (sections, waiters, rounds) in [(0..20, 0, 3), (20..40, 1, 4)] {
+        peer.send(sections.map(|number| {
+            let entities = vec![format!("@lock@{}", number % 20)];
+            MessageBody::LockEntities(LockEntities { entities, ..request(number) })
+        }));
+        assert_eq!(peer.machine.rounds(|rows| view::locks(rows, None, 100)), rounds);
+        let locks = peer.machine.ask(|rows| view::locks(rows, None, 100));
+        assert_eq!(locks.iter().map(|lock| lock.waiters.len()).collect::<Vec<_>>(), [waiters; 20]);
+    }
+}
+
 /// What waits for an entity that got stuck with the first of so many calls of its lock's holder, after
 /// each entry. `then` arrives while that batch is out.
 fn backlogs_when_stuck(calls: usize, then: Option<MessageBody>) -> Vec<usize> {

@@ -225,19 +225,28 @@ pub fn locks(rows: &WorkingSet, after: Option<&EntityId>, limit: usize) -> Resul
     let page = tx.range(&Range { from, ..all })?;
     let ids: Vec<EntityId> = page.iter().filter_map(|(key, _)| entity_of(key)).collect();
     tx.want(ids.iter().map(keys::entity))?;
-    let mut found = Vec::new();
+    // What is missing is asked for together: each miss makes the question begin again, and its partition waits.
+    let (mut found, mut missing) = (Vec::new(), Needs::default());
     for id in ids {
         let Some(entity) = load(&tx, &id)? else { continue };
-        let requests = Range::all(keys::of(keys::LOCK_REQUEST, entity.row.number), WAITERS_MAX);
-        let waiters = tx.range(&requests)?;
-        let waiter = |(_, bytes): &(Key, Bytes)| {
-            let row: LockRequestRow = decode(bytes);
-            LockView { section: row.section, since: row.since.into() }
-        };
-        let waiters = waiters.iter().map(waiter).collect();
-        if let Some(holder) = bare(entity).lock {
-            found.push(LockedEntity { entity: id, holder, waiters });
+        match (waiters(&tx, &entity), bare(entity).lock) {
+            (Ok(waiters), Some(holder)) => found.push(LockedEntity { entity: id, holder, waiters }),
+            (Ok(_), None) => {}
+            (Err(needs), _) => missing.and(needs),
         }
     }
-    Ok(found)
+    if missing.is_empty() { Ok(found) } else { Err(missing) }
+}
+
+fn waiters(tx: &Transaction, entity: &Entity) -> Loaded<Vec<LockView>> {
+    // Each request is in the mailbox too (`LocksAreFound`).
+    if entity.backlog() == 0 {
+        return Ok(Vec::new());
+    }
+    let requests = tx.range(&Range::all(keys::of(keys::LOCK_REQUEST, entity.row.number), WAITERS_MAX))?;
+    let waiter = |(_, bytes): &(Key, Bytes)| {
+        let row: LockRequestRow = decode(bytes);
+        LockView { section: row.section, since: row.since.into() }
+    };
+    Ok(requests.iter().map(waiter).collect())
 }
