@@ -52,6 +52,13 @@ impl Endpoints {
         serde_json::from_str(&text).ok()
     }
 
+    /// Where commands go: an open address before one that asks for TLS and a proof.
+    fn url(&self) -> Option<String> {
+        let open = self.http.iter().find(|address| !self.guarded.contains(address));
+        let open = open.map(|address| format!("http://{address}"));
+        open.or_else(|| self.http.first().map(|address| format!("https://{address}")))
+    }
+
     /// Takes the file away if it is still this server's.
     pub(crate) fn remove(&self, data_dir: &Path) {
         if Self::read(data_dir).as_ref() == Some(self) {
@@ -68,13 +75,24 @@ pub(crate) fn server(global: &Global) -> String {
         let server = server.trim_end_matches('/');
         return if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
     }
-    let here = Endpoints::read(Path::new(DATA_DIR_DEFAULT)).and_then(|here| here.http.first().copied());
-    here.map_or_else(|| SERVER_DEFAULT.to_owned(), |address| format!("http://{address}"))
+    let here = Endpoints::read(Path::new(DATA_DIR_DEFAULT)).and_then(|here| here.url());
+    here.unwrap_or_else(|| SERVER_DEFAULT.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn commands_go_to_an_open_address_and_to_a_guarded_one_only_with_tls() {
+        let [asks, open] = ["127.0.0.1:4443", "127.0.0.1:4002"].map(|text| text.parse().unwrap());
+        let url = |http: Vec<SocketAddr>| {
+            Endpoints { schema: 1, pid: 7, grpc: vec![], http, guarded: vec![asks], peers: None }.url()
+        };
+        assert_eq!(url(vec![asks, open]).as_deref(), Some("http://127.0.0.1:4002"));
+        assert_eq!(url(vec![asks]).as_deref(), Some("https://127.0.0.1:4443"));
+        assert_eq!(url(vec![]), None);
+    }
 
     #[test]
     fn endpoints_are_read_as_they_were_written_and_removed_only_by_their_writer() {
