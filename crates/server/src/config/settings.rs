@@ -353,7 +353,7 @@ pub const SETTINGS: &[Setting] = &[
         "work.redeliveries_max",
         Kind::Count { min: 1, max: 1_000 },
         "10",
-        "How often a work item is handed out, the first time included, to workers that go away with it. Beyond it an instance is held as stuck, an activity fails, with the reason.",
+        "How often a work item is handed out, the first time included, to workers that go away with it. Beyond it an instance or an entity is held as stuck, an activity fails, with the reason.",
     ),
     setting(
         "work.termination_wait",

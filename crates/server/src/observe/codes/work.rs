@@ -13,15 +13,15 @@ super::codes! { WORK_CODES
         "The answer was ignored and nothing was changed."
         "Answer with the token exactly as it came with the work item, to the task hub that it came from."
     }
-    Warning WORK_ITEM_TOO_LARGE "OL-3003" "an instance is stuck: its work item is too large" {
+    Warning WORK_ITEM_TOO_LARGE "OL-3003" "a work item is too large" {
         "The history and inbox of an instance, or the values of an activity or an entity, make a work item of more than `work.item_bytes_max`, which workers do not accept. The published ones take 4 MiB unless they are told otherwise."
-        "The instance is held and makes no progress; nothing of it is lost. Others are not affected."
-        "Let the workers accept more (`max_receive_message_length` of their gRPC channel) and raise `work.item_bytes_max`; or let the orchestration use continue-as-new and pass references instead of data. A worker that asks for history in chunks can take it as it is; then `outlast instance resume ID`."
+        "An instance is held as stuck, and nothing of it is lost (OL-3009). So is an entity, but calls of it fail (OL-3016). An activity is failed with this reason. Others are not affected."
+        "Let the workers accept more (`max_receive_message_length` of their gRPC channel) and raise `work.item_bytes_max`; or let the orchestration use continue-as-new and pass references instead of data. A worker that asks for history in chunks can take an instance as it is. Then `outlast instance resume ID`, or `outlast entity resume ID`."
     }
     Warning REDELIVERED_TOO_OFTEN "OL-3004" "a work item failed with too many workers" {
         "Each worker that took the work item went away before it answered, `work.redeliveries_max` times."
-        "An instance is held as stuck; an activity is failed with this reason. Others are not affected."
-        "Look at the workers' logs for what stops them (memory, a crash in this orchestration's code), then `outlast instance resume ID`."
+        "An instance is held as stuck (OL-3009). So is an entity, and calls of it fail (OL-3016). An activity is failed with this reason. Others are not affected."
+        "Look at the workers' logs for what stops them (memory, a crash in the code that it runs), then `outlast instance resume ID`, or `outlast entity resume ID`."
     }
     Warning NO_WORKER "OL-3005" "work waits for a worker" {
         "No connected worker takes orchestrations or activities of this name and version. One that names none when it connects is handed the work once, and has then said that it has not registered it."
