@@ -8,6 +8,7 @@ use crate::open::shell;
 use crate::program::{Program, given};
 use crate::scratch::Scratch;
 use crate::server::outlast;
+use crate::until::until_it_is;
 
 const AT_A_TERMINAL: &str =
     "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
@@ -33,8 +34,8 @@ fn the_workers_of_a_cluster_prove_who_they_are_and_who_looks_on_need_not() {
     });
     demo.wait_for("a finished order", |line| orders(line).filter(|(finished, _)| *finished > 0));
     // Their app is that of their credential, which only counts where TLS and a proof are asked for.
-    let hub = shell(&scratch.join(""), &server, "outlast hub show default -o wide").succeeded();
-    assert!(hub.contains("/shop: "), "{hub}");
+    let hub = || shell(&scratch.join(""), &server, "outlast hub show default -o wide").succeeded();
+    until_it_is(hub, |hub| hub.contains("/shop: "));
     // ^C: a verdict would wait until the cluster survives a fault.
     demo.tell("\u{3}");
     demo.failed_with(130);
