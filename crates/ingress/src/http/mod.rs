@@ -21,6 +21,7 @@ mod feed;
 mod functions;
 mod guard;
 mod leases;
+mod listing;
 mod looks;
 mod model;
 mod node;
