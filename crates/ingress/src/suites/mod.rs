@@ -2,6 +2,7 @@
 //!
 //! Not here: the server, which each test starts as it needs it.
 
+mod access_page;
 mod cluster;
 mod events;
 mod schedules;
