@@ -42,7 +42,7 @@ pub(super) const SECTIONS: &[Section] = &[
         about: "Prometheus reads the alert rules, and they fire",
         run: Run::Beside(alerts::run),
     },
-    Section { name: "build", about: "the server that the next three run", run: Run::Beside(build) },
+    Section { name: "build", about: "the server that the next four run", run: Run::Beside(build) },
     Section {
         name: "demo",
         about: "orders through lost nodes and a lost region, a verdict",
@@ -52,6 +52,11 @@ pub(super) const SECTIONS: &[Section] = &[
         name: "blackbox",
         about: "the published SDKs against the real server",
         run: Run::Beside(black_box),
+    },
+    Section {
+        name: "counts",
+        about: "benchmarks whose commits and bytes do not depend on the machine's pace",
+        run: Run::Beside(counts),
     },
     Section {
         name: "namespaces",
@@ -120,11 +125,27 @@ fn demo(tally: &mut Tally) -> Result<()> {
 
 fn black_box(tally: &mut Tally) -> Result<()> {
     let server = built("outlast")?;
-    cargo(&["build", "--examples"]).args(TESTED).succeed().context("build the samples")?;
+    let examples = examples()?;
     let sdks = sdks::install()?;
     let tests = ["--test-threads", "4", "--skip", "namespaces::"];
     let run = sdks::black_box(&sdks, &server, (&[], &tests));
-    tally.harness(run.env("OUTLAST_EXAMPLES", in_target("debug/examples")?), LIMIT)
+    tally.harness(run.env("OUTLAST_EXAMPLES", examples), LIMIT)
+}
+
+/// Builds the samples and the benchmarks if need be, and says where they are.
+fn examples() -> Result<PathBuf> {
+    cargo(&["build", "--examples"]).args(TESTED).succeed().context("build the samples")?;
+    in_target("debug/examples")
+}
+
+/// The other benchmarks count what has come together in time, or take minutes: `cargo xtask bench` runs those.
+fn counts(tally: &mut Tally) -> Result<()> {
+    let (server, bench) = (built("outlast")?, examples()?.join("bench"));
+    for name in ["event", "payloads", "long"] {
+        let run = program(&bench).args(&[name]).env("OUTLAST_BIN", &server);
+        tally.check(&format!("bench {name}"), finished(run));
+    }
+    Ok(())
 }
 
 fn namespaces(tally: &mut Tally) -> Result<()> {
