@@ -20,7 +20,7 @@ use super::envelope::{self, Origin};
 use super::lease;
 use super::post::{self, Connections, Post};
 use crate::config::Subscription;
-use crate::node::{Hub, Node, for_each_open_hub, while_led_here};
+use crate::node::{Hub, Node, for_each_led_partition, for_each_open_hub};
 use crate::observe::codes;
 use crate::partition::messages::Unavailable;
 
@@ -58,13 +58,11 @@ async fn serve_hub(shared: Arc<Shared>, hub: Arc<Hub>) {
         shared: Arc::clone(&shared),
         hub: Arc::clone(&hub),
     });
-    let mut partitions = JoinSet::new();
-    for partition in (0..hub.partitions()).map(PartitionId) {
-        let Some(route) = hub.route(partition) else { continue };
+    for_each_led_partition(&hub, |partition| {
         let serving = Arc::clone(&serving);
-        partitions.spawn(while_led_here(route, move || Arc::clone(&serving).serve(partition)));
-    }
-    while partitions.join_next().await.is_some() {}
+        Some(move || Arc::clone(&serving).serve(partition))
+    })
+    .await;
 }
 
 /// What is to be done for each partition of a hub.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::{Command, HubView, Reply};
-use engine::id::HubId;
+use engine::id::{HubId, PartitionId};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::{Hub, HubError, Node};
@@ -20,7 +20,7 @@ const AGAIN: Duration = Duration::from_millis(250);
 
 /// Runs `task` while this node leads a partition: it is begun with each leadership and dropped with its
 /// end. Returns when it does.
-pub(crate) async fn while_led_here<T: Future<Output = ()>>(route: Route, mut task: impl FnMut() -> T) {
+async fn while_led_here<T: Future<Output = ()>>(route: Route, mut task: impl FnMut() -> T) {
     loop {
         route.until_here(true).await;
         tokio::select! {
@@ -30,6 +30,21 @@ pub(crate) async fn while_led_here<T: Future<Output = ()>>(route: Route, mut tas
             () = Box::pin(task()) => return,
         }
     }
+}
+
+/// [`while_led_here`] for each open partition of a hub for which `task_of` has a task. Returns when all of them have.
+pub(crate) async fn for_each_led_partition<F, T>(hub: &Hub, mut task_of: impl FnMut(PartitionId) -> Option<F>)
+where
+    F: FnMut() -> T + Send + 'static,
+    T: Future<Output = ()> + Send + 'static,
+{
+    let mut partitions = JoinSet::new();
+    for partition in (0..hub.partitions()).map(PartitionId) {
+        if let (Some(task), Some(route)) = (task_of(partition), hub.route(partition)) {
+            partitions.spawn(while_led_here(route, task));
+        }
+    }
+    while partitions.join_next().await.is_some() {}
 }
 
 /// Runs `task` for each open hub until `stop`. One that ends, as where none of its partitions is open, is begun again

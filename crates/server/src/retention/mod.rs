@@ -19,9 +19,8 @@ use engine::partition::effect::Reply;
 use engine::time::Timestamp;
 use futures_util::future::join_all;
 use prost::Message as _;
-use tokio::task::JoinSet;
 
-use crate::node::{Hub, Node, for_each_open_hub, while_led_here};
+use crate::node::{Hub, Node, for_each_led_partition, for_each_open_hub};
 use crate::partition::PURGE_FILTER_SINCE;
 use crate::partition::clock::timestamp;
 use crate::partition::messages::Unavailable;
@@ -41,14 +40,11 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
 async fn purge_hub(node: Arc<Node>, hub: Arc<Hub>) {
     // A task that ends is begun again.
     let Some(keep) = node.config().hubs.retention.of(hub.name()) else { return std::future::pending().await };
-    let mut partitions = JoinSet::new();
-    for partition in (0..hub.partitions()).map(PartitionId) {
-        if let Some(route) = hub.route(partition) {
-            let purger = Purger { node: Arc::clone(&node), hub: Arc::clone(&hub), partition, keep };
-            partitions.spawn(while_led_here(route, move || purger.clone().go()));
-        }
-    }
-    while partitions.join_next().await.is_some() {}
+    for_each_led_partition(&hub, |partition| {
+        let purger = Purger { node: Arc::clone(&node), hub: Arc::clone(&hub), partition, keep };
+        Some(move || purger.clone().go())
+    })
+    .await;
 }
 
 #[derive(Debug, Clone)]

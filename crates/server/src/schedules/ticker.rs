@@ -16,10 +16,9 @@ use engine::partition::schedules::command::Overlap;
 use engine::time::Timestamp;
 use futures_util::future::join_all;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use super::plan::{self, Previous};
-use crate::node::{Hub, Node, for_each_open_hub, while_led_here};
+use crate::node::{Hub, Node, for_each_led_partition, for_each_open_hub};
 use crate::observe::codes;
 use crate::partition::clock::timestamp;
 use crate::partition::messages::Unavailable;
@@ -39,14 +38,12 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
 }
 
 async fn tick_hub(node: Arc<Node>, hub: Arc<Hub>) {
-    let mut partitions = JoinSet::new();
-    for partition in (0..hub.partitions()).map(PartitionId) {
-        if let (Some(moves), Some(route)) = (hub.schedule_moves(partition), hub.route(partition)) {
-            let ticker = Ticker { node: Arc::clone(&node), hub: Arc::clone(&hub), partition, moves };
-            partitions.spawn(while_led_here(route, move || ticker.clone().go()));
-        }
-    }
-    while partitions.join_next().await.is_some() {}
+    for_each_led_partition(&hub, |partition| {
+        let moves = hub.schedule_moves(partition)?;
+        let ticker = Ticker { node: Arc::clone(&node), hub: Arc::clone(&hub), partition, moves };
+        Some(move || ticker.clone().go())
+    })
+    .await;
 }
 
 #[derive(Debug, Clone)]
