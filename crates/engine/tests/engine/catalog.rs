@@ -13,6 +13,7 @@ use engine::id::{HubId, LogId, NodeId};
 use engine::partition::command::RequestId;
 use engine::rows::{Key, Needs, WorkingSet};
 use engine::time::Timestamp;
+use prost::Message as _;
 
 use crate::support::Dice;
 use crate::{lease, placement};
@@ -21,6 +22,8 @@ use crate::{lease, placement};
 pub(crate) struct Machine {
     store: BTreeMap<Bytes, Bytes>,
     pub(crate) index: u64,
+    /// What it has applied, as bytes.
+    pub(crate) log: Vec<(LogId, Bytes)>,
 }
 
 impl Machine {
@@ -68,7 +71,9 @@ impl Machine {
             if needs.is_empty() { Ok(()) } else { Err(needs) }
         });
         let entry = Entry { at: at.into(), command: Some(command) };
-        let effects = apply(&mut rows, LogId { term: 1, index: self.index }, &entry);
+        let id = LogId { term: 1, index: self.index };
+        let effects = apply(&mut rows, id, &entry);
+        self.log.push((id, entry.encode_to_vec().into()));
         let before = self.whole();
         for (key, value) in rows.take_writes() {
             match value {
@@ -355,13 +360,17 @@ pub(crate) fn proposed(name: &str) -> Vec<Command> {
 
 /// Runs a transcript's commands and tells what happens.
 pub(crate) fn tell(text: &str) -> String {
-    let mut machine = Machine::default();
+    play(&mut Machine::default(), text)
+}
+
+/// The same, with a machine that is looked at afterwards.
+pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
     let mut found = String::new();
     for block in text.trim_end().split("\n\n") {
         let (commands, _) = block.split_once("\n----").unwrap_or((block, ""));
         write!(found, "{commands}\n----\n").unwrap();
         let lines = commands.lines().filter(|line| !line.starts_with('#'));
-        lines.for_each(|line| found.push_str(&run(&mut machine, line)));
+        lines.for_each(|line| found.push_str(&run(machine, line)));
         found.push('\n');
     }
     format!("{}\n", found.trim_end())

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use engine::catalog;
 use engine::partition::command::*;
 use engine::partition::invariants;
-use engine::rows::{Key, WorkingSet};
+use engine::rows::{Key, Needs, WorkingSet, WriteSet};
 use engine::time::Timestamp;
 use prost::Message as _;
 
@@ -34,14 +34,14 @@ fn golden(name: &str, now: &str) -> String {
     std::fs::read_to_string(&path).unwrap()
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         write!(text, "{byte:02x}").unwrap();
         text
     })
 }
 
-fn unhex(text: &str) -> Vec<u8> {
+pub(crate) fn unhex(text: &str) -> Vec<u8> {
     let digits: Vec<u8> =
         text.bytes().map(|c| u8::try_from((c as char).to_digit(16).unwrap()).unwrap()).collect();
     digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
@@ -60,7 +60,7 @@ fn proposed() -> (Vec<Entry>, BTreeMap<Bytes, Bytes>) {
                 rows.extend(script.rows());
             }
         }
-        entries.extend(script.into_proposed());
+        entries.extend(script.into_log().into_iter().map(|(_, entry)| entry));
     }
     (entries, rows)
 }
@@ -204,9 +204,22 @@ fn write_applied(
     let entry = catalog::Entry { at: at.into(), command: Some(command) };
     let again = catalog::Entry::decode(entry.encode_to_vec().as_slice()).unwrap();
     assert_eq!(again, entry);
-    let mut rows = WorkingSet::new();
     let id = engine::id::LogId { term: 1, index };
-    while let Err(needs) = catalog::try_apply(&mut rows, id, &entry) {
+    writeln!(to, "entry {}", hex(&entry.encode_to_vec())).unwrap();
+    for (key, value) in apply_to(store, |rows| catalog::try_apply(rows, id, &entry)) {
+        if let Some(value) = value {
+            writeln!(to, "row {} {}", hex(key.as_bytes()), hex(&value)).unwrap();
+        }
+    }
+}
+
+/// Applies an entry of either machine to stored rows, and says which have changed.
+pub(crate) fn apply_to<T>(
+    store: &mut BTreeMap<Key, Bytes>,
+    try_apply: impl Fn(&mut WorkingSet) -> Result<T, Needs>,
+) -> WriteSet {
+    let mut rows = WorkingSet::new();
+    while let Err(needs) = try_apply(&mut rows) {
         for key in needs.keys {
             let value = store.get(&key).cloned();
             rows.load(key, value).unwrap();
@@ -217,15 +230,14 @@ fn write_applied(
             rows.load_range(&range, found).unwrap();
         }
     }
-    writeln!(to, "entry {}", hex(&entry.encode_to_vec())).unwrap();
-    for (key, value) in rows.take_writes() {
-        let Some(value) = value else {
-            store.remove(&key);
-            continue;
+    let writes = rows.take_writes();
+    for (key, value) in &writes {
+        match value {
+            Some(value) => store.insert(key.clone(), value.clone()),
+            None => store.remove(key),
         };
-        writeln!(to, "row {} {}", hex(key.as_bytes()), hex(&value)).unwrap();
-        store.insert(key, value);
     }
+    writes
 }
 
 #[test]

@@ -6,6 +6,7 @@
 
 mod catalog;
 mod edges;
+mod editions;
 mod entities;
 mod entity_words;
 mod feed;

@@ -38,7 +38,11 @@ fn write(file: &Path, text: &str) {
 
 /// Runs a transcript's commands and tells what happens.
 pub(crate) fn tell(text: &str) -> String {
-    let mut script = Script::new();
+    play(&mut Script::new(), text)
+}
+
+/// The same, with a script that is looked at afterwards.
+pub(crate) fn play(script: &mut Script, text: &str) -> String {
     let mut found = String::new();
     for block in text.trim_end().split("\n\n") {
         let (commands, _) = block.split_once("\n----").unwrap_or((block, ""));

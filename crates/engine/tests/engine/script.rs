@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use engine::event::HistoryEvent;
-use engine::id::{EntityId, Epoch, InstanceId, PartitionId};
+use engine::id::{EntityId, Epoch, InstanceId, LogId, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::command::*;
 use engine::partition::effect::{Effect, Effects};
@@ -30,7 +30,6 @@ pub(crate) struct Script {
     activities: Vec<(ActivityKey, i32, String, TokenEpoch)>,
     follow_ups: Vec<Command>,
     delivered: Option<ReceiveMessages>,
-    proposed: Vec<Entry>,
 }
 
 impl Script {
@@ -43,7 +42,6 @@ impl Script {
             activities: Vec::new(),
             follow_ups: Vec::new(),
             delivered: None,
-            proposed: Vec::new(),
         }
     }
 
@@ -53,8 +51,8 @@ impl Script {
     }
 
     /// Every entry the lines so far proposed.
-    pub(crate) fn into_proposed(self) -> Vec<Entry> {
-        self.proposed
+    pub(crate) fn into_log(self) -> Vec<(LogId, Entry)> {
+        self.machine.log
     }
 
     /// Runs one line and tells what happened.
@@ -109,7 +107,6 @@ impl Script {
     }
 
     fn apply(&mut self, command: Command) -> String {
-        self.proposed.push(Entry { at: self.machine.at.into(), command: Some(command.clone()) });
         let (effects, _) = self.machine.apply(command);
         self.tell(&effects)
     }

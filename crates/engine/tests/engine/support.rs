@@ -28,6 +28,8 @@ pub(crate) struct Machine {
     pub(crate) memory: Memory,
     pub(crate) id: LogId,
     pub(crate) at: Timestamp,
+    /// What this one has applied.
+    pub(crate) log: Vec<(LogId, Entry)>,
 }
 
 pub(crate) const LINEAGE: u64 = 1;
@@ -36,8 +38,8 @@ pub(crate) const LEASE: u64 = 1;
 impl Clone for Machine {
     /// The same partition with nothing in memory.
     fn clone(&self) -> Self {
-        let Self { rows: _, store, memory, id, at } = self;
-        Self { rows: WorkingSet::new(), store: store.clone(), memory: *memory, id: *id, at: *at }
+        let Self { rows: _, store, memory, id, at, log: _ } = self;
+        Self { store: store.clone(), id: *id, at: *at, ..Self::new(*memory) }
     }
 }
 
@@ -45,7 +47,7 @@ impl Machine {
     pub(crate) fn new(memory: Memory) -> Self {
         let id = LogId { term: 1, index: 0 };
         let at = Timestamp::new(1_000, 0);
-        Self { rows: WorkingSet::new(), store: BTreeMap::new(), memory, id, at }
+        Self { rows: WorkingSet::new(), store: BTreeMap::new(), memory, id, at, log: Vec::new() }
     }
 
     /// With its first entry applied: partition 0 of 1.
@@ -119,6 +121,7 @@ impl Machine {
         }
         let entry = Entry { at: self.at.into(), command };
         let effects = partition::apply(&mut self.rows, self.id, &entry);
+        self.log.push((self.id, entry));
         let writes = self.rows.take_writes();
         for (key, value) in &writes {
             let key = Bytes::copy_from_slice(key.as_bytes());

@@ -1,0 +1,102 @@
+//! What an edition has logged comes to the same rows for ever: replicas of two versions apply the same entries.
+//!
+//! `../formats/editions/` has a record of each edition: the entries of all its transcripts, each with the digest of the
+//! rows after it. A record is never edited; `RECORD=1` writes that of this edition, if there is none. Not here: what
+//! an entry means (`scenarios`, `catalog`), and replies and effects, which replicas need not agree on.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::Path;
+
+use bytes::Bytes;
+use engine::catalog::EDITION;
+use engine::id::LogId;
+use engine::rows::{Key, row_digest};
+use prost::Message as _;
+
+use crate::formats::{apply_to, hex, unhex};
+use crate::script::Script;
+use crate::{catalog, scenarios};
+
+/// Those before it were development builds.
+const RECORDED_SINCE: u32 = 3;
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "records are files of the source tree")]
+fn entries_of_each_edition_come_to_the_rows_that_they_came_to_then() {
+    for edition in RECORDED_SINCE..=EDITION {
+        let path =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/formats/editions/{edition}.txt"));
+        if edition == EDITION && std::env::var_os("RECORD").is_some() && !path.exists() {
+            std::fs::write(&path, record()).unwrap();
+        }
+        if path.exists() {
+            std::fs::read_to_string(path)
+                .unwrap()
+                .split_terminator("\n\n")
+                .for_each(|it| replay(edition, it));
+        } else {
+            assert!(
+                edition == EDITION,
+                "edition {edition} has no record. On its last commit, before EDITION is raised, run \
+                 `RECORD=1 cargo test -p engine editions::` and commit {}",
+                path.display()
+            );
+        }
+    }
+}
+
+/// For each transcript its name, and a line for each entry: its place, its bytes and the digest.
+fn record() -> String {
+    let mut logs: Vec<(String, Vec<(LogId, Bytes)>)> = Vec::new();
+    for (file, text) in scenarios::transcripts() {
+        let mut script = Script::new();
+        scenarios::play(&mut script, &text);
+        let log = script.into_log().into_iter().map(|(id, entry)| (id, entry.encode_to_vec().into()));
+        logs.push((file.file_name().unwrap().display().to_string(), log.collect()));
+    }
+    for name in catalog::TRANSCRIPTS {
+        let mut machine = catalog::Machine::default();
+        catalog::play(&mut machine, &catalog::transcript(name));
+        logs.push((format!("catalog/{name}"), machine.log));
+    }
+    let mut record = String::new();
+    for (name, log) in logs {
+        writeln!(record, "{name}").unwrap();
+        let mut store = BTreeMap::new();
+        for (id, entry) in log {
+            let digest = digest_after(&name, &mut store, id, &entry);
+            writeln!(record, "{} {} {} {digest}", id.term, id.index, hex(&entry)).unwrap();
+        }
+        record.push('\n');
+    }
+    record
+}
+
+fn replay(edition: u32, recorded: &str) {
+    let (name, lines) = recorded.split_once('\n').unwrap();
+    let mut store = BTreeMap::new();
+    for line in lines.lines() {
+        let words: Vec<&str> = line.split(' ').collect();
+        let id = LogId { term: words[0].parse().unwrap(), index: words[1].parse().unwrap() };
+        assert!(
+            digest_after(name, &mut store, id, &unhex(words[2])) == words[3],
+            "entry {} of {name} comes to other rows than in edition {edition}, so replicas of two versions would \
+             differ. Leave the record as it is. A change of what `apply` does needs a new edition: do the new thing \
+             only for entries that carry something which is proposed only after the raise (docs/design/charter.md)",
+            id.index
+        );
+    }
+}
+
+/// Applies an entry of this transcript. The digest is of all rows, also of the one that holds the machine's own.
+fn digest_after(name: &str, store: &mut BTreeMap<Key, Bytes>, id: LogId, entry: &[u8]) -> String {
+    if name.starts_with("catalog/") {
+        let entry = engine::catalog::Entry::decode(entry).unwrap();
+        apply_to(store, |rows| engine::catalog::try_apply(rows, id, &entry));
+    } else {
+        let entry = engine::partition::command::Entry::decode(entry).unwrap();
+        apply_to(store, |rows| engine::partition::try_apply(rows, id, &entry));
+    }
+    format!("{:016x}", store.iter().map(|(key, value)| row_digest(key, value)).fold(0, u64::wrapping_add))
+}
