@@ -10,7 +10,7 @@
 //!
 //! A command of a later edition is refused by whoever knows it, and passed over by an older node that does not:
 //! either way the rows stay the same, so replicas of two versions agree. Not so a new *field*, without which an older node
-//! carries the command out: so whoever proposes asks [`since`] first. How to add one: give it [`EDITION`] in
+//! carries the command out: so whoever proposes asks [`since`] first. How to add one: give it the number of [`EDITION`] in
 //! [`since`], after raising that once for each release. Not here: what nodes have said (`server`), plans (`plan`) and
 //! the second person (`approvals`).
 
@@ -20,8 +20,8 @@ use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
 use crate::catalog::{Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State};
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
-/// What this program knows: all that [`since`] names, and from 2 on outcomes of activities that share an entry.
-pub const EDITION: u32 = 3;
+/// What this program knows: all that [`since`] names, and what a constant `…_SINCE` holds back elsewhere.
+pub const EDITION: u32 = 4;
 /// The first edition: all that a cluster uses until its nodes have agreed on a later one. Nodes of edition 2 name
 /// this one when they ask to join.
 pub const EDITION_OLDEST: u32 = 1;

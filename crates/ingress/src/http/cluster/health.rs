@@ -174,7 +174,7 @@ pub(in super::super) async fn show(
         ));
     }
     if layout.charter.edition() < EDITION {
-        let told = "some nodes are of an older version: what only a node knows of itself may not be reported";
+        let told = "some nodes are of an older version: what this one brings is not used yet";
         found.entry(Kind::Cluster.into()).or_default().push(Finding::own(
             "versions",
             Health::Warning,
