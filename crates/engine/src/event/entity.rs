@@ -2,7 +2,7 @@
 //!
 //! Not here: what an operation means, which only workers know.
 
-use crate::event::FailureDetails;
+use crate::event::{FailureDetails, TraceContext};
 use crate::partition::command::Moment;
 
 /// An entity was signalled.
@@ -23,6 +23,10 @@ pub struct EntityOperationSignaled {
     /// The entity.
     #[prost(message, optional, tag = "5")]
     pub target_instance_id: Option<String>,
+    /// W3C trace context of a client or an entity that signals. Ours, as [`super::TaskCompleted::site`] is. From
+    /// edition 4 on.
+    #[prost(message, optional, boxed, tag = "5000")]
+    pub trace: Option<Box<TraceContext>>,
 }
 
 /// An entity was called.

@@ -46,6 +46,9 @@ fn signal_kind(entity: &str, operation: &str, words: &Words, now: Timestamp) -> 
         scheduled_time: words.get("in").map(ahead),
         input: words.get("input"),
         target_instance_id: Some(EntityId::parse(entity).map_or(entity.to_owned(), |id| id.to_string())),
+        trace: words
+            .get("trace")
+            .map(|trace_parent| Box::new(TraceContext { trace_parent, ..Default::default() })),
     })
 }
 
@@ -125,8 +128,10 @@ pub(crate) fn event(id: i32, kind: &EventKind) -> String {
     match kind {
         EventKind::EntityOperationSignaled(e) => {
             let target = e.target_instance_id.clone().unwrap_or_default();
+            let trace =
+                e.trace.as_ref().map_or(String::new(), |trace| format!(" trace {}", trace.trace_parent));
             format!(
-                "Signaled {id} {target} {} {} input {}",
+                "Signaled {id} {target} {} {} input {}{trace}",
                 e.operation,
                 e.request_id,
                 text(e.input.as_ref())

@@ -2,9 +2,10 @@
 //!
 //! Not here: what the leader does without being asked (`chores`), and the log's own events (`core`).
 
+use engine::event::{EventKind, HistoryEvent};
 use engine::id::LogId;
 use engine::limits;
-use engine::partition::command::{Command, CompleteActivities, CompleteActivity};
+use engine::partition::command::{Command, CompleteActivities, CompleteActivity, OperationActionKind};
 use engine::partition::effect::{Durability, Effect, Effects, Refusal, Reply};
 use engine::partition::invariants;
 use engine::payload::is_held_apart;
@@ -22,6 +23,8 @@ use crate::dispatch::{Ended, Work};
 const JOINED_SINCE: u32 = 2;
 /// The edition from which on a purge may have a filter.
 pub(crate) const PURGE_FILTER_SINCE: u32 = 3;
+/// The edition from which on a signal keeps its trace context.
+const SIGNAL_TRACE_SINCE: u32 = 4;
 /// Outcomes of activities in one entry.
 const JOINED_MAX: usize = 256;
 /// Bytes of a result that shares its entry with others.
@@ -38,11 +41,14 @@ pub(super) fn joins(request: &Request) -> bool {
 impl Partition {
     pub(super) fn on_asked(
         &mut self,
-        request: Request,
+        mut request: Request,
         ticket: Option<Ticket>,
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
+        if self.tuning.agreed.edition() < SIGNAL_TRACE_SINCE {
+            drop_signal_traces(&mut request);
+        }
         let joins = joins(&request);
         let refusal = match &self.leader {
             None => Some(Unavailable::NotLeading),
@@ -316,6 +322,25 @@ impl Partition {
             }
         }
         Ok(())
+    }
+}
+
+/// An older node would keep a signal without its trace context, and have other rows. Messages stay as they are: one
+/// that has a context comes from a partition that has heard that there is no such node.
+fn drop_signal_traces(request: &mut Request) {
+    let drop_trace = |event: &mut HistoryEvent| {
+        if let Some(EventKind::EntityOperationSignaled(signal)) = &mut event.kind {
+            signal.trace = None;
+        }
+    };
+    if let Request::Partition(Command::SignalEntity(signal)) = request {
+        drop_trace(&mut signal.event);
+    } else if let Request::Partition(Command::CompleteEntityBatch(batch)) = request {
+        for action in &mut batch.actions {
+            if let Some(OperationActionKind::Signal(signal)) = &mut action.kind {
+                drop_trace(&mut signal.event);
+            }
+        }
     }
 }
 

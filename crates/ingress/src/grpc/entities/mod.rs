@@ -37,6 +37,7 @@ pub(super) async fn signal(
         input: check::value("the input", request.input)?,
         target_instance_id: Some(entity.as_str().to_owned()),
         request_id: if given.is_empty() { call.fresh_id() } else { given },
+        trace: request.parent_trace_context.and_then(convert::trace).map(Box::new),
     };
     let command = Command::SignalEntity(SignalEntity {
         entity: entity.as_str().to_owned(),

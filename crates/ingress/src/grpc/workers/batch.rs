@@ -141,6 +141,7 @@ fn send_signal(
         scheduled_time: signal.scheduled_time.map(|time| check::time(time).into()),
         input: signal.input.clone(),
         target_instance_id: Some(entity.as_str().to_owned()),
+        trace: signal.parent_trace_context.clone().and_then(convert::trace).map(Box::new),
     };
     let kind = Some(EventKind::EntityOperationSignaled(signaled));
     let event = Box::new(HistoryEvent { event_id: -1, timestamp: None, kind });

@@ -89,8 +89,14 @@ fn request(data: Data, target_instance_id: Option<String>) -> Option<EntityMessa
     };
     let scheduled_time = due.map(Into::into);
     Some(if signal {
-        let signal =
-            EntityOperationSignaled { request_id, operation, scheduled_time, input, target_instance_id };
+        let signal = EntityOperationSignaled {
+            request_id,
+            operation,
+            scheduled_time,
+            input,
+            target_instance_id,
+            trace: None,
+        };
         EntityMessage::EntityOperationSignaled(signal)
     } else {
         EntityMessage::EntityOperationCalled(EntityOperationCalled {

@@ -34,6 +34,7 @@ fn what_an_orchestration_sends_to_entities_as_events_are_entity_messages() {
         scheduled_time: Some(Timestamp::new(1_795_262_400, 123_456_700).into()),
         input: None,
         target_instance_id: target.clone(),
+        trace: None,
     };
     let name = "op@2026-11-21T12:00:00.1234567Z";
     assert_eq!(sent(name, &later), Some(EntityMessage::EntityOperationSignaled(signaled)));

@@ -173,6 +173,12 @@ fn check_action(action: &mut Action) -> Result<Option<FailureDetails>, String> {
     {
         trace.take_if(|trace| !trace.is_sound());
     }
+    if let ActionKind::SendEntityMessage(message) = kind
+        && let Some(EntityMessage::EntityOperationSignaled(signal)) = &mut message.kind
+    {
+        // The field is ours: the protocol gives an orchestration none, and older nodes would not keep it.
+        signal.trace = None;
+    }
     let verdict = match kind {
         ActionKind::ScheduleTask(task) => name("an activity's name", &task.name)
             .and_then(|()| version(task.version.as_deref()))

@@ -1,6 +1,6 @@
 //! Tests of what a turn may ask for: nothing an orchestration can cause is handed out for ever.
 
-use engine::event::{Array, Object, OrchestrationInstance, RewindOrchestration};
+use engine::event::{Array, EntityOperationSignaled, Object, OrchestrationInstance, RewindOrchestration};
 use engine::event::{
     CreateSubOrchestration, CreateTimer, EntityOperationCalled, ScheduleTask, SendEntityMessage, SendEvent,
 };
@@ -155,6 +155,16 @@ fn nothing_is_taken_that_could_keep_a_later_message_from_arriving() {
     let parent_trace_context = Some(engine::event::TraceContext { span_id: huge, ..Default::default() });
     let traced = checked(child(CreateSubOrchestration { parent_trace_context, ..plain.clone() }), 10);
     assert_eq!(traced, Ok(child(plain)));
+}
+
+#[test]
+fn an_orchestration_cannot_fill_our_own_field_of_a_signal() {
+    let signal = |trace| {
+        let signal = EntityOperationSignaled { operation: "add".into(), trace, ..Default::default() };
+        let kind = Some(EntityMessage::EntityOperationSignaled(signal));
+        vec![action(ActionKind::SendEntityMessage(SendEntityMessage { kind }))]
+    };
+    assert_eq!(checked(signal(Some(Box::default())), 10), Ok(signal(None)));
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use axum::Json as JsonBody;
 use axum::extract::{FromRequestParts, State};
-use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent};
+use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent, TraceContext};
 use engine::id::EntityId;
 use engine::partition::command::{Command, DeleteEntity, RequestId, ResumeEntity, SignalEntity};
 use engine::partition::effect::{Refusal, Reply};
@@ -152,7 +152,7 @@ pub(in super::super) async fn signal(
 ) -> Result<JsonBody<Done>, Problem> {
     let at = signaling.at.map(|at| parse_time("at", &at)).transpose()?;
     let input = parse_value("the operation's input", input)?;
-    let command = signal_command(&app, &path.id, name, input, (at, repeat.request));
+    let command = signal_command(&app, &path.id, name, input, (at, repeat.request, None));
     done(&app, path, command).await
 }
 
@@ -162,7 +162,7 @@ pub(in super::super) fn signal_command(
     id: &EntityId,
     operation: String,
     input: Option<String>,
-    (at, request): (Option<Timestamp>, Option<RequestId>),
+    (at, request, trace): (Option<Timestamp>, Option<RequestId>, Option<TraceContext>),
 ) -> Command {
     let signaled = EntityOperationSignaled {
         request_id: app.backend.fresh_id(),
@@ -170,6 +170,7 @@ pub(in super::super) fn signal_command(
         scheduled_time: at.map(Into::into),
         input,
         target_instance_id: Some(id.as_str().to_owned()),
+        trace: trace.map(Box::new),
     };
     let kind = Some(EventKind::EntityOperationSignaled(signaled));
     let event = Box::new(HistoryEvent { event_id: -1, timestamp: None, kind });

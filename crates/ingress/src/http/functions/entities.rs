@@ -130,7 +130,7 @@ async fn signaled(
 ) -> Result<StatusCode, Refused> {
     let (hub, id) = (call.hub(), entity(call)?);
     app.allow(Action::Write, Resource::Instance(&hub, id.as_instance()))?;
-    let command = signal_command(app, &id, operation, input, (None, None));
+    let command = signal_command(app, &id, operation, input, (None, None, call.trace()));
     match app.backend.ask(hub, id.as_instance().clone(), command).await? {
         Reply::Done | Reply::Unchanged | Reply::Started { .. } | Reply::Purged { .. } => {
             Ok(StatusCode::ACCEPTED)

@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use axum::body::Body;
+use engine::event::EventKind;
 use engine::partition::StatusName;
 use engine::partition::command::Command;
 use serde_json::Value;
@@ -158,6 +159,17 @@ async fn purges_are_answered_as_durable_functions_does() {
 #[tokio::test]
 async fn entities_are_answered_as_durable_functions_does() {
     check("entities.txt").await;
+}
+
+#[tokio::test]
+async fn a_signal_is_part_of_its_requests_trace() {
+    const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    let api = Api::new(node());
+    api.send(parsed("POST /entities/Counter/a?op=add", &[format!("traceparent: {PARENT}").as_str()])).await;
+    let asked = api.asked();
+    let [Command::SignalEntity(signal)] = asked.as_slice() else { panic!("not one signal: {asked:?}") };
+    let Some(EventKind::EntityOperationSignaled(signal)) = &signal.event.kind else { panic!("{signal:?}") };
+    assert_eq!(signal.trace.as_ref().map(|trace| trace.trace_parent.as_str()), Some(PARENT));
 }
 
 #[tokio::test]

@@ -1,6 +1,11 @@
 //! Entries that only later versions know are written once every node knows them.
 
-use engine::partition::command::{Purge, PurgeFilter};
+use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent, TraceContext};
+use engine::id::EntityId;
+use engine::partition::command::{
+    CompleteEntityBatch, EntityOperation, OperationAction, OperationActionKind, OperationResult, Purge,
+    PurgeFilter, SignalEntity,
+};
 
 use super::*;
 
@@ -72,4 +77,52 @@ fn a_purge_leaves_what_does_not_pass_its_filter_any_more_once_every_node_knows_f
         let old = PurgeFilter { ended_for_seconds: 3_600, ..PurgeFilter::default() };
         assert_eq!(purged(agreed, old), Reply::Purged { count: 0 });
     }
+}
+
+/// How many rows have a signal's trace context after a client has signalled, and after its entity has.
+fn rows_with_a_trace(agreed: Agreed) -> [usize; 2] {
+    const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    solo.partition.tuning.agreed = agreed;
+    let traced = |solo: &mut Solo| {
+        // The rows go into the tables.
+        solo.now = solo.now.plus(Duration::from_secs(2));
+        solo.feed(Event::Woke);
+        let rows = solo.tables.scan(&[0], &[0xff], usize::MAX).expect("healthy rows");
+        rows.iter().filter(|(_, row)| String::from_utf8_lossy(row).contains(PARENT)).count()
+    };
+    let trace = Some(Box::new(TraceContext { trace_parent: PARENT.to_owned(), ..Default::default() }));
+    let kind =
+        Some(EventKind::EntityOperationSignaled(EntityOperationSignaled { trace, ..Default::default() }));
+    let (entity, event) =
+        ("@counter@a".to_owned(), Box::new(HistoryEvent { event_id: -1, timestamp: None, kind }));
+    let signal = SignalEntity { entity: entity.clone(), request: None, event: event.clone() };
+    assert_eq!(solo.ask(Command::SignalEntity(signal)), Reply::Done);
+    let of_client = traced(&mut solo);
+
+    let work = Work::Batch { entity: EntityId::parse(&entity).expect("an id") };
+    let Ok(Some(Item::Batch(batch, epoch))) = solo.partition.build(&work, solo.now) else {
+        panic!("there is no batch to do")
+    };
+    let signal = OperationActionKind::Signal(EntityOperation { entity: entity.clone(), event });
+    let answer = CompleteEntityBatch {
+        entity,
+        execution: batch.execution,
+        epoch: TokenEpoch { lineage: epoch.lineage.0, lease: epoch.lease.0, term: epoch.term },
+        turn: batch.turn,
+        delivered: 1,
+        results: vec![OperationResult::default()],
+        actions: vec![OperationAction { kind: Some(signal) }],
+        ..CompleteEntityBatch::default()
+    };
+    assert_eq!(solo.ask(Command::CompleteEntityBatch(answer)), Reply::Done);
+    [of_client, traced(&mut solo)]
+}
+
+#[test]
+fn a_signal_keeps_its_trace_context_only_when_every_node_would() {
+    assert!(!rows_with_a_trace(Agreed::default()).contains(&0));
+    let before = Agreed::not_yet();
+    before.hear(3);
+    assert_eq!(rows_with_a_trace(before), [0, 0]);
 }
