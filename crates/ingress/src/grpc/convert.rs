@@ -20,6 +20,13 @@ pub(super) fn trace(trace: proto::TraceContext) -> Option<TraceContext> {
     trace.is_sound().then_some(trace)
 }
 
+/// A trace context for the wire.
+#[expect(deprecated, reason = "the old form of the span's id is passed through too")]
+pub(super) fn wire_trace(trace: TraceContext) -> proto::TraceContext {
+    let TraceContext { trace_parent, span_id, trace_state } = trace;
+    proto::TraceContext { trace_parent, span_id, trace_state }
+}
+
 /// A time for the wire.
 pub(super) fn time(time: Timestamp) -> prost_types::Timestamp {
     prost_types::Timestamp { seconds: time.seconds(), nanos: time.nanos() }

@@ -6,13 +6,14 @@
 use serde_json::Value;
 
 use crate::program::{Program, python};
-use crate::scenarios::scenarios;
+use crate::scenarios::{listed, run, scenarios};
 use crate::scratch::Scratch;
 use crate::server::Server;
 
 scenarios!(with_kills python "entities.py", every_scenario_has_a_test:
     signals_are_done_once_and_in_order,
     a_signal_sent_again_with_its_request_id_is_the_same_signal,
+    a_signals_trace_context_comes_with_the_older_form_alone,
     calls_answer_and_failures_are_told_and_taken_back,
     orchestrations_signal_entities,
     entities_signal_others_and_start_orchestrations,
@@ -25,6 +26,18 @@ scenarios!(with_kills python "entities.py", every_scenario_has_a_test:
     what_cannot_be_is_refused,
     another_worker_takes_over_when_one_goes,
 );
+
+#[test]
+fn every_scenario_runs_on_the_older_form_of_batches_too() {
+    let older = || {
+        let mut program = python("entities.py");
+        program.env("OUTLAST_OLDER_FORM", "1");
+        program
+    };
+    for scenario in listed(older()) {
+        run(older, &scenario);
+    }
+}
 
 const TRANSFERS: usize = 40;
 

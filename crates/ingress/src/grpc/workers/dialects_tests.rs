@@ -198,16 +198,19 @@ async fn what_one_program_has_not_registered_another_does() {
     bench.stop().await;
 }
 
+#[expect(deprecated, reason = "the old form of the span's id is passed through too")]
+fn trace(n: u8) -> proto::TraceContext {
+    proto::TraceContext {
+        trace_parent: format!("00-{n:032x}-{n:016x}-01"),
+        span_id: format!("{n:016x}"),
+        trace_state: Some(format!("vendor=ü{n}")),
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn trace_contexts_and_spans_come_back_as_they_were() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
-    #[expect(deprecated, reason = "the old form of the span's id is passed through too")]
-    let trace = |n: u8| proto::TraceContext {
-        trace_parent: format!("00-{:032x}-{:016x}-01", n, n),
-        span_id: format!("{n:016x}"),
-        trace_state: Some(format!("vendor=ü{n}")),
-    };
     let start = proto::CreateInstanceRequest {
         instance_id: "a".into(),
         name: "hello".into(),
@@ -246,6 +249,83 @@ async fn trace_contexts_and_spans_come_back_as_they_were() {
     assert_eq!(turn.orchestration_trace_context, Some(span));
     assert!(turn.entity_parameters.is_some());
     worker.answer(&token, vec![done("1")]).await.expect("accepted");
+    bench.stop().await;
+}
+
+/// A worker comes that asks for a form of entities' batches.
+async fn asking_for(bench: &Bench, form: &str, agent: &str) -> Result<Worker, Status> {
+    let mut request = Request::new(everything());
+    request.metadata_mut().insert("outlast-entity-request", form.parse().expect("a header"));
+    request.metadata_mut().insert("user-agent", agent.parse().expect("a header"));
+    let items = bench.client.clone().get_work_items(request).await?.into_inner();
+    Ok(Worker { client: bench.client.clone(), items })
+}
+
+async fn signal(bench: &Bench, parent_trace_context: Option<proto::TraceContext>) {
+    let signal = proto::SignalEntityRequest {
+        instance_id: "@counter@a".into(),
+        name: "add".into(),
+        input: Some("5".into()),
+        parent_trace_context,
+        ..Default::default()
+    };
+    bench.client.clone().signal_entity(signal).await.expect("accepted");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn trace_contexts_of_signals_reach_a_worker_that_asks_for_the_older_form() {
+    let bench = Bench::new().await;
+    let too_long = proto::TraceContext { trace_state: Some("x".repeat(1 << 20)), ..trace(2) };
+    for context in [Some(trace(1)), None, Some(too_long)] {
+        signal(&bench, context).await;
+    }
+    let mut worker = asking_for(&bench, "v1", "any").await.expect("a stream");
+    let (work, completion_token) = worker.next().await;
+    let Work::EntityRequest(batch) = work else { panic!("not the older form: {work:?}") };
+    assert_eq!((batch.instance_id.as_str(), batch.entity_state.as_deref()), ("@counter@a", None));
+    let contexts: Vec<_> = batch.operations.iter().map(|it| it.trace_context.clone()).collect();
+    assert_eq!(contexts, [Some(trace(1)), None, None]);
+    let first = &batch.operations[0];
+    assert_eq!(
+        (first.operation.as_str(), first.input.as_deref(), first.request_id.len()),
+        ("add", Some("5"), 32)
+    );
+
+    let again = proto::operation_action::OperationActionType::SendSignal(proto::SendSignalAction {
+        instance_id: "@counter@a".into(),
+        name: "add".into(),
+        parent_trace_context: Some(trace(3)),
+        ..Default::default()
+    });
+    let success = proto::operation_result::ResultType::Success(proto::OperationResultSuccess::default());
+    let answer = proto::EntityBatchResult {
+        results: vec![proto::OperationResult { result_type: Some(success) }; 3],
+        actions: vec![proto::OperationAction { id: 0, operation_action_type: Some(again) }],
+        entity_state: Some(String::new()),
+        completion_token,
+        ..Default::default()
+    };
+    worker.client.complete_entity_task(answer).await.expect("accepted");
+    let (work, _) = worker.next().await;
+    let Work::EntityRequest(batch) = work else { panic!("not the older form: {work:?}") };
+    assert_eq!(batch.entity_state.as_deref(), Some(""), "empty is not absent");
+    assert_eq!(batch.operations[0].trace_context, Some(trace(3)));
+    bench.start("a", "hello").await;
+    assert_eq!(worker.turn().await.0.instance_id, "a", "other work comes as it is");
+    drop(worker);
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_in_dotnet_never_gets_the_older_form_and_nobody_an_unknown_one() {
+    let bench = Bench::new().await;
+    let refused = asking_for(&bench, "v3", "any").await.err().map(|status| status.code());
+    assert_eq!(refused, Some(Code::InvalidArgument));
+    signal(&bench, Some(trace(1))).await;
+    let mut worker = asking_for(&bench, "v1", "grpc-dotnet/2.67.0").await.expect("a stream");
+    let (work, _) = worker.next().await;
+    assert!(matches!(work, Work::EntityRequestV2(_)), "{work:?}");
+    drop(worker);
     bench.stop().await;
 }
 

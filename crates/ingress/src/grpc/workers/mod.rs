@@ -5,7 +5,7 @@
 //! - `answers`: completions and items given back · `wire`: how they are read · `crowding`: which are not
 //! - `tokenless`: what the SDKs need that know of no tokens, Java's and Go's
 //! - `lacking`: answers of workers that have not registered what they were handed
-//! - `batch`: completions of entity batches
+//! - `batch`: completions of entity batches · `older_form`: batches for workers that want trace contexts
 //! - `dotnet`: what the .NET SDK's orchestrations say of entities, and read of it
 //! - `parts`: answers that arrive in parts · `turn`: what an answer may ask for
 //!
@@ -17,6 +17,7 @@ pub(super) mod batched;
 pub(super) mod crowding;
 pub(super) mod dotnet;
 mod lacking;
+mod older_form;
 pub(super) mod parts;
 mod strangers;
 pub(super) mod stream;

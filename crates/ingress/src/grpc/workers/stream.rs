@@ -18,9 +18,9 @@ use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::Stream;
 use tonic::{Code, Status};
 
-use super::dotnet;
 use super::strangers::{self, Guest};
 use super::tokenless::Tokenless;
+use super::{dotnet, older_form};
 use crate::grpc::call::Call;
 use crate::grpc::serve::{Phase, Shared};
 use crate::grpc::status;
@@ -58,6 +58,12 @@ pub(super) async fn open(
     if keeps && worker.past == Past::Streamed {
         worker.past = Past::Kept;
     }
+    let read: fn(Bytes) -> Bytes = match (call.is_dotnet(), older_form::is_asked_for(&call)?) {
+        // Whatever it asks for: it would answer the older form without its token.
+        (true, _) => dotnet::work_item,
+        (false, true) => older_form::work_item,
+        (false, false) => std::convert::identity,
+    };
     let hub = call.hub().await?;
     let tokenless = Tokenless::of(&call, &hub, &mut worker, asks_for_nothing);
     let clock = Arc::clone(&call.shared.node.platform().clock);
@@ -67,7 +73,6 @@ pub(super) async fn open(
         return Err(status::coded(&codes::TOO_MANY_WORKERS, Code::ResourceExhausted, told));
     }
     let (shared, over) = (Arc::clone(&call.shared), call.until_over());
-    let read = if call.is_dotnet() { dotnet::work_item } else { std::convert::identity };
     let mut look = tokio::time::interval(LOOK_EVERY);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     Ok(WorkItems {
@@ -174,8 +179,9 @@ impl Stream for WorkItems {
                     status::coded(&codes::UNAVAILABLE, Code::Unavailable, "the task hub has been closed");
                 return Poll::Ready(Some(Err(gone)));
             };
+            let item = (self.read)(item);
             let item = match &self.tokenless {
-                None => Some((self.read)(item)),
+                None => Some(item),
                 Some(tokenless) => tokenless.put_into(item),
             };
             if let Some(item) = item {

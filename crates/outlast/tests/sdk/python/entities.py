@@ -4,27 +4,33 @@
     entities.py --list                        names them
     entities.py bank HOST:PORT TRANSFERS      moves money and counts, whatever happens to the server
 
+With OUTLAST_OLDER_FORM set, workers ask for their batches in the older form.
+
 A scenario waits for states with deadlines. Not here: orchestrations without entities (scenarios.py).
 """
 
 import json
+import os
 import sys
 import threading
 import time
 import uuid
 from contextlib import contextmanager
 from datetime import datetime, timedelta, timezone
+from unittest import mock
 
 import grpc
 from durabletask import task
 from durabletask.client import EntityQuery, OrchestrationStatus
 from durabletask.entities import EntityContext, EntityInstanceId
 from durabletask.internal import orchestrator_service_pb2 as pb
+from durabletask.internal import tracing
 from durabletask.worker import TaskHubGrpcWorker
 
 from scenarios import DEADLINE, Server, refused, run
 
 SCENARIOS = {}
+OLDER_FORM = "OUTLAST_OLDER_FORM" in os.environ
 
 
 def scenario(function):
@@ -58,7 +64,8 @@ def entity(name, key="a"):
 
 @contextmanager
 def working(server, *functions, entities=(counter, journal)):
-    worker = TaskHubGrpcWorker(host_address=server.address)
+    metadata = [("outlast-entity-request", "v1")] if OLDER_FORM else None
+    worker = TaskHubGrpcWorker(host_address=server.address, metadata=metadata)
     for function in functions:
         worker.add_orchestrator(function)
     for function in entities:
@@ -107,6 +114,16 @@ def a_signal_sent_again_with_its_request_id_is_the_same_signal(server):
     assert server.client.get_entity(entity("counter")).backlog_queue_size == 1
     with working(server):
         eventually("one", lambda: state_of(server, entity("counter")), 1)
+
+
+@scenario
+def a_signals_trace_context_comes_with_the_older_form_alone(server):
+    # The SDK's client sends none with a signal; its worker makes one the parent of the operation's span.
+    trace = pb.TraceContext(traceParent=f"00-{uuid.uuid4().hex}-{'b7' * 8}-01", traceState={"value": "shop=7"})
+    server.client._stub.SignalEntity(pb.SignalEntityRequest(instanceId="@counter@a", name="add", parentTraceContext=trace))
+    with mock.patch.object(tracing, "start_span", wraps=tracing.start_span) as span, working(server):
+        eventually("one", lambda: state_of(server, entity("counter")), 1)
+    assert span.call_args.kwargs["trace_context"] == (trace if OLDER_FORM else None), span.call_args
 
 
 @scenario

@@ -1,0 +1,79 @@
+//! An entity's batch in the older form, `entityRequest`: only its operations have a place for a trace context.
+//!
+//! A worker asks for it with `outlast-entity-request: v1` in the metadata of its stream. Leaders know the newer form
+//! alone, with a signal's context in a field of our own; here, at the worker's node, it becomes the older. Not here:
+//! answers, which are the same for both.
+
+use bytes::Bytes;
+use engine::event::{EventKind, HistoryEvent};
+use outlast_proto::durable_task as proto;
+use prost::Message;
+use server::observe::codes;
+use tonic::Status;
+
+use crate::grpc::call::Call;
+use crate::grpc::{convert, status};
+
+/// The key of `entityRequestV2`, with which a batch's item begins.
+const BATCH_KEY: u8 = 0x2a;
+
+/// What is read of a `WorkItem`.
+#[derive(Clone, PartialEq, Message)]
+struct Item {
+    #[prost(message, optional, tag = "5")]
+    batch: Option<Batch>,
+    #[prost(string, tag = "10")]
+    completion_token: String,
+}
+
+/// What is read of an `EntityRequest`.
+#[derive(Clone, PartialEq, Message)]
+struct Batch {
+    #[prost(string, tag = "1")]
+    entity: String,
+    #[prost(message, optional, tag = "3")]
+    state: Option<String>,
+    #[prost(message, repeated, tag = "4")]
+    operations: Vec<HistoryEvent>,
+}
+
+/// Whether a worker asks for this form.
+pub(super) fn is_asked_for(call: &Call) -> Result<bool, Status> {
+    match call.metadata.get("outlast-entity-request") {
+        None => Ok(false),
+        Some(value) if value == "v1" => Ok(true),
+        Some(_) => {
+            let told = "\"outlast-entity-request\" is `v1` or left out";
+            Err(status::invalid(&codes::METADATA_INVALID, told))
+        }
+    }
+}
+
+/// An encoded `WorkItem` as such a worker reads it. It is never larger than it was.
+pub(super) fn work_item(item: Bytes) -> Bytes {
+    if item.first() != Some(&BATCH_KEY) {
+        return item;
+    }
+    let Ok(Item { batch: Some(batch), completion_token }) = Item::decode(item.clone()) else { return item };
+    let request = proto::work_item::Request::EntityRequest(proto::EntityBatchRequest {
+        instance_id: batch.entity,
+        entity_state: batch.state,
+        operations: batch.operations.into_iter().map(operation).collect(),
+        ..proto::EntityBatchRequest::default()
+    });
+    proto::WorkItem { request: Some(request), completion_token }.encode_to_vec().into()
+}
+
+/// One for each event, whatever it is: results are matched by their places.
+fn operation(event: HistoryEvent) -> proto::OperationRequest {
+    let (request_id, operation, input, trace) =
+        if let Some(EventKind::EntityOperationSignaled(it)) = event.kind {
+            (it.request_id, it.operation, it.input, it.trace)
+        } else if let Some(EventKind::EntityOperationCalled(it)) = event.kind {
+            (it.request_id, it.operation, it.input, None)
+        } else {
+            return proto::OperationRequest::default();
+        };
+    let trace_context = trace.map(|trace| convert::wire_trace(*trace));
+    proto::OperationRequest { operation, request_id, input, trace_context }
+}
