@@ -10,7 +10,7 @@ use outlast_proto::durable_task as pb;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Client, random_id};
+use super::{Client, random_id, wire_trace};
 use crate::entity::{Entity, EntityId, EntityInterface, Via, sealed};
 use crate::error::Error;
 use crate::failure::Failure;
@@ -68,7 +68,7 @@ impl Client {
     /// # }
     /// ```
     pub fn signal<N: EntityInterface + ?Sized>(&self, key: &str) -> N::Operations<FromClient> {
-        N::operations(FromClient { client: self.clone(), id: EntityId::of::<N>(key), at: None })
+        N::operations(FromClient { client: self.clone(), id: EntityId::of::<N>(key), at: None, trace: None })
     }
 
     /// The same, not delivered before a time.
@@ -90,7 +90,37 @@ impl Client {
         key: &str,
         at: SystemTime,
     ) -> N::Operations<FromClient> {
-        N::operations(FromClient { client: self.clone(), id: EntityId::of::<N>(key), at: Some(at) })
+        N::operations(FromClient {
+            client: self.clone(),
+            id: EntityId::of::<N>(key),
+            at: Some(at),
+            trace: None,
+        })
+    }
+
+    /// As [`Self::signal`], and part of a W3C trace, given as the headers `traceparent` and `tracestate` have it.
+    ///
+    /// ```
+    /// # use outlast_sdk::{entity, Client, Error};
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Lamp { is_on: bool }
+    /// # #[entity]
+    /// # impl Lamp { fn off(&mut self) { self.is_on = false; } }
+    /// # async fn example(client: Client) -> Result<(), Error> {
+    /// let traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    /// client.signal_traced::<Lamp>("hall", traceparent, None).off().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn signal_traced<N: EntityInterface + ?Sized>(
+        &self,
+        key: &str,
+        traceparent: &str,
+        tracestate: Option<&str>,
+    ) -> N::Operations<FromClient> {
+        let trace = Some(wire_trace(traceparent, tracestate));
+        N::operations(FromClient { client: self.clone(), id: EntityId::of::<N>(key), at: None, trace })
     }
 
     /// What the server knows of an entity; `None` if there is none.
@@ -176,6 +206,7 @@ pub struct FromClient {
     client: Client,
     id: EntityId,
     at: Option<SystemTime>,
+    trace: Option<pb::TraceContext>,
 }
 
 /// A signal that is sent when it is awaited.
@@ -204,7 +235,7 @@ impl Via for FromClient {
         input: &I,
     ) -> Sending {
         let input = value::write(input);
-        let (client, id, at) = (self.client.clone(), self.id.to_string(), self.at);
+        let (client, id, at, trace) = (self.client.clone(), self.id.to_string(), self.at, self.trace.clone());
         Box::pin(async move {
             let request = pb::SignalEntityRequest {
                 instance_id: id,
@@ -212,7 +243,7 @@ impl Via for FromClient {
                 input: Some(input?),
                 request_id: random_id(),
                 scheduled_time: at.map(time::to_wire),
-                parent_trace_context: None,
+                parent_trace_context: trace,
                 request_time: Some(time::to_wire(SystemTime::now())),
             };
             let answer = client.link.stub().signal_entity(client.link.unary(request)).await;

@@ -105,6 +105,14 @@ impl Link {
         request
     }
 
+    /// A request that opens a worker's stream. It asks Outlast for entities' batches in the form that has trace
+    /// contexts; other servers pass over that.
+    pub(crate) fn opening<T>(&self, message: T) -> Request<T> {
+        let mut request = self.request(message);
+        request.metadata_mut().insert("outlast-entity-request", AsciiMetadataValue::from_static("v1"));
+        request
+    }
+
     pub(crate) fn request_within<T>(&self, message: T, deadline: Duration) -> Request<T> {
         let mut request = self.request(message);
         request.set_timeout(deadline);

@@ -265,6 +265,15 @@ impl Client {
     }
 }
 
+/// A W3C trace context, from its headers.
+fn wire_trace(traceparent: &str, tracestate: Option<&str>) -> pb::TraceContext {
+    pb::TraceContext {
+        trace_parent: traceparent.to_owned(),
+        trace_state: tracestate.map(str::to_owned),
+        ..Default::default()
+    }
+}
+
 /// An id unlike any other. The standard library seeds its hash maps at random.
 fn random_id() -> String {
     let half = || RandomState::new().hash_one(0_u8);

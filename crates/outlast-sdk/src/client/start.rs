@@ -12,8 +12,8 @@ use std::time::SystemTime;
 
 use outlast_proto::durable_task as pb;
 
-use super::Client;
 use super::handle::Handle;
+use super::{Client, wire_trace};
 use crate::error::Error;
 use crate::time;
 
@@ -122,11 +122,7 @@ impl<O, E> Start<O, E> {
     /// # }
     /// ```
     pub fn trace_context(self, traceparent: &str, tracestate: Option<&str>) -> Self {
-        let trace = pb::TraceContext {
-            trace_parent: traceparent.to_owned(),
-            trace_state: tracestate.map(str::to_owned),
-            ..Default::default()
-        };
+        let trace = wire_trace(traceparent, tracestate);
         self.with(|request| request.parent_trace_context = Some(trace))
     }
 

@@ -37,6 +37,7 @@ struct Operation {
     name: String,
     input: Option<String>,
     info: pb::OperationInfo,
+    trace: Option<pb::TraceContext>,
 }
 
 impl Batch {
@@ -46,6 +47,7 @@ impl Batch {
             name: operation.operation,
             input: operation.input,
             info: pb::OperationInfo { request_id: operation.request_id, response_destination: None },
+            trace: operation.trace_context.filter(|trace| !trace.trace_parent.is_empty()),
         });
         Self { id: request.instance_id, state: request.entity_state, operations: operations.collect() }
     }
@@ -68,6 +70,7 @@ fn operation(event: pb::HistoryEvent) -> Option<Operation> {
             name: signal.operation,
             input: signal.input,
             info: pb::OperationInfo { request_id: signal.request_id, response_destination: None },
+            trace: None,
         }),
         Event::EntityOperationCalled(call) => {
             let destination = call.parent_instance_id.map(|instance_id| pb::OrchestrationInstance {
@@ -78,6 +81,7 @@ fn operation(event: pb::HistoryEvent) -> Option<Operation> {
                 name: call.operation,
                 input: call.input,
                 info: pb::OperationInfo { request_id: call.request_id, response_destination: destination },
+                trace: None,
             })
         }
         _ => None,
@@ -113,8 +117,13 @@ async fn perform_all<N: Entity>(
     let (mut result, mut bytes) = (pb::EntityBatchResult::default(), 0);
     for operation in batch.operations {
         let begun = time::to_wire(SystemTime::now());
-        let mut ctx = EntityContext::new(id.clone(), resources.clone());
-        let span = tracing::info_span!("operation", instance_id = %batch.id, name = %operation.name);
+        let mut ctx = EntityContext::new(id.clone(), resources.clone(), operation.trace.clone());
+        let span = tracing::info_span!(
+            "operation",
+            instance_id = %batch.id,
+            name = %operation.name,
+            traceparent = ctx.traceparent(),
+        );
         let performed = perform(&mut held.state, &mut ctx, &operation).instrument(span).await;
         let outcome = match performed.and_then(|output| held.keep(ctx).map(|actions| (output, actions))) {
             Ok((output, actions)) => {

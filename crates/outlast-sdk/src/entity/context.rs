@@ -41,11 +41,12 @@ pub struct EntityContext {
     resources: Resources,
     actions: Arc<Mutex<Vec<Action>>>,
     is_deleted: bool,
+    trace: Option<pb::TraceContext>,
 }
 
 impl EntityContext {
-    pub(super) fn new(id: EntityId, resources: Resources) -> Self {
-        Self { id, resources, actions: Arc::default(), is_deleted: false }
+    pub(super) fn new(id: EntityId, resources: Resources, trace: Option<pb::TraceContext>) -> Self {
+        Self { id, resources, actions: Arc::default(), is_deleted: false, trace }
     }
 
     /// What was asked for, and whether the state is to be deleted.
@@ -63,6 +64,30 @@ impl EntityContext {
     /// ```
     pub fn id(&self) -> &EntityId {
         &self.id
+    }
+
+    /// The W3C `traceparent` of the signal, if it is part of a trace:
+    /// [`Client::signal_traced`](crate::Client::signal_traced). What the operation signals and starts is part of
+    /// it too.
+    ///
+    /// ```
+    /// # fn example(ctx: &mut outlast_sdk::EntityContext) {
+    /// let is_traced = ctx.traceparent().is_some();
+    /// # }
+    /// ```
+    pub fn traceparent(&self) -> Option<&str> {
+        self.trace.as_ref().map(|trace| trace.trace_parent.as_str())
+    }
+
+    /// The `tracestate` that goes with it, if any.
+    ///
+    /// ```
+    /// # fn example(ctx: &mut outlast_sdk::EntityContext) {
+    /// let headers = [("traceparent", ctx.traceparent()), ("tracestate", ctx.tracestate())];
+    /// # }
+    /// ```
+    pub fn tracestate(&self) -> Option<&str> {
+        self.trace.as_ref()?.trace_state.as_deref()
     }
 
     /// Deletes the state: the next operation begins with the default one.
@@ -105,7 +130,7 @@ impl EntityContext {
     /// # }
     /// ```
     pub fn signal<N: EntityInterface + ?Sized>(&self, key: &str) -> N::Operations<Sent> {
-        N::operations(Sent { id: EntityId::of::<N>(key), actions: Arc::clone(&self.actions), at: None })
+        N::operations(self.sent(EntityId::of::<N>(key), None))
     }
 
     /// The same, not delivered before a time; to oneself it is a clock.
@@ -123,7 +148,11 @@ impl EntityContext {
     /// # }
     /// ```
     pub fn signal_at<N: EntityInterface + ?Sized>(&self, key: &str, at: SystemTime) -> N::Operations<Sent> {
-        N::operations(Sent { id: EntityId::of::<N>(key), actions: Arc::clone(&self.actions), at: Some(at) })
+        N::operations(self.sent(EntityId::of::<N>(key), Some(at)))
+    }
+
+    fn sent(&self, id: EntityId, at: Option<SystemTime>) -> Sent {
+        Sent { id, actions: Arc::clone(&self.actions), at, trace: self.trace.clone() }
     }
 
     /// Starts an orchestration with an id, unless one with that id is there.
@@ -150,6 +179,7 @@ impl EntityContext {
             name: orchestration.name().to_owned(),
             input: Some(input.write()?),
             request_time: Some(time::to_wire(SystemTime::now())),
+            parent_trace_context: self.trace.clone(),
             ..Default::default()
         };
         let mut actions = self.actions.lock().unwrap_or_else(PoisonError::into_inner);
@@ -176,6 +206,7 @@ pub struct Sent {
     id: EntityId,
     actions: Arc<Mutex<Vec<Action>>>,
     at: Option<SystemTime>,
+    trace: Option<pb::TraceContext>,
 }
 
 impl sealed::Sealed for Sent {}
@@ -198,7 +229,7 @@ impl Via for Sent {
             input: Some(input),
             scheduled_time: self.at.map(time::to_wire),
             request_time: Some(time::to_wire(SystemTime::now())),
-            parent_trace_context: None,
+            parent_trace_context: self.trace.clone(),
         };
         self.actions.lock().unwrap_or_else(PoisonError::into_inner).push(Action::SendSignal(signal));
     }

@@ -275,7 +275,7 @@ impl Batched {
         let stub = WorkerStreamClient::new(link.transport())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let incoming = { stub }.work(link.request(saying)).await?.into_inner();
+        let incoming = { stub }.work(link.opening(saying)).await?.into_inner();
         Ok(Self { incoming, outbox })
     }
 

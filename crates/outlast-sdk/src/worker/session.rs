@@ -157,7 +157,7 @@ impl Session<'_> {
             }
         }
         let mut stub = link.stub();
-        let items = stub.get_work_items(link.request(self.wishes()));
+        let items = stub.get_work_items(link.opening(self.wishes()));
         let items = tokio::time::timeout(link.deadline, items).await.map_err(late)??;
         Ok(Items::Published(items.into_inner()))
     }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use outlast_sdk::testing::replay;
 use outlast_sdk::{
-    ActivityContext, Client, Context, Ended, EntityId, Event, Failure, Named, Query, Retry, Running, Status,
-    Worker, activity, entity, orchestration,
+    ActivityContext, Client, Context, Ended, EntityContext, EntityId, Event, Failure, Named, Query, Retry,
+    Running, Status, Worker, activity, entity, orchestration,
 };
 use serde::{Deserialize, Serialize};
 
@@ -141,6 +141,24 @@ async fn traced(ctx: Context, depth: u32) -> Result<(Option<String>, Option<Stri
     if depth == 0 { ctx.call(tells_trace, ()).await } else { ctx.sub_orchestration(TRACED, depth - 1).await }
 }
 
+#[derive(Default, Serialize, Deserialize)]
+struct Relay {
+    seen: (Option<String>, Option<String>),
+}
+
+#[entity]
+impl Relay {
+    /// Signals on so many times; the last starts an orchestration.
+    fn pass(&mut self, ctx: &mut EntityContext, left: u32) -> Result<(), Failure> {
+        self.seen = (ctx.traceparent().map(str::to_owned), ctx.tracestate().map(str::to_owned));
+        if left == 0 {
+            return ctx.start(traced, "relayed", 0);
+        }
+        ctx.signal::<Relay>(&left.to_string()).pass(left - 1);
+        Ok(())
+    }
+}
+
 /// Runs a worker and a client of a fresh server around the body.
 fn with<F: Future<Output = Result<(), outlast_sdk::Error>>>(
     body: impl FnOnce(Client) -> F,
@@ -171,6 +189,7 @@ pub(crate) async fn worker(server: &Server, hub: &str) -> Running {
         .activity(rants)
         .orchestration(traced)
         .activity(tells_trace)
+        .entity::<Relay>()
         .entity::<Counter>();
     let running = worker.start().expect("the address is one");
     running.connected().await;
@@ -247,9 +266,21 @@ fn an_instance_goes_to_the_worker_of_its_version_and_continues_with_that_of_anot
     });
 }
 
+const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+
+#[test]
+fn a_trace_goes_from_a_signal_through_entities_to_what_they_start() {
+    with(async |client| {
+        client.signal_traced::<Relay>("first", PARENT, Some("shop=7")).pass(1).await?;
+        let told = (Some(PARENT.to_owned()), Some("shop=7".to_owned()));
+        assert_eq!(client.handle(traced, "relayed").wait(DEADLINE).await?, Ended::Completed(told.clone()));
+        assert_eq!(client.entity::<Relay>("1").await?.map(|last| last.state.seen), Some(told));
+        Ok(())
+    });
+}
+
 #[test]
 fn a_trace_goes_from_the_client_through_a_child_to_an_activity() {
-    const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     with(async |client| {
         let run = client.start(traced, 1).trace_context(PARENT, Some("shop=7")).await?;
         let told = (Some(PARENT.to_owned()), Some("shop=7".to_owned()));
