@@ -57,6 +57,36 @@ fn a_history_is_rewound_up_to_its_limit_and_not_a_byte_beyond() {
     assert_eq!(rewound(fits + 1), (REWIND_BYTES_MAX + 1, Some(Reply::Refused(Refusal::HistoryTooLarge))));
 }
 
+/// Whether an activity is to run that is asked for beside a failure, after an input of so many bytes.
+fn runs_beside_a_failure(input_bytes: u64) -> bool {
+    let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
+    machine.apply(start("a", "1"));
+    let input = Some("x".repeat(usize::try_from(input_bytes).unwrap()));
+    let long = ActionKind::ScheduleTask(ScheduleTask { input, ..ScheduleTask::default() });
+    let first = turn(&mut machine, &id, 4 << 20);
+    answer(&mut machine, &first, vec![Action { id: 1, kind: Some(long) }]);
+    machine.apply(Command::RaiseEvent(RaiseEvent { instance: "a".to_owned(), ..RaiseEvent::default() }));
+    let asks = ActionKind::ScheduleTask(ScheduleTask { name: "last".to_owned(), ..ScheduleTask::default() });
+    let fails = ActionKind::CompleteOrchestration(CompleteOrchestration {
+        orchestration_status: 3,
+        ..Default::default()
+    });
+    let second = turn(&mut machine, &id, 4 << 20);
+    answer(
+        &mut machine,
+        &second,
+        vec![Action { id: 2, kind: Some(asks) }, Action { id: 3, kind: Some(fails) }],
+    );
+    assert_eq!(machine.ask(|rows| view::instance(rows, &id, false)).unwrap().status, StatusName::Failed);
+    machine.outstanding().iter().any(|it| matches!(it, Effect::OfferActivity { name, .. } if name == "last"))
+}
+
+#[test]
+fn a_failure_goes_alone_where_the_history_is_too_long_to_see_what_was_done_before() {
+    assert!(runs_beside_a_failure(REWIND_BYTES_MAX - 1_024));
+    assert!(!runs_beside_a_failure(REWIND_BYTES_MAX));
+}
+
 #[test]
 fn a_page_of_instances_with_long_reasons_ends_early_and_the_next_goes_on() {
     let mut machine = Machine::led(Memory::Keeps);
