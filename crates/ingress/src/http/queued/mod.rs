@@ -27,7 +27,8 @@ use super::{App, functions};
 #[into_params(parameter_in = Header)]
 pub(super) struct WhenUnreachable {
     /// `queue`: where nobody is reached who leads the partition, the node that is asked keeps this write and sends
-    /// it later. It is answered with status 202 then.
+    /// it later. It is answered with status 202 then. An `Idempotency-Key` is known for ten minutes: a write that waits
+    /// longer counts twice if another attempt of it was carried out without this node's queue.
     #[param(rename = "Outlast-When-Unreachable", pattern = "^queue$")]
     #[expect(dead_code, reason = "describes the header; `wish` reads it")]
     when_unreachable: Option<String>,
