@@ -1,7 +1,7 @@
 //! The page on opening a node to a network, followed line by line, and the published SDK through that door.
 //!
-//! Only names, places and ports are others than on the page. Not here: who may do what, call by call (the
-//! server's own tests).
+//! Only names, places and addresses are others than on the page: what it opens to everybody is a guarded address at
+//! loopback here, which has the same door. Not here: who may do what, call by call (the server's own tests).
 
 use std::path::Path;
 use std::process::Command;
@@ -31,6 +31,15 @@ pub(crate) fn shell(dir: &Path, server: &str, script: &str) -> Program {
     Program::start(&mut command)
 }
 
+/// The page's settings, with any free ports and nothing that another machine could reach.
+fn at_loopback(settings: &str) -> String {
+    let settings = settings
+        .replace(r#"["0.0.0.0:4001"]"#, "[]\ngrpc.listen_guarded = [\"127.0.0.1:0\"]")
+        .replace(r#":4002", "0.0.0.0:4443"]"#, ":0\"]\nhttp.listen_guarded = [\"127.0.0.1:0\"]");
+    assert!(!settings.contains("0.0.0.0"), "the page has other addresses: {settings}");
+    settings
+}
+
 #[test]
 fn a_new_user_opens_a_node_by_the_page() {
     let scratch = Scratch::new();
@@ -47,7 +56,7 @@ fn a_new_user_opens_a_node_by_the_page() {
         panic!("the page has other blocks: {blocks:?}")
     };
     shell(&dir, "", begin).succeeded();
-    let settings = settings.replace(":4001", ":0").replace(":4002", ":0").replace(":4443", ":0");
+    let settings = at_loopback(settings);
     std::fs::write(tls.join("outlast.toml"), settings).expect("a scratch directory can be written to");
     let mut command = outlast();
     command.args(serve.split_whitespace().skip(1)).env("OUTLAST_PEERS__LISTEN", "127.0.0.1:0");
