@@ -49,7 +49,6 @@ pub struct Server {
     pub(crate) node: Arc<Node>,
     api: Arc<NodeApi>,
     addresses: Addresses,
-    guarded: Vec<SocketAddr>,
     phase: watch::Sender<Phase>,
     listeners: JoinSet<()>,
     /// Where the node is one of a cluster.
@@ -71,7 +70,7 @@ impl Server {
     /// `/readyz` says "not yet" while the node replays.
     pub async fn start(config: Config, platform: Platform) -> Result<Self, Error> {
         let listening = Listening::open(&config).await?;
-        let (addresses, guarded) = (listening.addresses(), listening.guarded());
+        let addresses = listening.addresses();
         let mut membership = Membership::open(&config, &platform).await?;
         let place =
             membership.as_ref().map_or_else(|| Place::alone(&config.location.site), Membership::place);
@@ -118,7 +117,7 @@ impl Server {
             let stopped = reached(phase.subscribe(), Phase::Stopped);
             listeners.spawn(repeat(WARN_EVERY, stopped, move || warn_open(&open)));
         }
-        Ok(Self { node, api, addresses, guarded, phase, listeners, membership })
+        Ok(Self { node, api, addresses, phase, listeners, membership })
     }
 
     /// The node behind the listeners.
@@ -129,7 +128,7 @@ impl Server {
     /// Whether nobody can come in: whoever calls has to prove who he is, and there is no credential, nor anybody who
     /// could make one. Other nodes of a cluster may let somebody make one later.
     pub async fn locks_everybody_out(&self) -> bool {
-        let is_closed = self.grpc().iter().chain(self.http()).all(|address| self.guarded.contains(address));
+        let is_closed = self.grpc().iter().chain(self.http()).all(|address| self.guarded().contains(address));
         let is_only_one = self.membership.as_ref().is_none_or(Membership::is_only_one);
         is_closed && is_only_one && self.node.credentials().await.is_ok_and(|known| known.is_empty())
     }
@@ -146,7 +145,7 @@ impl Server {
 
     /// Those of its addresses for gRPC and HTTP that ask for TLS and a proof.
     pub fn guarded(&self) -> &[SocketAddr] {
-        &self.guarded
+        &self.addresses.guarded
     }
 
     /// Where other nodes of its cluster come in, if it has one.
@@ -296,7 +295,7 @@ impl Listening {
     /// The addresses as they are, where the settings asked for any free port.
     fn addresses(&self) -> Addresses {
         let of = |listeners: &[Listener]| listeners.iter().filter_map(Listener::address).collect();
-        Addresses { grpc: of(&self.grpc), http: of(&self.http) }
+        Addresses { grpc: of(&self.grpc), http: of(&self.http), guarded: self.guarded() }
     }
 
     fn guarded(&self) -> Vec<SocketAddr> {

@@ -346,6 +346,8 @@ async fn a_guarded_address_at_loopback_asks_for_a_proof_and_the_open_one_beside_
     let open = TaskHubSidecarServiceClient::connect(format!("http://{}", server.grpc()[0])).await;
     open.expect("it listens").hello(()).await.expect("nothing is asked");
     assert_eq!(crate::suites::Client(server.http()[0]).get("/api/v1/hubs").await.0, 200);
+    let status = crate::suites::Client(server.http()[0]).get("/api/v1/status").await.1;
+    assert_eq!(status["guarded"], serde_json::json!([status["grpc"][1], status["http"][1]]));
 
     guarded.let_in("ann", Role::Viewer, &[]).await;
     guarded.let_in("worker", Role::Worker, &[]).await;

@@ -68,6 +68,11 @@ impl Endpoints {
     }
 }
 
+/// An address for people, who are to see whether it asks for TLS and a proof.
+pub(crate) fn marked(address: &str, is_guarded: bool) -> String {
+    if is_guarded { format!("{address} (guarded)") } else { address.to_owned() }
+}
+
 /// The server that a command is for: the flag or variable, else the one of this directory, else the
 /// default.
 pub(crate) fn server(global: &Global) -> String {

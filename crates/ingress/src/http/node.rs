@@ -56,6 +56,8 @@ pub struct Addresses {
     pub grpc: Vec<SocketAddr>,
     /// For this API.
     pub http: Vec<SocketAddr>,
+    /// Those of both that ask for TLS and a proof.
+    pub guarded: Vec<SocketAddr>,
 }
 
 /// See the file's header.

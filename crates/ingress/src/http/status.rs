@@ -115,6 +115,7 @@ impl NodeApi {
             data_dir: self.config.node.data_dir.display().to_string(),
             grpc: texts(&self.addresses.grpc),
             http: texts(&self.addresses.http),
+            guarded: texts(&self.addresses.guarded),
             degraded: degraded(&warnings),
             warnings,
             hubs,

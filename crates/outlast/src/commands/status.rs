@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::hub;
 use crate::api::Api;
 use crate::cli::{Form, Global};
+use crate::endpoints::marked;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, List, Look, cell};
 
@@ -43,8 +44,8 @@ fn head(status: &Value, look: &Look) -> String {
         cell::plain(&status["node"]),
         cell::time(&status["started_at"], look),
         cell::plain(&status["data_dir"]),
-        joined(&status["grpc"]),
-        joined(&status["http"]),
+        joined(status, "grpc"),
+        joined(status, "http"),
     );
     let warnings = status["warnings"].as_array().map(Vec::as_slice).unwrap_or_default();
     for warning in warnings {
@@ -58,9 +59,10 @@ fn head(status: &Value, look: &Look) -> String {
     text
 }
 
-fn joined(addresses: &Value) -> String {
-    let addresses = addresses.as_array().map(Vec::as_slice).unwrap_or_default();
-    let addresses: Vec<String> = addresses.iter().map(cell::plain).collect();
+fn joined(status: &Value, kind: &str) -> String {
+    let listed = |name: &str| status[name].as_array().map(Vec::as_slice).unwrap_or_default();
+    let shown = |address: &Value| marked(&cell::plain(address), listed("guarded").contains(address));
+    let addresses: Vec<String> = listed(kind).iter().map(shown).collect();
     if addresses.is_empty() { "-".to_owned() } else { addresses.join(", ") }
 }
 
@@ -75,7 +77,7 @@ mod tests {
         let status = json!({
             "schema": 1, "node": "n1", "version": "0.1.0", "ready": true, "data_dir": "/d", "as_of": "2026-11-21T10:00:00Z",
             "started_at": "2026-11-21T09:59:00Z", "grpc": ["127.0.0.1:4001", "127.0.0.1:8080"],
-            "http": ["127.0.0.1:4002"],
+            "http": ["127.0.0.1:4002"], "guarded": ["127.0.0.1:8080"],
             "warnings": [{ "code": "OL-1021", "detail": "open to others", "next": "close it" }],
             "degraded": [{ "because": "OL-5031", "stops": "changes", "goes_on": "orchestrations" }],
             "hubs": [{ "name": "default", "state": "active", "partitions": 8, "mode": "conservative",
@@ -84,7 +86,7 @@ mod tests {
         let look = Look { form: Form::Table, is_utc: false, now: "2026-11-21T10:00:00Z".parse().ok() };
         assert_eq!(
             text(&status, &look),
-            "outlast 0.1.0 · node n1 · ready · started 60s · data in /d\ngrpc 127.0.0.1:4001, 127.0.0.1:8080 · http \
+            "outlast 0.1.0 · node n1 · ready · started 60s · data in /d\ngrpc 127.0.0.1:4001, 127.0.0.1:8080 (guarded) · http \
              127.0.0.1:4002\nwarning OL-1021: open to others · next: close it\nOL-5031 stops changes; what goes on: orchestrations\n\n\
              HUB      STATE   PARTITIONS  MODE          PENDING  RUNNING  SUSPENDED  COMPLETED  FAILED  \
              TERMINATED\n\

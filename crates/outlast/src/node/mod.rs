@@ -6,6 +6,7 @@
 mod trouble;
 
 use std::io::IsTerminal;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -18,7 +19,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::api::note;
 use crate::cli::Global;
-use crate::endpoints::Endpoints;
+use crate::endpoints::{Endpoints, marked};
 use crate::failed::{Exit, Failed};
 
 /// Runs until somebody says stop, then stops in order: nothing acknowledged is lost either way.
@@ -86,9 +87,8 @@ async fn told(interrupt: &mut Signal, terminate: &mut Signal) {
 }
 
 fn welcome(endpoints: &Endpoints, data: &Path) {
-    let joined = |addresses: &[std::net::SocketAddr]| {
-        addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")
-    };
+    let shown = |address: &SocketAddr| marked(&address.to_string(), endpoints.guarded.contains(address));
+    let joined = |addresses: &[SocketAddr]| addresses.iter().map(shown).collect::<Vec<_>>().join(" and ");
     note(&format!("outlast {} · data in {}", env!("CARGO_PKG_VERSION"), data.display()));
     note(&format!("  SDKs  {}", joined(&endpoints.grpc)));
     note(&format!("  API   {}", joined(&endpoints.http)));

@@ -99,6 +99,8 @@ pub struct NodeStatus {
     pub grpc: Vec<String>,
     /// Where HTTP reaches it.
     pub http: Vec<String>,
+    /// Those of `grpc` and `http` that ask for TLS and a proof.
+    pub guarded: Vec<String>,
     /// What an operator should know now.
     pub warnings: Vec<Warning>,
     /// What does not work because of that, and what does; empty while everything works.

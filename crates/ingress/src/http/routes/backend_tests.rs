@@ -36,6 +36,7 @@ impl Backend for Fake {
             data_dir: String::new(),
             grpc: Vec::new(),
             http: Vec::new(),
+            guarded: Vec::new(),
             warnings: Vec::new(),
             degraded: Vec::new(),
             hubs: vec![hub("orders", HubState::Active)],
