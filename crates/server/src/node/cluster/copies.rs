@@ -160,7 +160,7 @@ impl Copies {
                     Job::Send(send) => self.begin(*send),
                     Job::Failed { seat, to, members, why } => {
                         make_way(&self.seats, &seat, &members, &why);
-                        self.resting.push((self.clock.monotonic() + REST, seat, to));
+                        self.rest(seat, to);
                     }
                     Job::Taken { from, taken } => self.taken(from, &taken),
                     Job::Part { from, part } => self.part(from, part),
@@ -177,7 +177,7 @@ impl Copies {
         let long = self.sending.values().filter(|other| other.node == node && other.send.is_long());
         if send.is_long() && long.count() >= LONG_COPIES_MAX {
             // It is asked for again, with newer rows.
-            return self.rest(send);
+            return self.rest(send.seat, send.to);
         }
         self.copies += 1;
         let (copy, heard) = (self.copies, self.clock.monotonic());
@@ -233,12 +233,12 @@ impl Copies {
 
     fn end(&mut self, copy: u64) {
         if let Some(Sending { send, .. }) = self.sending.remove(&copy) {
-            self.rest(send);
+            self.rest(send.seat, send.to);
         }
     }
 
-    fn rest(&mut self, send: Send) {
-        self.resting.push((self.clock.monotonic() + REST, send.seat, send.to));
+    fn rest(&mut self, seat: Arc<Seat>, to: u64) {
+        self.resting.push((self.clock.monotonic() + REST, seat, to));
     }
 
     fn part(&mut self, from: NodeId, part: frame::Rows) {
