@@ -43,7 +43,9 @@ pub fn observed(
 fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
     let mut findings = Vec::new();
     if cluster.absent.is_silent(node.id) {
-        findings.push(Finding::own("silence", Health::Error, "no node hears it".to_owned()));
+        let has_failed = cluster.absent.failed.contains(&node.id);
+        let told = if has_failed { "its log has failed (OL-S001)" } else { "no node hears it" };
+        findings.push(Finding::own("silence", Health::Error, told.to_owned()));
     }
     if node.is_over_capacity(held) {
         let told = format!("it holds {held} replicas, more than it may");

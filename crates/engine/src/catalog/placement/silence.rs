@@ -53,7 +53,7 @@ impl Silence {
             replaced_at: (!self.too_many).then(|| self.counts_from.max(*since) + replace_after),
         };
         let nodes = self.since.iter().map(|(node, since)| (*node, absence(since))).collect();
-        Absent { at: self.looked_at, nodes, full: BTreeSet::new() }
+        Absent { at: self.looked_at, nodes, ..Absent::default() }
     }
 }
 
@@ -64,6 +64,8 @@ pub struct Absent {
     pub at: Duration,
     /// Each that nobody hears.
     pub nodes: BTreeMap<NodeId, Absence>,
+    /// Those of them that only count as such: they are heard, and say that their log has failed.
+    pub failed: BTreeSet<NodeId>,
     /// Each that says that its disk is full. It keeps what it holds, however long that lasts.
     pub full: BTreeSet<NodeId>,
 }

@@ -152,6 +152,9 @@ fn with(
     if node.state != NodeState::Active {
         return Err(format!("{name} is draining"));
     }
+    if layout.absent.failed.contains(&node.id) {
+        return Err(format!("the log of {name} has failed"));
+    }
     if layout.absent.nodes.contains_key(&node.id) {
         return Err(format!("no node hears {name}"));
     }

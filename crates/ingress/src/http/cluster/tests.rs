@@ -274,6 +274,25 @@ fn a_domain_may_be_lost_only_if_each_set_of_voters_keeps_a_majority() {
     assert_eq!(plan(&with_voters(&[vec![1, 2, 3], vec![1]], Some(1))).hubs[0].losses, 0);
 }
 
+/// What health finds of a subject, in words.
+async fn found_of(layout: Layout, subject: &str) -> Vec<String> {
+    let mut fake = Fake::default();
+    fake.layout = layout;
+    let told = Api::new(fake).get("/api/v1/health").await.json();
+    let subjects = told["subjects"].as_array().expect("subjects");
+    let subject = subjects.iter().find(|it| it["subject"] == subject).expect("it is there");
+    let findings = subject["findings"].as_array().expect("findings");
+    findings.iter().map(|it| it["description"].as_str().expect("a text").to_owned()).collect()
+}
+
+#[tokio::test]
+async fn health_tells_a_node_whose_log_has_failed_from_one_that_is_not_heard() {
+    let mut layout = with_voters(&[vec![1, 2, 3]], Some(3));
+    assert_eq!(found_of(layout.clone(), "node/n3").await, ["no node hears it"]);
+    layout.absent.failed.insert(NodeId(3));
+    assert_eq!(found_of(layout, "node/n3").await, ["its log has failed (OL-S001)"]);
+}
+
 #[tokio::test]
 async fn health_tells_where_a_set_of_voters_lacks_a_majority() {
     let cases = [

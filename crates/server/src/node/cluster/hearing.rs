@@ -156,7 +156,7 @@ impl Hearing {
         let others = heard.connected.iter().flat_map(|(node, hears)| hears.iter().chain([node]));
         let all = others.copied().chain([me]).filter(|node| !heard.failed.contains(node)).collect();
         heard.silence.look(nodes, &all, now);
-        heard.silence.absent(replace_after)
+        Absent { failed: heard.failed.clone(), ..heard.silence.absent(replace_after) }
     }
 
     /// How many nodes count as silent, whether somebody asked or not.

@@ -83,6 +83,7 @@ async fn a_node_whose_log_has_failed_is_replaced_while_it_runs_and_counts_again_
     let fourth = first.with_another(&net, 4).await;
     first.sees_replaced(third.id).await;
     assert!(first.node.hearing.connected().contains(&third.id), "it is heard all the time");
+    assert_eq!(first.node.layout_heard_last().absent.failed, BTreeSet::from([third.id]));
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
 
     let Member { id, node, following, stop, disk } = third;
