@@ -25,7 +25,7 @@ use super::super::extract::{Json, Params, parse_span};
 use super::super::model::{SCHEMA, whole_number};
 use super::super::problem::Problem;
 use super::super::shapes::time;
-use super::majorities::{Lack, lacking};
+use super::majorities::{Lack, lacking, with_leaving};
 use super::routes::{find, find_hub};
 use super::shaped;
 
@@ -135,7 +135,7 @@ pub(in super::super) async fn show(
     let (heard, reports, status) =
         tokio::join!(app.backend.layout_as_heard(VotersOf::All), app.backend.reports(), app.backend.status());
     let (layout, heard_at) = heard?;
-    let (placements, changing) = (&shaped::voting(&layout), BTreeSet::new());
+    let (placements, changing) = (&with_leaving(&layout), BTreeSet::new());
     let led = layout.leaders.keys().copied().collect();
     let mut found = health::observed(Cluster { placements, ..layout.cluster(&changing) }, &led);
     // Replicas that are placed count as voters there, which they may not be yet.

@@ -45,6 +45,29 @@ fn sets(layout: &Layout, placement: &PlacementView) -> Vec<PlacementView> {
     }
 }
 
+/// The replicas that vote, with one that does until another has taken its place.
+pub(super) fn with_leaving(layout: &Layout) -> Vec<PlacementView> {
+    let mut placements = voting(layout);
+    for (now, placed) in placements.iter_mut().zip(&layout.placements) {
+        if now.replicas.len() < placed.replicas.len() {
+            now.replicas.extend(leaving(layout, placed));
+        }
+    }
+    placements
+}
+
+/// A voter that is placed no more, taken to be on the node that its partition has left last. `None` also where a node
+/// is silent on which it may be.
+fn leaving(layout: &Layout, placement: &PlacementView) -> Option<ReplicaView> {
+    let mut nodes = placement.replicas.iter().map(|it| it.node).chain(placement.left.iter().copied());
+    if nodes.any(|node| layout.absent.is_silent(node)) {
+        return None;
+    }
+    let voters = layout.voters.get(&(placement.hub, placement.partition))?;
+    let replica = voters.iter().find(|voter| placement.replicas.iter().all(|it| it.replica != **voter))?;
+    Some(ReplicaView { replica: *replica, node: *placement.left.first()? })
+}
+
 /// The groups that lack a majority now, of those whose voters are not one set of placed replicas.
 pub(super) fn lacking(layout: &Layout) -> BTreeMap<Group, Lack> {
     let mut changing: Vec<PlacementView> = Vec::new();

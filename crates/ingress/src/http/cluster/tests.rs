@@ -294,6 +294,21 @@ async fn health_tells_a_node_whose_log_has_failed_from_one_that_is_not_heard() {
 }
 
 #[tokio::test]
+async fn a_replica_on_its_way_is_no_cause_for_alarm_while_the_one_before_it_votes_and_is_heard() {
+    for (voters, silent, is_well) in
+        [(vec![1, 2, 4], None, true), (vec![1, 2, 4], Some(4), false), (vec![1, 2], None, false)]
+    {
+        // Replica 3 is to take the place of replica 4, which is on a fourth node.
+        let mut layout = with_voters(&[voters], silent);
+        layout.nodes = with_spare_node().layout.nodes;
+        layout.hubs[0].survive = Survive::Host;
+        layout.placements[0].left = vec![NodeId(4)];
+        let found = found_of(layout, "hub/orders/0").await;
+        assert_eq!(found.is_empty(), is_well, "{found:?}");
+    }
+}
+
+#[tokio::test]
 async fn health_tells_where_a_set_of_voters_lacks_a_majority() {
     let cases = [
         (vec![vec![1, 2, 3]], 1, None),
