@@ -25,7 +25,7 @@ use server::node::layout::{Layout, VotersOf};
 use server::partition::clock::timestamp;
 use server::queued::Queued;
 
-use super::entities::{Entity, EntityFilter, EntityPage};
+use super::entities::{Entity, EntityFilter, EntityPage, HubLocks};
 use super::feed::{Letter, Resend, SubscriptionStatus};
 use super::model::{History, Hub, Instance, NewHub, NodeStatus, Status};
 use super::problem::Problem;
@@ -174,6 +174,8 @@ pub trait Backend: Send + Sync + 'static {
     fn layout_as_heard(&self, voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)>;
     /// What is reported of health, if the catalog says so soon.
     fn reports(&self) -> Answer<'_, Vec<Report>>;
+    /// What is wrong with the locks of each hub that says so in time.
+    fn locks(&self) -> Answer<'_, Vec<(HubId, HubLocks)>>;
     /// Which node this is, and what is wrong with it.
     fn findings(&self) -> Result<(NodeId, Vec<Finding>), Problem>;
     /// What the catalog said last, where the node keeps that: one that is alone has no need to.

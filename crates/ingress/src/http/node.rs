@@ -349,8 +349,22 @@ impl Backend for NodeApi {
         })
     }
 
+    fn locks(&self) -> Answer<'_, Vec<(HubId, HubLocks)>> {
+        Box::pin(async {
+            let (hubs, now) = (self.node()?.open_hub_list(), self.wall());
+            let mut asked = Vec::new();
+            for hub in hubs {
+                asked.push(async move { soon(entities::judge(&hub, now)).await.map(|it| (hub.id(), it)) });
+            }
+            Ok(futures_util::future::join_all(asked).await.into_iter().flatten().collect())
+        })
+    }
+
     fn findings(&self) -> Result<(NodeId, Vec<Finding>), Problem> {
-        self.node().map(|node| (node.gateway().me(), node.findings()))
+        let node = self.node()?;
+        // Some of it is read from gauges.
+        node.measure();
+        Ok((node.gateway().me(), node.findings()))
     }
 
     fn sight_of_lease(&self, hub: String) -> Answer<'_, Sight> {

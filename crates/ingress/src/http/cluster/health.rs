@@ -132,8 +132,8 @@ pub(in super::super) async fn show(
 ) -> Result<JsonBody<ClusterHealth>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     let policy = policy.parse()?;
-    let (heard, reports, status) =
-        tokio::join!(app.backend.layout_as_heard(VotersOf::All), app.backend.reports(), app.backend.status());
+    let (heard, reports, locks) =
+        tokio::join!(app.backend.layout_as_heard(VotersOf::All), app.backend.reports(), app.backend.locks());
     let (layout, heard_at) = heard?;
     let (placements, changing) = (&with_leaving(&layout), BTreeSet::new());
     let led = layout.leaders.keys().copied().collect();
@@ -150,10 +150,10 @@ pub(in super::super) async fn show(
             findings.push(of_lack(lack));
         }
     }
-    for hub in status?.hubs {
-        let view = layout.hubs.iter().find(|view| view.name == hub.name && view.deleted.is_none());
-        if let Some(findings) = view.and_then(|view| found.get_mut(&Subject::from(Kind::Hub(view.id)))) {
-            findings.extend(hub.locks.told(&hub.name).into_iter().map(|(code, detail)| {
+    for (hub, locks) in locks? {
+        if let Some(findings) = found.get_mut(&Subject::from(Kind::Hub(hub))) {
+            let name = shaped::hub_name(&layout, hub).unwrap_or_default();
+            findings.extend(locks.told(&name).into_iter().map(|(code, detail)| {
                 Finding::own(
                     code.id,
                     Health::Warning,

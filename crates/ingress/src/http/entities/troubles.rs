@@ -1,7 +1,7 @@
 //! Locks that would never be given back, as a node's status tells of them unasked.
 //!
-//! Nothing runs by itself: they are looked for with each status, and only in a hub whose counts say that it has a
-//! lock. Not here: who holds and who waits (`node`); a status names no entity and no instance.
+//! Nothing runs by itself: they are looked for when health is asked, and with each status in a hub whose counts say
+//! that it has a lock. Not here: who holds and who waits (`node`); a status names no entity and no instance.
 
 use std::time::Duration;
 

@@ -84,6 +84,10 @@ impl Backend for Fake {
         answer(Vec::new())
     }
 
+    fn locks(&self) -> Answer<'_, Vec<(HubId, HubLocks)>> {
+        answer(Vec::new())
+    }
+
     fn findings(&self) -> Result<(NodeId, Vec<catalog::health::Finding>), Problem> {
         Ok((NodeId(1), Vec::new()))
     }
