@@ -14,8 +14,8 @@ use crate::partition::messages::Unavailable;
 const PAGE_BYTES_MAX: usize = 3 << 20;
 /// Reads of partitions for one page.
 const READS_MAX: usize = 64;
-/// Locks of one partition that are looked at together.
-const LOCKS_MAX: usize = 1_000;
+/// Locks that a partition is asked for at a time: it does nothing else while it reads them.
+const LOCKS_AT_ONCE: usize = 1_000;
 
 /// Where a list of entities goes on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,11 +78,23 @@ impl Hub {
         Ok((found, more.then_some(place)))
     }
 
-    /// The locked entities, in order of partition and id: of each partition the first thousand.
+    /// The locked entities, in order of partition and id.
     pub async fn all_locks(&self) -> Result<Vec<LockedEntity>, Unavailable> {
-        let asked =
-            (0..self.partitions()).map(|partition| self.locks(PartitionId(partition), None, LOCKS_MAX));
+        let asked = (0..self.partitions()).map(|partition| self.locks_of(PartitionId(partition)));
         Ok(futures_util::future::try_join_all(asked).await?.into_iter().flatten().collect())
+    }
+
+    async fn locks_of(&self, partition: PartitionId) -> Result<Vec<LockedEntity>, Unavailable> {
+        let mut locks: Vec<LockedEntity> = Vec::new();
+        loop {
+            let after = locks.last().map(|last| last.entity.clone());
+            let page = self.locks(partition, after, LOCKS_AT_ONCE).await?;
+            let is_last = page.len() < LOCKS_AT_ONCE;
+            locks.extend(page);
+            if is_last {
+                return Ok(locks);
+            }
+        }
     }
 
     /// Whether the execution of a section is over. Executions are never used again, so it stays so.

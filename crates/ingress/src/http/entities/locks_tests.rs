@@ -30,17 +30,33 @@ async fn until_locked(client: &Client, wanted: &Value) {
     assert!(so.is_ok(), "{}", told().await);
 }
 
-/// A server with a hub in which two executions that never were wait for each other.
-async fn deadlocked(platform: Platform) -> (Server, Client) {
+/// Two executions that never were wait for each other.
+fn circle() -> Vec<Message> {
+    vec![asks("x", ["@k@a", "@k@b"]), asks("y", ["@k@b", "@k@a"])]
+}
+
+/// A server with a hub of one partition that is sent these.
+async fn planted(platform: Platform, messages: &[Message]) -> (Server, Client) {
     let server = Server::start(config(), platform).await.expect("it starts");
     let client = Client(server.http()[0]);
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "default", "partitions": 1}))).await;
     let hub = server.node().hub("default").await.expect("it is there");
     let lineage = hub.feed(PartitionId(0)).await.expect("it is led").lineage;
-    let messages = vec![asks("x", ["@k@a", "@k@b"]), asks("y", ["@k@b", "@k@a"])];
-    let planted = ReceiveMessages { from: 9, from_lineage: lineage, to_lineage: lineage, first: 1, messages };
+    let mut asked = Vec::new();
+    // A few at a time: an entry begins again for each row that it misses.
+    for (first, some) in (1_u64..).step_by(40).zip(messages.chunks(40)) {
+        let (hub, messages) = (Arc::clone(&hub), some.to_vec());
+        let sent = ReceiveMessages { from: 9, from_lineage: lineage, to_lineage: lineage, first, messages };
+        asked.push(async move { hub.ask_partition(PartitionId(0), Command::ReceiveMessages(sent)).await });
+    }
     // Messages are acknowledged to their sender, not answered.
-    tokio::spawn(async move { hub.ask_partition(PartitionId(0), Command::ReceiveMessages(planted)).await });
+    tokio::spawn(futures_util::future::join_all(asked));
+    (server, client)
+}
+
+/// One that has the [`circle`].
+async fn deadlocked(platform: Platform) -> (Server, Client) {
+    let (server, client) = planted(platform, &circle()).await;
     let both = ["orphaned", "deadlock"];
     until_locked(&client, &json!([["@k@a", ["y"], both], ["@k@b", ["x"], both]])).await;
     (server, client)
@@ -109,5 +125,19 @@ async fn a_deadlock_and_locks_of_nobody_are_told_of_and_taken() {
     }
     until_locked(&client, &json!([])).await;
     until_told(&server, &client, 0).await;
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deadlock_is_found_behind_a_thousand_other_locks() {
+    // Their entities come before those of the circle.
+    let other = |it: usize| asks(&format!("i{it}"), [&format!("@a@{it}"), &format!("@b@{it}")]);
+    let messages: Vec<Message> = (0..1_000).map(other).chain(circle()).collect();
+    let (server, client) = planted(platform(&SimDisk::new(1)), &messages).await;
+    let path = format!("{LOCKED}&prefix=%40k");
+    let told = async || client.get(&path).await.1["entities"][0]["locked_by"]["troubles"].clone();
+    let both = json!(["orphaned", "deadlock"]);
+    let so = tokio::time::timeout(Duration::from_secs(60), async { while told().await != both {} }).await;
+    assert!(so.is_ok(), "{}", told().await);
     server.stop().await.expect("it stops");
 }
