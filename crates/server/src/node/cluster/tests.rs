@@ -313,6 +313,21 @@ async fn a_hub_that_is_deleted_here_is_not_opened_again_by_who_has_read_the_cata
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_deleted_hub_takes_at_a_node_that_has_not_heard_is_there_when_it_is_brought_back() {
+    let net = Net::new();
+    let ([first, second, third], hub) = leading::three(&net).await;
+    drop(second.hub().await);
+    let does_not_follow = second.node.looking_at_hubs.write().await;
+    first.node.delete_hub("orders", "ann").await.expect("it is deleted");
+    assert!(matches!(begin(&*second.hub().await, "order-1").await, Reply::Started { .. }));
+    drop(does_not_follow);
+    let back = first.node.undelete_hub("orders", "ann").await.expect("it is brought back");
+    assert!(back.instance(&instance("order-1"), false).await.expect("an answer").is_some());
+    drop(back);
+    leading::end(&net, [first, second, third], hub).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hub_that_takes_the_name_of_one_that_is_gone_is_another_hub_everywhere() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
