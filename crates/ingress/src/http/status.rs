@@ -95,7 +95,8 @@ impl NodeApi {
         let (hubs, silent) = self.hubs_soon().await;
         let texts = |addresses: &[SocketAddr]| addresses.iter().map(ToString::to_string).collect();
         let ending = health::ending(&self.metrics, self.platform.clock.wall());
-        let standing = health::standing(&self.config, &self.metrics);
+        let mut standing = health::standing(&self.config, &self.metrics);
+        standing.extend(self.node.get().and_then(|node| node.lack_of_room()));
         let standing =
             standing.into_iter().chain(ending).map(|standing| warning(standing.code, standing.detail));
         let stuck = hubs.iter().filter_map(stuck).chain(hubs.iter().filter_map(stuck_entities));

@@ -30,7 +30,8 @@ impl Node {
         if self.is_one_of_several() {
             let (clock, received) =
                 (Arc::clone(&self.platform.clock), self.metrics.partitions.copied_bytes.clone());
-            let copies = Copies::new(self.copies.clone(), self.seats.clone(), clock, received);
+            let room = self.hearing.room.clone();
+            let copies = Copies::new(self.copies.clone(), self.seats.clone(), room, clock, received);
             let work = move || {
                 platform::real::give_way();
                 copies.run();

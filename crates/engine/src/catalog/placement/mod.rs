@@ -26,7 +26,9 @@ use crate::id::{HubId, NodeId, PartitionId};
 use choose::{Field, Order, Sought};
 pub use domains::{Level, all_in_one, only_named};
 pub use leaders::{HandOver, Leadership};
-pub use moves::{Blocked, Cluster, Move, Plan, Why, blocked_by, next_moves, obstacle_to, weakened_by};
+pub use moves::{
+    Blocked, Cluster, Move, Plan, Why, blocked_by, instead_of, next_moves, obstacle_to, weakened_by,
+};
 pub use outlook::{DomainLoss, GroupOutlook, LevelOutlook, Outlook, outlook};
 pub use refused::{NotPlaced, Passed, Warning, barred, warnings};
 pub use silence::{Absence, Absent, Silence};

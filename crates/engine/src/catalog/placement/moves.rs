@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use crate::catalog::placement::choose::{Field, Sought, without};
 use crate::catalog::placement::refused::{NotPlaced, Warning, barred, warnings};
 use crate::catalog::placement::{
-    Absent, CATALOG, Group, Loads, THIRD, Wish, home, loads, place, seeds_field,
+    Absence, Absent, CATALOG, Group, Loads, THIRD, Wish, home, loads, place, seeds_field,
 };
 use crate::catalog::{HubView, NodeState, NodeView, PlacementPolicy, PlacementView};
 use crate::id::{HubId, NodeId, PartitionId};
@@ -122,6 +122,14 @@ pub fn next_moves(cluster: Cluster<'_>, limit: usize) -> Plan {
         }
     }
     plan
+}
+
+/// The move that a group would make if this one of its nodes were lost; `None`: there is no other node for it now.
+pub fn instead_of(cluster: Cluster<'_>, placement: &PlacementView, node: NodeId) -> Option<Move> {
+    let (mut absent, now) = (cluster.absent.clone(), cluster.absent.at);
+    absent.nodes.insert(node, Absence { since: now, replaced_at: Some(now) });
+    let (why, nodes) = step(Cluster { absent: &absent, ..cluster }, &loads(cluster.placements), placement)?;
+    (!nodes.contains(&node)).then(|| to(placement, nodes, why))
 }
 
 /// What would have nowhere to go if this node were drained.

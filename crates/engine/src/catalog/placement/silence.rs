@@ -66,7 +66,7 @@ pub struct Absent {
     pub nodes: BTreeMap<NodeId, Absence>,
     /// Those of them that only count as such: they are heard, and say that their log has failed.
     pub failed: BTreeSet<NodeId>,
-    /// Each that says that its disk is full. It keeps what it holds, however long that lasts.
+    /// Each that says that its disk is full, or too full for a copy. It keeps what it holds, however long that lasts.
     pub full: BTreeSet<NodeId>,
 }
 

@@ -16,6 +16,7 @@ use replication::Membership;
 use storage::Applied;
 use storage::tables::copy::{Copy, Rows, Totals};
 
+use super::room::Room;
 use super::seats::Seats;
 use crate::observe::codes;
 use crate::partition::address::Address;
@@ -133,6 +134,7 @@ struct Receiving {
 pub(crate) struct Copies {
     mailbox: Mailbox<Job>,
     seats: Seats,
+    room: Room,
     clock: Arc<dyn Clock>,
     sending: BTreeMap<u64, Sending>,
     /// To whom nothing more is sent until then.
@@ -144,9 +146,15 @@ pub(crate) struct Copies {
 }
 
 impl Copies {
-    pub(crate) fn new(mailbox: Mailbox<Job>, seats: Seats, clock: Arc<dyn Clock>, received: Counter) -> Self {
+    pub(crate) fn new(
+        mailbox: Mailbox<Job>,
+        seats: Seats,
+        room: Room,
+        clock: Arc<dyn Clock>,
+        received: Counter,
+    ) -> Self {
         let (sending, receiving, resting) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-        Self { mailbox, seats, clock, sending, resting, receiving, copies: 0, received }
+        Self { mailbox, seats, room, clock, sending, resting, receiving, copies: 0, received }
     }
 
     /// Runs until told to stop.
@@ -258,7 +266,7 @@ impl Copies {
         }
         if let Some(begin) = &part.begin {
             self.drop_received(place);
-            match Receiving::begin(from, copy, (&seat, address), begin) {
+            match Receiving::begin(from, copy, (&seat, address), begin, &self.room) {
                 Some(mut receiving) => {
                     receiving.heard = self.clock.monotonic();
                     self.receiving.insert(place, receiving);
@@ -284,6 +292,7 @@ impl Copies {
         if let Err(error) = &put {
             tracing::warn!(code = error.code(), %error, "a copy of another replica's rows cannot be written");
             self.drop_received(place);
+            self.room.failed(&seat, error);
         } else if let Some(end) = part.end {
             self.whole(place, &end);
         }
@@ -304,11 +313,13 @@ impl Copies {
                     index,
                     "another replica's rows are here"
                 );
+                self.room.fitted(&seat);
                 address.send(Event::Brought { tables: Arc::new(tables), members });
             }
             Err(error) => {
                 tracing::warn!(code = error.code(), %error, "a copy of another replica's rows is not whole");
                 seat.discard_brought();
+                self.room.failed(&seat, &error);
             }
         }
     }
@@ -404,6 +415,7 @@ impl Receiving {
         copy: u64,
         (seat, address): (&Arc<Seat>, Address),
         begin: &CopyBegin,
+        room: &Room,
     ) -> Option<Self> {
         let members = Membership::decode(begin.members.clone())?;
         if !seat.begin_bringing() {
@@ -418,6 +430,7 @@ impl Receiving {
             Err(error) => {
                 tracing::warn!(code = error.code(), %error, "a copy of another replica's rows cannot be begun");
                 seat.discard_brought();
+                room.failed(seat, &error);
                 None
             }
         }

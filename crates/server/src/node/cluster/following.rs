@@ -116,6 +116,7 @@ impl Node {
         self.tell_wanted(&layout);
         self.leave_unplaced(&layout).await;
         self.mend(&layout).await;
+        self.pass_on(&layout).await;
         self.keep(&layout);
         let layout = Arc::new(layout);
         self.known.send_replace(Arc::clone(&layout));

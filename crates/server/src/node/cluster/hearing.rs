@@ -19,7 +19,7 @@ use super::remembering::OnDisk;
 use super::serving::Leasing;
 use super::suspects::Suspects;
 use super::twins::Twins;
-use super::{Seats, copies};
+use super::{Room, Seats, copies};
 use crate::node::Node;
 use crate::observe::codes;
 use crate::partition::mailbox::Mailbox;
@@ -31,6 +31,8 @@ use crate::peers::links::{Hears, Peer};
 pub(crate) struct Hearing {
     pub(crate) seats: Seats,
     pub(crate) copies: Mailbox<copies::Job>,
+    /// Which copies did not fit.
+    pub(crate) room: Room,
     /// Who lets this node serve, and whom it lets.
     pub(crate) leasing: Leasing,
     /// The catalog has changed, or may have.
@@ -88,6 +90,7 @@ impl Hearing {
         Self {
             seats,
             copies,
+            room: Room::default(),
             leasing,
             moved: Arc::default(),
             leases_moved: Notify::default(),

@@ -2,7 +2,7 @@
 //! all of them.
 //!
 //! - `seats`: the replicas of this node; [`copies`]: rows carried between replicas; `hearing`: what
-//!   others say to them; `twins`: two processes of one node
+//!   others say to them; `twins`: two processes of one node; `room`: a copy that does not fit
 //! - [`following`]: this node becomes what the catalog says; [`placing`]: where replicas should be;
 //!   `remembering`: what it said last; `editions`: what all nodes know; `reporting`: what is wrong here
 //! - `scrubber`: looks for rot; `mending`: a damaged replica is replaced; `suspects`: where too many are
@@ -23,6 +23,7 @@ pub mod mending;
 pub mod placing;
 mod remembering;
 mod reporting;
+mod room;
 pub(super) mod scrubber;
 mod seats;
 pub mod serving;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 
 pub(crate) use self::hearing::{Broken, Hearing};
 pub(crate) use self::remembering::OnDisk;
+pub(crate) use self::room::Room;
 pub(crate) use self::seats::Seats;
 use crate::peers::gateway::Gateway;
 

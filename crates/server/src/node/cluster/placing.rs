@@ -52,7 +52,7 @@ impl Node {
         }
     }
 
-    async fn make(&self, moves: &[Move]) {
+    pub(super) async fn make(&self, moves: &[Move]) {
         for step in moves {
             match self.place(step).await {
                 Ok(true) => tracing::info!(
@@ -109,7 +109,7 @@ pub fn has_settled(layout: &Layout, group: (HubId, PartitionId), members: &Membe
 
 /// Whether a partition's only replica would go back to where its predecessor still leads. That one could not make room
 /// before the new one votes, and the new one not open before.
-fn leads_nowhere(layout: &Layout, step: &Move, leader: Option<NodeId>) -> bool {
+pub(super) fn leads_nowhere(layout: &Layout, step: &Move, leader: Option<NodeId>) -> bool {
     let [only] = step.nodes[..] else { return false };
     let mut placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
     leader == Some(only) && placed.all(|it| it.node != only)
@@ -125,8 +125,12 @@ pub fn is_given_up(layout: &Layout, node: NodeId) -> bool {
 /// Whether a damaged replica of a group with these members can be given up. Another change comes to its end first, if
 /// it can: one that waits for the damaged replica to become a voter never does.
 pub fn can_go(layout: &Layout, group: (HubId, PartitionId), members: &Membership, damaged: u64) -> bool {
-    !members.is_joint() && !members.voters.contains(&ReplicaId(damaged))
-        || has_settled(layout, group, members)
+    has_no_vote(members, damaged) || has_settled(layout, group, members)
+}
+
+/// Whether a replica does not vote, in a group whose voters are not changing.
+pub(super) fn has_no_vote(members: &Membership, replica: u64) -> bool {
+    !members.is_joint() && !members.voters.contains(&ReplicaId(replica))
 }
 
 /// Asks the catalog for a move.

@@ -36,12 +36,13 @@ impl Node {
         }
     }
 
-    /// Nodes that have reported a full disk, and until when that holds.
+    /// Nodes that have reported a full disk, or one too full for a copy, and until when that holds.
     pub(in crate::node) async fn full_disks(&self) -> Result<Vec<(NodeId, Timestamp)>, Unavailable> {
         let full = |report: &Report| {
             let About { subject, source, property } = &report.about;
             let Kind::Node(node) = subject.kind() else { return None };
-            (source == SOURCE_OWN && property == codes::DISK_FULL.id).then(|| (node, report.expires()))
+            let is_of_room = property == codes::DISK_FULL.id || property == codes::ROWS_TOO_LARGE.id;
+            (source == SOURCE_OWN && is_of_room).then(|| (node, report.expires()))
         };
         Ok(self.reports().await?.iter().filter_map(full).collect())
     }
@@ -58,7 +59,7 @@ impl Node {
             Finding::own(code.id, health, detail)
         };
         let broken = |trouble: Trouble| Standing { code: &codes::QUEUE_BROKEN, detail: trouble.to_string() };
-        let standing = health::standing(&self.config, &self.metrics).into_iter();
+        let standing = health::standing(&self.config, &self.metrics).into_iter().chain(self.lack_of_room());
         standing.chain(ending).chain(self.queued().trouble().map(broken)).map(finding).collect()
     }
 
@@ -76,7 +77,7 @@ impl Node {
         }
     }
 
-    async fn report(&self) -> Result<(), Unavailable> {
+    pub(super) async fn report(&self) -> Result<(), Unavailable> {
         for Finding { source, property, health, description, expires: _ } in self.findings() {
             let report = Report {
                 about: About { subject: Kind::Node(self.gateway().me()).into(), source, property },

@@ -7,6 +7,8 @@ mod leading;
 mod lease;
 #[path = "suites/mending_tests.rs"]
 mod mending;
+#[path = "suites/room_tests.rs"]
+mod room;
 #[path = "suites/serving_tests.rs"]
 mod serving;
 #[path = "suites/silence_tests.rs"]

@@ -73,4 +73,9 @@ super::codes! { STORAGE_CODES
         "The replica is replaced as soon as its partition has two others whose nodes are heard and have room on their disks (OL-4008). Until then it goes on: it stops when that row is read, changed or removed, and its file may not open at the next start."
         "Look at the disk. In a cluster, start the nodes that are down, or give the partition three replicas while another one is whole. Where this is the only replica, do not restart the node before you have a backup from before the damage at hand, or its work is done."
     }
+    Warning ROWS_TOO_LARGE "OL-S015" "the disk has no room for the rows of a replica" {
+        "The node was sent a copy of a partition's rows, and its disk had no room for all of it. The log names the file."
+        "Nothing is lost, and the node goes on with what it holds. It gets no new replica until it has twice the room that was too little, is started again, or a day has passed. A replica that was on its way there goes to another node. Where there is none, or where the replica votes already and has fallen behind, the copy is tried again and again."
+        "Make room or enlarge the disk, or add a node. A replica that has fallen behind needs room for the copy beside its old rows."
+    }
 }

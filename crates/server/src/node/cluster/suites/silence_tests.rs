@@ -9,7 +9,7 @@ use crate::node::layout::Layout;
 
 impl Member {
     /// Waits until three others vote in the place of a node, everywhere.
-    async fn sees_replaced(&self, lost: NodeId) {
+    pub(super) async fn sees_replaced(&self, lost: NodeId) {
         let mut known = self.node.known();
         let replaced = async {
             loop {

@@ -1,0 +1,134 @@
+//! A replica whose rows do not fit on this node's disk goes to another node.
+//!
+//! The node says that it lacks room, so that it is chosen for nothing more, and then asks the catalog for the move that
+//! would follow its loss. Only a replica that does not vote yet goes so: the one whose place it was to take votes on.
+//! Not here: a disk that has no room for the log (`log_writer`), and the copy itself (`copies`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use engine::catalog::placement::{Move, instead_of};
+use storage::GroupKey;
+
+use super::following::stays;
+use super::placing::{has_no_vote, leads_nowhere};
+use crate::node::Node;
+use crate::node::layout::Layout;
+use crate::node::opening::place_of;
+use crate::observe::codes;
+use crate::observe::health::Standing;
+use crate::partition::replica::Seat;
+
+/// The edition from which on a lack of room is heeded: an older node would choose this one again.
+const PASSED_ON_SINCE: u32 = 4;
+/// After so long a node is tried again with the room that it has: there may be fewer rows by then.
+const LACKS_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// Replicas whose copy has found no room here; they are kept in mind when they have left. Clones share one table.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Room(Arc<Mutex<BTreeMap<GroupKey, Lack>>>);
+
+#[derive(Debug)]
+struct Lack {
+    /// So many bytes were free, and too few.
+    free: u64,
+    /// When it is forgotten, as soon as that was looked up.
+    until: Option<Duration>,
+}
+
+impl Room {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupKey, Lack>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A copy has failed, and was thrown away.
+    pub(super) fn failed(&self, seat: &Seat, error: &storage::Error) {
+        if matches!(error, storage::Error::Full { .. }) {
+            let free = seat.disk.free_bytes(seat.path.parent().unwrap_or(Path::new(""))).unwrap_or(0);
+            let mut lacks = self.lock();
+            // Another copy may have some of the room this time.
+            let free = lacks.get(&seat.key).map_or(free, |before| before.free.max(free));
+            lacks.insert(seat.key, Lack { free, until: None });
+        }
+    }
+
+    /// A copy is whole.
+    pub(super) fn fitted(&self, seat: &Seat) {
+        self.lock().remove(&seat.key);
+    }
+
+    /// Those that would not fit now either. How much a copy needs is not known, and each try fills the disk: the next
+    /// is with twice the room.
+    fn lacking(&self, free: u64, now: Duration) -> Vec<GroupKey> {
+        let mut lacks = self.lock();
+        lacks.retain(|_, lack| free / 2 <= lack.free && now < *lack.until.get_or_insert(now + LACKS_MAX));
+        lacks.keys().copied().collect()
+    }
+}
+
+impl Node {
+    fn without_room(&self) -> Vec<GroupKey> {
+        let free = self.platform.disk.free_bytes(&self.config.node.data_dir).unwrap_or(0);
+        self.hearing.room.lacking(free, self.platform.clock.monotonic())
+    }
+
+    /// That copies have found no room here, while that holds.
+    pub fn lack_of_room(&self) -> Option<Standing> {
+        let (count, directory) = (self.without_room().len(), self.config.node.data_dir.display());
+        (count > 0).then(|| Standing {
+            code: &codes::ROWS_TOO_LARGE,
+            detail: format!(
+                "the disk of {directory} had no room for the rows of {count} replicas; the log names them"
+            ),
+        })
+    }
+
+    /// Has each replica placed elsewhere that is on its way here and does not fit.
+    pub(super) async fn pass_on(&self, layout: &Layout) {
+        if self.gateway().agreed().edition() < PASSED_ON_SINCE {
+            return;
+        }
+        for key in self.without_room() {
+            let Some(step) = self.elsewhere(layout, key) else { continue };
+            let members = self.members_soon(place_of(key)).await;
+            // The report first: this node would be chosen again.
+            if members.is_some_and(|it| has_no_vote(&it, key.replica)) && self.report().await.is_ok() {
+                tracing::warn!(
+                    code = codes::ROWS_TOO_LARGE.id,
+                    hub = step.hub.0,
+                    partition = step.partition.0,
+                    "a replica whose rows do not fit here is to be elsewhere"
+                );
+                self.make(&[step]).await;
+            }
+        }
+    }
+
+    /// Where a replica that is placed here could be instead.
+    fn elsewhere(&self, layout: &Layout, key: GroupKey) -> Option<Move> {
+        let group = place_of(key);
+        let placement = layout.placement(group.0, group.1).filter(|_| stays(layout, group, key.replica))?;
+        let step = instead_of(layout.cluster(&BTreeSet::new()), placement, self.gateway().me())?;
+        (!leads_nowhere(layout, &step, self.leader_of(group))).then_some(step)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lack_of_room_ends_with_twice_the_room_or_after_a_day() {
+        let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 4 };
+        for (free, after, lacks) in
+            [(199, LACKS_MAX / 2, true), (202, Duration::ZERO, false), (100, LACKS_MAX, false)]
+        {
+            let room = Room::default();
+            room.lock().insert(key, Lack { free: 100, until: None });
+            assert_eq!(room.lacking(100, Duration::ZERO), [key]);
+            assert_eq!(room.lacking(free, after).contains(&key), lacks, "{free} bytes after {after:?}");
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! A node whose disk has room for its log, and not for the rows of a partition.
+//!
+//! Not here: disks that have no room for the log (`leading`).
+
+use super::*;
+use crate::observe::codes;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_whose_rows_do_not_fit_goes_to_another_node() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let hub = first.hub().await;
+    // About 12 MB in each partition.
+    for id in (10..70).map(|number| format!("order-{number}")) {
+        let input = Some(id.repeat(50_000));
+        let start = StartOrchestration { instance: id.clone(), input, ..StartOrchestration::default() };
+        hub.ask(&instance(&id), Command::StartOrchestration(start)).await.expect("a leader takes it");
+    }
+    let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
+    first.has_voters(3).await;
+
+    // It holds nothing, so it is given a replica.
+    let fourth = first.with_another(&net, 4).await;
+    fourth.disk.set_capacity(Some(10 << 20));
+    let mut known = first.node.known();
+    let told = known.wait_for(|layout| layout.absent.full.contains(&fourth.id));
+    drop(tokio::time::timeout(PATIENCE, told).await.expect("it is chosen no more").expect("it runs"));
+    first.sees_replaced(fourth.id).await;
+    let is_told = || fourth.node.findings().iter().any(|it| it.property == codes::ROWS_TOO_LARGE.id);
+    assert!(is_told());
+    fourth.disk.set_capacity(None);
+    assert!(!is_told());
+    drop(hub);
+    for member in [first, second, third, fourth] {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}
