@@ -1,4 +1,4 @@
-//! The repository's own chores: `cargo xtask test`, `fix`, `tidy`, `sim`, `soak`, `bench`, `dist`.
+//! The repository's own chores: `cargo xtask test`, `fix`, `tidy`, `sim`, `soak`, `upgrade`, `bench`, `dist`.
 //!
 //! Not here: anything the product needs. Nothing depends on this crate, and it depends on none of
 //! the others. `test` and `tidy` never write to the sources; `fix` is the one that does.
@@ -24,6 +24,8 @@ usage: cargo xtask <chore>
   tidy                the rules about the sources
   sim [ARGS...]       the simulation, built for release: sim --help says what it takes
   soak [MINUTES]      seeds that nobody has run yet, for an hour or so long, with a ledger of them
+  upgrade [REVISION]  a rolling upgrade of real nodes, from the last commit of the edition before or from that named;
+                      upgrade --binary PATH from a binary that is built, such as a release
   bench [ARGS...]     the benchmarks, with their asserted counts; bench --dist [ARGS...] of what is shipped
   dist                the server as it is shipped, arranged by what it does at the benchmarks";
 
@@ -39,6 +41,7 @@ fn main() -> ExitCode {
             process::cargo(&["run", "--quiet", "--release", "--package", "sim", "--"]).args(&rest).succeed()
         }
         "soak" => soak::run(&rest),
+        "upgrade" => test::upgrade::run(&rest),
         "bench" => bench::run(&rest),
         "dist" => dist::run().map(|server| println!("{}", server.display())),
         _ => {

@@ -82,7 +82,11 @@ pub(crate) fn free() -> String {
 impl Node {
     /// Starts it and waits until it is ready.
     fn start(&mut self, arguments: &[&str]) {
-        let mut command = outlast();
+        self.start_as(outlast(), arguments);
+    }
+
+    /// The same, as this binary.
+    pub(crate) fn start_as(&mut self, mut command: Command, arguments: &[&str]) {
         command.arg("serve").arg("--data").arg(&self.data).args(arguments);
         command.envs([("OUTLAST_GRPC__LISTEN", &self.grpc[..]), ("OUTLAST_HTTP__LISTEN", &self.http[..])]);
         command.env("OUTLAST_PLACEMENT__REPLACE_AFTER", "2s");
@@ -103,6 +107,11 @@ impl Node {
 
     pub(crate) fn server(&self) -> &Server {
         self.server.as_ref().expect("the node runs")
+    }
+
+    /// What it has logged since it was started.
+    pub(crate) fn log(&mut self) -> String {
+        self.server.as_mut().expect("the node runs").log()
     }
 
     /// Where it listens for the others.

@@ -38,3 +38,4 @@ mod server;
 mod sites;
 mod tour;
 mod until;
+mod upgrade;

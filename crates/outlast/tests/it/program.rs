@@ -158,6 +158,12 @@ impl Program {
         assert!(sent.expect("there is a kill command").success());
     }
 
+    /// All it has said until now, without waiting for more.
+    pub(crate) fn so_far(&mut self) -> String {
+        self.said.extend(self.lines.try_iter());
+        self.said.join("\n")
+    }
+
     /// All it said so far, for the message of a failed test.
     pub(crate) fn transcript(&self) -> String {
         format!("{} said:\n{}", self.name, self.said.join("\n"))

@@ -118,6 +118,11 @@ impl Server {
         endpoints(&self.data)?["peers"].as_str()?.parse().ok()
     }
 
+    /// What it has logged since it was started.
+    pub(crate) fn log(&mut self) -> String {
+        self.program.so_far()
+    }
+
     /// Its process.
     pub(crate) fn id(&self) -> u32 {
         self.program.id()

@@ -13,6 +13,7 @@ mod sdks;
 mod sections;
 mod simulation;
 mod tally;
+pub(crate) mod upgrade;
 
 use std::time::{Duration, Instant};
 

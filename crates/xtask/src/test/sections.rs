@@ -71,7 +71,7 @@ pub(super) const SECTIONS: &[Section] = &[
 ];
 
 /// A section that hangs is ended after this, far over what it needs on two busy cores.
-const LIMIT: Duration = Duration::from_secs(30 * 60);
+pub(super) const LIMIT: Duration = Duration::from_secs(30 * 60);
 /// Always both packages: for other features cargo builds all dependencies again.
 const PROGRAMS: &[&str] =
     &["build", "--profile=ci", "--package=outlast", "--package=sim", "--features=sim/mutants"];
@@ -127,7 +127,7 @@ fn black_box(tally: &mut Tally) -> Result<()> {
     let server = built("outlast")?;
     let examples = examples()?;
     let sdks = sdks::install()?;
-    let tests = ["--test-threads", "4", "--skip", "namespaces::"];
+    let tests = ["--test-threads", "4", "--skip", "namespaces::", "--skip", "upgrade::"];
     let run = sdks::black_box(&sdks, &server, (&[], &tests));
     tally.harness(run.env("OUTLAST_EXAMPLES", examples), LIMIT)
 }
@@ -168,6 +168,6 @@ fn finished(run: crate::process::Program) -> Result<()> {
 }
 
 /// Absolute, because programs are run at other places too.
-fn in_target(path: &str) -> Result<PathBuf> {
+pub(super) fn in_target(path: &str) -> Result<PathBuf> {
     std::path::absolute(target().join(path)).context("find the target directory")
 }

@@ -1,0 +1,158 @@
+//! A rolling upgrade, with two real binaries: from the edition before to this one, while orders run.
+//!
+//! `cargo xtask upgrade` runs it. `OUTLAST_BIN` is the *older* binary here, so the cluster is founded by that one, and
+//! it is the operator's command line; `OUTLAST_NEWER` is this tree's. Not here: the orders (`work`).
+
+mod work;
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::cluster::Cluster;
+use crate::program::Program;
+use crate::server::outlast as older;
+use crate::until::{until, until_it_is};
+use work::Work;
+
+/// Of the hub `default`.
+const PARTITIONS: usize = 4;
+/// Every so many entries replicas compare their digests.
+const COMPARED_EVERY: u32 = 1_024;
+/// A replica has halted, is replaced as damaged, or differs where nobody knows who is right.
+const DAMAGE: [&str; 3] = ["OL-4005", "OL-4008", "OL-4013"];
+/// What a node logs when it sends rows.
+const COPIES: &str = "a copy of all rows";
+
+fn newer() -> Command {
+    Command::new(std::env::var_os("OUTLAST_NEWER").expect("OUTLAST_NEWER is set: run `cargo xtask upgrade`"))
+}
+
+/// The cluster and its work. Nodes go by their place in its list: 0 is `n1`.
+struct Upgrade {
+    cluster: Cluster,
+    work: Work,
+}
+
+impl Upgrade {
+    /// Runs a command against the first node: its JSON, or what it says against it.
+    fn ask(&self, mut binary: Command, line: &str) -> Result<Value, String> {
+        let server = self.cluster.nodes[0].server().http();
+        binary.args(["--server", &server, "--quiet", "-o", "json"]).args(line.split(' '));
+        let mut asked = Program::start(&mut binary);
+        if !asked.ended().success() {
+            return Err(asked.transcript());
+        }
+        Ok(serde_json::from_str(&asked.so_far()).unwrap_or_else(|error| panic!("{line}: {error}")))
+    }
+
+    /// Ends a node in the middle of new orders, and starts it as this binary.
+    fn replace(&mut self, node: usize, end: fn(&mut Cluster, usize), binary: Command) {
+        self.work.begin();
+        is_sound(&mut self.cluster);
+        end(&mut self.cluster, node);
+        self.cluster.nodes[node].start_as(binary, &[]);
+        self.cluster.has_leaders();
+    }
+
+    /// Has a node lead every partition, and new orders.
+    fn lead(&mut self, node: usize) {
+        for partition in 0..PARTITIONS {
+            let line = format!("partition move-leader default {partition} --to n{}", node + 1);
+            until(|| self.ask(older(), &line));
+        }
+        self.work.begin();
+    }
+
+    /// Has a node's replica of a partition made anew, by a copy of the rows of another.
+    fn copy(&mut self, partition: usize, from: usize, to: usize) {
+        self.lead(from);
+        let show = format!("partition show default {partition}");
+        let before = until(|| self.ask(older(), &show))["version"].as_u64().expect("a version");
+        let copies = self.cluster.nodes[from].log().matches(COPIES).count();
+        let rebuild = format!("partition rebuild default {partition} --on n{} --yes", to + 1);
+        until(|| self.ask(older(), &rebuild));
+        until(|| {
+            let shown = self.ask(older(), &show)?;
+            let replicas = shown["replicas"].as_array().into_iter().flatten();
+            let votes =
+                |it: &&Value| shown["voters"].as_array().is_some_and(|all| all.contains(&it["replica"]));
+            let is_whole = shown["version"].as_u64() > Some(before) && replicas.filter(votes).count() == 3;
+            if is_whole { Ok(()) } else { Err(shown.to_string()) }
+        });
+        let log = self.cluster.nodes[from].log();
+        assert!(log.matches(COPIES).count() > copies, "no rows were sent:\n{log}");
+    }
+
+    /// Takes each partition past a comparison of its digests, which are of all that has happened until then.
+    fn compare(&self, name: &str) {
+        let mut ids = BTreeMap::new();
+        for number in 0..100 {
+            let id = format!("{name}-{number}");
+            let found = until(|| self.ask(newer(), &format!("partition resolve default {id}")));
+            ids.insert(found["partitions"][0]["partition"].as_u64().expect("a partition"), id);
+            if ids.len() == PARTITIONS {
+                return self.work.write_entries(&ids.into_values().collect::<Vec<_>>(), COMPARED_EVERY);
+            }
+        }
+        panic!("not an id for each partition: {ids:?}");
+    }
+
+    /// What only this edition knows is not used, also where a new node leads.
+    fn holds_back_what_is_new(&mut self) {
+        self.lead(0);
+        assert!(!self.work.keeps_a_trace(), "an older node would have other rows");
+    }
+}
+
+/// No node has logged damage since it was started.
+fn is_sound(cluster: &mut Cluster) {
+    for node in &mut cluster.nodes {
+        let log = node.log();
+        assert!(!DAMAGE.iter().any(|code| log.contains(code)), "{log}");
+    }
+}
+
+#[test]
+fn orders_finish_once_while_nodes_go_from_the_edition_before_to_this_one() {
+    let cluster = Cluster::of_three_with(&[
+        ("OUTLAST_PLACEMENT__REPLACE_AFTER", "10m"),
+        // A new replica needs rows only once the log has let go of its beginning.
+        ("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1s"),
+    ]);
+    let work = Work::at(&[0, 1, 2].map(|node| cluster.grpc(node)));
+    let mut upgrade = Upgrade { cluster, work };
+    upgrade.work.begin();
+
+    // One is new.
+    upgrade.replace(0, Cluster::stop, newer());
+    upgrade.holds_back_what_is_new();
+    upgrade.compare("one-new");
+    upgrade.copy(0, 1, 0);
+
+    // Two are new, and one of them goes back. After a kill each replays the log that the other version has written.
+    upgrade.replace(1, Cluster::kill, newer());
+    upgrade.copy(1, 1, 2);
+    upgrade.replace(1, Cluster::kill, older());
+    upgrade.lead(1);
+    upgrade.compare("one-back");
+    upgrade.replace(1, Cluster::stop, newer());
+    upgrade.holds_back_what_is_new();
+    upgrade.lead(2);
+
+    // All are new: the edition is raised.
+    upgrade.replace(2, Cluster::stop, newer());
+    until_it_is(|| upgrade.work.keeps_a_trace(), |is_kept| *is_kept);
+    upgrade.compare("all-new");
+    let Upgrade { mut cluster, work } = upgrade;
+    work.finish();
+    is_sound(&mut cluster);
+
+    cluster.stop(2);
+    cluster.nodes[2].start_as(older(), &[]);
+    until(|| {
+        let log = cluster.nodes[2].log();
+        if log.contains("OL-5014") { Ok(()) } else { Err(log) }
+    });
+}
