@@ -356,7 +356,11 @@ impl Node {
     pub async fn change_layout(&self, command: catalog::Command) -> Result<catalog::Reply, Unavailable> {
         // Not into the log: an older node would pass over a field that it does not know, and do the rest.
         let since = catalog::since(&command);
-        if since > self.gateway().agreed().edition() && since > self.charter().await?.edition() {
+        let agreed = self.gateway().agreed();
+        if since > agreed.edition() {
+            agreed.hear(self.charter().await?.edition());
+        }
+        if since > agreed.edition() {
             return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
         }
         // One that was put back would give the number of a hub again, and what it takes is lost with it.

@@ -6,15 +6,18 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use engine::catalog::EDITION;
 use platform::clock::Clock;
 use platform::disk::Disk;
 use platform::entropy::Entropy;
+use storage::log::{Options, check_edition};
 use storage::{GroupKey, NodeLog, Recovered, Roster};
 
 use super::HubError;
 use crate::observe::codes::{self, Code};
 use crate::partition::core::Halt;
 use crate::partition::messages::Unavailable;
+use crate::peers::edition::Agreed;
 
 /// The outside world of a node.
 #[derive(Debug, Clone)]
@@ -40,6 +43,20 @@ impl Platform {
             calm: || {},
         }
     }
+}
+
+/// Opens the node log, unless the directory is of a later edition: opening writes to it.
+pub(super) fn open_log(
+    disk: &Arc<dyn Disk>,
+    data_dir: &Path,
+    options: Options,
+    agreed: &Agreed,
+) -> Result<(NodeLog, Recovered), storage::Error> {
+    let dir = data_dir.join("log");
+    let noted = check_edition(&**disk, &dir, EDITION)?;
+    let opened = NodeLog::open(Arc::clone(disk), &dir, options)?;
+    agreed.keep_in(Arc::clone(disk), dir, noted);
+    Ok(opened)
 }
 
 /// Earlier versions let every account of the machine look into these folders. The data directory itself may hold what

@@ -14,6 +14,9 @@ pub struct Frame {
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
     )]
     pub kind: Option<Kind>,
+    /// The edition that its sender has heard all nodes to know; 0 from one of edition 3.
+    #[prost(uint32, tag = "100")]
+    pub agreed: u32,
 }
 
 /// What a frame says.
@@ -467,6 +470,6 @@ pub struct Leaving {}
 
 impl From<Kind> for Frame {
     fn from(kind: Kind) -> Self {
-        Self { kind: Some(kind) }
+        Self { kind: Some(kind), agreed: 0 }
     }
 }

@@ -54,7 +54,6 @@ pub struct Gateway {
     /// Whether this node may act for its partitions, and its disk is full, as soon as somebody has said so.
     able: OnceLock<(Serving, Gauge)>,
     here: Mutex<BTreeMap<Key, u32>>,
-    agreed: Agreed,
     /// Whether others say that this node was removed.
     removed: AtomicBool,
     /// Hears what is between replicas and of the catalog.
@@ -94,7 +93,6 @@ impl Gateway {
             served: RwLock::default(),
             able: OnceLock::new(),
             here: Mutex::default(),
-            agreed: Agreed::not_yet(),
             removed: AtomicBool::new(false),
             replicas: OnceLock::new(),
         })
@@ -122,7 +120,7 @@ impl Gateway {
 
     /// What all nodes know.
     pub fn agreed(&self) -> &Agreed {
-        &self.agreed
+        self.links().agreed()
     }
 
     /// Whether others say that this node was removed from the cluster. It is for good.
@@ -319,6 +317,13 @@ impl Gateway {
         Some(Target { route, admission: hub.admission().clone(), dispatch })
     }
 
+    /// Hears a frame's edition. Until that is noted here, nothing is taken that could get into the log or the tables.
+    fn can_keep(&self, frame: &Frame) -> bool {
+        self.agreed().hear(frame.agreed);
+        frame.agreed <= self.agreed().edition()
+            || !matches!(frame.kind, Some(Kind::Raft(_) | Kind::Rows(_) | Kind::Call(_)))
+    }
+
     /// Another node asks something of a partition.
     fn called(&self, from: NodeId, call: &Call) {
         let target = self.target(HubId(call.hub), PartitionId(call.partition));
@@ -434,7 +439,7 @@ impl Hears for Gateway {
     }
 
     fn heard(&self, from: NodeId, frame: Frame) {
-        if !Self::may(from) {
+        if !Self::may(from) || !self.can_keep(&frame) {
             return;
         }
         match frame.kind {

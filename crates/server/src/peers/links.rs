@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use engine::id::NodeId;
 
+use super::edition::Agreed;
 use super::frame::Frame;
 
 /// Which queue a frame waits in: a large state on its way must not delay a heartbeat.
@@ -53,38 +54,47 @@ pub trait Hears: Send + Sync + std::fmt::Debug {
 
 /// A handle to what carries frames; a node without others has one that carries nothing.
 #[derive(Debug, Clone)]
-pub struct Links(Option<Arc<dyn Carrier>>);
+pub struct Links {
+    carrier: Option<Arc<dyn Carrier>>,
+    agreed: Agreed,
+}
 
 impl Links {
     /// Over this carrier.
     pub fn new(carrier: Arc<dyn Carrier>) -> Self {
-        Self(Some(carrier))
+        Self { carrier: Some(carrier), agreed: Agreed::not_yet() }
     }
 
     /// To nobody.
     pub fn none() -> Self {
-        Self(None)
+        Self { carrier: None, agreed: Agreed::not_yet() }
+    }
+
+    /// What all nodes know. Each frame says it.
+    pub(super) fn agreed(&self) -> &Agreed {
+        &self.agreed
     }
 
     /// Whether there may be anybody to speak to.
     pub fn are_some(&self) -> bool {
-        self.0.is_some()
+        self.carrier.is_some()
     }
 
     /// See [`Carrier::cut`].
     pub fn cut(&self, node: NodeId) {
-        self.0.iter().for_each(|carrier| carrier.cut(node));
+        self.carrier.iter().for_each(|carrier| carrier.cut(node));
     }
 
     /// See [`Carrier::refuse`].
     pub fn refuse(&self, peers: BTreeSet<Peer>) {
-        if let Some(carrier) = &self.0 {
+        if let Some(carrier) = &self.carrier {
             carrier.refuse(peers);
         }
     }
 
     /// See [`Carrier::send`].
     pub fn send(&self, to: NodeId, lane: Lane, frame: impl Into<Frame>) -> bool {
-        self.0.as_ref().is_some_and(|carrier| carrier.send(to, lane, frame.into()))
+        let frame = Frame { agreed: self.agreed.edition(), ..frame.into() };
+        self.carrier.as_ref().is_some_and(|carrier| carrier.send(to, lane, frame))
     }
 }

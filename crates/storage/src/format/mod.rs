@@ -8,3 +8,17 @@ pub(crate) mod v1;
 
 /// The version that this program writes, as it stands in the directory's format file.
 pub(crate) const VERSION: &str = "outlast node log 1\n";
+
+/// The format file of a directory that needs an edition. Programs from before there were such files refuse it too.
+pub(crate) fn with_edition(edition: u32) -> String {
+    format!("{}, edition {edition}\n", VERSION.trim_end())
+}
+
+/// The edition that a format file names, 0 for none. `None`: it is not of this version.
+pub(crate) fn edition_in(bytes: &[u8]) -> Option<u32> {
+    if bytes == VERSION.as_bytes() {
+        return Some(0);
+    }
+    let edition = str::from_utf8(bytes).ok()?.trim_end().rsplit(' ').next()?.parse().ok()?;
+    (bytes == with_edition(edition).as_bytes()).then_some(edition)
+}

@@ -22,6 +22,8 @@ mod survey;
 pub mod types;
 
 pub use node_log::NodeLog;
+pub use open::note_edition;
+pub use survey::check_edition;
 pub(crate) use survey::unvouched;
 pub use types::{
     Damage, GroupKey, GroupLog, Options, Record, Recovered, Remains, Roster, Tail, TailReport, Usage,

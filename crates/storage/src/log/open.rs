@@ -23,14 +23,14 @@ use super::survey::{self, Pages, Survey};
 use super::types::{Damage, Options, Recovered, Roster, Tail, TailReport, Usage};
 use crate::directory;
 use crate::error::Error;
-use crate::format::VERSION;
 use crate::format::v1::Header;
+use crate::format::{VERSION, with_edition};
 
 /// Opens or creates the log in `dir`.
 pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<(NodeLog, Recovered), Error> {
     directory::create(&*disk, dir)?;
     let lock = lock(&*disk, dir)?;
-    let known = survey::check_format(&*disk, dir)?;
+    let known = survey::check_format(&*disk, dir)?.is_some();
     let found = survey::survey(&*disk, dir)?;
     check_presence(dir, &found, known)?;
     check_one_log(dir, &found)?;
@@ -245,6 +245,11 @@ fn write(segment: &Segment, bytes: &[u8], offset: usize) -> Result<(), Error> {
 
 fn write_format(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     replace(disk, dir, &survey::format_path(dir), VERSION.as_bytes())
+}
+
+/// Notes durably, in the directory of a log that is open, that no program of an earlier edition may use it.
+pub fn note_edition(disk: &dyn Disk, dir: &Path, edition: u32) -> Result<(), Error> {
+    replace(disk, dir, &survey::format_path(dir), with_edition(edition).as_bytes())
 }
 
 /// Puts a small file in place of another, durably: after a crash it is the old one or the new one.

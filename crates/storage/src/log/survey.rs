@@ -16,7 +16,7 @@ use super::segment::{self, Segment};
 use super::types::Damage;
 use crate::error::Error;
 use crate::format::v1::{Append, Closed, HEADER_LEN, Header, Place};
-use crate::format::{VERSION, v1};
+use crate::format::{VERSION, edition_in, v1};
 
 /// What is in the directory.
 pub(super) struct Survey {
@@ -38,12 +38,22 @@ pub(super) fn closed_path(dir: &Path) -> PathBuf {
     dir.join("closed")
 }
 
-/// Checks that the directory is of a version that this program knows. False: there is none yet.
-pub(super) fn check_format(disk: &dyn Disk, dir: &Path) -> Result<bool, Error> {
+/// The edition that is noted in a log's directory, 0 for none. One above `known` is refused. Changes nothing.
+pub fn check_edition(disk: &dyn Disk, dir: &Path, known: u32) -> Result<u32, Error> {
+    let edition = check_format(disk, dir)?.unwrap_or(0);
+    if edition > known {
+        let (found, known) = (format!("edition {edition}"), format!("editions up to {known}"));
+        return Err(Error::Format { path: format_path(dir), found, known });
+    }
+    Ok(edition)
+}
+
+/// Checks that the directory is of a version that this program knows, and says its edition. `None`: there is none yet.
+pub(super) fn check_format(disk: &dyn Disk, dir: &Path) -> Result<Option<u32>, Error> {
     let path = format_path(dir);
-    let Some(bytes) = small_file(disk, &path)? else { return Ok(false) };
-    if bytes == VERSION.as_bytes() {
-        return Ok(true);
+    let Some(bytes) = small_file(disk, &path)? else { return Ok(None) };
+    if let Some(edition) = edition_in(&bytes) {
+        return Ok(Some(edition));
     }
     let found = String::from_utf8_lossy(&bytes[..bytes.len().min(40)]).trim().to_owned();
     Err(Error::Format { path, found: format!("{found:?}"), known: format!("{:?}", VERSION.trim()) })

@@ -23,6 +23,7 @@ pub fn suite(disk: &Arc<dyn Disk>, dir: &Path) {
     a_second_process_is_refused_by_name(disk, &dir.join("busy"));
     a_closed_log_says_that_it_was_clean(disk, &dir.join("clean"));
     a_directory_of_another_version_is_refused(disk, &dir.join("version"));
+    an_edition_stays_noted_and_a_later_one_is_refused(disk, &dir.join("edition"));
 }
 
 /// Opens a log with small segments.
@@ -118,6 +119,16 @@ fn a_closed_log_says_that_it_was_clean(disk: &Arc<dyn Disk>, dir: &Path) {
     drop(log);
     let (_log, found) = open(disk, dir);
     assert!(!found.was_clean, "a log that went on is not");
+}
+
+fn an_edition_stays_noted_and_a_later_one_is_refused(disk: &Arc<dyn Disk>, dir: &Path) {
+    let noted = |known| crate::log::check_edition(&**disk, dir, known);
+    drop(open(disk, dir));
+    assert_eq!(noted(4).ok(), Some(0), "a new log needs no edition");
+    crate::log::note_edition(&**disk, dir, 5).expect("it can be written");
+    drop(open(disk, dir));
+    assert_eq!(noted(5).ok(), Some(5), "opening leaves it");
+    assert!(matches!(noted(4), Err(Error::Format { found, .. }) if found == "edition 5"), "it is named");
 }
 
 fn a_directory_of_another_version_is_refused(disk: &Arc<dyn Disk>, dir: &Path) {

@@ -24,6 +24,12 @@ const COMPARED_EVERY: u32 = 1_024;
 const DAMAGE: [&str; 3] = ["OL-4005", "OL-4008", "OL-4013"];
 /// What a node logs when it sends rows.
 const COPIES: &str = "a copy of all rows";
+/// A node takes its addresses before it looks at its data.
+const ANY_PORTS: [(&str, &str); 3] = [
+    ("OUTLAST_GRPC__LISTEN", "127.0.0.1:0"),
+    ("OUTLAST_HTTP__LISTEN", "127.0.0.1:0"),
+    ("OUTLAST_PEERS__LISTEN", "127.0.0.1:0"),
+];
 
 fn newer() -> Command {
     Command::new(std::env::var_os("OUTLAST_NEWER").expect("OUTLAST_NEWER is set: run `cargo xtask upgrade`"))
@@ -150,9 +156,7 @@ fn orders_finish_once_while_nodes_go_from_the_edition_before_to_this_one() {
     is_sound(&mut cluster);
 
     cluster.stop(2);
-    cluster.nodes[2].start_as(older(), &[]);
-    until(|| {
-        let log = cluster.nodes[2].log();
-        if log.contains("OL-5014") { Ok(()) } else { Err(log) }
-    });
+    let back = Program::start(older().arg("serve").arg("--data").arg(&cluster.nodes[2].data).envs(ANY_PORTS));
+    let said = back.failed_with(1);
+    assert!(said.contains("OL-S005"), "{said}");
 }

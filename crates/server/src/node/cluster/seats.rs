@@ -60,7 +60,7 @@ impl Seats {
         match frame.kind {
             Some(Kind::Raft(message)) => match self.get(HubId(message.hub), PartitionId(message.partition)) {
                 Some((seat, address)) => deliver((&seat, &address), from, message),
-                None => return Some(Frame { kind: Some(Kind::Raft(message)) }),
+                None => return Some(Frame { kind: Some(Kind::Raft(message)), agreed: frame.agreed }),
             },
             Some(Kind::Rows(part)) => copies.send(copies::Job::Part { from, part }),
             Some(Kind::RowsTaken(taken)) => copies.send(copies::Job::Taken { from, taken }),
@@ -69,7 +69,7 @@ impl Seats {
                 let here = self.get(HubId(hub), PartitionId(partition));
                 here.inspect(|(_, address)| address.send(Event::Stirred));
             }
-            kind => return Some(Frame { kind }),
+            kind => return Some(Frame { kind, agreed: frame.agreed }),
         }
         None
     }

@@ -133,6 +133,11 @@ super::codes! { PEER_CODES
         "Nothing is wrong now. At such a start this node would open no task hub until the catalog is heard."
         "Look at the disk. The file is written again with the next change of the catalog, and at the next start."
     }
+    Error EDITION_NOT_NOTED "OL-5039" "the cluster's edition cannot be noted" {
+        "All nodes know a later edition. A node notes that in `DATA_DIR/log/format` before it takes anything of that edition, so that no older version opens its data. The file cannot be written."
+        "Nothing is lost. The node's replicas take no part in their groups until it can."
+        "Look at the disk, and make room if it is full. A node of a cluster goes on by itself; one alone works meanwhile, and tries again at its next start."
+    }
     Warning LEASE_UNOWNED "OL-5040" "nobody brings a task hub forward" {
         "The site that owns the task hub is gone, and it stays there: its failover is paused, or no other site can have it now."
         "Its orchestrations and entities wait. Nothing is lost, and clients may go on starting and signalling."

@@ -24,9 +24,9 @@ super::codes! { STORAGE_CODES
         "Purge old instances (`hubs.retention` does it by their age), make room, or enlarge the disk. The node accepts work again by itself; after a failed write it may need a restart, and says so."
     }
     Error FORMAT_UNKNOWN "OL-S005" "the data was written by another version" {
-        "The data directory has a format version that this program does not know."
+        "The data directory has a format version that this program does not know, or is of a later edition: all nodes have had a later version, and there is no way back from that."
         "The node did not start and changed nothing."
-        "Use the version of the program that wrote it or a later one; the message names both format versions."
+        "Use the version of the program that wrote it or a later one; the message names what was found and what is known."
     }
     Warning TAIL_TORN "OL-S006" "an unfinished write was cut off" {
         "The log ended in a record that was not completely written when the node or machine stopped."

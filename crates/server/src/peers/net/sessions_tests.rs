@@ -19,7 +19,7 @@ fn send(from: &Node, to: &Node, index: u64) {
 
 fn heard_from(node: NodeId, all: &[Said]) -> Vec<u64> {
     let index = |said: &Said| match said {
-        Said::Heard(from, Frame { kind: Some(Kind::CatalogMoved(moved)) }) if *from == node => {
+        Said::Heard(from, Frame { kind: Some(Kind::CatalogMoved(moved)), .. }) if *from == node => {
             Some(moved.index)
         }
         Said::Heard(..) | Said::Connected(_) | Said::Lost(_) | Said::Removed => None,
@@ -176,7 +176,7 @@ async fn what_was_sent_before_a_stop_arrives() {
     assert!(!a.sessions.send(b.peer.node, Lane::Urgent, moved(2)), "no session any more");
     b.lost(&a.peer).await;
     let parts = b.heard.until(|_| true).await;
-    let is_part = |said: &&Said| matches!(said, Said::Heard(_, Frame { kind: Some(Kind::Rows(_)) }));
+    let is_part = |said: &&Said| matches!(said, Said::Heard(_, Frame { kind: Some(Kind::Rows(_)), .. }));
     assert_eq!(parts.iter().filter(is_part).count(), 50);
 }
 
