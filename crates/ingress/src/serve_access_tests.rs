@@ -1,7 +1,10 @@
 //! A server that others can reach: encrypted, and each caller may do what his roles say, on his task hubs.
 //!
-//! The matrix asks the running server for every call and route, as each role, on a task hub of its own and on
-//! another. Not here: the published SDKs and the command line (black-box tests).
+//! The matrix asks the running server for every call and route, as each role: on a task hub of its own, on
+//! another, and let in for all. Not here: the published SDKs and the command line (black-box tests).
+
+#[path = "suites/roles.rs"]
+mod roles;
 
 use std::path::Path;
 
@@ -245,15 +248,17 @@ async fn send(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_role_may_do_what_the_table_says_on_its_own_hub_and_nothing_elsewhere() {
+async fn each_role_may_do_what_the_table_says_on_its_own_hubs_and_nothing_elsewhere() {
     let guarded = Guarded::start().await;
     let (grpc, mut http) = (guarded.grpc().await, guarded.http().await);
     let mut wrong: Vec<String> = Vec::new();
     for role in ROLES {
-        let name = role_name(role);
-        guarded.let_in(name, role, &[OWN]).await;
-        for (hub, is_own) in [(OWN, true), (OTHER, false)] {
-            let may = |action| is_own && grants(role).contains(&action);
+        let (of_one, of_all) = (role_name(role), format!("{}-of-all", role_name(role)));
+        guarded.let_in(of_one, role, &[OWN]).await;
+        guarded.let_in(&of_all, role, &[]).await;
+        for (name, hub) in [(of_one, OWN), (of_one, OTHER), (of_all.as_str(), OTHER)] {
+            let is_for_all = name != of_one;
+            let may = |action| (is_for_all || hub == OWN) && grants(role).contains(&action);
             for rpc in Rpc::ALL {
                 let called = call(&grpc, *rpc, Some(name), hub).await;
                 let is_denied = called.is_err_and(|status| status.code() == Code::PermissionDenied);
@@ -265,7 +270,7 @@ async fn each_role_may_do_what_the_table_says_on_its_own_hub_and_nothing_elsewhe
                 let expected = match need {
                     Need::Nothing => true,
                     // Whoever is let in for some hubs is for nothing else.
-                    Need::Node(_) => false,
+                    Need::Node(action) => is_for_all && may(*action),
                     Need::Hub(action) | Need::HubOr(action, _) => may(*action),
                     Need::Somewhere(action) => grants(role).contains(action),
                 };

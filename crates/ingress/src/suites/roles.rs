@@ -1,0 +1,97 @@
+//! Who may do what to the whole cluster, and what cannot be undone: written down by hand.
+//!
+//! The matrix takes what it expects from the server's own tables, so a wrong line there passes it. Not here: credentials
+//! for some task hubs only (the matrix).
+
+use super::*;
+
+const READERS: &[Role] = &[Role::Viewer, Role::Client, Role::Operator, Role::RecoveryAdmin];
+const OPERATOR: &[Role] = &[Role::Operator];
+const RECOVERY: &[Role] = &[Role::RecoveryAdmin];
+const SECURITY: &[Role] = &[Role::SecurityAdmin];
+
+/// Requests, and who may make them of those who are let in for all task hubs.
+const WHO_MAY: &[(&str, &str, &[Role])] = &[
+    ("GET", "/metrics", READERS),
+    ("GET", "/api/v1/status", READERS),
+    ("GET", "/api/v1/health", READERS),
+    ("GET", "/api/v1/hubs", READERS),
+    ("GET", "/api/v1/cluster/plan", READERS),
+    ("GET", "/api/v1/nodes", READERS),
+    ("GET", "/api/v1/nodes/{node}", READERS),
+    ("PUT", "/api/v1/health/report", OPERATOR),
+    ("DELETE", "/api/v1/health/report", OPERATOR),
+    ("POST", "/api/v1/cluster/apply", OPERATOR),
+    ("DELETE", "/api/v1/nodes/{node}", OPERATOR),
+    ("PUT", "/api/v1/nodes/{node}/capacity", OPERATOR),
+    ("POST", "/api/v1/nodes/{node}/drain", OPERATOR),
+    ("POST", "/api/v1/nodes/{node}/resume", OPERATOR),
+    ("DELETE", "/api/v1/queued/{number}", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/lease/move", OPERATOR),
+    ("DELETE", "/api/v1/hubs/{hub}/instances/{id}", OPERATOR),
+    ("DELETE", "/runtime/webhooks/durabletask/instances", OPERATOR),
+    ("DELETE", "/api/v1/hubs/{hub}", OPERATOR),
+    ("DELETE", "/api/v1/hubs/{hub}?final=true&confirm={hub}", RECOVERY),
+    ("POST", "/api/v1/cluster/break-lock", RECOVERY),
+    ("GET", "/api/v1/approvals", RECOVERY),
+    ("POST", "/api/v1/approvals/{number}", RECOVERY),
+    ("GET", "/api/v1/audit", SECURITY),
+    ("GET", "/api/v1/credentials", SECURITY),
+    ("POST", "/api/v1/credentials", SECURITY),
+    ("DELETE", "/api/v1/credentials/{name}", SECURITY),
+];
+
+#[test]
+fn each_route_about_the_whole_cluster_is_written_down_here() {
+    for (method, path, need) in PERMITS {
+        let is_here = WHO_MAY.iter().any(|line| (line.0, line.1) == (*method, *path));
+        assert!(is_here || !matches!(need, Need::Node(_)), "{method} {path}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_is_let_in_for_all_hubs_may_do_only_what_his_role_is_for() {
+    let guarded = Guarded::start().await;
+    for role in ROLES {
+        guarded.let_in(role_name(role), role, &[]).await;
+    }
+    let mut http = guarded.http().await;
+    for (method, path, expected) in WHO_MAY {
+        let mut admitted = Vec::new();
+        for role in ROLES {
+            if ask(&mut http, (method, path), Some(role_name(role)), OWN).await.status() != 403 {
+                admitted.push(role);
+            }
+        }
+        assert_eq!(admitted.as_slice(), *expected, "{method} {path}");
+    }
+    guarded.server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hub_is_begun_afresh_only_by_who_is_operator_and_recovery_admin() {
+    let guarded = Guarded::start().await;
+    let both = Command::CreateCredential(CreateCredential {
+        name: "both".to_owned(),
+        secret_hash: token_hash("both").to_vec().into(),
+        roles: vec![Role::Operator.into(), Role::RecoveryAdmin.into()],
+        ..CreateCredential::default()
+    });
+    guarded.server.node.change_layout(both).await.expect("the catalog answers");
+    let client = TaskHubSidecarServiceClient::new(guarded.grpc().await);
+    let wipe = async |token: &str| {
+        let mut request = tonic::Request::new(proto::CreateTaskHubRequest { recreate_if_exists: true });
+        request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().expect("a token"));
+        client.clone().create_task_hub(request).await.map(drop).map_err(|status| status.code())
+    };
+    let hub = async || guarded.server.node.hub("default").await.expect("it is there").id();
+    let before = hub().await;
+    for role in ROLES {
+        guarded.let_in(role_name(role), role, &[]).await;
+        assert_eq!(wipe(role_name(role)).await, Err(Code::PermissionDenied), "{role:?}");
+    }
+    assert_eq!(hub().await, before);
+    assert_eq!(wipe("both").await, Ok(()));
+    assert_ne!(hub().await, before);
+    guarded.server.stop().await.expect("an orderly stop");
+}
