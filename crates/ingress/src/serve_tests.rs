@@ -530,6 +530,26 @@ async fn a_damaged_table_file_closes_its_partition_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_by_filter_that_meets_a_damaged_partition_has_its_end_in_the_audit_log() {
+    let disk = platform::fault::SimDisk::new(1);
+    let server = start_on(disk.clone(), &[]).await;
+    let hub = server.node().hub("default").await.expect("it is open").id();
+    server.stop().await.expect("it stops");
+    let file = format!("/data/tables/hub-{hub}-partition-0.redb");
+    let spoilt = disk.open(file.as_ref(), platform::Mode::ReadWrite).expect("it is there");
+    spoilt.set_len(100).expect("it can be cut");
+    let server = start_on(disk, &[]).await;
+    let all =
+        proto::purge_instances_request::Request::PurgeInstanceFilter(proto::PurgeInstanceFilter::default());
+    let all = proto::PurgeInstancesRequest { request: Some(all), ..Default::default() };
+    Bench::connect(&server).await.client.purge_instances(all).await.expect_err("a partition has no rows");
+    let page = server.node().deeds(0, 100).await.expect("the catalog answers");
+    let verbs: Vec<&str> = page.deeds.iter().map(|deed| deed.verb.as_str()).collect();
+    assert!(verbs.ends_with(&["purge", "purge-broke-off"]), "{verbs:?}");
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hub_whose_deletion_has_met_a_full_disk_is_closed_when_there_is_room() {
     let disk = platform::fault::SimDisk::new(1);
     let server = start_on(disk.clone(), &[]).await;

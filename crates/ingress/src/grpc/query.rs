@@ -245,9 +245,17 @@ pub(super) async fn purge(
             // A second person approves of these words, so all that matters is in them.
             let with = if recursive { ", with their sub-orchestrations" } else { "" };
             note(&call, "purge", format!("begun: {filter:?}{with}")).await?;
-            let purged = purge_filtered(&call, &hub, filter, recursive).await?;
-            note(&call, "purged", format!("{} instances are gone", purged.0)).await?;
-            purged
+            match purge_filtered(&call, &hub, filter, recursive).await {
+                Ok(purged) => {
+                    note(&call, "purged", format!("{} instances are gone", purged.0)).await?;
+                    purged
+                }
+                Err(why) => {
+                    // The caller is told why it broke off, also where the audit log does not answer either.
+                    drop(note(&call, "purge-broke-off", why.message().to_owned()).await);
+                    return Err(why);
+                }
+            }
         }
     };
     Ok(proto::PurgeInstancesResponse {
@@ -256,7 +264,8 @@ pub(super) async fn purge(
     })
 }
 
-/// Writes down what is about to go by a filter, and how much it was.
+/// Writes down what is about to go by a filter, and what came of it. What is purged by its id is not written down:
+/// programs do that all day, also while the catalog is away.
 async fn note(call: &Call, verb: &str, detail: String) -> Result<(), Status> {
     let deed = deed(verb, call.hub_name(), &detail);
     let noted = call.shared.node.note_deed(call.principal.name(), deed).await;

@@ -74,7 +74,12 @@ pub(super) async fn many(State(app): State<App>, call: Call) -> Result<JsonBody<
     let instances_deleted = match filter(&call)? {
         Some(filter) => {
             app.note("purge", &hub, format!("begun: {filter:?}")).await?;
-            let count = purge_all(&app, hub.clone(), filter).await.map_err(Problem::after_change)?;
+            let purged = purge_all(&app, hub.clone(), filter).await;
+            if let Err(why) = &purged {
+                // The caller is told why it broke off, also where the audit log does not answer either.
+                drop(app.note("purge-broke-off", &hub, why.detail().to_owned()).await);
+            }
+            let count = purged.map_err(Problem::after_change)?;
             app.note("purged", &hub, format!("{count} instances are gone"))
                 .await
                 .map_err(Problem::after_change)?;

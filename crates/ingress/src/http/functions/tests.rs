@@ -253,6 +253,15 @@ async fn a_purge_by_filter_gives_its_filter_to_the_partition() {
 }
 
 #[tokio::test]
+async fn the_audit_log_says_why_a_purge_by_filter_broke_off() {
+    let api = Api::new(Fake::without("patience"));
+    let path = "/runtime/webhooks/durabletask/instances?createdTimeFrom=2000-01-01";
+    assert!(api.plain("DELETE", path).await.status.is_server_error());
+    let noted = api.noted();
+    assert!(noted.contains("purge-broke-off") && noted.contains("it stops"), "{noted}");
+}
+
+#[tokio::test]
 async fn who_cannot_wait_for_what_he_has_started_is_told_where_it_is() {
     let api = Api::new(Fake::without("patience"));
     let started = api.plain("POST", "/runtime/webhooks/durabletask/orchestrators/Pay/p1?timeout=30").await;

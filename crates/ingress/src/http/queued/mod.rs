@@ -159,9 +159,17 @@ async fn decide(
     app.allow(Action::Read, Resource::Hub(&hub)).map_err(|_| missing())?;
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let what = format!("write {number}: {verb} {instance}");
+    let by = app.caller()?.name().to_owned();
     let note = async |deed| {
         if !matches!(tokio::time::timeout(AUDIT_WAIT, app.note(deed, &hub, what.clone())).await, Ok(Ok(()))) {
-            tracing::warn!(code = codes::CATALOG_SILENT.id, deed, hub, what, "the audit log may lack this");
+            tracing::warn!(
+                code = codes::CATALOG_SILENT.id,
+                by,
+                deed,
+                hub,
+                what,
+                "the audit log may lack this"
+            );
         }
     };
     note(intent).await;

@@ -168,6 +168,9 @@ impl Backend for Fake {
         after: Option<String>,
         limit: usize,
     ) -> Answer<'_, Page> {
+        if self.lacks == "patience" {
+            return Box::pin(async { Err(Problem::new(&codes::STOPPING, "it stops")) });
+        }
         let after = after.unwrap_or_default();
         let matching =
             self.instances.values().filter(|found| found.id > after && found.id.starts_with(&filter.prefix));
