@@ -1,19 +1,18 @@
-//! A disk that is full, and a disk that gives back other bytes than it was given.
+//! A disk that gives back other bytes than it was given.
 //!
-//! Not here: power cuts and torn writes, which the simulation makes by the thousand. These tests show
-//! that the real server, on a real file system, says what is wrong and keeps what it has.
+//! Not here: a disk that is full (`namespaces`), and power cuts and torn writes, which the simulation makes by the
+//! thousand. These tests show that the real server, on a real file system, says what is wrong and keeps what it has.
 
-use std::fs::{File, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::{NOT_PASSED, Server, dev, outlast};
 use crate::until::until_it_is;
 
-const ANY_PORT: &str = "127.0.0.1:0";
+pub(crate) const ANY_PORT: &str = "127.0.0.1:0";
 
 /// Flips one bit of a file.
 fn flip(path: &Path, position: u64) {
@@ -40,7 +39,7 @@ fn fullest_segment(data: &Path) -> (PathBuf, u64) {
     fullest
 }
 
-fn start_and_finish_some(server: &Server) {
+pub(crate) fn start_and_finish_some(server: &Server) {
     Program::start(python("scenarios.py").args([server.grpc().as_str(), "sequence"])).succeeded();
 }
 
@@ -114,40 +113,4 @@ fn a_torn_last_write_is_no_corruption() {
     at.write_all(&vec![0xa5; room.min(100)]).expect("the log can be written");
     drop(file);
     Server::start(&data).ask(&["status"]);
-}
-
-#[test]
-fn a_full_disk_stops_acceptance_loses_nothing_and_heals_when_there_is_room() {
-    let scratch = Scratch::new();
-    let (mount, data) = (scratch.join("mount"), scratch.join("mount/data"));
-    std::fs::create_dir_all(&mount).expect("the scratch directory can be written to");
-    // A file system of its own size, seen by the server alone and gone with it.
-    let server = dev(&data, ANY_PORT, ANY_PORT);
-    let mut command = Command::new("unshare");
-    command.args(["--mount", "--map-root-user", "sh", "-c"]);
-    command.arg("mount -t tmpfs -o size=512m none \"$1\" && shift && exec \"$@\"").arg("sh").arg(&mount);
-    command.arg(server.get_program()).args(server.get_args());
-    let program = Program::start(&mut command);
-    let seen = PathBuf::from(format!("/proc/{}/root{}", program.id(), data.display()));
-    let server = Server::ready(&seen, program);
-    start_and_finish_some(&server);
-    let ballast = seen.parent().expect("data is inside the mount").join("ballast");
-    fill(&ballast);
-    let accepted = scratch.join("accepted");
-    let refused =
-        Program::start(python("disk_full.py").args([&server.grpc(), "until-refused"]).arg(&accepted))
-            .succeeded();
-    assert!(refused.contains("refused"), "{refused}");
-    std::fs::remove_file(&ballast).expect("our own file can be removed");
-    Program::start(python("disk_full.py").args([&server.grpc(), "until-accepted"]).arg(&accepted))
-        .succeeded();
-}
-
-/// Writes a file until there is no room.
-pub(crate) fn fill(path: &Path) {
-    let mut file = File::create(path).expect("there is room for a name");
-    let block = vec![0xff; 1 << 16];
-    while file.write_all(&block).is_ok() {}
-    let mut last = || file.write_all(&[0xff]);
-    while last().is_ok() {}
 }

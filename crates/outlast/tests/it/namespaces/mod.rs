@@ -4,6 +4,7 @@
 //! `cargo xtask test namespaces` runs these where the kernel lets anybody make such hosts. What is judged is every
 //! order that was acknowledged (`tests/sdk/python/orders.py`). Not here: the hosts and what is between them (`wires`).
 
+mod full_disk;
 pub(crate) mod host;
 mod smoke;
 mod wires;
@@ -161,7 +162,7 @@ fn orders_go_on_when_the_disk_of_one_node_is_full() {
     let mut shop = Shop::open(&cluster, (1, 2));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     let ballast = data.join("ballast");
-    crate::broken_disk::fill(&ballast);
+    full_disk::fill(&ballast);
     shop.close();
     std::fs::remove_file(&ballast).expect("our own file can be removed");
     // With room again it makes a majority with one other.
