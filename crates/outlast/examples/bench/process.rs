@@ -17,6 +17,8 @@ use serde_json::Value;
 const START_MAX: Duration = Duration::from_secs(20);
 /// How long it may take to end when asked.
 const STOP_MAX: Duration = Duration::from_secs(10);
+/// How a command ends whose server is not ready.
+const UNAVAILABLE: i32 = 6;
 
 /// A server on data of its own, both gone when this is dropped.
 pub(crate) struct Server {
@@ -67,6 +69,11 @@ impl Server {
     pub(crate) fn ask(&self, arguments: &[&str]) -> anyhow::Result<Value> {
         let server = format!("http://{}", self.http);
         outlast(&[&["--server", &server], arguments].concat())
+    }
+
+    /// What `outlast status` says, also where it is not ready.
+    pub(crate) fn status(&self) -> anyhow::Result<Value> {
+        said(&["--server", &format!("http://{}", self.http), "status"], &[0, UNAVAILABLE])
     }
 
     /// Kills it without a warning.
@@ -153,10 +160,11 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         // Asked to end first, because one that counts what it does writes that down last (`cargo xtask dist`).
-        // It may have ended already; its data goes in any case.
-        let asked = kill_process(Pid::from_child(&self.process), Signal::INT);
+        // It may have ended already, and its number be another's; its data goes in any case.
+        let runs = matches!(self.process.try_wait(), Ok(None));
+        let is_asked = runs && kill_process(Pid::from_child(&self.process), Signal::INT).is_ok();
         let until = Instant::now() + STOP_MAX;
-        while asked.is_ok() && Instant::now() < until && matches!(self.process.try_wait(), Ok(None)) {
+        while is_asked && Instant::now() < until && matches!(self.process.try_wait(), Ok(None)) {
             std::thread::yield_now();
         }
         let _ended = self.process.kill();
@@ -178,9 +186,15 @@ pub(crate) fn fresh_directory() -> PathBuf {
 
 /// Runs an operator's command and gives back its JSON.
 pub(crate) fn outlast(arguments: &[&str]) -> anyhow::Result<Value> {
+    said(arguments, &[0])
+}
+
+/// The JSON of a command that has to end in one of these ways.
+fn said(arguments: &[&str], ends: &[i32]) -> anyhow::Result<Value> {
     let done = Command::new(binary()?).args(["--quiet", "-o", "json"]).args(arguments).output()?;
-    let said = String::from_utf8_lossy(&done.stderr);
-    anyhow::ensure!(done.status.success(), "{arguments:?} ended with {}: {said}", done.status);
+    let why = String::from_utf8_lossy(&done.stderr);
+    let is_fine = done.status.code().is_some_and(|code| ends.contains(&code));
+    anyhow::ensure!(is_fine, "{arguments:?} ended with {}: {why}", done.status);
     serde_json::from_slice(&done.stdout).with_context(|| format!("read what {arguments:?} says"))
 }
 

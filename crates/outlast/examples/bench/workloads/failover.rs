@@ -1,9 +1,10 @@
 //! The node that leads most is killed, again and again: how long until all partitions take starts again.
 //!
-//! The time is from the kill to the last acknowledgement, at a node that lives, with default settings. Instances are
-//! counted, times are reported. Not here: a leader that is moved on purpose (`cluster`).
+//! The time is from the kill to the last acknowledgement, at a node that lives, with default settings. At last two
+//! nodes are killed, and `outlast status` is timed at the third. Instances are counted, times are reported. Not here:
+//! a leader that is moved on purpose (`cluster`).
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use outlast_sdk::Client;
@@ -14,9 +15,11 @@ use crate::cluster::{listed, start, until};
 use crate::process::Server;
 
 const PARTITIONS: usize = 6;
-const KILLS: usize = 30;
+const KILLS: usize = 100;
 /// Started at once after each kill: so many that each partition gets some.
 const STARTS: usize = 48;
+/// How often a node that is left alone is asked how it is: before it has noticed, and after.
+const ASKS: usize = 5;
 
 fn id(number: usize) -> String {
     format!("after-kill-{number}")
@@ -57,6 +60,19 @@ async fn starts(client: &Client, first: usize) -> anyhow::Result<()> {
     .await
 }
 
+/// Kills all nodes but the first: the longest that `outlast status` takes there.
+fn status_alone(nodes: &mut [Server]) -> anyhow::Result<Duration> {
+    nodes[1..].iter_mut().try_for_each(Server::kill)?;
+    let mut slowest = Duration::ZERO;
+    for _ in 0..ASKS {
+        let began = Instant::now();
+        let status = nodes[0].status()?;
+        slowest = slowest.max(began.elapsed());
+        anyhow::ensure!(status["ready"].is_boolean(), "this is no status: {status}");
+    }
+    Ok(slowest)
+}
+
 pub(crate) async fn run() -> anyhow::Result<String> {
     let mut nodes = start(PARTITIONS)?;
     can_lose_one(&nodes[0])?;
@@ -76,10 +92,12 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     for number in 0..total {
         lost += usize::from(client.get(&id(number)).await?.is_none());
     }
+    let alone = status_alone(&mut nodes)?;
     took.sort_unstable();
     let told = format!(
-        "{STARTS} starts acknowledged after p50 {:.2?}, at most {:.2?}, in {KILLS} kills · {lost} of {total} lost",
+        "{STARTS} starts acknowledged after p50 {:.2?}, p99 {:.2?}, at most {:.2?}, in {KILLS} kills · {lost} of {total} lost · status with two of three nodes gone {alone:.2?}",
         took[KILLS / 2],
+        took[KILLS * 99 / 100 - 1],
         took[KILLS - 1]
     );
     anyhow::ensure!(lost == 0, "acknowledged instances are gone: {told}");
