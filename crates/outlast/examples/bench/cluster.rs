@@ -21,10 +21,7 @@ pub(crate) fn start(partitions: usize) -> anyhow::Result<Vec<Server>> {
     outlast(&["cluster", "init", "--data", &data, "--name", "n1", "--address", &free()?])?;
     let mut nodes = vec![Server::start_at(dir, vec!["serve".to_owned()], &[])?];
     for name in ["n2", "n3"] {
-        let token = outlast(&["cluster", "token", "--data", &data])?;
-        let token = token["token"].as_str().context("a token")?;
-        let arguments = ["serve", "--join", token, "--name", name, "--address", &free()?];
-        nodes.push(Server::start_at(directory(name), arguments.map(str::to_owned).to_vec(), &[])?);
+        nodes.push(join(&nodes[0], name)?);
     }
     nodes[0].ask(&["hub", "create", "default", "--partitions", &partitions.to_string()])?;
     until(|| {
@@ -34,6 +31,15 @@ pub(crate) fn start(partitions: usize) -> anyhow::Result<Vec<Server>> {
             .then_some(()))
     })?;
     Ok(nodes)
+}
+
+/// Starts another node in the cluster that began with `first`.
+pub(crate) fn join(first: &Server, name: &str) -> anyhow::Result<Server> {
+    let data = first.dir.to_str().context("the directory has a plain name")?;
+    let token = outlast(&["cluster", "token", "--data", data])?;
+    let token = token["token"].as_str().context("a token")?;
+    let arguments = ["serve", "--join", token, "--name", name, "--address", &free()?];
+    Server::start_at(directory(name), arguments.map(str::to_owned).to_vec(), &[])
 }
 
 /// Where a node keeps its data: `BENCH_DISK_N3=/mnt/other` gives the third a disk of its own.

@@ -23,7 +23,8 @@ const UNAVAILABLE: i32 = 6;
 /// A server on data of its own, both gone when this is dropped.
 pub(crate) struct Server {
     process: Child,
-    dir: PathBuf,
+    /// Where its data are.
+    pub(crate) dir: PathBuf,
     binary: String,
     /// What it is told on its command line, without where its data are.
     arguments: Vec<String>,

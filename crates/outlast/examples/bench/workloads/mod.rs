@@ -30,7 +30,7 @@ use tokio::task::JoinSet;
 use crate::process::Server;
 
 /// All of them, in the order in which they run: the short ones first.
-pub(crate) const NAMES: [&str; 21] = [
+pub(crate) const NAMES: [&str; 22] = [
     "machine",
     "idle",
     "latency",
@@ -49,6 +49,7 @@ pub(crate) const NAMES: [&str; 21] = [
     "groups",
     "replace",
     "replace_small",
+    "replace_node",
     "long",
     "waiting",
     "lists",
@@ -70,6 +71,7 @@ pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
         "groups" => return groups::run().await,
         "replace" => return replace::run(450, 1_000_000).await,
         "replace_small" => return replace::run(150_000, 1_000).await,
+        "replace_node" => return replace::run_node(450, 1_000_000).await,
         _ => {}
     }
     let server = match name {

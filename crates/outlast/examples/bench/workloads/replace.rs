@@ -1,21 +1,30 @@
-//! A replica is made anew from the others: how fast its bytes arrive, and what callers notice meanwhile.
+//! A replica is made anew from the others, or all those of a node: how fast the bytes arrive, and what callers notice
+//! meanwhile.
 //!
-//! The rate is from when the new replica has its place until it votes. Bytes are counted, times are reported. Not here:
-//! replicas that only lack the end of the log.
+//! The rate is from when the first new replica has its place until the last one votes. Bytes are counted, times are
+//! reported. Not here: replicas that only lack the end of the log.
 
 use std::time::{Duration, Instant};
 
 use outlast_sdk::{Client, Context, Failure, orchestration};
+use serde_json::Value;
 use tokio::sync::oneshot;
 
 use super::{Protocol, WAIT, hello_sequence, many, one, worker};
-use crate::cluster::{listed, start};
+use crate::cluster::{join, listed, start};
 use crate::process::Server;
 
 /// For how long calls are timed while nothing else goes on.
 const CALM: Duration = Duration::from_secs(5);
 /// Who asks without a pause takes a core from what is measured.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Of a node that is replaced: more than moves are begun at once, and than its leaders send long copies at once.
+const PARTITIONS: usize = 18;
+/// Bytes of rows that a node has got by copies.
+const COPIED: &str = "outlast_replica_copied_bytes_total";
+
+/// Megabytes that a node has got, and how many a second.
+type Moved = anyhow::Result<(f64, f64)>;
 
 /// Nobody runs it: its inputs stay in the rows.
 #[orchestration]
@@ -35,23 +44,51 @@ async fn fill(client: &Client, values: usize, value_bytes: usize) -> anyhow::Res
     .await
 }
 
-/// Makes the third node's replica anew: the megabytes that it gets, and how many a second.
-async fn replace(nodes: &[Server]) -> anyhow::Result<(f64, f64)> {
-    let (node, copied) = (&nodes[0], || nodes[2].counter("outlast_replica_copied_bytes_total"));
-    let before = copied()?;
-    node.ask(&["partition", "rebuild", "default", "0", "--on", "n3", "--yes"])?;
-    until_three(node, "replicas").await?;
+/// Makes the third node's replica anew.
+async fn rebuild(nodes: &[Server]) -> Moved {
+    let before = nodes[2].counter(COPIED)?;
+    nodes[0].ask(&["partition", "rebuild", "default", "0", "--on", "n3", "--yes"])?;
+    arrival(nodes, 2, before).await
+}
+
+/// Drains the node at one place and lets the one at another, which is drained and empty, take all that it holds.
+async fn exchange(nodes: &[Server], from: usize, to: usize) -> Moved {
+    let before = nodes[to].counter(COPIED)?;
+    // In this order nothing is moved only to even out what nodes hold.
+    nodes[0].ask(&["node", "drain", &format!("n{}", from + 1), "--force"])?;
+    nodes[0].ask(&["node", "resume", &format!("n{}", to + 1)])?;
+    arrival(nodes, to, before).await
+}
+
+/// Waits until the node at a place votes in all partitions. `before`: the bytes that it had got until then.
+async fn arrival(nodes: &[Server], to: usize, before: u64) -> Moved {
+    until(&nodes[0], "a replica has its place", |all| all.iter().any(|one| is_on(one, to))).await?;
     let began = Instant::now();
-    until_three(node, "voters").await?;
+    until(&nodes[0], "all vote", |all| all.iter().all(|one| is_on(one, to) && has_settled(one))).await?;
     let took = began.elapsed();
-    let megabytes = (copied()? - before) as f64 / 1e6;
+    let megabytes = (nodes[to].counter(COPIED)? - before) as f64 / 1e6;
     Ok((megabytes, megabytes / took.as_secs_f64()))
 }
 
-async fn until_three(node: &Server, of: &str) -> anyhow::Result<()> {
+/// Whether a replica of a partition is to be on the node at this place. Nodes have their numbers from 1.
+fn is_on(partition: &Value, place: usize) -> bool {
+    let is_there = |replica: &Value| replica["node"].as_u64() == Some(place as u64 + 1);
+    partition["replicas"].as_array().is_some_and(|replicas| replicas.iter().any(is_there))
+}
+
+/// Whether the three replicas that a partition is to have vote, and no others.
+fn has_settled(partition: &Value) -> bool {
+    let (Some(replicas), Some(voters)) = (partition["replicas"].as_array(), partition["voters"].as_array())
+    else {
+        return false;
+    };
+    (replicas.len(), voters.len()) == (3, 3) && replicas.iter().all(|it| voters.contains(&it["replica"]))
+}
+
+async fn until(node: &Server, what: &str, is_so: impl Fn(&[Value]) -> bool) -> anyhow::Result<()> {
     let (began, mut looks) = (Instant::now(), tokio::time::interval(LOOK_EVERY));
-    while listed(node)?.remove(0)[of].as_array().map(Vec::len) != Some(3) {
-        anyhow::ensure!(began.elapsed() < WAIT, "no three {of} within {WAIT:?}");
+    while !is_so(&listed(node)?) {
+        anyhow::ensure!(began.elapsed() < WAIT, "not within {WAIT:?}: {what}");
         looks.tick().await;
     }
     Ok(())
@@ -76,19 +113,43 @@ async fn slowest_during<T>(client: &Client, other: impl Future<Output = T>) -> a
     Ok((calls.await??, outcome))
 }
 
-/// The partition has so many instances, with inputs of so many bytes.
+/// One replica. Its partition has so many instances, with inputs of so many bytes.
 pub(crate) async fn run(values: usize, value_bytes: usize) -> anyhow::Result<String> {
     let nodes = start(1)?;
     // The first is called, the second leads, the third is replaced.
     nodes[0].ask(&["partition", "move-leader", "default", "0", "--to", "n2"])?;
-    let client = Client::new(&nodes[0].grpc)?;
-    let worker = worker(&nodes[0], Protocol::Published).start()?;
+    measure(&nodes[0], (values, value_bytes), rebuild(&nodes), rebuild(&nodes)).await
+}
+
+/// All replicas of a node: a fourth takes the third's place, and gives it back. The hub has so many instances.
+pub(crate) async fn run_node(values: usize, value_bytes: usize) -> anyhow::Result<String> {
+    let mut nodes = start(PARTITIONS)?;
+    nodes.push(join(&nodes[0], "n4")?);
+    nodes[0].ask(&["node", "drain", "n4"])?;
+    until(&nodes[0], "n4 is empty", |all| all.iter().all(|one| !is_on(one, 3) && has_settled(one))).await?;
+    let back = async {
+        // The third removes what it had first.
+        tokio::time::sleep(CALM).await;
+        exchange(&nodes, 3, 2).await
+    };
+    measure(&nodes[0], (values, value_bytes), exchange(&nodes, 2, 3), back).await
+}
+
+/// Fills the hub through a node, and moves the same bytes twice: beside calls, and then alone.
+async fn measure(
+    node: &Server,
+    (values, value_bytes): (usize, usize),
+    first: impl Future<Output = Moved>,
+    second: impl Future<Output = Moved>,
+) -> anyhow::Result<String> {
+    let client = Client::new(&node.grpc)?;
+    let worker = worker(node, Protocol::Published).start()?;
     fill(&client, values, value_bytes).await?;
     // The tables are still taking in what was filled in, which would flatter the comparison.
     slowest_during(&client, tokio::time::sleep(CALM)).await?;
     let (calm, ()) = slowest_during(&client, tokio::time::sleep(CALM)).await?;
-    let (busy, beside_calls) = slowest_during(&client, replace(&nodes)).await?;
-    let ((_, beside_calls), (megabytes, alone)) = (beside_calls?, replace(&nodes).await?);
+    let (busy, beside_calls) = slowest_during(&client, first).await?;
+    let ((_, beside_calls), (megabytes, alone)) = (beside_calls?, second.await?);
     worker.stop().await;
     Ok(format!(
         "{megabytes:.0} MB at {alone:.0} MB/s, and {beside_calls:.0} beside calls · slowest of a hundred sequences {calm:.1?}, and {busy:.1?} meanwhile"
