@@ -179,3 +179,54 @@ async fn write<S: AsyncWrite>(
     }
     Ok(timeout(stalled_max, writing.flush()).await.map_err(stalled)??)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::pin::Pin;
+    use std::sync::Mutex;
+    use std::task::{Context, Poll};
+
+    use super::*;
+    use crate::peers::frame::{Kind, Raft};
+    use crate::peers::links::Lane;
+
+    /// Keeps each write apart.
+    #[derive(Clone, Default)]
+    struct Writes(Arc<Mutex<Vec<Vec<u8>>>>);
+
+    impl AsyncWrite for Writes {
+        fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+            self.0.lock().unwrap().push(bytes.to_vec());
+            Poll::Ready(Ok(bytes.len()))
+        }
+
+        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+    }
+
+    #[tokio::test]
+    async fn the_heartbeats_of_many_groups_that_wait_together_leave_in_one_write() {
+        const GROUPS: u32 = 300;
+        let (lanes, writes) = (Arc::new(Lanes::new()), Writes::default());
+        let (_, writing) = tokio::io::split(tokio::io::join(tokio::io::empty(), writes.clone()));
+        let talking = tokio::spawn(talk(writing, Arc::clone(&lanes), Duration::from_secs(3_600)));
+        yield_now().await;
+        for partition in 0..GROUPS {
+            let beat = Raft { partition, bytes: vec![7; 32].into(), ..Raft::default() };
+            assert!(lanes.push(Lane::Urgent, Kind::Raft(beat).into()));
+        }
+        lanes.advance(Phase::Draining);
+        assert!(matches!(talking.await.unwrap(), Why::Closed));
+        let written = writes.0.lock().unwrap().clone();
+        assert_eq!(written.len(), 1);
+        let mut incoming = Incoming::new(FRAME_BYTES_MAX);
+        incoming.fill(&mut &written[0][..]).await.unwrap();
+        let frames = std::iter::from_fn(|| incoming.take().unwrap()).count();
+        assert_eq!(u32::try_from(frames), Ok(GROUPS));
+    }
+}
