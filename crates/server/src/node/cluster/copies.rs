@@ -129,6 +129,16 @@ struct Receiving {
     heard: Duration,
 }
 
+/// A replica that is sent nothing for a while.
+#[derive(Debug)]
+struct Resting {
+    until: Duration,
+    seat: Arc<Seat>,
+    to: u64,
+    /// Its node, if it only waits for one of the long copies that go there to end.
+    behind: Option<NodeId>,
+}
+
 /// See the file's header.
 #[derive(Debug)]
 pub(crate) struct Copies {
@@ -137,8 +147,8 @@ pub(crate) struct Copies {
     room: Room,
     clock: Arc<dyn Clock>,
     sending: BTreeMap<u64, Sending>,
-    /// To whom nothing more is sent until then.
-    resting: Vec<(Duration, Arc<Seat>, u64)>,
+    /// Who has rested longest comes first.
+    resting: Vec<Resting>,
     receiving: BTreeMap<(HubId, PartitionId), Receiving>,
     copies: u64,
     /// Bytes of rows that were written here.
@@ -168,7 +178,7 @@ impl Copies {
                     Job::Send(send) => self.begin(*send),
                     Job::Failed { seat, to, members, why } => {
                         make_way(&self.seats, &seat, &members, &why);
-                        self.rest(seat, to);
+                        self.rest(seat, to, None);
                     }
                     Job::Taken { from, taken } => self.taken(from, &taken),
                     Job::Part { from, part } => self.part(from, part),
@@ -185,7 +195,7 @@ impl Copies {
         let long = self.sending.values().filter(|other| other.node == node && other.send.is_long());
         if send.is_long() && long.count() >= LONG_COPIES_MAX {
             // It is asked for again, with newer rows.
-            return self.rest(send.seat, send.to);
+            return self.rest(send.seat, send.to, Some(node));
         }
         self.copies += 1;
         let (copy, heard) = (self.copies, self.clock.monotonic());
@@ -240,13 +250,17 @@ impl Copies {
     }
 
     fn end(&mut self, copy: u64) {
-        if let Some(Sending { send, .. }) = self.sending.remove(&copy) {
-            self.rest(send.seat, send.to);
+        let Some(Sending { node, send, .. }) = self.sending.remove(&copy) else { return };
+        // The link is not left idle for the rest of a pause.
+        if let Some(next) = self.resting.iter().position(|resting| resting.behind == Some(node)) {
+            let Resting { seat, to, .. } = self.resting.remove(next);
+            seat.end_carrying(to);
         }
+        self.rest(send.seat, send.to, None);
     }
 
-    fn rest(&mut self, seat: Arc<Seat>, to: u64) {
-        self.resting.push((self.clock.monotonic() + REST, seat, to));
+    fn rest(&mut self, seat: Arc<Seat>, to: u64, behind: Option<NodeId>) {
+        self.resting.push(Resting { until: self.clock.monotonic() + REST, seat, to, behind });
     }
 
     fn part(&mut self, from: NodeId, part: frame::Rows) {
@@ -343,7 +357,7 @@ impl Copies {
 
     fn give_up(&mut self) {
         let now = self.clock.monotonic();
-        self.resting.retain(|(until, seat, to)| {
+        self.resting.retain(|Resting { until, seat, to, .. }| {
             let rests = now < *until;
             if !rests {
                 seat.end_carrying(*to);
