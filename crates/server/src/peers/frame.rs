@@ -347,6 +347,9 @@ pub struct CopyBegin {
     /// A `replication::Membership`.
     #[prost(bytes = "bytes", tag = "4")]
     pub members: Bytes,
+    /// Of all keys and values; 0 where the sender does not say.
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
 }
 
 /// What all parts of a copy come to.

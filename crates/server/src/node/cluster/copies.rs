@@ -409,7 +409,7 @@ impl Sending {
         let Send { rows, members, .. } = &mut self.send;
         let begin = (self.next == 0).then(|| {
             let Applied { index, term, meta } = rows.applied();
-            CopyBegin { index, term, meta, members: members.encode() }
+            CopyBegin { index, term, meta, members: members.encode(), bytes: rows.bytes().unwrap_or(0) }
         });
         let page = rows.page(PART_BYTES)?;
         let (totals, digest) = (rows.totals(), Some(rows.digest_so_far()));
@@ -432,7 +432,7 @@ impl Receiving {
         room: &Room,
     ) -> Option<Self> {
         let members = Membership::decode(begin.members.clone())?;
-        if !seat.begin_bringing() {
+        if !room.admits(seat, begin.bytes) || !seat.begin_bringing() {
             return None;
         }
         match Copy::begin(Arc::clone(&seat.disk), &seat.path, seat.options.clone()) {

@@ -32,8 +32,8 @@ pub(crate) struct Room(Arc<Mutex<BTreeMap<GroupKey, Lack>>>);
 
 #[derive(Debug)]
 struct Lack {
-    /// So many bytes were free, and too few.
-    free: u64,
+    /// With fewer free bytes than these there is no use in trying.
+    needed: u64,
     /// When it is forgotten, as soon as that was looked up.
     until: Option<Duration>,
 }
@@ -43,15 +43,27 @@ impl Room {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A copy has failed, and was thrown away.
+    /// Whether a copy of so many bytes of rows may fit. One that cannot is not begun: it would take the log's room.
+    pub(super) fn admits(&self, seat: &Seat, bytes: u64) -> bool {
+        let may_fit = free_beside(seat).is_none_or(|free| bytes <= free);
+        if !may_fit {
+            self.lacks(seat.key, bytes);
+        }
+        may_fit
+    }
+
+    /// A copy has failed, and was thrown away. Its file is larger than its rows, and nobody knows by how much.
     pub(super) fn failed(&self, seat: &Seat, error: &storage::Error) {
         if matches!(error, storage::Error::Full { .. }) {
-            let free = seat.disk.free_bytes(seat.path.parent().unwrap_or(Path::new(""))).unwrap_or(0);
-            let mut lacks = self.lock();
-            // Another copy may have some of the room this time.
-            let free = lacks.get(&seat.key).map_or(free, |before| before.free.max(free));
-            lacks.insert(seat.key, Lack { free, until: None });
+            self.lacks(seat.key, free_beside(seat).unwrap_or(0).saturating_mul(2).max(1));
         }
+    }
+
+    fn lacks(&self, key: GroupKey, needed: u64) {
+        let mut lacks = self.lock();
+        // Another copy may have had some of the room this time.
+        let needed = lacks.get(&key).map_or(needed, |before| before.needed.max(needed));
+        lacks.insert(key, Lack { needed, until: None });
     }
 
     /// A copy is whole.
@@ -59,13 +71,16 @@ impl Room {
         self.lock().remove(&seat.key);
     }
 
-    /// Those that would not fit now either. How much a copy needs is not known, and each try fills the disk: the next
-    /// is with twice the room.
+    /// Those that would not fit now either.
     fn lacking(&self, free: u64, now: Duration) -> Vec<GroupKey> {
         let mut lacks = self.lock();
-        lacks.retain(|_, lack| free / 2 <= lack.free && now < *lack.until.get_or_insert(now + LACKS_MAX));
+        lacks.retain(|_, lack| free < lack.needed && now < *lack.until.get_or_insert(now + LACKS_MAX));
         lacks.keys().copied().collect()
     }
+}
+
+fn free_beside(seat: &Seat) -> Option<u64> {
+    seat.disk.free_bytes(seat.path.parent().unwrap_or(Path::new(""))).ok()
 }
 
 impl Node {
@@ -120,13 +135,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lack_of_room_ends_with_twice_the_room_or_after_a_day() {
+    fn a_lack_of_room_ends_with_the_room_or_after_a_day() {
         let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 4 };
         for (free, after, lacks) in
-            [(199, LACKS_MAX / 2, true), (202, Duration::ZERO, false), (100, LACKS_MAX, false)]
+            [(199, LACKS_MAX / 2, true), (200, Duration::ZERO, false), (100, LACKS_MAX, false)]
         {
             let room = Room::default();
-            room.lock().insert(key, Lack { free: 100, until: None });
+            room.lacks(key, 200);
             assert_eq!(room.lacking(100, Duration::ZERO), [key]);
             assert_eq!(room.lacking(free, after).contains(&key), lacks, "{free} bytes after {after:?}");
         }

@@ -75,7 +75,7 @@ super::codes! { STORAGE_CODES
     }
     Warning ROWS_TOO_LARGE "OL-S015" "the disk has no room for the rows of a replica" {
         "The node was sent a copy of a partition's rows, and its disk had no room for all of it. The log names the file."
-        "Nothing is lost, and the node goes on with what it holds. It gets no new replica until it has twice the room that was too little, is started again, or a day has passed. A replica that was on its way there goes to another node. Where there is none, or where the replica votes already and has fallen behind, the copy is tried again and again."
+        "Nothing is lost, and the node goes on with what it holds. It gets no new replica until it has room for these rows, is started again, or a day has passed. A replica that was on its way there goes to another node. Where there is none, or where the replica votes already and has fallen behind, the copy is tried again and again."
         "Make room or enlarge the disk, or add a node. A replica that has fallen behind needs room for the copy beside its old rows."
     }
 }
