@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::catalog::placement::domains::{self, LEVELS_MAX, Level, prefix};
 use crate::catalog::placement::refused::{Passed, barred};
 use crate::catalog::placement::{Absent, Loads, Wish};
-use crate::catalog::{NodeState, NodeView, PlacementPolicy, Survive};
+use crate::catalog::{NodeState, NodeView, PlacementPolicy};
 use crate::id::NodeId;
 use crate::mutants;
 
@@ -25,7 +25,8 @@ pub(super) enum Order {
 /// What is looked for.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sought<'a> {
-    pub(super) survive: Survive,
+    /// The loss of one of its domains is to be survived.
+    pub(super) level: Level,
     pub(super) target: usize,
     /// With fewer nodes than this nothing is moved.
     pub(super) min: usize,
@@ -37,7 +38,7 @@ pub(super) struct Sought<'a> {
 impl<'a> Sought<'a> {
     pub(super) fn of(wish: Wish<'a>) -> Self {
         Self {
-            survive: wish.survive,
+            level: Level::of(wish.survive),
             target: wish.target,
             min: wish.min,
             order: Order::KeepFirst,
@@ -115,10 +116,9 @@ pub(super) struct Field<'a> {
 
 impl<'a> Field<'a> {
     pub(super) fn new(nodes: &'a [NodeView], loads: &Loads, sought: Sought, now: &[NodeId]) -> Self {
-        let Sought { survive, target, min, order, policy } = sought;
+        let Sought { level, target, min, order, policy } = sought;
         let (mut others, mut preferred) = (BTreeMap::new(), BTreeSet::new());
         let mut names: BTreeMap<(usize, &str), usize> = BTreeMap::new();
-        let level = Level::of(survive);
         let mut candidates: Vec<Candidate<'a>> = Vec::new();
         for node in nodes.iter().filter(|node| node.state == NodeState::Active) {
             let load = loads.get(&node.id).copied().unwrap_or(0);

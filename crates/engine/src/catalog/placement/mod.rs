@@ -125,46 +125,53 @@ fn home(nodes: &[NodeView], placements: &[PlacementView]) -> Option<NodeId> {
     nodes.iter().filter(may_hold).find(|node| node.id == only.node).map(|node| node.id)
 }
 
-/// How many voters the catalog should have with so many nodes: odd, at most nine, and of two nodes one.
-pub fn seeds_count(nodes: usize) -> usize {
-    match nodes.min(SEEDS_MAX) {
-        few if few < SEEDS_MIN => few.min(1),
-        odd if odd % 2 == 1 => odd,
-        even => even - 1,
-    }
-}
-
 /// The nodes that should vote on the catalog, as even over fault domains and upgrade domains as can be.
 pub fn seeds(nodes: &[NodeView], loads: &Loads, now: &[NodeId]) -> Vec<NodeId> {
     let field = seeds_field(nodes, loads, now, &Absent::default());
     field.nodes(&field.choose())
 }
 
+/// Silence alone changes nothing: a node counts until it is replaced. But no seeds are added in the hope of it.
 fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent: &Absent) -> Field<'a> {
-    let may_vote = |node: &&NodeView| {
-        node.state == NodeState::Active && absent.lets_hold(node.id, now.contains(&node.id))
+    let counts = |node: &&NodeView| node.state == NodeState::Active && !absent.is_replaced(node.id);
+    let all: Vec<&NodeView> = nodes.iter().filter(counts).collect();
+    let mut able = all.clone();
+    able.retain(|node| absent.lets_hold(node.id, now.contains(&node.id)));
+    let kept = able.iter().filter(|node| now.contains(&node.id)).count();
+    let kept = if kept.is_multiple_of(2) { kept.saturating_sub(1) } else { kept };
+    let levels = refused::levels(nodes);
+    let most = |of: &[&NodeView]| levels.iter().filter_map(|level| seeds_that_survive(of, *level)).min();
+    let target = match most(&all).zip(most(&able)) {
+        Some((wanted, possible)) => wanted.min(possible.max(kept)),
+        // Where no node is left for them, voters stay. One voter is for clusters that begin: three do not become
+        // one because a node is drained.
+        None if able.is_empty() || now.len() >= SEEDS_MIN => now.len(),
+        None => 1,
     };
-    let target = match seeds_count(nodes.iter().filter(may_vote).count()) {
-        // Where no node is left for them, voters stay.
-        0 => now.len(),
-        // One voter is for clusters that begin: three do not become one because a node is drained.
-        few if few < SEEDS_MIN && now.len() >= SEEDS_MIN => now.len(),
-        count => count,
-    };
-    let sought =
-        Sought { survive: seeds_survive(nodes), target, min: 0, order: Order::UpgradesFirst, policy: None };
+    // Sites have a rule of their own.
+    let is_survived = |level: &Level| *level != Level::Site && seeds_that_survive(&all, *level).is_some();
+    let outermost = levels.into_iter().rfind(is_survived);
+    let level = outermost.unwrap_or(Level::Host);
+    let sought = Sought { level, target, min: 0, order: Order::UpgradesFirst, policy: None };
     Field::new(nodes, loads, sought, now).without_silent(absent)
 }
 
-/// The greatest loss of which the catalog can survive one: there are three or more such domains.
-fn seeds_survive(nodes: &[NodeView]) -> Survive {
-    let has_three = |survive: &Survive| domains::count(nodes, Level::of(*survive)) >= SEEDS_MIN;
-    [Survive::Region, Survive::Zone].into_iter().find(has_three).unwrap_or(Survive::Host)
+/// The greatest odd number of these nodes, if any, of which a majority is left when any one domain of a level is lost.
+/// Each smaller one down to three does as well.
+fn seeds_that_survive(nodes: &[&NodeView], level: Level) -> Option<usize> {
+    let mut domains: BTreeMap<&str, usize> = BTreeMap::new();
+    nodes.iter().for_each(|node| *domains.entry(level.domain(node)).or_default() += 1);
+    // Nodes that name no site are lost with none.
+    let elsewhere = if level == Level::Site { domains.remove("").unwrap_or(0) } else { 0 };
+    let room = |seeds: usize| domains.values().map(|size| (seeds / 2).min(*size)).sum::<usize>();
+    (SEEDS_MIN..=SEEDS_MAX).rev().step_by(2).find(|seeds| elsewhere + room(*seeds) >= *seeds)
 }
 
 /// A group, for sets and maps.
 type Group = (HubId, PartitionId);
 
+#[cfg(test)]
+mod seed_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Random topologies: the rules hold where arithmetic allows, and moves come to an end.
 //!
-//! Not here: how a choice is found (`choose`). What arithmetic allows is counted anew, or by trying all.
+//! Not here: how a choice is found (`choose`), and the catalog's own voters (`seed_tests`). What arithmetic allows is
+//! counted anew, or by trying all.
 
 #![expect(clippy::indexing_slicing, reason = "a test that cannot go on says so by stopping")]
 
@@ -48,7 +49,7 @@ pub(super) fn ids(numbers: &[u64]) -> Vec<NodeId> {
 }
 
 /// Up to `nodes_max` nodes in up to three regions of up to three zones of up to two racks.
-fn topology(dice: &mut Dice, nodes_max: usize, sites: bool) -> Vec<NodeView> {
+pub(super) fn topology(dice: &mut Dice, nodes_max: usize, sites: bool) -> Vec<NodeView> {
     let (regions, zones, racks) = (1 + dice.below(3), 1 + dice.below(3), 1 + dice.below(2));
     let count = 1 + dice.below(nodes_max);
     let ids = 1..=u64::try_from(count).unwrap();
@@ -68,7 +69,11 @@ fn survive(dice: &mut Dice) -> Survive {
 }
 
 /// How many of these nodes are in each domain of a level.
-fn counts(nodes: &[NodeView], of: impl Fn(&NodeView) -> bool, level: Level) -> BTreeMap<String, usize> {
+pub(super) fn counts(
+    nodes: &[NodeView],
+    of: impl Fn(&NodeView) -> bool,
+    level: Level,
+) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for node in nodes.iter().filter(|node| of(node)) {
         *counts.entry(level.domain(node).to_owned()).or_default() += 1;
@@ -76,7 +81,7 @@ fn counts(nodes: &[NodeView], of: impl Fn(&NodeView) -> bool, level: Level) -> B
     counts
 }
 
-fn is_active(node: &NodeView) -> bool {
+pub(super) fn is_active(node: &NodeView) -> bool {
     node.state == NodeState::Active
 }
 
@@ -106,22 +111,6 @@ fn the_loss_of_any_one_domain_leaves_a_majority_where_arithmetic_allows() {
         let is_warned =
             |warning: &Warning| matches!(warning, Warning::DomainIsFatal { level: of, .. } if *of == level);
         assert_eq!(survives, !placed.warnings.iter().any(is_warned), "seed {seed}");
-        allowed += usize::from(survives);
-    }
-    assert!(allowed > 500, "{allowed}");
-}
-
-#[test]
-fn the_loss_of_any_one_domain_leaves_the_catalog_a_majority_where_arithmetic_allows() {
-    let mut allowed = 0;
-    for seed in 0..3_000 {
-        let nodes = topology(&mut Dice(seed), 14, false);
-        let seeds = seeds(&nodes, &Loads::new(), &[]);
-        if seeds.len() < SEEDS_MIN {
-            continue;
-        }
-        let (survives, may) = majority_stays(&nodes, &seeds, Level::of(seeds_survive(&nodes)));
-        assert_eq!(survives, may, "seed {seed}: {seeds:?} of {nodes:?}");
         allowed += usize::from(survives);
     }
     assert!(allowed > 500, "{allowed}");
@@ -227,8 +216,6 @@ fn what_cannot_be_placed_is_explained_by_elimination() {
 
 #[test]
 fn seeds_are_odd_and_even_over_rows_and_columns() {
-    let counts: Vec<usize> = (0..12).map(seeds_count).collect();
-    assert_eq!(counts, [0, 1, 1, 3, 3, 5, 5, 7, 7, 9, 9, 9]);
     for (rows, columns, each) in [(1, 1, 3), (2, 2, 1), (3, 3, 1), (5, 5, 1), (3, 5, 2), (4, 2, 3), (2, 7, 1)]
     {
         let cells = (0..rows * columns * each).map(|at| (at / each / columns, at / each % columns));
@@ -237,7 +224,6 @@ fn seeds_are_odd_and_even_over_rows_and_columns() {
             .map(|(id, (row, column))| node(id, &format!("/f{row}"), &format!("u{column}"), ""))
             .collect();
         let seeds = seeds(&nodes, &Loads::new(), &[]);
-        assert_eq!(seeds.len(), seeds_count(nodes.len()));
         let held = |of: &dyn Fn(&NodeView) -> String, name: &str| {
             nodes.iter().filter(|node| seeds.contains(&node.id) && of(node) == name).count()
         };
@@ -274,7 +260,12 @@ pub(super) fn placement(hub: u32, partition: u32, nodes: &[NodeId]) -> Placement
 }
 
 /// Makes moves until there are none; how many there were.
-fn settle(seed: u64, nodes: &[NodeView], hubs: &[HubView], placements: &mut [PlacementView]) -> Plan {
+pub(super) fn settle(
+    seed: u64,
+    nodes: &[NodeView],
+    hubs: &[HubView],
+    placements: &mut [PlacementView],
+) -> Plan {
     let changing = BTreeSet::new();
     for _ in 0..2_000 {
         let cluster = Cluster { nodes, hubs, placements, changing: &changing, absent: &Absent::default() };
@@ -327,11 +318,9 @@ fn moves_come_to_an_end_and_a_drained_node_holds_nothing_or_says_why() {
             3.. if nodes.len() == 2 => 1,
             target => target.min(nodes.len()),
         };
-        let expected: Vec<usize> = [seeds_count(nodes.len())]
-            .into_iter()
-            .chain((0..4).flat_map(|_| hubs.iter().map(full)))
-            .collect();
-        assert_eq!(counts(&placements), expected, "seed {seed}");
+        let expected: Vec<usize> = (0..4).flat_map(|_| hubs.iter().map(full)).collect();
+        assert_eq!(counts(&placements[1..]), expected, "seed {seed}");
+        assert_eq!(placements[0].replicas.len(), seed_tests::best(&nodes).1, "seed {seed}");
         let leaves = dice.below(nodes.len());
         let leaver = nodes[leaves].id;
         let changing = BTreeSet::new();

@@ -1,0 +1,146 @@
+//! How many nodes vote on the catalog and which, after the moves that a running cluster makes.
+//!
+//! Not here: the partitions of hubs (`tests`).
+
+#![expect(clippy::indexing_slicing, reason = "a test that cannot go on says so by stopping")]
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::tests::{Dice, counts, ids, is_active, node, placement, settle, topology};
+use super::*;
+
+/// The seeds once nothing moves any more.
+pub(super) fn settled(nodes: &[NodeView], now: &[NodeId]) -> Vec<NodeId> {
+    let mut placements = [placement(0, 0, now)];
+    settle(0, nodes, &[], &mut placements);
+    placements[0].replicas.iter().map(|replica| replica.node).collect()
+}
+
+/// The seeds after these nodes have joined one by one.
+fn joined(nodes: &[NodeView]) -> Vec<NodeId> {
+    (1..=nodes.len()).fold(ids(&[1]), |seeds, count| settled(&nodes[..count], &seeds))
+}
+
+/// So many nodes in each of some places; `at` makes a node of its number and the name of its place.
+fn lopsided(sizes: &[usize], at: impl Fn(u64, &str) -> NodeView) -> Vec<NodeView> {
+    let places = ["a", "b", "c"].into_iter().zip(sizes);
+    let names = places.flat_map(|(name, size)| std::iter::repeat_n(name, *size));
+    (1..).zip(names).map(|(id, name)| at(id, name)).collect()
+}
+
+fn in_region(id: u64, name: &str) -> NodeView {
+    node(id, &format!("/{name}"), "", "")
+}
+
+/// How many seeds are in each domain that has any, the fewest first.
+fn held(nodes: &[NodeView], seeds: &[NodeId], level: Level) -> Vec<usize> {
+    let mut held: Vec<usize> = counts(nodes, |node| seeds.contains(&node.id), level).into_values().collect();
+    held.sort_unstable();
+    held
+}
+
+/// The outermost level at which any odd number of seeds survives the loss of each domain, and the greatest such number
+/// that also does for sites, if any does.
+pub(super) fn best(nodes: &[NodeView]) -> (Level, usize) {
+    let surviving = |level: Level| -> Vec<usize> {
+        let sizes = counts(nodes, is_active, level);
+        let fits = |seeds: &usize| sizes.values().map(|size| (seeds / 2).min(*size)).sum::<usize>() >= *seeds;
+        [9, 7, 5, 3].into_iter().filter(fits).collect()
+    };
+    let sites = surviving(Level::Site);
+    let most = |level| surviving(level).into_iter().find(|seeds| sites.is_empty() || sites.contains(seeds));
+    let mut levels = (1..=3).map(Level::Domain).chain([Level::Host]);
+    levels.find_map(|level| Some((level, most(level)?))).unwrap_or((Level::Host, 1))
+}
+
+#[test]
+fn seeds_are_odd_and_at_most_nine() {
+    let nodes = lopsided(&[11], in_region);
+    let counts: Vec<usize> = (1..=11).map(|count| joined(&nodes[..count]).len()).collect();
+    assert_eq!(counts, [1, 1, 3, 3, 5, 5, 7, 7, 9, 9, 9]);
+}
+
+#[test]
+fn a_big_region_zone_rack_or_site_gets_no_majority_of_the_seeds() {
+    let layouts: [(&[usize], &[usize]); 6] = [
+        (&[3, 1, 1], &[1, 1, 1]),
+        (&[4, 1, 1], &[1, 1, 1]),
+        (&[4, 2, 1], &[1, 2, 2]),
+        (&[5, 2, 2], &[2, 2, 3]),
+        (&[9, 1, 1], &[1, 1, 1]),
+        (&[3, 3, 3], &[3, 3, 3]),
+    ];
+    for (sizes, expected) in layouts {
+        for (depth, above) in (1..).zip(["", "/eu", "/eu/1"]) {
+            let nodes = lopsided(sizes, |id, name| node(id, &format!("{above}/{name}"), "", ""));
+            assert_eq!(held(&nodes, &joined(&nodes), Level::Domain(depth)), expected, "{sizes:?} in {above}");
+        }
+        let nodes = lopsided(sizes, |id, name| node(id, "", "", name));
+        assert_eq!(held(&nodes, &joined(&nodes), Level::Site), expected, "{sizes:?}");
+    }
+}
+
+#[test]
+fn the_loss_of_any_one_domain_leaves_the_catalog_a_majority_where_any_number_of_seeds_allows() {
+    let mut fewer = 0;
+    for seed in 0..500 {
+        let mut dice = Dice(seed);
+        let (mut nodes, mut seeds) = (Vec::new(), ids(&[1]));
+        for joins in topology(&mut dice, 14, false) {
+            nodes.push(NodeView { state: NodeState::Active, ..joins });
+            // Now and then one is drained, or resumed.
+            let other = dice.below(3 * nodes.len());
+            if let Some(other) = nodes.get_mut(other) {
+                other.state = if is_active(other) { NodeState::Draining } else { NodeState::Active };
+            }
+            seeds = settled(&nodes, &seeds);
+            let (level, count) = best(&nodes);
+            if count >= SEEDS_MIN {
+                assert_eq!(seeds.len(), count, "seed {seed}: {seeds:?} of {nodes:?}");
+                let survives = held(&nodes, &seeds, level).iter().all(|lost| *lost <= count / 2);
+                assert!(survives, "seed {seed}: {seeds:?} of {nodes:?}");
+                let active = nodes.iter().filter(|node| is_active(node)).count();
+                fewer += usize::from(count + 2 <= active.min(SEEDS_MAX));
+            }
+        }
+    }
+    assert!(fewer > 100, "{fewer}");
+}
+
+#[test]
+fn no_seed_comes_or_goes_because_a_region_or_some_nodes_are_silent() {
+    let absence = Absence { since: Duration::ZERO, replaced_at: Some(Duration::from_secs(60)) };
+    for seed in 0..300 {
+        let mut dice = Dice(seed);
+        let mut nodes = topology(&mut dice, 14, seed % 2 == 0);
+        nodes.iter_mut().for_each(|node| node.state = NodeState::Active);
+        let (placements, changing) = (&[placement(0, 0, &joined(&nodes))], &BTreeSet::new());
+        for region in ["/r0", "/r1", "/r2", "none"] {
+            let silent = nodes.iter().filter(|it| it.fault_domain.starts_with(region) || dice.below(6) == 0);
+            let absent = &Absent { nodes: silent.map(|it| (it.id, absence)).collect(), ..Absent::default() };
+            let plan = next_moves(Cluster { nodes: &nodes, hubs: &[], placements, changing, absent }, 9);
+            assert_eq!(plan, Plan::default(), "seed {seed}: {absent:?}");
+        }
+    }
+}
+
+#[test]
+fn no_seeds_are_added_that_would_survive_a_region_only_with_nodes_that_are_silent() {
+    let (nodes, changing) = (&lopsided(&[3, 2, 2], in_region), &BTreeSet::new());
+    let (placements, absence) =
+        (&[placement(0, 0, &ids(&[1, 4, 6]))], Absence { since: Duration::ZERO, replaced_at: None });
+    let absent = &Absent { nodes: [5, 7].map(|id| (NodeId(id), absence)).into(), ..Absent::default() };
+    assert_eq!(next_moves(Cluster { nodes, hubs: &[], placements, changing, absent }, 9), Plan::default());
+}
+
+#[test]
+fn seeds_that_are_too_many_go_from_the_big_region_and_those_that_are_silent_first() {
+    let nodes = &lopsided(&[3, 1, 1], in_region);
+    let (placements, changing) = (&[placement(0, 0, &ids(&[1, 2, 3, 4, 5]))], &BTreeSet::new());
+    assert_eq!(settled(nodes, &ids(&[1, 2, 3, 4, 5])), ids(&[3, 4, 5]));
+    let absence = Absence { since: Duration::ZERO, replaced_at: None };
+    let absent = &Absent { nodes: [(NodeId(3), absence)].into(), ..Absent::default() };
+    let plan = next_moves(Cluster { nodes, hubs: &[], placements, changing, absent }, 9);
+    assert_eq!(plan.moves[0].nodes, ids(&[1, 2, 4, 5]));
+}
