@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use engine::catalog::placement::{
-    Absence, Absent, Cluster, Loads, Move, Outlook, Plan, Silence, Wish, next_moves, outlook, place, seeds,
+    Absence, Absent, Cluster, Loads, Move, Outlook, Plan, Silence, Wish, next_moves, outlook, place,
     weakened_by,
 };
 use engine::catalog::{self, Command, HubView, NodeView, PlaceReplicas, PlacementView, Reply, Survive};
@@ -63,14 +63,13 @@ fn listen(nodes: &[NodeView], words: &Line<'_>) -> String {
     format!("replaced {}\n", list(&replaced))
 }
 
-/// `choose survive=1 target=3 min=2 now=1,2 fine=1`, `seeds now=1`, `moves limit=2`, `settle`, `outlook down=1`,
+/// `choose survive=1 target=3 min=2 now=1,2 fine=1`, `moves limit=2`, `settle`, `outlook down=1`,
 /// `listen silent=3`. Moves are made while some are `silent=`, or `replaced=` after that.
 pub(crate) fn run(machine: &mut Machine, words: &Line<'_>) -> String {
     let Layout { nodes, hubs, placements } = layout(machine);
     let (changing, absent) = (&BTreeSet::new(), &absent(words));
     match words.word(0).as_str() {
         "choose" => choose(&nodes, words),
-        "seeds" => format!("seeds {}\n", list(&seeds(&nodes, &Loads::new(), &ids(&words.value("now"))))),
         "moves" => {
             let limit = usize::try_from(words.number("limit")).unwrap();
             let (nodes, hubs, placements) = (&nodes, &hubs, &placements);

@@ -1,6 +1,6 @@
 //! The search: nodes one by one, each where it costs least, then exchanges while one is cheaper.
 //!
-//! Not here: what the answer is for (`place`, `seeds`, `moves`). Over the tree of fault domains alone a
+//! Not here: what the answer is for (`place`, `moves`). Over the tree of fault domains alone a
 //! choice that no single exchange makes cheaper is the cheapest there is; where sites cut across the tree,
 //! exchanges of two are tried as well.
 
@@ -13,15 +13,6 @@ use crate::catalog::{NodeState, NodeView, PlacementPolicy};
 use crate::id::NodeId;
 use crate::mutants;
 
-/// Which of the soft rules comes first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Order {
-    /// Few moves.
-    KeepFirst,
-    /// Different upgrade domains.
-    UpgradesFirst,
-}
-
 /// What is looked for.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sought<'a> {
@@ -30,20 +21,13 @@ pub(super) struct Sought<'a> {
     pub(super) target: usize,
     /// With fewer nodes than this nothing is moved.
     pub(super) min: usize,
-    pub(super) order: Order,
     /// `None`: it is the catalog, which is small and goes where it is needed, room or not.
     pub(super) policy: Option<&'a PlacementPolicy>,
 }
 
 impl<'a> Sought<'a> {
     pub(super) fn of(wish: Wish<'a>) -> Self {
-        Self {
-            level: Level::of(wish.survive),
-            target: wish.target,
-            min: wish.min,
-            order: Order::KeepFirst,
-            policy: Some(wish.policy),
-        }
+        Self { level: Level::of(wish.survive), target: wish.target, min: wish.min, policy: Some(wish.policy) }
     }
 }
 
@@ -71,6 +55,8 @@ pub(super) struct Hard {
     spread: [usize; LEVELS_MAX],
     /// No replica is where leaders are preferred. It is worth a move, and gives way to all above.
     lacks_preferred: bool,
+    /// Pairs of seeds in one upgrade domain. For the replicas of a hub that is not worth a move.
+    seed_upgrades: usize,
 }
 
 #[derive(Debug)]
@@ -106,7 +92,7 @@ pub(super) struct Field<'a> {
     count: usize,
     min: usize,
     kept: usize,
-    order: Order,
+    is_catalog: bool,
     silent: BTreeSet<NodeId>,
     /// Active nodes that are no candidates, and why.
     barred: BTreeMap<NodeId, &'static str>,
@@ -116,7 +102,7 @@ pub(super) struct Field<'a> {
 
 impl<'a> Field<'a> {
     pub(super) fn new(nodes: &'a [NodeView], loads: &Loads, sought: Sought, now: &[NodeId]) -> Self {
-        let Sought { level, target, min, order, policy } = sought;
+        let Sought { level, target, min, policy } = sought;
         let (mut others, mut preferred) = (BTreeMap::new(), BTreeSet::new());
         let mut names: BTreeMap<(usize, &str), usize> = BTreeMap::new();
         let mut candidates: Vec<Candidate<'a>> = Vec::new();
@@ -140,7 +126,7 @@ impl<'a> Field<'a> {
                 upgrade: named(LEVELS_MAX + 1, &node.upgrade_domain),
                 survive: (level != Level::Host).then(|| number(LEVELS_MAX + 2, level.domain(node))),
                 levels: std::array::from_fn(|depth| number(depth, prefix(path, depth + 1))),
-                is_witness: node.witness && order == Order::KeepFirst,
+                is_witness: node.witness && policy.is_some(),
             };
             candidates.push(Candidate { node, place, is_kept, load });
         }
@@ -156,7 +142,7 @@ impl<'a> Field<'a> {
             count,
             min,
             kept,
-            order,
+            is_catalog: policy.is_none(),
             silent: BTreeSet::new(),
             barred: others,
             preferred,
@@ -314,11 +300,9 @@ impl<'a> Field<'a> {
                 witnesses,
                 spread: std::array::from_fn(spread),
                 lacks_preferred: !self.of(chosen).any(|it| self.preferred.contains(&it.node.id)),
+                seed_upgrades: if self.is_catalog { upgrades } else { 0 },
             },
-            soft: match self.order {
-                Order::KeepFirst => [moves, upgrades],
-                Order::UpgradesFirst => [upgrades, moves],
-            },
+            soft: [moves, upgrades],
             load: self.of(chosen).filter_map(|candidate| usize::try_from(candidate.load).ok()).sum(),
         }
     }

@@ -1,7 +1,7 @@
 //! On which nodes a partition's replicas should be: arithmetic over the catalog's views, nothing else.
 //!
-//! [`place`] chooses the nodes of one partition or says why not, [`seeds`] those of the catalog itself,
-//! [`next_moves`] what to change when nodes come and go, and [`outlook`] which failures the layout
+//! [`place`] chooses the nodes of one partition or says why not, [`next_moves`] what to change when nodes
+//! come and go, for the catalog itself too, and [`outlook`] which failures the layout
 //! survives. Not here: doing it (`PlaceReplicas`, and the leader of each group).
 //!
 //! Only nodes with room, where the hub's policy lets it be, are chosen from.
@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use crate::catalog::{CATALOG, HubView, NodeState, NodeView, PlacementPolicy, PlacementView, Survive};
 use crate::id::{HubId, NodeId, PartitionId};
 
-use choose::{Field, Order, Sought};
+use choose::{Field, Sought};
 pub use domains::{Level, all_in_one, only_named};
 pub use leaders::{HandOver, Leadership};
 pub use moves::{
@@ -125,12 +125,8 @@ fn home(nodes: &[NodeView], placements: &[PlacementView]) -> Option<NodeId> {
     nodes.iter().filter(may_hold).find(|node| node.id == only.node).map(|node| node.id)
 }
 
-/// The nodes that should vote on the catalog, as even over fault domains and upgrade domains as can be.
-pub fn seeds(nodes: &[NodeView], loads: &Loads, now: &[NodeId]) -> Vec<NodeId> {
-    let field = seeds_field(nodes, loads, now, &Absent::default());
-    field.nodes(&field.choose())
-}
-
+/// The nodes that may vote on the catalog, and how many should.
+///
 /// Silence alone changes nothing: a node counts until it is replaced. But no seeds are added in the hope of it.
 fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent: &Absent) -> Field<'a> {
     let counts = |node: &&NodeView| node.state == NodeState::Active && !absent.is_replaced(node.id);
@@ -152,7 +148,7 @@ fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent:
     let is_survived = |level: &Level| *level != Level::Site && seeds_that_survive(&all, *level).is_some();
     let outermost = levels.into_iter().rfind(is_survived);
     let level = outermost.unwrap_or(Level::Host);
-    let sought = Sought { level, target, min: 0, order: Order::UpgradesFirst, policy: None };
+    let sought = Sought { level, target, min: 0, policy: None };
     Field::new(nodes, loads, sought, now).without_silent(absent)
 }
 

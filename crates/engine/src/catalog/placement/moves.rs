@@ -56,7 +56,7 @@ pub enum Why {
     Missing,
     /// There are too many.
     TooMany,
-    /// Fault domains or sites are better spread.
+    /// Fault domains or sites are better spread, or the upgrade domains of seeds.
     Spread,
     /// A node holds more than another.
     Balance,

@@ -144,3 +144,33 @@ fn seeds_that_are_too_many_go_from_the_big_region_and_those_that_are_silent_firs
     let plan = next_moves(Cluster { nodes, hubs: &[], placements, changing, absent }, 9);
     assert_eq!(plan.moves[0].nodes, ids(&[1, 2, 4, 5]));
 }
+
+#[test]
+fn a_node_of_another_upgrade_domain_takes_the_place_of_a_seed() {
+    let nodes: Vec<NodeView> = (1..=4).map(|id| node(id, "", if id < 4 { "u1" } else { "u2" }, "")).collect();
+    assert!(joined(&nodes).contains(&NodeId(4)));
+}
+
+#[test]
+fn seeds_are_even_over_rows_and_columns_in_whatever_order_nodes_join() {
+    let matrices = [(1, 1, 3), (2, 2, 1), (3, 3, 1), (5, 5, 1), (3, 5, 2), (4, 2, 3), (2, 7, 1), (1, 2, 9)];
+    for (seed, (rows, columns, each)) in (0..80).zip(matrices.into_iter().cycle()) {
+        let mut dice = Dice(seed);
+        let mut cells: Vec<_> =
+            (0..rows * columns * each).map(|at| (at / each / columns, at / each % columns)).collect();
+        // Each matrix is filled row by row at first.
+        if seed >= 8 {
+            (1..cells.len()).for_each(|at| cells.swap(at, dice.below(at + 1)));
+        }
+        let at = |(id, (row, column))| node(id, &format!("/f{row}"), &format!("u{column}"), "");
+        let nodes: Vec<NodeView> = (1..).zip(cells.iter().copied()).map(at).collect();
+        let (seeds, mut lines) = (joined(&nodes), [vec![0; rows], vec![0; columns]]);
+        for (_, (row, column)) in nodes.iter().zip(cells).filter(|(node, _)| seeds.contains(&node.id)) {
+            lines[0][row] += 1;
+            lines[1][column] += 1;
+        }
+        for line in &lines {
+            assert!(line.iter().max().unwrap() - line.iter().min().unwrap() <= 1, "seed {seed}: {lines:?}");
+        }
+    }
+}

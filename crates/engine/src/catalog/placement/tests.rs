@@ -121,7 +121,7 @@ fn of_three_hundred_nodes_those_are_chosen_that_survive_a_region() {
     let at = |id: u64| format!("/r{}/z{}", id % 3, id / 3 % 3);
     let nodes: Vec<NodeView> = (1..=300).map(|id| node(id, &at(id), &format!("u{}", id % 5), "")).collect();
     let replicas = place(&nodes, &Loads::new(), wish(Survive::Region, 5), &[]).unwrap().nodes;
-    for (chosen, count) in [(replicas, 5), (seeds(&nodes, &Loads::new(), &[]), 9)] {
+    for (chosen, count) in [(replicas, 5), (seed_tests::settled(&nodes, &ids(&[1])), 9)] {
         assert_eq!(chosen.len(), count);
         assert_eq!(majority_stays(&nodes, &chosen, Level::of(Survive::Region)), (true, true), "{chosen:?}");
     }
@@ -212,29 +212,6 @@ fn what_cannot_be_placed_is_explained_by_elimination() {
             "the loss of the zone /eu/1 takes 2 of 2 replicas: no majority"
         ]
     );
-}
-
-#[test]
-fn seeds_are_odd_and_even_over_rows_and_columns() {
-    for (rows, columns, each) in [(1, 1, 3), (2, 2, 1), (3, 3, 1), (5, 5, 1), (3, 5, 2), (4, 2, 3), (2, 7, 1)]
-    {
-        let cells = (0..rows * columns * each).map(|at| (at / each / columns, at / each % columns));
-        let nodes: Vec<NodeView> = (1..)
-            .zip(cells)
-            .map(|(id, (row, column))| node(id, &format!("/f{row}"), &format!("u{column}"), ""))
-            .collect();
-        let seeds = seeds(&nodes, &Loads::new(), &[]);
-        let held = |of: &dyn Fn(&NodeView) -> String, name: &str| {
-            nodes.iter().filter(|node| seeds.contains(&node.id) && of(node) == name).count()
-        };
-        let rows: Vec<usize> =
-            (0..rows).map(|row| held(&|node| node.fault_domain.clone(), &format!("/f{row}"))).collect();
-        let columns: Vec<usize> =
-            (0..columns).map(|at| held(&|node| node.upgrade_domain.clone(), &format!("u{at}"))).collect();
-        for line in [&rows, &columns] {
-            assert!(line.iter().max().unwrap() - line.iter().min().unwrap() <= 1, "{rows:?} {columns:?}");
-        }
-    }
 }
 
 pub(super) fn hub(id: u32, survive: Survive, target: u32) -> HubView {

@@ -75,7 +75,7 @@ fn of_random_sites_each_group_has_one_witness_at_most_and_only_where_no_site_has
 
 #[test]
 fn the_catalog_votes_on_a_witness_as_elsewhere() {
-    assert_eq!(seeds(&nodes("west west east east third*"), &Loads::new(), &[]).len(), 5);
+    assert_eq!(seed_tests::settled(&nodes("west west east east third*"), &ids(&[1])).len(), 5);
 }
 
 #[test]
