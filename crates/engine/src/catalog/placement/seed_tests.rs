@@ -7,8 +7,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::tests::{Dice, counts, ids, is_active, node, placement, settle, topology};
+use super::tests::{Dice, counts, hub, ids, is_active, node, placement, settle, topology};
 use super::*;
+use crate::catalog::health::{Kind, observed};
+use crate::time::Timestamp;
 
 /// The seeds once nothing moves any more.
 pub(super) fn settled(nodes: &[NodeView], now: &[NodeId]) -> Vec<NodeId> {
@@ -173,4 +175,19 @@ fn seeds_are_even_over_rows_and_columns_in_whatever_order_nodes_join() {
             assert!(line.iter().max().unwrap() - line.iter().min().unwrap() <= 1, "seed {seed}: {lines:?}");
         }
     }
+}
+
+#[test]
+fn health_warns_of_seeds_that_do_not_survive_what_a_hub_is_to() {
+    let (nodes, led) = (&lopsided(&[3, 1, 1], in_region), BTreeSet::from([(CATALOG, PartitionId(0))]));
+    let told = |seeds: &[u64], hubs: &[HubView]| -> Vec<String> {
+        let (placements, absent) = (&[placement(0, 0, &ids(seeds))], &Absent::default());
+        let found = observed(Cluster { nodes, hubs, placements, changing: &BTreeSet::new(), absent }, &led);
+        found[&Kind::Catalog.into()].iter().map(|finding| finding.description.clone()).collect()
+    };
+    let (all, mut hubs) = ([1, 2, 3, 4, 5], [hub(1, Survive::Host, 3), hub(2, Survive::Region, 3)]);
+    assert_eq!(told(&all, &hubs), ["the loss of the region /a takes 3 of 5 replicas: no majority"]);
+    assert!(told(&[1, 4, 5], &hubs).is_empty());
+    hubs[1].deleted = Some(Timestamp::ZERO);
+    assert!(told(&all, &hubs).is_empty());
 }
