@@ -63,6 +63,8 @@ pub const PAYLOAD_NAMED_BEFORE_ITS_PARTS: &str = "payload-named-before-its-parts
 pub const REPLICA_NUMBER_GIVEN_AGAIN: &str = "replica-number-given-again";
 /// Replicas are placed as if all nodes were in one fault domain.
 pub const DOMAINS_IGNORED: &str = "domains-ignored";
+/// The catalog has as many voters as there are nodes for, wherever those are.
+pub const SEEDS_COUNTED_BY_NODES: &str = "seeds-counted-by-nodes";
 /// A move that was decided before a hub's policy changed brings a replica where none may be.
 pub const PLACED_WHERE_IT_IS_BARRED: &str = "placed-where-it-is-barred";
 /// A report of health that was overtaken on its way replaces the newer one.
@@ -130,6 +132,7 @@ pub const ALL: &[&str] = &[
     PAYLOAD_NAMED_BEFORE_ITS_PARTS,
     REPLICA_NUMBER_GIVEN_AGAIN,
     DOMAINS_IGNORED,
+    SEEDS_COUNTED_BY_NODES,
     OVERTAKEN_REPORT_COUNTS,
     PLACED_WHERE_IT_IS_BARRED,
     DRAINED_WITHOUT_ANOTHER,

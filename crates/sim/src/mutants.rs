@@ -79,6 +79,7 @@ const CLUSTERS: &[&str] = &[
     "drained-without-another",
     "copy-left-at-start",
     "domains-ignored",
+    "seeds-counted-by-nodes",
     "silent-chosen",
     "lease-epoch-given-again",
     "change-done-again",

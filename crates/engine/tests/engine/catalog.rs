@@ -376,9 +376,10 @@ pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 19] = [
+pub(crate) const TRANSCRIPTS: [&str; 20] = [
     "nodes.txt",
     "placement.txt",
+    "seeds.txt",
     "lost-on-the-way.txt",
     "lease.txt",
     "lease-news.txt",

@@ -45,6 +45,7 @@
 //! | ChangesCountOnce         | `control::operating` |
 //! | MovesAreHeard            | `control::placing` |
 //! | ReplicasAreSpread        | `control::settled` |
+//! | SeedsAreSpread           | `control::settled` |
 //! | ClusterSettles           | `control::settled` |
 //!
 //! Not here: the runs. A checker is told what happened, reports, and changes nothing.

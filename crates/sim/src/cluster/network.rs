@@ -56,8 +56,8 @@ impl Network {
     }
 
     /// Cuts a site off from all others, in both directions or in one.
-    pub fn cut_site(&mut self, site: u64, sites: u64, nodes: usize) {
-        let (way, is_in) = (self.random.below(4), |node: usize| node as u64 % sites == site);
+    pub fn cut_site(&mut self, is_in: impl Fn(usize) -> bool, nodes: usize) {
+        let way = self.random.below(4);
         for inside in (0..nodes).filter(|node| is_in(*node)) {
             for outside in (0..nodes).filter(|node| !is_in(*node)) {
                 if way != 1 {

@@ -63,6 +63,12 @@ impl Setup {
         if is_witness { ReplicaId::WITNESSES_FROM + node } else { node }
     }
 
+    /// The site of a node: each in turn, or on one seed of seven the first for all nodes but one of each other.
+    pub fn site_of(&self, node: usize) -> u64 {
+        let (node, is_lopsided) = (node as u64, self.seed % 7 == 2 && !self.witness);
+        if is_lopsided && node >= self.sites { 0 } else { node % self.sites.max(1) }
+    }
+
     /// The first voters, where there is no catalog.
     pub fn first_voters(&self) -> impl Iterator<Item = u64> {
         (1..=self.voters).map(|node| self.replica_on(NodeId(node)))

@@ -35,7 +35,7 @@ impl World {
             }
             Fault::CutSite { site, ms } => {
                 self.marks.reach("site cut off");
-                self.network.cut_site(site, self.setup.sites, self.nodes.len());
+                self.network.cut_site(|node| self.setup.site_of(node) == site, self.nodes.len());
                 Some(ms * MS)
             }
             Fault::CutLinks { left, ms } => {

@@ -21,7 +21,7 @@ use server::partition::owner::Owner;
 
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;
-use crate::cluster::process::{CATALOG, HUB, node_id};
+use crate::cluster::process::{CATALOG, HUB, Setup, node_id};
 use crate::cluster::queue::{Happening, Life, MS, Micros};
 use crate::violation::Violation;
 
@@ -45,8 +45,8 @@ pub(super) struct Raising {
 }
 
 /// The site of a node.
-pub(crate) fn site(node: usize, sites: u64) -> String {
-    format!("site-{}", node as u64 % sites.max(1))
+pub(crate) fn site(node: usize, setup: &Setup) -> String {
+    format!("site-{}", setup.site_of(node))
 }
 
 impl World {

@@ -19,7 +19,7 @@ use server::partition::messages::{Outcome, Request, Settled};
 use super::leases::site;
 use crate::cluster::World;
 use crate::cluster::leases::app;
-use crate::cluster::process::{CATALOG, HUB, node_id};
+use crate::cluster::process::{CATALOG, HUB, Setup, node_id};
 use crate::cluster::queue::{Asker, Happening, MS};
 use crate::violation::{Violation, require};
 
@@ -40,10 +40,10 @@ impl World {
     pub fn found(&mut self) -> Result<(), Violation> {
         let sites = self.setup.sites;
         for node in 0..self.nodes.len() {
-            let (name, site) = (format!("n{}", node + 1), site(node, sites));
+            let (name, site) = (format!("n{}", node + 1), site(node, &self.setup));
             let join = Bytes::from(format!("{name} joins a cluster"));
-            let (address, fault_domain) = (format!("{name}:4003"), fault_domain(node, sites));
-            let witness = self.setup.witness && node as u64 % sites == sites - 1;
+            let (address, fault_domain) = (format!("{name}:4003"), fault_domain(node, &self.setup));
+            let witness = self.setup.witness && self.setup.site_of(node) == sites - 1;
             let register =
                 RegisterNode { name, address, fault_domain, site, join, witness, ..RegisterNode::default() };
             self.operate(&catalog::Command::RegisterNode(register))?;
@@ -149,7 +149,7 @@ impl World {
 
     /// The hub is to be kept off a node, and led at the next one; `None`: it may be anywhere again.
     pub(super) fn bar(&mut self, node: Option<usize>) {
-        let domain = |node: usize| fault_domain(node % self.nodes.len(), self.setup.sites);
+        let domain = |node: usize| fault_domain(node % self.nodes.len(), &self.setup);
         let (invalid, preferred_leader) =
             (node.map(domain).into_iter().collect(), node.map(|node| domain(node + 1)));
         let policy = PlacementPolicy { required: Vec::new(), invalid, preferred_leader };
@@ -189,8 +189,8 @@ impl World {
     }
 }
 
-fn fault_domain(node: usize, sites: u64) -> String {
-    format!("/{}/rack-{}/n{}", site(node, sites), node / 2 % 3, node + 1)
+fn fault_domain(node: usize, setup: &Setup) -> String {
+    format!("/{}/rack-{}/n{}", site(node, setup), node / 2 % 3, node + 1)
 }
 
 fn set_state(NodeId(node): NodeId, state: NodeState) -> catalog::Command {

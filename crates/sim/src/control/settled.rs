@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use engine::catalog::{self, Lease, NodeView};
 use engine::id::PartitionId;
 use server::node::cluster::placing::{has_settled, moves};
+use server::node::cluster::serving::seeds;
 use server::node::layout::Layout;
 use server::partition::owner::Owner;
 
@@ -49,7 +50,7 @@ impl World {
                 })?;
             }
         }
-        Ok(())
+        seeds_are_spread(&layout)
     }
 
     fn layout_now(&self) -> Option<Layout> {
@@ -97,4 +98,15 @@ impl World {
         let here: BTreeSet<_> = here.collect();
         (here != placed).then(|| format!("{partition:?} is at {here:?}, not at {placed:?}"))
     }
+}
+
+/// SeedsAreSpread: where there are three sites, most seeds are left without any one of them.
+fn seeds_are_spread(layout: &Layout) -> Result<(), Violation> {
+    let seeds = seeds(layout).unwrap_or_default();
+    let sites: BTreeSet<_> = layout.nodes.iter().map(|node| &node.site).collect();
+    let held = |site| layout.nodes.iter().filter(|it| it.site == site && seeds.contains(&it.id)).count();
+    let fatal = sites.iter().find(|site| 2 * held(site.as_str()) >= seeds.len());
+    require(sites.len() < 3 || fatal.is_none(), "SeedsAreSpread", || {
+        format!("the loss of {fatal:?} leaves no majority of {seeds:?}")
+    })
 }

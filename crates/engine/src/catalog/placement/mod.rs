@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 
 use crate::catalog::{CATALOG, HubView, NodeState, NodeView, PlacementPolicy, PlacementView, Survive};
 use crate::id::{HubId, NodeId, PartitionId};
+use crate::mutants;
 
 use choose::{Field, Sought};
 pub use domains::{Level, all_in_one, only_named};
@@ -155,6 +156,7 @@ fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent:
 /// The greatest odd number of these nodes, if any, of which a majority is left when any one domain of a level is lost.
 /// Each smaller one down to three does as well.
 fn seeds_that_survive(nodes: &[&NodeView], level: Level) -> Option<usize> {
+    let level = if mutants::active(mutants::SEEDS_COUNTED_BY_NODES) { Level::Host } else { level };
     let mut domains: BTreeMap<&str, usize> = BTreeMap::new();
     nodes.iter().for_each(|node| *domains.entry(level.domain(node)).or_default() += 1);
     // Nodes that name no site are lost with none.
