@@ -11,6 +11,7 @@ pub(crate) use self::glass::Glass;
 use std::path::Path;
 use std::sync::Arc;
 
+use engine::catalog::EDITION;
 use platform::disk::Disk;
 use storage::{Error, NodeLog, Recovered, Roster};
 
@@ -51,8 +52,7 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
         let code = Some(&codes::DATA_DIR_UNUSABLE);
         return vec![Finding { place: data.display().to_string(), detail, code }];
     }
-    let opened = NodeLog::open(Arc::clone(&glass), &log, storage::log::Options::default());
-    let (mut findings, left) = match opened {
+    let (mut findings, left) = match open_log(Arc::clone(&glass), &log) {
         Ok((_, recovered)) => (findings_of(&recovered, &log), tables::Left::of(&recovered, &dir)),
         Err(error) => (vec![finding_of(&error, &log)], tables::Left::unknown()),
     };
@@ -65,6 +65,12 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
     }));
     findings.extend(of_identity(glass, data));
     findings
+}
+
+/// What a later edition has written is not for this program to judge, or to add to.
+fn open_log(disk: Arc<dyn Disk>, dir: &Path) -> Result<(NodeLog, Recovered), Error> {
+    storage::log::check_edition(&*disk, dir, EDITION)?;
+    NodeLog::open(disk, dir, storage::log::Options::default())
 }
 
 /// What keeps a node of a cluster from proving who it is, if anything.
@@ -80,7 +86,7 @@ fn of_identity(disk: Arc<dyn Disk>, data: &Path) -> Option<Finding> {
 /// and added to. `false`: there are none, and no file was changed.
 pub fn salvage(data: &Path) -> Result<bool, Error> {
     let disk: Arc<dyn Disk> = Arc::new(platform::real::RealDisk);
-    let open = |disk| NodeLog::open(disk, &data.join("log"), storage::log::Options::default());
+    let open = |disk| open_log(disk, &data.join("log"));
     if !open(Arc::new(Glass::new(Arc::clone(&disk)))).is_ok_and(|(_, found)| !found.salvageable.is_empty()) {
         return Ok(false);
     }
@@ -233,6 +239,16 @@ mod tests {
             let file = disk.open(&data.join(file), platform::Mode::CreateNew).expect("room");
             file.write_at(&[0xff; 512], 0).expect("room");
             assert!(examine_on(&disk, &data).iter().any(Finding::is_damage), "{file:?}");
+        }
+    }
+
+    #[test]
+    fn a_directory_of_a_later_edition_is_told_as_a_start_would() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let data = data(&disk);
+        for (edition, code) in [(EDITION, None), (EDITION + 1, Some(&codes::FORMAT_UNKNOWN))] {
+            storage::log::note_edition(&*disk, &data.join("log"), edition).expect("room");
+            assert_eq!(examine_on(&disk, &data)[0].code, code);
         }
     }
 
