@@ -337,7 +337,7 @@ impl Script {
         let locks = self.machine.ask(|rows| view::locks(rows, None, 100));
         let mut told: String = locks.iter().map(entity_words::locked).collect();
         for section in waits::circle(&locks) {
-            writeln!(told, "in a circle: {}", entity_words::holder(&section)).unwrap();
+            writeln!(told, "in a circle: {}", entity_words::holder(section)).unwrap();
         }
         told
     }

@@ -149,7 +149,7 @@ pub struct AdvanceEntity {
 }
 
 /// A critical section: who holds locks, or wants to.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct Section {
     /// The orchestration.
     #[prost(string, tag = "1")]

@@ -9,40 +9,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::partition::command::Section;
 use crate::partition::view::LockedEntity;
 
-type Name = (String, String, String);
-
-fn name(section: &Section) -> Name {
-    (section.instance.clone(), section.execution.clone(), section.id.clone())
-}
-
-/// Sections that can never go on, because they wait, directly or through others, for themselves; in
-/// order of their names.
-pub fn circle(locks: &[LockedEntity]) -> Vec<Section> {
-    let mut waits_for: BTreeMap<Name, BTreeSet<Name>> = BTreeMap::new();
-    let mut sections: BTreeMap<Name, Section> = BTreeMap::new();
+/// Sections that can never go on, because they wait, directly or through others, for themselves.
+pub fn circle(locks: &[LockedEntity]) -> BTreeSet<&Section> {
+    // For how many locks each waits, and who waits for those that each holds.
+    let mut stopped: BTreeMap<&Section, usize> = BTreeMap::new();
+    let mut behind: BTreeMap<&Section, Vec<&Section>> = BTreeMap::new();
     for lock in locks {
-        let holder = &lock.holder.section;
-        sections.insert(name(holder), holder.clone());
         for waiter in &lock.waiters {
-            sections.insert(name(&waiter.section), waiter.section.clone());
-            waits_for.entry(name(&waiter.section)).or_default().insert(name(holder));
+            *stopped.entry(&waiter.section).or_default() += 1;
+            behind.entry(&lock.holder.section).or_default().push(&waiter.section);
         }
     }
     // Whoever waits for nobody goes on, and after it whoever waited for it; the rest never does.
-    let mut stopped: BTreeSet<Name> = sections.keys().cloned().collect();
-    loop {
-        let blocked = |one: &Name| {
-            waits_for.get(one).is_some_and(|for_whom| for_whom.iter().any(|other| stopped.contains(other)))
-        };
-        let free: Vec<Name> = stopped.iter().filter(|one| !blocked(one)).cloned().collect();
-        if free.is_empty() {
-            break;
+    let mut free: Vec<&Section> = behind.keys().copied().filter(|it| !stopped.contains_key(*it)).collect();
+    while let Some(holder) = free.pop() {
+        for waiter in behind.remove(holder).unwrap_or_default() {
+            let Some(awaited) = stopped.get_mut(waiter) else { continue };
+            *awaited -= 1;
+            if *awaited == 0 {
+                stopped.remove(waiter);
+                free.push(waiter);
+            }
         }
-        free.iter().for_each(|one| {
-            stopped.remove(one);
-        });
     }
-    sections.into_iter().filter(|(one, _)| stopped.contains(one)).map(|(_, section)| section).collect()
+    stopped.into_keys().collect()
 }
 
 #[cfg(test)]
@@ -67,7 +57,7 @@ mod tests {
     }
 
     fn circle_of(locks: &[LockedEntity]) -> Vec<String> {
-        circle(locks).into_iter().map(|section| section.instance).collect()
+        circle(locks).into_iter().map(|section| section.instance.clone()).collect()
     }
 
     #[test]
@@ -75,6 +65,15 @@ mod tests {
         assert_eq!(circle_of(&[]), [] as [&str; 0]);
         let locks = [locked("@a@1", "x", &["y", "z"]), locked("@a@2", "y", &["z"])];
         assert_eq!(circle_of(&locks), [] as [&str; 0]);
+    }
+
+    #[test]
+    fn a_long_queue_is_gone_through_once() {
+        let link = |it: u32| locked(&format!("@a@{it}"), &it.to_string(), &[(it + 1).to_string().as_str()]);
+        let mut locks: Vec<LockedEntity> = (0..30_000).map(link).collect();
+        assert!(circle(&locks).is_empty());
+        locks.push(locked("@a@last", "30000", &["29999"]));
+        assert_eq!(circle_of(&locks), ["29999", "30000"]);
     }
 
     #[test]
