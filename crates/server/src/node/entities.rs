@@ -78,23 +78,38 @@ impl Hub {
         Ok((found, more.then_some(place)))
     }
 
-    /// The locked entities, in order of partition and id.
-    pub async fn all_locks(&self) -> Result<Vec<LockedEntity>, Unavailable> {
-        let asked = (0..self.partitions()).map(|partition| self.locks_of(PartitionId(partition)));
+    /// The locked entities, in order of partition and id: of each partition the first thousand, and those that are
+    /// read before it is `late`.
+    pub async fn locks_until<Late: Future<Output = ()>>(
+        &self,
+        late: fn() -> Late,
+    ) -> Result<Vec<LockedEntity>, Unavailable> {
+        let mut asked = Vec::new();
+        for partition in (0..self.partitions()).map(PartitionId) {
+            asked.push(self.locks_of(partition, late()));
+        }
         Ok(futures_util::future::try_join_all(asked).await?.into_iter().flatten().collect())
     }
 
-    async fn locks_of(&self, partition: PartitionId) -> Result<Vec<LockedEntity>, Unavailable> {
-        let mut locks: Vec<LockedEntity> = Vec::new();
-        loop {
+    async fn locks_of(
+        &self,
+        partition: PartitionId,
+        late: impl Future<Output = ()>,
+    ) -> Result<Vec<LockedEntity>, Unavailable> {
+        let mut late = std::pin::pin!(late);
+        let mut locks = self.locks(partition, None, LOCKS_AT_ONCE).await?;
+        let mut read = locks.len();
+        while read >= LOCKS_AT_ONCE {
             let after = locks.last().map(|last| last.entity.clone());
-            let page = self.locks(partition, after, LOCKS_AT_ONCE).await?;
-            let is_last = page.len() < LOCKS_AT_ONCE;
+            let page = tokio::select! {
+                biased;
+                () = &mut late => break,
+                page = self.locks(partition, after, LOCKS_AT_ONCE) => page?,
+            };
+            read = page.len();
             locks.extend(page);
-            if is_last {
-                return Ok(locks);
-            }
         }
+        Ok(locks)
     }
 
     /// Whether the execution of a section is over. Executions are never used again, so it stays so.

@@ -139,5 +139,9 @@ async fn a_deadlock_is_found_behind_a_thousand_other_locks() {
     let both = json!(["orphaned", "deadlock"]);
     let so = tokio::time::timeout(Duration::from_secs(60), async { while told().await != both {} }).await;
     assert!(so.is_ok(), "{}", told().await);
+    let hub = server.node().hub("default").await.expect("it is there");
+    let first = hub.locks_until(|| std::future::ready(())).await.expect("it answers");
+    assert_eq!(first.len(), 1_000, "who has no time for all has some to judge");
+    drop(hub);
     server.stop().await.expect("it stops");
 }

@@ -44,7 +44,7 @@ async fn locked(
     from: Option<EntityPlace>,
     limit: usize,
 ) -> Result<(Vec<Entity>, Option<EntityPlace>), Unavailable> {
-    let locks = hub.all_locks().await?;
+    let locks = hub.locks_until(std::future::pending::<()>).await?;
     let circle = waits::circle(&locks);
     let place = |id: &EntityId| (id.as_instance().partition(hub.partitions()), Some(id.clone()));
     let from = from.map(|from| (from.partition, from.after));

@@ -19,6 +19,8 @@ use super::LockTrouble;
 const HELD_MIN: Duration = Duration::from_secs(60);
 /// Of so many holders it is asked whether they have ended.
 const HOLDERS_MAX: usize = 100;
+/// For so long a look reads on: both have to end within the time of a status, and what some locks show is true of all.
+const READING_MAX: Duration = Duration::from_millis(150);
 /// Time for an execution that has just ended to give its locks back.
 const GIVING_BACK: Duration = Duration::from_millis(200);
 
@@ -94,7 +96,7 @@ pub(in super::super) async fn judge(hub: &Hub, now: Timestamp) -> Result<HubLock
 
 /// Those that somebody waits for come first, then the oldest.
 async fn held_long(hub: &Hub, now: Timestamp) -> Result<Vec<LockedEntity>, Unavailable> {
-    let mut locks = hub.all_locks().await?;
+    let mut locks = hub.locks_until(|| tokio::time::sleep(READING_MAX)).await?;
     locks.retain(|lock| lock.holder.since.plus(HELD_MIN) <= now);
     locks.sort_by_key(|lock| (lock.waiters.is_empty(), lock.holder.since));
     Ok(locks)
