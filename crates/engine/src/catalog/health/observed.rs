@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Finding, Health, Kind, Subject};
 use crate::catalog::placement::{Cluster, Wish, loads, warnings};
-use crate::catalog::{HubView, NodeView, PlacementPolicy, PlacementView, Survive};
+use crate::catalog::{HubView, NodeView, PlacementView};
 use crate::id::{HubId, NodeId, PartitionId};
 
 /// What is found of each subject. The placements of `cluster` are of replicas that vote; `led`: these have a leader.
@@ -60,7 +60,7 @@ fn of_replicas(cluster: Cluster<'_>, hub: Option<&HubView>, placement: &Placemen
     let (heard, all) = (on.iter().filter(|node| !cluster.absent.is_silent(**node)).count(), on.len());
     let wish = hub.map(Wish::of);
     let lacks = wish
-        .or_else(|| wish_of_seeds(cluster.hubs))
+        .or_else(|| Wish::of_seeds(cluster.hubs))
         .into_iter()
         .flat_map(|wish| warnings(cluster.nodes, &on, wish));
     let mut findings: Vec<_> =
@@ -76,12 +76,4 @@ fn of_replicas(cluster: Cluster<'_>, hub: Option<&HubView>, placement: &Placemen
         findings.push(Finding::own("replicas", health, format!("{heard} of {all} are heard{means}")));
     }
     findings
-}
-
-/// No hub goes on without most seeds: they are to survive the greatest loss that any hub is to.
-fn wish_of_seeds(hubs: &[HubView]) -> Option<Wish<'static>> {
-    let is_wanted =
-        |survive: &Survive| hubs.iter().any(|hub| hub.deleted.is_none() && hub.survive == *survive);
-    let survive = [Survive::Region, Survive::Zone, Survive::Host].into_iter().find(is_wanted)?;
-    Some(Wish { survive, target: 0, min: 0, one_domain_is_fine: false, policy: PlacementPolicy::ANYWHERE })
 }

@@ -69,6 +69,20 @@ impl<'a> Wish<'a> {
             policy: &hub.placement,
         }
     }
+
+    /// No hub goes on without most seeds: they are to survive the greatest loss that any hub is to.
+    pub(crate) fn of_seeds(hubs: &[HubView]) -> Option<Self> {
+        let is_wanted =
+            |survive: &Survive| hubs.iter().any(|hub| hub.deleted.is_none() && hub.survive == *survive);
+        let survive = [Survive::Region, Survive::Zone, Survive::Host].into_iter().find(is_wanted)?;
+        Some(Self {
+            survive,
+            target: 0,
+            min: 0,
+            one_domain_is_fine: false,
+            policy: PlacementPolicy::ANYWHERE,
+        })
+    }
 }
 
 /// How many replicas each node holds already.
