@@ -150,20 +150,26 @@ pub fn blocked_by(cluster: Cluster<'_>, node: NodeId) -> Vec<Blocked> {
     blocked.collect()
 }
 
-/// What would no longer survive what it is to, if this node were drained.
+/// What would no longer survive what it is to, if this node were drained; the catalog too.
 pub fn weakened_by(cluster: Cluster<'_>, node: NodeId) -> Vec<(HubId, PartitionId, Warning)> {
     let mut others = cluster.nodes.to_vec();
     others.iter_mut().filter(|other| other.id == node).for_each(|other| other.state = NodeState::Draining);
     let mut loads = loads(cluster.placements);
     let weakened = |placement: &PlacementView| {
-        let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;
-        let (wish, now) = (Wish { one_domain_is_fine: true, ..Wish::of(hub) }, nodes_of(placement));
+        let now = nodes_of(placement);
         if !now.contains(&node) {
             return None;
         }
-        let after = place(&others, &loads, wish, &now).ok()?;
-        note(&mut loads, placement, &after.nodes);
-        let warning = newly_fatal(&warnings(cluster.nodes, &now, wish), after.warnings)?;
+        let (wish, after) = if placement.hub == CATALOG {
+            let field = seeds_field(&others, &loads, &now, &Absent::default());
+            (Wish::of_seeds(cluster.hubs)?, field.nodes(&field.choose()))
+        } else {
+            let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;
+            let wish = Wish { one_domain_is_fine: true, ..Wish::of(hub) };
+            (wish, place(&others, &loads, wish, &now).ok()?.nodes)
+        };
+        note(&mut loads, placement, &after);
+        let warning = newly_fatal(&warnings(cluster.nodes, &now, wish), warnings(&others, &after, wish))?;
         Some((placement.hub, placement.partition, warning))
     };
     cluster.placements.iter().filter_map(weakened).collect()

@@ -191,3 +191,16 @@ fn health_warns_of_seeds_that_do_not_survive_what_a_hub_is_to() {
     hubs[1].deleted = Some(Timestamp::ZERO);
     assert!(told(&all, &hubs).is_empty());
 }
+
+#[test]
+fn a_drain_weakens_the_catalog_only_where_no_number_of_seeds_survives_as_much() {
+    let weakened = |sizes: &[usize], survive, drained| {
+        let nodes = &lopsided(sizes, in_region);
+        let (hubs, placements) = (&[hub(1, survive, 3)], &[placement(0, 0, &joined(nodes))]);
+        let (changing, absent) = (&BTreeSet::new(), &Absent::default());
+        !weakened_by(Cluster { nodes, hubs, placements, changing, absent }, NodeId(drained)).is_empty()
+    };
+    assert!(weakened(&[3, 1, 1], Survive::Region, 5));
+    assert!(!weakened(&[3, 1, 1], Survive::Host, 5), "no hub is to survive a region");
+    assert!(!weakened(&[2, 2, 1], Survive::Region, 1), "five seeds become three");
+}

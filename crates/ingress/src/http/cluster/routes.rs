@@ -168,10 +168,10 @@ pub(in super::super) fn has_room(layout: &Layout, node: &NodeView) -> Result<(),
 fn stays_strong(layout: &Layout, cluster: Cluster<'_>, node: &NodeView) -> Result<(), Problem> {
     let weakened = weakened_by(cluster, node.id);
     let Some((hub, partition, warning)) = weakened.first() else { return Ok(()) };
-    let hub = shaped::hub_name(layout, *hub).unwrap_or_default();
+    let hub = shaped::called(shaped::hub_name(layout, *hub));
     let (name, count) = (&node.name, weakened.len());
     let detail = format!(
-        "without {name}, {count} partitions would survive less than they are to, such as partition {partition} of hub {hub}: {warning}"
+        "without {name}, {count} partitions would survive less than they are to, such as partition {partition} of {hub}: {warning}"
     );
     Err(Problem::new(&codes::NODE_CANNOT_DRAIN, detail))
 }
