@@ -47,7 +47,7 @@ impl Room {
     pub(super) fn admits(&self, seat: &Seat, bytes: u64) -> bool {
         let may_fit = free_beside(seat).is_none_or(|free| bytes <= free);
         if !may_fit {
-            self.lacks(seat.key, bytes);
+            self.found_none(seat, bytes);
         }
         may_fit
     }
@@ -55,15 +55,24 @@ impl Room {
     /// A copy has failed, and was thrown away. Its file is larger than its rows, and nobody knows by how much.
     pub(super) fn failed(&self, seat: &Seat, error: &storage::Error) {
         if matches!(error, storage::Error::Full { .. }) {
-            self.lacks(seat.key, free_beside(seat).unwrap_or(0).saturating_mul(2).max(1));
+            self.found_none(seat, free_beside(seat).unwrap_or(0).saturating_mul(2).max(1));
         }
     }
 
-    fn lacks(&self, key: GroupKey, needed: u64) {
+    /// It is told once: the copy is offered every other second.
+    fn found_none(&self, seat: &Seat, needed: u64) {
+        if self.lacks(seat.key, needed) {
+            let (code, hub, partition) = (codes::ROWS_TOO_LARGE.id, seat.hub.0, seat.partition.0);
+            tracing::warn!(code, hub, partition, needed, "the disk has no room for the rows of a replica");
+        }
+    }
+
+    /// Whether that is news.
+    fn lacks(&self, key: GroupKey, needed: u64) -> bool {
         let mut lacks = self.lock();
         // Another copy may have had some of the room this time.
         let needed = lacks.get(&key).map_or(needed, |before| before.needed.max(needed));
-        lacks.insert(key, Lack { needed, until: None });
+        lacks.insert(key, Lack { needed, until: None }).is_none()
     }
 
     /// A copy is whole.
@@ -141,7 +150,7 @@ mod tests {
             [(199, LACKS_MAX / 2, true), (200, Duration::ZERO, false), (100, LACKS_MAX, false)]
         {
             let room = Room::default();
-            room.lacks(key, 200);
+            assert!(room.lacks(key, 200) && !room.lacks(key, 150), "it is told once");
             assert_eq!(room.lacking(100, Duration::ZERO), [key]);
             assert_eq!(room.lacking(free, after).contains(&key), lacks, "{free} bytes after {after:?}");
         }
