@@ -233,7 +233,7 @@ impl Node {
         let options = log_writer::options(config.storage.segment_bytes, &*platform.entropy);
         // The log locks its directory: a second process stops here, before it touches anything else.
         let (mut log, mut recovered) =
-            start::open_log(&platform.disk, &directory, options, place.gateway.agreed())?;
+            start::open_log(&platform, &directory, options, place.gateway.agreed())?;
         start::close_to_others(&*platform.disk, &directory);
         start::meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
         let ended = start::take_replaced(&mut recovered);

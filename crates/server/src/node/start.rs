@@ -47,15 +47,15 @@ impl Platform {
 
 /// Opens the node log, unless the directory is of a later edition: opening writes to it.
 pub(super) fn open_log(
-    disk: &Arc<dyn Disk>,
+    platform: &Platform,
     data_dir: &Path,
     options: Options,
     agreed: &Agreed,
 ) -> Result<(NodeLog, Recovered), storage::Error> {
-    let dir = data_dir.join("log");
+    let (disk, dir) = (&platform.disk, data_dir.join("log"));
     let noted = check_edition(&**disk, &dir, EDITION)?;
     let opened = NodeLog::open(Arc::clone(disk), &dir, options)?;
-    agreed.keep_in(Arc::clone(disk), dir, noted);
+    agreed.keep_in(Arc::clone(disk), Arc::clone(&platform.clock), dir, noted);
     Ok(opened)
 }
 

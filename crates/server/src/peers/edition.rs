@@ -7,14 +7,17 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use engine::catalog::{EDITION, EDITION_OLDEST};
-use platform::Disk;
+use platform::{Clock, Disk};
 
 use crate::observe::codes;
 
 /// The first edition that is noted: programs of the one before refuse a directory that names any.
 const NOTED_SINCE: u32 = 4;
+/// A disk that has not taken the note is left alone for so long: every frame asks again, and its session waits.
+const AGAIN: Duration = Duration::from_secs(1);
 
 /// See the file's header. Clones are the same.
 #[derive(Debug, Clone)]
@@ -27,9 +30,9 @@ pub struct Agreed {
 #[derive(Debug)]
 struct Directory {
     disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
     path: PathBuf,
-    /// It is tried again with every frame, and told once.
-    has_failed: bool,
+    failed_at: Option<Duration>,
 }
 
 impl Default for Agreed {
@@ -60,10 +63,10 @@ impl Agreed {
     }
 
     /// The node log is open, and its directory has this edition: later ones are noted there.
-    pub(crate) fn keep_in(&self, disk: Arc<dyn Disk>, path: PathBuf, noted: u32) {
+    pub(crate) fn keep_in(&self, disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, path: PathBuf, noted: u32) {
         self.edition.fetch_max(noted, Ordering::Relaxed);
         *self.directory.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(Directory { disk, path, has_failed: false });
+            Some(Directory { disk, clock, path, failed_at: None });
     }
 
     /// The catalog says so, or a node that has heard it. It is not used unless the disk takes the note.
@@ -83,12 +86,40 @@ impl Agreed {
 impl Directory {
     /// Whether it is on the disk. Waits for that, once in an upgrade.
     fn note(&mut self, edition: u32) -> bool {
+        if self.failed_at.is_some_and(|at| self.clock.monotonic() < at + AGAIN) {
+            return false;
+        }
         let noted = storage::log::note_edition(&*self.disk, &self.path, edition);
-        if let (Err(error), false) = (&noted, self.has_failed) {
+        if let (Err(error), None) = (&noted, self.failed_at) {
             let code = codes::EDITION_NOT_NOTED.id;
             tracing::error!(code, edition, %error, "the cluster's edition cannot be noted");
         }
-        self.has_failed = noted.is_err();
+        self.failed_at = noted.is_err().then(|| self.clock.monotonic());
         noted.is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::fault::{SimClock, SimDisk};
+
+    use super::*;
+
+    #[test]
+    fn a_disk_that_does_not_take_the_note_is_not_tried_with_every_frame() {
+        let (disk, clock) = (SimDisk::new(1), Arc::new(SimClock::new(Duration::ZERO)));
+        let (agreed, path) = (Agreed::not_yet(), PathBuf::from("/log"));
+        disk.create_dir_all(&path).expect("room");
+        agreed.keep_in(Arc::new(disk.clone()), clock.clone(), path, 0);
+        let heard = || {
+            agreed.hear(EDITION);
+            agreed.edition()
+        };
+        disk.fail_writes(1_000);
+        assert_eq!(heard(), NOTED_SINCE - 1);
+        disk.fail_writes(0);
+        assert_eq!(heard(), NOTED_SINCE - 1);
+        clock.advance(AGAIN);
+        assert_eq!(heard(), EDITION);
     }
 }

@@ -36,6 +36,12 @@ async fn a_node_notes_an_edition_with_the_first_frame_of_it_and_not_before() {
     disk.fail_writes(1_000);
     assert_eq!(hear(EDITION), (3, NONE_NOTED.to_owned()), "what is not noted is not used");
     disk.fail_writes(0);
+    let again = async {
+        while hear(EDITION).0 < EDITION {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, again).await.expect("it is tried again");
     assert_eq!(hear(EDITION), (EDITION, noted()));
     // Its log may have met the fault too.
     drop(node.stop().await);
