@@ -322,9 +322,7 @@ fn run(machine: &mut Machine, line: &str) -> String {
             all.iter().map(|placement| told_placement(placement) + "\n").collect()
         }
         "lease" | "leases" | "receipts" | "news" => lease::run(machine, &words),
-        "choose" | "seeds" | "moves" | "settle" | "listen" | "outlook" | "weakened" => {
-            placement::run(machine, &words)
-        }
+        "choose" | "moves" | "settle" | "listen" | "outlook" | "weakened" => placement::run(machine, &words),
         _ => told(&machine.apply(words.command())) + "\n",
     }
 }
