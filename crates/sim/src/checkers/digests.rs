@@ -9,7 +9,7 @@ use engine::id::{LogId, PartitionId};
 
 use crate::violation::{Violation, require};
 
-/// The state's digest at each position at which somebody looked.
+/// The state's digest at each position at which a step of some replica ended.
 #[derive(Debug, Default)]
 pub struct Digests {
     seen: BTreeMap<(PartitionId, LogId), u64>,

@@ -12,6 +12,7 @@
 //! | WitnessHasWhatIsLacked   | `members`      |
 //! | InstalledIsDurable       | `members`      |
 //! | StateIsFunctionOfLog     | `digests`      |
+//! | CatalogIsSound           | `catalog`      |
 //! | ActivitiesAreCommitted   | `ahead`        |
 //! | OneResultPerTask         | `results`      |
 //! | OneOwner                 | `results`      |
@@ -51,6 +52,7 @@
 //! Not here: the runs. A checker is told what happened, reports, and changes nothing.
 
 pub mod ahead;
+pub mod catalog;
 pub mod committed;
 pub mod deliveries;
 pub mod digests;
@@ -80,6 +82,8 @@ pub struct Checkers {
     pub members: members::Members,
     /// State at each position.
     pub digests: digests::Digests,
+    /// The catalog's rows after each entry.
+    pub catalog: catalog::Catalog,
     /// Results of tasks.
     pub results: results::Results,
     /// Which site owns a partition.

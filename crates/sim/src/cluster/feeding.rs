@@ -12,6 +12,7 @@ use engine::time::Timestamp;
 use platform::Clock;
 use platform::fault::Restart;
 use replication::{Group, ReplicaId, Role};
+use server::partition::core::Partition;
 use server::partition::messages::{Event, Outputs};
 use server::partition::replica::freshness::{AsOf, Whole};
 use server::partition::replica::{MembersWanted, Pace};
@@ -210,6 +211,10 @@ impl World {
         if matches!(event, Event::Asked { .. }) && resident.core.group().waits_for_a_voter() {
             self.marks.reach("leader asked while its witness is full");
         }
+        if matches!(event, Event::Stored { .. }) {
+            // The same rows come from the tables now.
+            resident.compared = None;
+        }
         resident.core.step(event, stamp, &mut resident.outputs);
         let settles = !std::mem::replace(&mut resident.settling, true);
         let has_answered = !resident.outputs.settled.is_empty();
@@ -220,6 +225,7 @@ impl World {
             let at = self.soon(0, 60);
             self.queue.push(at, Happening::Settle(life, partition));
         }
+        self.look_at_catalog(life, partition)?;
         self.look_at_disk(life.node);
         Ok(())
     }
@@ -398,14 +404,29 @@ impl World {
 
     fn look_closely(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
-        let Ok(meta) = resident.core.meta() else { return Ok(()) };
-        self.checkers.digests.on_digest(partition, life.node, meta.applied, meta.digest)
+        let core = &mut resident.core;
+        let Some(digest) = core.digest().ok().filter(|_| core.keeps_rows()) else { return Ok(()) };
+        let id = core.applied();
+        resident.compared = Some(id);
+        self.checkers.digests.on_digest(partition, life.node, id, digest)
+    }
+
+    /// Looks at all rows of the catalog, where a replica is the first to have applied an entry.
+    fn look_at_catalog(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+        let machine = self.nodes.get_mut(life.node).filter(|_| partition == CATALOG);
+        let resident = machine.and_then(|machine| machine.process(life)?.residents.get(&CATALOG));
+        let is_first = |core: &&Partition| core.keeps_rows() && self.checkers.catalog.is_new(core.applied());
+        let Some(core) = resident.map(|resident| &resident.core).filter(is_first) else { return Ok(()) };
+        // The rows cannot be read: the core will notice that for itself.
+        let Ok(rows) = core.whole() else { return Ok(()) };
+        self.checkers.catalog.on_applied(core.applied(), rows)
     }
 
     /// Looks at a core from outside, as far as checkers care.
     fn look(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
-        if self.random.chance(150) && partition != CATALOG {
+        if self.resident(life, partition).is_some_and(|it| it.compared != Some(it.core.applied())) {
             self.look_closely(life, partition)?;
+            self.look_at_catalog(life, partition)?;
         }
         let node = life.node;
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };

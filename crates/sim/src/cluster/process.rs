@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::id::{Epoch, HubId, Lineage, NodeId, PartitionId};
+use engine::id::{Epoch, HubId, Lineage, LogId, NodeId, PartitionId};
 use engine::partition::effect::Durability;
 use platform::fault::{SimClock, SimDisk};
 use replication::{Config, Group, Proof, ReplicaId};
@@ -139,6 +139,8 @@ pub struct Resident {
     pub led: Option<u64>,
     /// The term in which it was last seen to doubt what it had acknowledged.
     pub doubt: Option<u64>,
+    /// The entry at which its rows were last compared with those of others.
+    pub compared: Option<LogId>,
     /// Delivers lifecycle events while it leads.
     pub courier: Option<Played>,
     /// Proposes the ticks of schedules while it leads.
@@ -166,6 +168,7 @@ impl Resident {
             next_ticket: 0,
             led: None,
             doubt: None,
+            compared: None,
             courier: None,
             ticker: None,
             ticks: BTreeMap::new(),

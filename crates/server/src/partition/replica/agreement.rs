@@ -14,10 +14,15 @@ impl Partition {
         if !id.index.is_multiple_of(self.tuning.compared_every) || self.group.is_lone_voter() {
             return Ok(());
         }
-        let machine = self.machine;
-        let value = self.see(|rows| machine.digest(rows))?;
+        let value = self.digest()?;
         self.sums.push_back(Sum { upto: id.index, value });
         Ok(())
+    }
+
+    /// The digest of its rows, entries that are only proposed included.
+    pub fn digest(&mut self) -> Result<u64, Halt> {
+        let machine = self.machine;
+        self.see(|rows| machine.digest(rows))
     }
 
     /// Says what is committed by now.

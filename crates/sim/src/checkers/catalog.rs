@@ -1,0 +1,34 @@
+//! CatalogIsSound: the catalog's invariants hold after each entry, and between it and the one before.
+//!
+//! An entry is looked at once, where it is applied first: at whoever proposes it. Not here: that the other
+//! replicas come to the same (`digests`).
+
+use std::collections::BTreeMap;
+
+use engine::catalog::invariants::{check, check_between};
+use engine::id::LogId;
+use engine::rows::WorkingSet;
+
+use crate::violation::{Violation, require};
+
+/// The last index of each term, with its rows. Terms are kept apart because the end of one may be lost; each
+/// begins with an empty entry, so no change falls between two of them.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    last: BTreeMap<u64, (u64, WorkingSet)>,
+}
+
+impl Catalog {
+    /// Whether nobody has shown the rows after this entry, or after a later one of its term.
+    pub fn is_new(&self, id: LogId) -> bool {
+        self.last.get(&id.term).is_none_or(|(index, _)| *index < id.index)
+    }
+
+    /// These are all rows after an entry that is new.
+    pub fn on_applied(&mut self, id: LogId, rows: WorkingSet) -> Result<(), Violation> {
+        let before = self.last.get(&id.term).map(|(_, before)| before);
+        let unsound = check(&rows).or_else(|| check_between(before?, &rows));
+        self.last.insert(id.term, (id.index, rows));
+        require(unsound.is_none(), "CatalogIsSound", || format!("after {id:?}: {unsound:?}"))
+    }
+}
