@@ -76,6 +76,8 @@ const CLUSTERS: &[&str] = &[
     "time-of-one-clock",
     "lost-entries-go-unnoticed",
     "decided-before-it-stood-still",
+    "replicas-wait-for-the-catalog",
+    "seeds-wait-for-the-catalog",
     "drained-without-another",
     "copy-left-at-start",
     "domains-ignored",

@@ -1,15 +1,16 @@
 //! One run of a whole cluster: nodes join, a hub is created and used, things go wrong, and then all must
-//! become what the catalog says; after a power cut of all, once more.
+//! become what the catalog says; after a power cut of all, once more. On some seeds the catalog stands still
+//! from before the hub is used until all work has ended.
 //!
 //! Not here: runs of partitions alone (`scenario`), whose nodes have a replica of each.
 
 use platform::fault::{Restart, SimEntropy};
 
 use crate::cluster::World;
-use crate::cluster::process::Setup;
+use crate::cluster::process::{CATALOG, Setup};
 use crate::cluster::queue::{MS, Micros};
-use crate::control::serving::DRIFT_MAX;
-use crate::faults::whole::{Of, plan};
+use crate::control::serving::{DRIFT_MAX, LEASE};
+use crate::faults::whole::{Of, plan, plan_without_catalog};
 use crate::scenario::{PEACE, everything_ends};
 use crate::violation::{Violation, require};
 
@@ -17,6 +18,13 @@ use crate::violation::{Violation, require};
 const TROUBLE: Micros = 3_000 * MS;
 /// How often it is looked whether all is as the catalog says.
 const LOOK_EVERY: Micros = 100 * MS;
+/// For how long a catalog that is halted has stood still when the first client begins.
+const HALTED_BEFORE: Micros = 4 * LEASE;
+
+/// Whether a seed's catalog is halted: by a number that nothing else is drawn by.
+fn halts_catalog(seed: u64) -> bool {
+    seed % 11 == 1
+}
 
 /// A cluster of a seed, which has not come up yet.
 pub(crate) fn world(seed: u64, keep_trace: bool) -> World {
@@ -28,6 +36,7 @@ pub(crate) fn world(seed: u64, keep_trace: bool) -> World {
     // Two sites with rows and a witness at the third: either may be lost.
     let witness = sites == 3 && seed % 4 == 3;
     let setup = Setup { seed, voters: 3, nodes, partitions, sites, witness };
+    let plan = if halts_catalog(seed) { plan_without_catalog } else { plan };
     let mut world = World::new(setup, plan(seed, of, TROUBLE), keep_trace);
     if random.chance(300) {
         world.marks.reach("clocks go at different paces");
@@ -40,11 +49,15 @@ pub(crate) fn world(seed: u64, keep_trace: bool) -> World {
 
 pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
     world.found()?;
+    let halted_at = halts_catalog(world.setup.seed).then(|| halt_catalog(world)).transpose()?;
     (world.network.lost, world.network.doubled, world.network.late) = (10, 10, 30);
     let clients = world.clients.len().max(1) as u64;
     world.begin(TROUBLE / 2 / clients);
     world.run(world.now + TROUBLE, |_| false)?;
     world.heal();
+    if let Some(index) = halted_at {
+        ends_without_catalog(world, index)?;
+    }
     world.bring_liar_back()?;
     everything_ends(world)?;
     settles(world)?;
@@ -52,6 +65,30 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
     world.look_again(false);
     everything_ends(world)?;
     settles(world)
+}
+
+/// Once the catalog has all its replicas, they hear each other no more; how far it had committed.
+fn halt_catalog(world: &mut World) -> Result<u64, Violation> {
+    settles(world)?;
+    world.catalog_mute_until = Micros::MAX;
+    world.run(world.now + HALTED_BEFORE, |_| false)?;
+    Ok(world.checkers.committed.highest(CATALOG))
+}
+
+/// WorkNeedsNoCatalog: everything ends while the catalog stays at `index`, and nobody leads it. Then it goes on.
+fn ends_without_catalog(world: &mut World, index: u64) -> Result<(), Violation> {
+    // All else is healed.
+    world.catalog_mute_until = Micros::MAX;
+    let ended = world.run(world.now + PEACE, |world| world.clients.all_ended())?;
+    require(ended, "WorkNeedsNoCatalog", || format!("still open: {}", world.clients.waiting().join(", ")))?;
+    everything_ends(world)?;
+    let stands = (world.leader(CATALOG), world.checkers.committed.highest(CATALOG));
+    require(stands == (None, index), "WorkNeedsNoCatalog", || {
+        format!("the catalog was halted at {index}, and its leader and index are {stands:?}")
+    })?;
+    world.marks.reach("all work ended without the catalog");
+    world.catalog_mute_until = 0;
+    Ok(())
 }
 
 /// ClusterSettles: once nothing goes wrong any more, the hub has one owner, each partition its epoch, and

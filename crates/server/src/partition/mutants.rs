@@ -33,6 +33,8 @@ pub const ALL: &[&str] = &[
     "acknowledged-before-posted",
     "lease-looked-at-when-asked",
     "decided-before-it-stood-still",
+    "replicas-wait-for-the-catalog",
+    "seeds-wait-for-the-catalog",
     "full-disk-keeps-the-lead",
     "time-of-one-clock",
     "node-lease-by-the-wall-clock",

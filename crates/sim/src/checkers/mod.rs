@@ -42,6 +42,7 @@
 //! | RotChangesNoLog          | `rot`          |
 //! | DamageIsNeverSilent      | `scenario`     |
 //! | LostLeaderIsMissed       | `scenario`     |
+//! | WorkNeedsNoCatalog       | `whole`        |
 //! | ClusterComesUp           | `control::operating` |
 //! | ChangesCountOnce         | `control::operating` |
 //! | MovesAreHeard            | `control::placing` |

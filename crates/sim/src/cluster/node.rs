@@ -9,6 +9,7 @@ use std::time::Duration;
 use engine::time::Timestamp;
 use platform::Clock as _;
 use platform::fault::{Restart, SimClock, SimDisk};
+use server::node::layout::Layout;
 
 use super::process::Process;
 use super::queue::{Life, Micros};
@@ -21,6 +22,8 @@ pub const EPOCH_SECONDS: i64 = 1_700_000_000;
 pub struct Node {
     /// What survives.
     pub disk: SimDisk,
+    /// What the catalog said last; a server has it on that disk.
+    pub kept: Option<Layout>,
     /// What time it is here.
     pub clock: Arc<SimClock>,
     clock_at: Micros,
@@ -54,6 +57,7 @@ impl Node {
     pub fn new(seed: u64) -> Self {
         Self {
             disk: SimDisk::new(seed),
+            kept: None,
             clock: Arc::new(SimClock::new(Duration::from_secs(EPOCH_SECONDS.unsigned_abs()))),
             clock_at: 0,
             drift: 0,

@@ -23,6 +23,8 @@ use crate::violation::Violation;
 const REPLACE_AFTER: Duration = Duration::from_millis(1_500);
 /// How often the catalog is asked.
 const FOLLOW_EVERY: u64 = 150 * MS;
+/// A node that starts opens what it had when it asks for this time, and has not heard the catalog yet.
+const UNHEARD_ROUNDS: u64 = 4;
 
 impl World {
     /// A node asks what the catalog says.
@@ -35,6 +37,32 @@ impl World {
         control.calls.retain(|_, call| !matches!(call, Call::Layout | Call::Leaves(_) | Call::Settles(_)));
         control.reading = (Layout::default(), questions.size_hint().0);
         questions.for_each(|question| self.ask_group(life, CATALOG, Asked::Question(question), Call::Layout));
+        self.open_as_kept(life)
+    }
+
+    /// One more round has begun. Where the catalog stays unheard, a node goes by what it said to an earlier process.
+    fn open_as_kept(&mut self, life: Life) -> Result<(), Violation> {
+        let Some(control) = self.control(life) else { return Ok(()) };
+        control.rounds += 1;
+        let is_due = control.rounds == UNHEARD_ROUNDS && control.layout.nodes.is_empty();
+        let machine = self.nodes.get(life.node).filter(|_| is_due);
+        let Some(kept) = machine.and_then(|machine| machine.kept.clone()) else { return Ok(()) };
+        let layout = Layout { is_kept: true, ..kept };
+        self.marks.reach("node opened what it had without the catalog");
+        if let Some(seeds) = seeds(&layout) {
+            self.know_seeds(life, seeds);
+        }
+        for partition in (0..self.setup.partitions).map(PartitionId) {
+            let held = self.process(life).and_then(|process| process.held(partition));
+            if let Some(seated) =
+                kept_or_placed(&layout, group(partition), node_id(life.node), held.as_slice())
+            {
+                self.seat(life, partition, &seated)?;
+            }
+        }
+        if let Some(control) = self.control(life) {
+            control.layout = layout;
+        }
         Ok(())
     }
 
@@ -60,7 +88,11 @@ impl World {
         if let Some(seeds) = seeds(&layout) {
             self.know_seeds(life, seeds);
         }
-        self.become_as(life, &layout)
+        self.become_as(life, &layout)?;
+        if let Some(machine) = self.nodes.get_mut(life.node) {
+            machine.kept = Some(layout);
+        }
+        Ok(())
     }
 
     fn become_as(&mut self, life: Life, layout: &Layout) -> Result<(), Violation> {

@@ -44,6 +44,8 @@ pub struct Control {
     next: u64,
     /// What the catalog said last.
     layout: Layout,
+    /// How often it has been asked for that.
+    rounds: u64,
     /// What it is saying, and how many answers are missing.
     reading: (Layout, usize),
     /// Partitions that were asked whether a replica has left that is not open.

@@ -170,6 +170,22 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
     plan
 }
 
+/// The faults of a run whose catalog stands still: leaders of partitions end one after the other while clients are at
+/// work, and one more thing breaks.
+pub fn plan_without_catalog(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
+    const STOPS: u64 = 4;
+    let random = SimEntropy::new(seed ^ 0x6861_6c74_0000);
+    let stop = |number: u64| {
+        let partition = u32::try_from(random.below(u64::from(of.partitions))).unwrap_or(0);
+        let at = (number * end + random.below(end)) / (STOPS + 1);
+        (at, Any::Whole(Fault::StopLeader { partition, ms: random.below(300) }))
+    };
+    let mut plan: Vec<_> = (0..STOPS).map(stop).collect();
+    plan.push((random.below(end), fault(&random, of)));
+    plan.sort_by_key(|(at, _)| *at);
+    plan
+}
+
 /// Links in shapes that no site has, or one node's that come and go.
 fn cut_links(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Micros, Any)>) {
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);

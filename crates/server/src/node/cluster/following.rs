@@ -23,6 +23,7 @@ use crate::node::{HubError, Node, StartError};
 use crate::observe::codes;
 use crate::partition::machine::Machine;
 use crate::partition::messages::{Answer, Event, Question, Unavailable};
+use crate::partition::mutants;
 use crate::partition::replica::MembersWanted;
 
 /// How often the catalog is asked although nobody said that it has changed.
@@ -199,9 +200,6 @@ impl Node {
         let here = self.gateway().me();
         let kept = self.recovered_of(|group| group == (id, partition));
         let kept = kept.iter().map(|key| key.replica).collect::<Vec<u64>>();
-        if layout.is_kept && kept.is_empty() {
-            return false;
-        }
         let Some(seated) = kept_or_placed(layout, (id, partition), here, &kept) else { return false };
         if self.seats.get(id, partition).is_some() || self.hearing.is_broken(id, partition) {
             return false;
@@ -314,13 +312,16 @@ pub fn seated(layout: &Layout, (hub, partition): (HubId, PartitionId), node: Nod
 }
 
 /// The same, or the one that the node had when it stopped, if that was another: its group may need it until others
-/// have taken its place.
+/// have taken its place. By a layout that was kept no replica begins.
 pub fn kept_or_placed(
     layout: &Layout,
     group: (HubId, PartitionId),
     node: NodeId,
     kept: &[u64],
 ) -> Option<Seated> {
+    if layout.is_kept && (kept.is_empty() || mutants::active("replicas-wait-for-the-catalog")) {
+        return None;
+    }
     let placed = seated(layout, group, node);
     let is_placed = |replica: &&u64| placed.as_ref().is_some_and(|placed| placed.replica.0 == **replica);
     let Some(kept) = kept.iter().find(is_placed).or(kept.first()) else { return placed };

@@ -73,6 +73,9 @@ fn micros(time: Duration) -> u64 {
 
 /// The nodes that hold the catalog; `None`: it has not said.
 pub fn seeds(layout: &Layout) -> Option<BTreeSet<NodeId>> {
+    if layout.is_kept && mutants::active("seeds-wait-for-the-catalog") {
+        return None;
+    }
     let placement = layout.placement(CATALOG, PartitionId(0))?;
     Some(placement.replicas.iter().map(|replica| replica.node).collect())
 }
