@@ -4,12 +4,19 @@
 //! tail leaves. What the newest sync made durable may rot and pass for such a tail, unless it was
 //! vouched for.
 
+use bytes::Bytes;
 use prost::Message as _;
 use storage::log::Tail;
 use storage::{GroupLog, Record, Remains};
 
-use crate::format::{EntryBytes, StateBytes};
-use crate::types::LogId;
+use crate::format::{EntryBytes, StateBytes, kind_of};
+use crate::types::{EntryKind, LogId};
+
+/// What was proposed, if this entry of a [`Record::Entries`] holds that.
+pub fn proposed(entry: &Bytes) -> Option<Bytes> {
+    let entry = EntryBytes::decode(entry.clone()).ok()?.entry(0).ok()?;
+    (kind_of(&entry) == EntryKind::Command).then_some(entry.data)
+}
 
 /// The log of one group on one node.
 #[derive(Debug, Clone, Default)]

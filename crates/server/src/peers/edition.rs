@@ -70,7 +70,7 @@ impl Agreed {
     }
 
     /// The catalog says so, or a node that has heard it. It is not used unless the disk takes the note.
-    pub(crate) fn hear(&self, edition: u32) {
+    pub fn hear(&self, edition: u32) {
         let edition = edition.min(EDITION);
         if edition <= self.edition() {
             return;
