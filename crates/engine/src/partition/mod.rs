@@ -9,6 +9,7 @@ pub(crate) mod apply;
 pub mod command;
 pub mod effect;
 pub mod entities;
+mod family;
 pub mod feed;
 pub mod invariants;
 mod listing;

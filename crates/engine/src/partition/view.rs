@@ -14,6 +14,7 @@ use crate::id::{Epoch, InstanceId, LeaseEpoch, Lineage, LogId, PartitionId};
 use crate::limits;
 use crate::partition::command::{ActivityKey, Message, Parent};
 pub use crate::partition::entities::view::*;
+pub use crate::partition::family::*;
 use crate::partition::listing;
 use crate::partition::outstanding::{self, outbox_page};
 use crate::partition::state::activities::{ActivityRow, DETACHED};

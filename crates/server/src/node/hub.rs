@@ -9,11 +9,11 @@ use std::sync::atomic::Ordering;
 
 use engine::catalog::{Lease, Ownership};
 use engine::id::{EntityId, HubId, InstanceId, PartitionId};
-use engine::partition::command::Command;
+use engine::partition::command::{Command, Parent};
 use engine::partition::effect::Reply;
 use engine::partition::view::{
-    Counts, EntitiesFilter, EntitiesPage, EntityView, Finished, HistoryPage, InstanceView, InstancesFilter,
-    InstancesPage, LockedEntity,
+    Child, Counts, EntitiesFilter, EntitiesPage, EntityView, Finished, HistoryPage, InstanceView,
+    InstancesFilter, InstancesPage, LockedEntity,
 };
 use engine::time::Timestamp;
 use tokio::sync::watch;
@@ -293,6 +293,20 @@ impl Hub {
         let question = Question::History { instance: instance.clone(), after, limit };
         match self.question(instance.partition(self.partitions()), question).await? {
             Answer::History(page) => Ok(page),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// A page of an instance's children, beyond that of a step. Nodes of an edition before 4 cannot be asked.
+    pub(crate) async fn children(
+        &self,
+        instance: &InstanceId,
+        after: Option<Parent>,
+        limit: usize,
+    ) -> Result<Vec<Child>, Unavailable> {
+        let question = Question::Children { instance: instance.clone(), after, limit };
+        match self.question(instance.partition(self.partitions()), question).await? {
+            Answer::Children(page) => Ok(page),
             _ => Err(mismatch()),
         }
     }

@@ -70,6 +70,9 @@ impl Partition {
             Question::History { instance, after, limit } => {
                 Answer::History(self.see(|rows| view::history(rows, instance, *after, *limit))?)
             }
+            Question::Children { instance, after, limit } => {
+                Answer::Children(self.see(|rows| view::children(rows, instance, after.as_ref(), *limit))?)
+            }
             Question::Finished { span, after, limit } => {
                 let after = after.as_ref().map(|(at, instance)| (*at, instance));
                 Answer::Finished(self.see(|rows| view::finished(rows, span.start, span.end, after, *limit))?)
@@ -101,10 +104,7 @@ impl Partition {
                 Answer::FeedLetters(self.see(|rows| feed::dead_letters(rows, subscription, *after, *limit))?)
             }
             Question::Members => self.members(),
-            Question::Singleton { name } => {
-                let now = self.time.at(self.node_time);
-                Answer::Singleton(self.see(|rows| singletons::singleton(rows, name, now))?)
-            }
+            Question::Singleton { name } => Answer::Singleton(self.singleton(name)?),
             Question::Fitness(asked) => Answer::Fitness(self.fitness(asked)?),
             Question::Meta => Answer::Meta(self.told_meta()?),
             // All of them: a node removes the data of a hub that is not listed.
@@ -126,6 +126,11 @@ impl Partition {
                 Answer::LeaseChanges(self.see(|rows| catalog::changes_of_lease(rows, *hub))?)
             }
         })
+    }
+
+    fn singleton(&mut self, name: &str) -> Result<Option<singletons::Singleton>, Halt> {
+        let now = self.time.at(self.node_time);
+        self.see(|rows| singletons::singleton(rows, name, now))
     }
 
     /// The catalog says in a row of its own how far it is.

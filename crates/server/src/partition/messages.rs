@@ -12,14 +12,14 @@ use bytes::Bytes;
 use engine::event::{Action, ActionKind};
 use engine::id::{EntityId, Epoch, HubId, InstanceId, PartitionId};
 use engine::partition::StatusName;
-use engine::partition::command::{ActivityKey, CompleteActivity, ReceiveMessages, StorePayload};
+use engine::partition::command::{ActivityKey, CompleteActivity, Parent, ReceiveMessages, StorePayload};
 use engine::partition::effect::{Durability, Growth, Reply};
 use engine::partition::feed::{DeadLetter, LifecycleEvent, Standing};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{
-    Counts, EntitiesFilter, EntitiesPage, EntityView, Finished, HistoryPage, InstanceView, InstancesFilter,
-    InstancesPage, LockedEntity, Meta,
+    Child, Counts, EntitiesFilter, EntitiesPage, EntityView, Finished, HistoryPage, InstanceView,
+    InstancesFilter, InstancesPage, LockedEntity, Meta,
 };
 use engine::time::Timestamp;
 use engine::{catalog, partition};
@@ -134,6 +134,15 @@ pub enum Question {
         instance: InstanceId,
         /// Beyond this many events.
         after: u64,
+        /// At most so many.
+        limit: usize,
+    },
+    /// A page of an instance's children. From edition 4 on.
+    Children {
+        /// Whose.
+        instance: InstanceId,
+        /// Beyond that of this step.
+        after: Option<Parent>,
         /// At most so many.
         limit: usize,
     },
@@ -266,6 +275,8 @@ pub enum Answer {
     Instances(InstancesPage),
     /// To [`Question::History`]; `None`: no such instance.
     History(Option<HistoryPage>),
+    /// To [`Question::Children`].
+    Children(Vec<Child>),
     /// To [`Question::Finished`].
     Finished(Vec<Finished>),
     /// To [`Question::Entity`].

@@ -25,7 +25,9 @@ use crate::partition::PURGE_FILTER_SINCE;
 use crate::partition::clock::timestamp;
 use crate::partition::messages::Unavailable;
 
-/// Instances that are purged together.
+/// The edition from which on a partition says which children an instance has.
+const CHILDREN_SINCE: u32 = 4;
+/// Instances that are purged together, and children that are read together.
 const PAGE: usize = 32;
 /// Between two pages: years of instances may be due at once, and other work goes on.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -76,7 +78,7 @@ impl Purger {
         let mut after = None;
         loop {
             let page = self.hub.finished(self.partition, Timestamp::ZERO..due, after, PAGE).await?;
-            let goes_on = join_all(page.iter().map(|ended| self.purge(&ended.instance))).await;
+            let goes_on = join_all(page.iter().map(|ended| self.purge(&ended.instance, due))).await;
             let goes_on: Vec<bool> = goes_on.into_iter().collect::<Result<_, _>>()?;
             if page.len() < PAGE || goes_on.contains(&false) {
                 return Ok(());
@@ -87,9 +89,9 @@ impl Purger {
     }
 
     /// `false`: the partition has kept it, so it is likely to keep the younger ones too.
-    async fn purge(&self, instance: &InstanceId) -> Result<bool, Unavailable> {
+    async fn purge(&self, instance: &InstanceId, due: Timestamp) -> Result<bool, Unavailable> {
         // A parent that cannot be seen holds up its own children only.
-        if self.is_needed(instance).await.unwrap_or(true) {
+        if self.is_needed(instance, due).await.unwrap_or(true) {
             return Ok(true);
         }
         let only = PurgeFilter { ended_for_seconds: self.keep.as_secs(), ..PurgeFilter::default() };
@@ -102,11 +104,12 @@ impl Purger {
         Ok(is_gone)
     }
 
-    /// Whether a rewind of its parent may ask for it: one that is gone would be run again from its beginning.
+    /// Whether a rewind of its parent may ask for it: one that is gone would be run again from its beginning. Or a
+    /// recursive termination may have to pass through it.
     ///
     /// Of a parent that goes on as new for years, the children of earlier histories are not asked for. Another execution
     /// does not say that: a rewind begins one too, and its message to the child may still be under way.
-    async fn is_needed(&self, instance: &InstanceId) -> Result<bool, Unavailable> {
+    async fn is_needed(&self, instance: &InstanceId, due: Timestamp) -> Result<bool, Unavailable> {
         let Some(child) = self.hub.instance(instance, false).await? else { return Ok(false) };
         let Some(step) = child.parent else { return Ok(false) };
         let Some(ended) = child.completed else { return Ok(true) };
@@ -117,6 +120,31 @@ impl Purger {
         let begun = HistoryEvent::decode(first.event).ok().and_then(|event| event.timestamp);
         // The times are of two logs, which are never as far apart as instances are kept.
         let is_earlier = begun.is_some_and(|begun| ended.plus(self.keep) < Timestamp::from(begun));
-        Ok(history.execution == step.execution || !is_earlier)
+        Ok(history.execution == step.execution || !is_earlier || !self.is_due_below(instance, due).await?)
+    }
+
+    /// Whether all its descendants have ended before `due`. Those that have only just ended may be rewound, or have
+    /// children on their way.
+    async fn is_due_below(&self, instance: &InstanceId, due: Timestamp) -> Result<bool, Unavailable> {
+        if self.node.gateway().agreed().edition() < CHILDREN_SINCE {
+            return Ok(false);
+        }
+        let mut unread = vec![(instance.clone(), None)];
+        while let Some((parent, after)) = unread.pop() {
+            let page = self.hub.children(&parent, after, PAGE).await?;
+            if let Some(last) = page.get(PAGE - 1) {
+                unread.push((parent, Some(last.step.clone())));
+            }
+            for child in page {
+                let Ok(id) = InstanceId::parse(&child.instance) else { continue };
+                // One that is not there is on its way, or the word that it is gone is.
+                let found = self.hub.instance(&id, false).await?.filter(|it| it.parent == Some(child.step));
+                if found.and_then(|it| it.completed).is_none_or(|ended| ended >= due) {
+                    return Ok(false);
+                }
+                unread.push((id, None));
+            }
+        }
+        Ok(true)
     }
 }

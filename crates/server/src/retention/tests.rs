@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use engine::event::{Action, ActionKind, CompleteOrchestration, CreateSubOrchestration};
 use engine::partition::command::{CompleteOrchestrationTurn, Rewind, Terminate, TokenEpoch};
+use engine::partition::view::InstanceView;
 use outlast_proto::durable_task::OrchestrationStatus;
 use platform::Clock;
 use platform::fault::{SimDisk, SimEntropy};
@@ -154,5 +155,33 @@ async fn a_child_stays_while_a_rewind_of_its_parent_may_ask_for_it() {
     answer(hub, "parent", end(OrchestrationStatus::Completed)).await;
     goes("bad").await;
     assert!(!is_there(hub, "parent").await);
+    purger.node.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_child_stays_while_a_recursive_termination_has_to_pass_through_it() {
+    let purger = Purger { keep: Duration::ZERO, ..start(&SimDisk::new(1), clock()).await };
+    let hub = &*purger.hub;
+    let goes = async |id: &str| until(async || purger.look().await.is_ok() && !is_there(hub, id).await).await;
+    let leaves = |id: &str, status| [vec![child(id)], end(status)].concat();
+    begin(hub, "top").await;
+    answer(hub, "top", vec![child("upper")]).await;
+    answer(hub, "upper", leaves("lower", OrchestrationStatus::ContinuedAsNew)).await;
+    answer(hub, "upper", end(OrchestrationStatus::Completed)).await;
+    answer(hub, "lower", leaves("leaf", OrchestrationStatus::Completed)).await;
+    let has_heard = |top: Option<InstanceView>| top.is_some_and(|top| top.inbox > 0);
+    until(async || hub.instance(&instance("top"), false).await.is_ok_and(has_heard)).await;
+    answer(hub, "top", end(OrchestrationStatus::ContinuedAsNew)).await;
+    answer(hub, "top", Vec::new()).await;
+    begin_and_end(hub, "later").await;
+    goes("later").await;
+    assert!(is_there(hub, "upper").await && is_there(hub, "lower").await);
+
+    let stop = Terminate { instance: "top".to_owned(), recursive: true, ..Terminate::default() };
+    assert_eq!(hub.ask(&instance("top"), Command::Terminate(stop)).await, Ok(Reply::Done));
+    answer(hub, "top", end(OrchestrationStatus::Terminated)).await;
+    let has_ended = |leaf: Option<InstanceView>| leaf.is_some_and(|leaf| leaf.completed.is_some());
+    until(async || hub.instance(&instance("leaf"), false).await.is_ok_and(has_ended)).await;
+    goes("leaf").await;
     purger.node.stop().await.expect("an orderly stop");
 }

@@ -11,7 +11,7 @@ use engine::catalog::{Approval, Charter, Lease, LeaseChange, PlacementView};
 use engine::partition::feed::Standing;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
-use engine::partition::view::{HistoryPage, Meta};
+use engine::partition::view::{Child, HistoryPage, Meta};
 use prost::Message;
 
 use super::access::{WireCredential, WireDeeds};
@@ -27,7 +27,7 @@ use crate::partition::messages::{Answer, Unavailable};
 struct WireAnswer {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 40, 50"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50"
     )]
     kind: Option<Kind>,
     /// Beside `Members`: entries that each lacks. Older nodes do not say.
@@ -84,6 +84,8 @@ enum Kind {
     Fitness(Fitness),
     #[prost(message, tag = "23")]
     Singleton(Found<Singleton>),
+    #[prost(message, tag = "24")]
+    Children(List<Child>),
     #[prost(message, tag = "30")]
     Credentials(List<WireCredential>),
     #[prost(message, tag = "31")]
@@ -138,6 +140,7 @@ pub fn answer(answer: &Result<Answer, Unavailable>) -> Bytes {
         Ok(Answer::Instance(view)) => Kind::Instance(found(view.as_ref())),
         Ok(Answer::Instances(page)) => Kind::Instances(page.into()),
         Ok(Answer::History(page)) => Kind::History(found(page.as_ref())),
+        Ok(Answer::Children(page)) => Kind::Children(List { items: page.clone() }),
         Ok(Answer::Finished(page)) => Kind::Finished(list(page)),
         Ok(Answer::Entity(view)) => Kind::Entity(found(view.as_ref())),
         Ok(Answer::Entities(page)) => Kind::Entities(page.into()),
@@ -176,6 +179,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<Answer, Unavailable>> {
         Kind::Instance(view) => Answer::Instance(view.found.map(WireInstance::read).transpose()?),
         Kind::Instances(page) => Answer::Instances(page.read()?),
         Kind::History(page) => Answer::History(page.found.map(HistoryPage::from)),
+        Kind::Children(page) => Answer::Children(page.items),
         Kind::Finished(page) => Answer::Finished(all(page.items, WireFinished::read)?),
         Kind::Entity(view) => Answer::Entity(view.found.map(WireEntity::read).transpose()?),
         Kind::Entities(page) => Answer::Entities(page.read()?),

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use engine::id::{HubId, InstanceId};
 use engine::partition::StatusName;
-use engine::partition::command::Moment;
+use engine::partition::command::{Moment, Parent};
 use engine::partition::view::{EntitiesFilter, EntitiesKind, InstancesFilter};
 use prost::Message;
 
@@ -22,7 +22,7 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuestion {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 40, 50"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50"
     )]
     kind: Option<Kind>,
     /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
@@ -83,6 +83,8 @@ enum Kind {
     Fitness(Fitness),
     #[prost(message, tag = "23")]
     Singleton(One),
+    #[prost(message, tag = "24")]
+    Children(Children),
     #[prost(message, tag = "30")]
     Credentials(()),
     #[prost(message, tag = "40")]
@@ -129,6 +131,14 @@ struct Instances {
     created_from: Option<Moment>,
     #[prost(message, optional, tag = "4")]
     created_to: Option<Moment>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Children {
+    #[prost(message, required, tag = "1")]
+    page: Page,
+    #[prost(message, optional, tag = "2")]
+    after: Option<Parent>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -182,6 +192,10 @@ fn wire(question: &Question) -> Kind {
         Question::History { instance, after, limit } => {
             Kind::History(Page { of: instance.as_str().to_owned(), beyond: *after, ..page(None, *limit) })
         }
+        Question::Children { instance, after, limit } => Kind::Children(Children {
+            page: Page { of: instance.as_str().to_owned(), ..page(None, *limit) },
+            after: after.clone(),
+        }),
         Question::Finished { span, after, limit } => Kind::Finished(Finished {
             page: page(after.as_ref().map(|(_, instance)| instance.as_str()), *limit),
             from: span.start.into(),
@@ -238,6 +252,9 @@ pub fn read_question(bytes: Bytes) -> Read<Question> {
         Kind::Instances(asked) => instances(asked)?,
         Kind::History(page) => {
             Question::History { instance: instance_id(&page.of)?, after: page.beyond, limit: page.limit()? }
+        }
+        Kind::Children(Children { page, after }) => {
+            Question::Children { instance: instance_id(&page.of)?, after, limit: page.limit()? }
         }
         Kind::Finished(asked) => finished(&asked)?,
         Kind::Entity(One { name, whole }) => {

@@ -19,8 +19,9 @@ use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{
-    Counts, EntitiesFilter, EntitiesKind, EntitiesPage, EntityView, Finished, HistoryPage, InstanceView,
-    InstancesFilter, InstancesPage, LockView, LockedEntity, Meta, OpenTasks, RecordedEvent, Waiting,
+    Child, Counts, EntitiesFilter, EntitiesKind, EntitiesPage, EntityView, Finished, HistoryPage,
+    InstanceView, InstancesFilter, InstancesPage, LockView, LockedEntity, Meta, OpenTasks, RecordedEvent,
+    Waiting,
 };
 
 use super::*;
@@ -169,6 +170,12 @@ fn letter() -> DeadLetter {
     DeadLetter { event, why: "no".to_owned(), attempts: 2, at: at(3), again: true }
 }
 
+fn child() -> Child {
+    let mut child = Child { instance: "b".to_owned(), ..Child::default() };
+    child.step.index = 7;
+    child
+}
+
 fn questions() -> Vec<Question> {
     let filter = InstancesFilter {
         statuses: StatusName::ALL.to_vec(),
@@ -182,6 +189,7 @@ fn questions() -> Vec<Question> {
         Question::Instance { instance: instance("a"), with_values: true },
         Question::Instances { filter, after: Some(instance("b")), limit: 65_536 },
         Question::History { instance: instance("a"), after: u64::MAX, limit: 0 },
+        Question::Children { instance: instance("a"), after: Some(child().step), limit: 2 },
         Question::Finished { span: at(1)..at(2), after: Some((at(1), instance("x"))), limit: 1 },
         Question::Finished { span: at(1)..Timestamp::MAX, after: None, limit: 1 },
         Question::Entity { entity: entity("@c@d"), with_state: false },
@@ -302,6 +310,7 @@ fn answers() -> Vec<Answer> {
             events: vec![recorded],
             next: Some(0),
         })),
+        Answer::Children(vec![child()]),
         Answer::Finished(vec![finished]),
         Answer::Entity(None),
         Answer::Entity(Some(entity_of.clone())),
@@ -398,6 +407,7 @@ fn variant_of_question(question: &Question) -> usize {
         Question::Approvals => 25,
         Question::Reports => 26,
         Question::Lease { .. } => 27,
+        Question::Children { .. } => 28,
     }
 }
 
@@ -431,6 +441,7 @@ fn variant_of_answer(answer: &Answer) -> usize {
         Answer::Singleton(_) => 23,
         Answer::Approvals(_) => 24,
         Answer::Reports(_) => 25,
+        Answer::Children(_) => 26,
     }
 }
 
@@ -442,7 +453,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 28);
+    assert_no_gap(questions().iter().map(variant_of_question), 29);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }
@@ -450,7 +461,7 @@ fn every_question_is_read_as_it_was_asked() {
 
 #[test]
 fn every_answer_is_read_as_it_was_given() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 26);
+    assert_no_gap(answers().iter().map(variant_of_answer), 27);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));

@@ -1,0 +1,47 @@
+//! The children that a recursive termination or purge of an instance would reach, for whoever asks.
+//!
+//! Not here: their rows (`state::children`), and how they stand: a parent that has ended, or gone on as new, is not
+//! told of that any more.
+
+use crate::id::{InstanceId, LogId};
+use crate::partition::command::Parent;
+use crate::partition::state::children::{ChildRow, Standing};
+use crate::partition::state::instances::InstanceRow;
+use crate::partition::state::keys::{self, TaskKey};
+use crate::rows::{Key, Needs, Range, Transaction, WorkingSet, decode};
+
+/// A sub-orchestration as its parent knows it, and as it is sent to other nodes.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Child {
+    /// Its id; empty: it was removed, or never had one.
+    #[prost(string, tag = "1")]
+    pub instance: String,
+    /// The step that began it. An instance of that id with another parent is not this child.
+    #[prost(message, required, tag = "2")]
+    pub step: Parent,
+}
+
+/// Children of all executions of an instance, in the order in which they were asked for, after that of a step.
+pub fn children(
+    rows: &WorkingSet,
+    id: &InstanceId,
+    after: Option<&Parent>,
+    limit: usize,
+) -> Result<Vec<Child>, Needs> {
+    let tx = Transaction::new(rows);
+    let Some(row) = tx.kept::<InstanceRow>(&keys::instance(id))? else { return Ok(Vec::new()) };
+    let after =
+        after.map(|step| TaskKey { by: LogId { term: step.term, index: step.index }, ordinal: step.ordinal });
+    let page = |room: u8, number: u64, key: fn(u64, TaskKey) -> Key| {
+        let all = Range::all(keys::of(room, number), limit);
+        let from = after.map_or_else(|| all.from.clone(), |task| key(number, task).next());
+        tx.range(&Range { from, ..all })
+    };
+    let earlier = page(keys::EARLIER_CHILD, row.family, keys::earlier_child)?;
+    let present = page(keys::CHILD, row.number, keys::child)?;
+    let child = |row: ChildRow| {
+        let is_there = row.standing() != Standing::Removed;
+        Child { instance: if is_there { row.child } else { String::new() }, step: row.parent }
+    };
+    Ok(earlier.iter().chain(&present).take(limit).map(|(_, bytes)| child(decode(bytes))).collect())
+}
