@@ -34,6 +34,8 @@ pub const REWIND_KEEPS_OPEN_TASKS: &str = "rewind-keeps-open-tasks";
 pub const RESTART_WITHOUT_INPUT: &str = "restart-without-input";
 /// A recursive termination does not reach the children's children.
 pub const RECURSION_STOPS_AT_CHILDREN: &str = "recursion-stops-at-children";
+/// A purge by age counts from when an instance was created, not from its last end.
+pub const AGE_FROM_THE_START: &str = "age-from-the-start";
 
 /// Children of an execution that went on as new are nobody's any more.
 pub const EARLIER_CHILDREN_FORGOTTEN: &str = "earlier-children-forgotten";
@@ -119,6 +121,7 @@ pub const ALL: &[&str] = &[
     REWIND_KEEPS_OPEN_TASKS,
     RESTART_WITHOUT_INPUT,
     RECURSION_STOPS_AT_CHILDREN,
+    AGE_FROM_THE_START,
     EARLIER_CHILDREN_FORGOTTEN,
     BATCH_APPLIED_TWICE,
     MAILBOX_REORDERED,

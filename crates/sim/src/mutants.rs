@@ -62,6 +62,7 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("vote-leaves-unvouched", 65),
     ("lost-entries-go-unnoticed", 52),
     ("event-dropped-on-continue-as-new", 37),
+    ("lease-told-again", 36),
     ("recursion-stops-at-children", 29),
 ];
 
@@ -85,14 +86,19 @@ const CLUSTERS: &[&str] = &[
     "silent-chosen",
     "lease-epoch-given-again",
     "change-done-again",
+    "deed-without-the-one-before",
+    "lease-told-again",
+    "overtaken-report-counts",
     "lease-granted-by-an-older-move",
     "node-lease-by-the-wall-clock",
     "node-lease-without-margin",
+    "node-lease-before-its-news",
+    "seed-forgets-what-it-granted",
     "node-lease-from-the-answer",
 ];
 
 /// Seeded bugs that take more accidents in a row than random runs have, or sit in what is not simulated, such as
-/// blank replicas, routing and the audit log: tests of their own crates play these.
+/// blank replicas and routing: tests of their own crates play these.
 const ELSEWHERE: &[&str] = &[
     "blank-replica-votes-below-its-floor",
     "blank-replica-is-a-candidate",
@@ -107,17 +113,10 @@ const ELSEWHERE: &[&str] = &[
     "explained-loss-clears-earlier-ones",
     "placed-where-it-is-barred",
     "half-replaced",
-    "lease-told-again",
-    "singleton-taken-early",
-    "deed-without-the-one-before",
-    "overtaken-report-counts",
-    "node-lease-before-its-news",
-    "seed-forgets-what-it-granted",
     "refused-work-forgotten",
     "older-leader-comes-back",
     "lost-node-still-leads",
     "worker-has-more-than-its-slots",
-    "joined-before-all-know-it",
     "queued-write-sent-unmarked",
     "queued-write-forgets-its-first-attempt",
 ];

@@ -243,6 +243,7 @@ fn damage(world: &mut World) -> Result<(), Violation> {
 const NOTICED: &[&str] = &["NodeOpens", "NothingHalts"];
 
 pub(crate) fn everything_ends(world: &mut World) -> Result<(), Violation> {
+    world.end_errands()?;
     let until = world.now + PEACE;
     let ended = world.run(until, |world| world.clients.all_ended())?;
     require(ended, "EverythingEnds", || format!("still open: {}", world.clients.waiting().join(", ")))?;

@@ -183,7 +183,7 @@ impl Script {
             }
             "done" => self.batch_answer(words, line),
             "stuck-entity" => self.stuck_entity(words),
-            "purge" => purge(instance, request, words.has("recursive")),
+            "purge" => purge(instance, request, words),
             "restart" => {
                 let execution = words.get("execution").unwrap_or_else(|| "f".repeat(32));
                 Command::Restart(Restart { instance, request, execution })
@@ -518,6 +518,8 @@ fn hold(words: &Words) -> Command {
     })
 }
 
-fn purge(instance: String, request: Option<RequestId>, recursive: bool) -> Command {
-    Command::Purge(Purge { instance, request, recursive, only: None })
+fn purge(instance: String, request: Option<RequestId>, words: &Words) -> Command {
+    let of_age = |_| PurgeFilter { ended_for_seconds: words.number("age", 0), ..PurgeFilter::default() };
+    let only = words.get("age").map(of_age);
+    Command::Purge(Purge { instance, request, recursive: words.has("recursive"), only })
 }

@@ -34,6 +34,11 @@
 //! | SignalsCountOnce         | `workloads::clients` |
 //! | RepliesWereAskedFor      | `workers`      |
 //! | TicksFireOnce            | `cluster::tickers` |
+//! | SingletonsHaveOneHolder  | `workloads::errands::singletons` |
+//! | OnlyTheOldGo             | `workloads::errands::retention` |
+//! | ReportsNeverGoBack       | `workloads::errands::reports` |
+//! | MovesAreToldOnce         | `workloads::errands::news` |
+//! | EntriesAreKnown          | `workloads::errands::upgrade` |
 //! | AnswersAreCommitted      | `cluster::asking`, where answers pass |
 //! | FullDisksLeadNothing     | `cluster::disks` |
 //! | PayloadsAreNamed         | `scenario`     |
@@ -45,6 +50,8 @@
 //! | WorkNeedsNoCatalog       | `whole`        |
 //! | ClusterComesUp           | `control::operating` |
 //! | ChangesCountOnce         | `control::operating` |
+//! | DeedsAreChained          | `control::operating` |
+//! | HistoriesEnd             | `control::histories` |
 //! | MovesAreHeard            | `control::placing` |
 //! | ReplicasAreSpread        | `control::settled` |
 //! | SeedsAreSpread           | `control::settled` |

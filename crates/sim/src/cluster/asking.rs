@@ -23,6 +23,7 @@ impl World {
         let ticket = match asker {
             Asker::Peer => None,
             Asker::Client(_)
+            | Asker::Errand(_)
             | Asker::Worker(_)
             | Asker::Courier
             | Asker::Ticker
@@ -97,6 +98,7 @@ impl World {
                 Ok(())
             }
             (Some(Asker::Client(call)), settled) => self.answered(call, settled),
+            (Some(Asker::Errand(call)), settled) => self.errand_heard(call, settled),
             (Some(Asker::Node(asking, call)), settled) => {
                 self.tell_node((life, partition), (asking, call), settled)
             }

@@ -286,6 +286,7 @@ impl World {
             self.checkers.members.on_installed(partition, replica, upto)?;
             self.replace(life, partition);
         }
+        self.look_at_editions(&outputs.log)?;
         self.write(life, partition, outputs.log, outputs.flush);
         if let Some(store) = outputs.store
             && let Some(tables) = self.resident(life, partition).map(|resident| resident.core.tables())
@@ -349,7 +350,7 @@ impl World {
             }
             self.look_at_rows(life, CATALOG)?;
         }
-        Ok(())
+        self.look_at_errands()
     }
 
     /// Instances that have not ended, as the leaders know; one more for each partition without one.
@@ -377,7 +378,7 @@ impl World {
     }
 
     /// The rows of a partition as its leader has them.
-    pub(super) fn rows_at_leader(&self, partition: PartitionId) -> Option<WorkingSet> {
+    pub(crate) fn rows_at_leader(&self, partition: PartitionId) -> Option<WorkingSet> {
         let node = self.nodes.get(self.leader(partition)?)?;
         node.process.as_ref()?.residents.get(&partition)?.core.whole().ok()
     }

@@ -38,12 +38,13 @@ use self::node::Node;
 use self::process::{Process, Setup};
 use self::queue::{Happening, Life, MS, Micros, Queue};
 use crate::checkers::Checkers;
+use crate::control::histories::Ending;
 use crate::faults::Fault;
 use crate::marks::Marks;
 use crate::trace::Trace;
 use crate::violation::Violation;
 use crate::workers::Workers;
-use crate::workloads::Clients;
+use crate::workloads::{Clients, Errands};
 
 /// Time between two ticks of the groups' clock.
 const TICK: Micros = 10 * MS;
@@ -76,6 +77,8 @@ pub struct World {
     pub network: Network,
     /// Those who ask.
     pub clients: Clients,
+    /// What else is asked.
+    pub errands: Errands,
     /// Those who work.
     pub workers: Workers,
     /// Who should take part in each partition's group.
@@ -98,6 +101,8 @@ pub struct World {
     pub hand_over: Option<engine::catalog::Command>,
     /// Nobody hears what the catalog's replicas say, until then.
     pub catalog_mute_until: Micros,
+    /// A history that is to be over.
+    pub ending: Option<Ending>,
     /// One that is an hour off; never two.
     pub wrong_clock: Option<WrongClock>,
     /// No more faults: everything must come to its end now.
@@ -124,6 +129,7 @@ impl World {
             nodes,
             network: Network::new(fork(0x100)),
             clients: Clients::new(fork(0x200), setup.partitions),
+            errands: Errands::new(&setup),
             workers: Workers::new(fork(0x300)),
             wanted: (0..setup.partitions)
                 .map(|partition| (PartitionId(partition), setup.first_voters().collect()))
@@ -137,6 +143,7 @@ impl World {
             operator: None,
             hand_over: None,
             catalog_mute_until: 0,
+            ending: None,
             wrong_clock: None,
             healed: false,
             checkers: Checkers::default(),
@@ -160,6 +167,7 @@ impl World {
             self.queue.push(self.now + pace * (1 + client as u64), Happening::Client(client));
         }
         self.begin_bustle();
+        self.begin_errands();
         for (number, (at, _)) in self.plan.iter().enumerate() {
             self.queue.push(self.now + *at, Happening::Fault(number));
         }
@@ -234,6 +242,10 @@ impl World {
             Happening::Client(client) => self.client(client),
             Happening::Bustle => {
                 self.bustle();
+                Ok(())
+            }
+            Happening::Errands => {
+                self.errands();
                 Ok(())
             }
             Happening::Impatient { call, tries } => self.impatient(call, tries),

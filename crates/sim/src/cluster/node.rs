@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::serving::Lineages;
 use engine::time::Timestamp;
 use platform::Clock as _;
 use platform::fault::{Restart, SimClock, SimDisk};
@@ -24,6 +25,8 @@ pub struct Node {
     pub disk: SimDisk,
     /// What the catalog said last; a server has it on that disk.
     pub kept: Option<Layout>,
+    /// Histories that are over, as it has kept them as a seed.
+    pub lineages: Lineages,
     /// What time it is here.
     pub clock: Arc<SimClock>,
     clock_at: Micros,
@@ -58,6 +61,7 @@ impl Node {
         Self {
             disk: SimDisk::new(seed),
             kept: None,
+            lineages: Lineages::default(),
             clock: Arc::new(SimClock::new(Duration::from_secs(EPOCH_SECONDS.unsigned_abs()))),
             clock_at: 0,
             drift: 0,

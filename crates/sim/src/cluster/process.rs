@@ -20,6 +20,7 @@ use server::partition::clock::{AgreedTime, StampClock};
 use server::partition::core::{Partition, Parts, Tuning};
 use server::partition::machine::Machine;
 use server::partition::messages::{LogOutput, Outputs, Ticket};
+use server::peers::edition::Agreed;
 use storage::log::{NodeLog, Options, Roster};
 use storage::tables::copy;
 use storage::{GroupKey, GroupLog, Record};
@@ -291,6 +292,8 @@ pub struct Process {
     clock: StampClock,
     /// What time it is by most of the seeds.
     pub agreed: AgreedTime,
+    /// What all nodes know, as far as it has heard.
+    pub edition: Agreed,
 }
 
 /// Why a process could not start.
@@ -341,6 +344,7 @@ impl Process {
             ticks: 0,
             clock: StampClock::new(clock, agreed.clone()),
             agreed,
+            edition: setup.first_edition(),
         };
         if setup.sites > 0 {
             if let Some(seated) = process.catalog_seat() {
@@ -390,7 +394,7 @@ impl Process {
             id => Machine::Partition { id, of: setup.partitions },
         };
         let serving = if partition == CATALOG { Serving::default() } else { self.serving.clone() };
-        let tuning = Tuning { serving, ..tuning(setup) };
+        let tuning = Tuning { serving, agreed: self.edition.clone(), ..tuning(setup) };
         let parts = Parts { machine, group, tables, lineage: LINEAGE, tuning };
         let core = Partition::open(parts).map_err(|halt| StartError::Other(halt.to_string()))?;
         self.residents.insert(partition, Resident::new(core, seated));

@@ -37,6 +37,8 @@ pub struct Life {
 pub enum Asker {
     /// A client, by the number of its call.
     Client(u64),
+    /// Somebody on an errand, by the number of the call.
+    Errand(u64),
     /// A worker, by the number of its work item.
     Worker(u64),
     /// The courier of the partition itself.
@@ -177,6 +179,8 @@ pub enum Happening {
     Client(usize),
     /// More work comes, which nobody waits for.
     Bustle,
+    /// The next round of errands.
+    Errands,
     /// A client has waited long enough for an answer.
     Impatient {
         /// The call.
@@ -216,6 +220,7 @@ impl Happening {
             Self::Start(_)
             | Self::Client(_)
             | Self::Bustle
+            | Self::Errands
             | Self::Impatient { .. }
             | Self::Fault(_)
             | Self::FaultEnds(_) => None,

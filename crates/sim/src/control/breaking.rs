@@ -64,6 +64,7 @@ impl World {
                 }
                 None
             }
+            Fault::EndHistory { node, ms } => self.end_history(node).then_some(ms * MS),
             Fault::LoseNode { node } => {
                 self.lose(node);
                 None
@@ -103,7 +104,7 @@ impl World {
     /// What a fault began ends.
     pub(crate) fn mend_whole(&mut self, fault: &Fault) {
         match *fault {
-            Fault::CutSite { .. } | Fault::CutLinks { .. } => self.network.mend(),
+            Fault::CutSite { .. } | Fault::CutLinks { .. } | Fault::EndHistory { .. } => self.network.mend(),
             Fault::Bar { .. } => self.bar(None),
             Fault::LyingDisk { node, .. } => self.take_away(node),
             Fault::Drain { node, .. } => self.drain(node, NodeState::Active),

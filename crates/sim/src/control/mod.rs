@@ -3,6 +3,7 @@
 //!
 //! - `following`: replicas open and leave as the catalog says; `placing`: where they should be
 //! - `leases`: who owns the hub, and what follows from it; [`serving`]: whether a node may act at all
+//! - `histories`: seeds say that one is over
 //! - `breaking`: faults; `operating`: whoever runs the cluster; `settled`: whether all is as the catalog says
 //!
 //! A round that is not answered is begun anew, and answers to an earlier one are dropped; commands that
@@ -11,6 +12,7 @@
 
 mod breaking;
 mod following;
+pub(crate) mod histories;
 mod leases;
 mod operating;
 mod placing;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use engine::catalog::placement::{self, Loads, Wish};
 use engine::catalog::{
-    self, Audited, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, MoveLease, NodeState, NodeView, Placed,
+    self, Audited, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, Link, MoveLease, NodeState, NodeView, Placed,
     PlacementPolicy, RaiseEdition, RegisterNode, RemoveNode, SetNodeState, SetPlacementPolicy, Survive,
 };
 use engine::id::{NodeId, PartitionId};
@@ -131,11 +131,15 @@ impl World {
         }
     }
 
-    /// ChangesCountOnce: however often a hand-over was sent, the audit log has it once at most.
+    /// ChangesCountOnce: however often a hand-over was sent, the audit log has it once at most. DeedsAreChained: each
+    /// deed follows the one before.
     pub fn look_at_deeds(&self) -> Result<(), Violation> {
         let page = self.catalog_rows().and_then(|rows| catalog::deeds(&rows, 0, usize::MAX).ok());
+        let deeds = page.map(|page| page.deeds).unwrap_or_default();
+        let chain = deeds.iter().try_fold(Link::default(), |link, deed| link.follow(deed));
+        require(chain.is_ok(), "DeedsAreChained", || format!("{chain:?}"))?;
         let mut seen = BTreeSet::new();
-        let again = page.into_iter().flat_map(|page| page.deeds).find(|deed| !seen.insert(deed.by.clone()));
+        let again = deeds.iter().find(|deed| !seen.insert(&deed.by));
         require(again.is_none(), "ChangesCountOnce", || format!("{again:?} was done before"))
     }
 

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use engine::id::NodeId;
-use engine::serving::Lineages;
 use engine::serving::lease::Heard;
 use engine::serving::seed::{Grant, Seed};
 use platform::Clock as _;
@@ -31,9 +30,10 @@ impl World {
     /// A process begins: as a seed it knows nothing of what it granted before.
     pub(super) fn begin_serving(&mut self, life: Life) {
         let began = self.lease_clock(life.node);
+        let kept = self.nodes.get(life.node).map(|machine| machine.lineages.clone()).unwrap_or_default();
         if let Some(control) = self.control(life) {
             let length = Duration::from_micros(LEASE);
-            control.seed = Some(Seed::new((length, length), Lineages::default(), began));
+            control.seed = Some(Seed::new((length, length), kept, began));
         }
         self.queue.push(self.now + 1, Happening::AskForLease(life));
     }
@@ -72,6 +72,8 @@ impl World {
                 self.queue.push(self.now + delay, Happening::LeaseAsked { seed, by: life, asked, mark });
             }
         }
+        self.ask_whether_over(life, asked);
+        self.look_at_history(life, asked)?;
         self.look_at_lease(life, asked)
     }
 
@@ -120,8 +122,9 @@ impl World {
         };
         let Some(process) = self.process(to) else { return };
         let heard = process.control.lease.granted(node_id(seed), (asked, heard_at), grant, MARGIN);
-        if let Heard::Until(until) = heard {
-            process.serving.extend(until);
+        match heard {
+            Heard::Until(until) => process.serving.extend(until),
+            Heard::News(news) => process.control.lease.adopt(&news),
         }
         if seed != to.node {
             let (clocks, seeds) = (&mut process.control.clocks, process.control.lease.seeds());

@@ -49,6 +49,13 @@ pub enum Fault {
         /// So late.
         ms: u64,
     },
+    /// A group begins a new history, while a node is cut off that has a lease from before.
+    EndHistory {
+        /// This one.
+        node: usize,
+        /// For so long.
+        ms: u64,
+    },
     /// A machine and its disk are lost, and never come back: whoever runs the cluster removes the node.
     LoseNode {
         /// This one.
@@ -150,6 +157,7 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
         plan.push((at, Any::Whole(Fault::HourOff { node, ahead: random.chance(500) })));
     }
     cut_links(&SimEntropy::new(seed ^ 0x6c69_6e6b_7300), (of, end), &mut plan);
+    end_history(&SimEntropy::new(seed ^ 0x6f76_6572_0000), (of, end), &mut plan);
     let random = SimEntropy::new(seed ^ 0x6c6f_7374_0000);
     if of.nodes > VOTERS && random.chance(300) {
         let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
@@ -195,6 +203,14 @@ fn cut_links(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Micro
         2 | 3 => plan.push((at, Any::Whole(Fault::CutLinks { left: Left::Bridge { node }, ms }))),
         4 | 5 => plan.extend((0..10).map(|time| (at + time * 100 * MS, Any::Isolate { node, ms: 60 }))),
         _ => {}
+    }
+}
+
+fn end_history(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Micros, Any)>) {
+    if random.chance(120) {
+        let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
+        let fault = Fault::EndHistory { node, ms: 200 + random.below(800) };
+        plan.push((20 * MS + random.below(end / 2), Any::Whole(fault)));
     }
 }
 

@@ -3,6 +3,7 @@
 //! Not here: removing its many rows (`sweep`). The id is free at once; what is left is named by
 //! numbers that no later instance gets.
 
+use crate::mutants;
 use crate::partition::StatusName;
 use crate::partition::apply::lifecycle::{self, Reach};
 use crate::partition::command::{Purge, PurgeFilter};
@@ -46,6 +47,8 @@ fn passes(instance: &Instance, only: &PurgeFilter, now: Timestamp) -> bool {
         prefix: String::new(),
     };
     let view = bare(instance);
-    let ended_for = now.since(view.completed.unwrap_or(now));
+    let ended =
+        if mutants::active(mutants::AGE_FROM_THE_START) { Some(view.created) } else { view.completed };
+    let ended_for = now.since(ended.unwrap_or(now));
     filter.accepts(&view) && ended_for.as_secs() >= only.ended_for_seconds
 }

@@ -1,0 +1,66 @@
+//! The feed of the hub's first partition is told what became of the lease, by several at once, as by leaders that do
+//! not know of each other. MovesAreToldOnce: each step of a move is there once at most, and in the order of epochs.
+//!
+//! Not here: which news there are (`engine::catalog::news_of_lease`), and their way out of the feed
+//! (`cluster::couriers`).
+
+use std::collections::BTreeSet;
+
+use engine::catalog::{Lease, LeaseChange, news_of_lease};
+use engine::id::PartitionId;
+use engine::partition::command::Command;
+use engine::partition::feed::command::{LeasePlace, TellOfLease};
+use engine::partition::feed::{Lifecycle, LifecycleEvent};
+use server::partition::messages::{Question, Request};
+
+use super::Call;
+use crate::cluster::World;
+use crate::cluster::process::{CATALOG, HUB};
+use crate::violation::{Violation, require};
+
+const TOLD_IN: PartitionId = PartitionId(0);
+
+/// See the file's header.
+pub(super) fn look_at_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
+    let (mut told, mut epoch) = (BTreeSet::new(), 0);
+    for event in events.iter().filter_map(|event| event.lease.as_ref()) {
+        // A site that keeps the lease may go and come back often. That it is back has no time of its own.
+        let is_of_move = event.what() != Lifecycle::Unowned && event.at.is_some();
+        let is_new = !is_of_move || told.insert((event.epoch, event.what));
+        require(is_new && event.epoch >= epoch, "MovesAreToldOnce", || {
+            format!("{event:?} is told again, or after epoch {epoch}")
+        })?;
+        epoch = event.epoch;
+    }
+    Ok(())
+}
+
+impl World {
+    /// Somebody asks how far the feed is.
+    pub(super) fn look_for_news(&mut self) {
+        self.errand_question(TOLD_IN, Question::Feed, Call::Feed);
+    }
+
+    /// Then where the lease is.
+    pub(super) fn ask_for_news(&mut self, after: Option<LeasePlace>) {
+        self.errand_question(CATALOG, Question::Lease { hub: HUB }, Call::Lease(after));
+    }
+
+    /// Then, if it is further, how it came there.
+    pub(super) fn ask_for_receipts(&mut self, after: Option<LeasePlace>, leases: Vec<Lease>) {
+        if let Some(lease) = leases.into_iter().find(|lease| news_of_lease(lease, &[], after).is_some()) {
+            let call = Call::Changes(after, Box::new(lease));
+            self.errand_question(CATALOG, Question::LeaseChanges { hub: HUB }, call);
+        }
+    }
+
+    /// And tells the feed, which may have heard it by then.
+    pub(super) fn tell_news(&mut self, after: Option<LeasePlace>, lease: &Lease, changes: &[LeaseChange]) {
+        let Some((upto, events)) = news_of_lease(lease, changes, after) else { return };
+        if !events.is_empty() {
+            self.marks.reach("feed told of the lease");
+        }
+        let tell = Command::TellOfLease(TellOfLease { after, upto, events });
+        self.errand_request(TOLD_IN, &Request::Partition(tell), None);
+    }
+}

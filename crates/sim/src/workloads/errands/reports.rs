@@ -1,0 +1,41 @@
+//! A watcher counts its reports of the cluster's health. ReportsNeverGoBack: once the catalog has taken one, it shows
+//! none with a lower number.
+//!
+//! Not here: what reports come to (`engine::catalog::health`), and their end: these hold for longer than a run.
+
+use engine::catalog;
+use engine::catalog::health::{About, Kind, Report, TTL_MAX};
+use server::partition::messages::{Question, Request};
+
+use super::Call;
+use crate::cluster::World;
+use crate::cluster::process::CATALOG;
+use crate::violation::{Violation, require};
+
+/// These are shown to somebody who asked when the report of number `noted` was taken.
+pub(super) fn look_at(shown: &[Report], noted: u64) -> Result<(), Violation> {
+    let number = shown.first().map_or(0, |report| report.sequence);
+    require(number >= noted, "ReportsNeverGoBack", || format!("report {number} is shown after {noted}"))
+}
+
+impl World {
+    /// The watcher says something, and somebody looks what it has said.
+    pub(super) fn report(&mut self) {
+        self.errand_question(CATALOG, Question::Reports, Call::Reports(self.errands.noted));
+        let (source, property) = ("watcher".to_owned(), "links".to_owned());
+        let about = About { subject: Kind::Cluster.into(), source, property };
+        let sequence = self.errands.number();
+        let report = Report { about, sequence, ttl_seconds: TTL_MAX.as_secs(), ..Report::default() };
+        let request = Request::Catalog(catalog::Command::ReportHealth(report));
+        self.errand_request(CATALOG, &request, Some(Call::Report(sequence)));
+    }
+
+    /// The catalog has taken a report, or refused it.
+    pub(super) fn reported(&mut self, number: u64, is_taken: bool) {
+        if number < self.errands.noted {
+            self.marks.reach("report of health overtaken");
+        } else if is_taken {
+            self.errands.noted = number;
+        }
+    }
+}

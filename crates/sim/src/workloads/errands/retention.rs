@@ -1,0 +1,137 @@
+//! A few ids are used again and again, and purged a second after each end: by somebody who looks at a clock that
+//! jumps, or at none, while they are rewound or begun anew. Of all other instances it is asked with an age that they
+//! never have, and their clients must not notice.
+//!
+//! OnlyTheOldGo: by the feed and the log's clock, each purge comes at least that second after an end, with no
+//! beginning in between. Not here: which sub-orchestrations stay for their parent's sake (`server::retention`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use engine::id::{InstanceId, PartitionId};
+use engine::partition::StatusName;
+use engine::partition::command::{Command, Purge, PurgeFilter, Restart, Rewind, StartOrchestration};
+use engine::partition::feed::{Lifecycle, LifecycleEvent};
+use engine::partition::view::{Finished, InstanceView};
+use engine::time::Timestamp;
+use server::partition::messages::{Question, Request};
+
+use super::Call;
+use crate::cluster::World;
+use crate::cluster::queue::Asker;
+use crate::program;
+use crate::violation::{Violation, require};
+
+/// The ids, and their programs: one ends at once, one runs for longer than it is kept, one fails each time.
+const OLD: &[(&str, &str)] = &[("old-quick", "a1"), ("old-slow", "t400 a1"), ("old-long", "t1100"), FRAIL];
+const FRAIL: (&str, &str) = ("old-frail", "r");
+/// For how long they are kept.
+const KEEP: Duration = Duration::from_secs(1);
+/// And all others: for longer than any clock is wrong.
+const KEEP_OTHERS: Duration = Duration::from_secs(24 * 60 * 60);
+
+fn program_of(instance: &str) -> Option<&'static str> {
+    OLD.iter().find(|(id, _)| *id == instance).map(|(_, program)| *program)
+}
+
+/// See the file's header.
+pub(super) fn look_at_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
+    for (id, _) in OLD {
+        let own: Vec<_> = events.iter().filter(|event| event.instance == *id).collect();
+        for (place, pair) in own.windows(2).enumerate() {
+            let [before, gone] = pair else { continue };
+            // A restart removes what it replaces.
+            let is_replaced = own.get(place + 2).is_some_and(|next| next.at == gone.at);
+            let has_ended = matches!(before.what, Lifecycle::Completed | Lifecycle::Failed);
+            let is_old = is_replaced || before.at.plus(KEEP) <= gone.at;
+            require(gone.what != Lifecycle::Purged || has_ended && is_old, "OnlyTheOldGo", || {
+                format!("{id} is purged at {}, and was {:?} at {}", gone.at, before.what, before.at)
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Nothing of a purge, or of what had the id before, changes what an orchestration comes to.
+pub(super) fn look_at_end(view: &InstanceView) -> Result<(), Violation> {
+    let id = view.instance.as_str();
+    let expected = program::expected(program_of(id).unwrap_or_default(), &BTreeMap::new());
+    let is_right = match view.status {
+        StatusName::Completed => view.output == Some(expected),
+        StatusName::Failed => id == FRAIL.0,
+        StatusName::Pending | StatusName::Running => true,
+        StatusName::Suspended | StatusName::Terminated => false,
+    };
+    require(is_right, "NothingAcknowledgedLost", || format!("{id} has come to {view:?}"))
+}
+
+impl World {
+    /// An id is begun, unless it is in use, looked at, or purged whatever it is; and a partition is asked what is due.
+    pub(super) fn look_for_old(&mut self) {
+        let Some((id, program)) = self.errands.one_of(OLD) else { return };
+        let Ok(instance) = InstanceId::parse(id) else { return };
+        let partition = instance.partition(self.setup.partitions);
+        match self.errands.random.below(5) {
+            0 => self.purge_by_age(&instance, KEEP),
+            1 => {
+                let question = Question::Instance { instance, with_values: true };
+                self.errand_question(partition, question, Call::Instance);
+            }
+            _ => self.begin_old(partition, |execution| {
+                Command::StartOrchestration(StartOrchestration {
+                    instance: id.to_owned(),
+                    execution,
+                    name: "program".to_owned(),
+                    input: Some(program::input(program)),
+                    ..StartOrchestration::default()
+                })
+            }),
+        }
+        let Some((_, node)) = self.errands.one_of(&self.leaders(partition)) else { return };
+        if !self.healed && self.errands.random.chance(40) {
+            self.jump(node, self.errands.random.chance(700), 1_500);
+        }
+        let now = self.nodes.get(node).map_or(Timestamp::ZERO, |machine| machine.time_of_day());
+        let due = if self.errands.random.chance(400) { Timestamp::MAX } else { now.minus(KEEP) };
+        let question = Question::Finished { span: Timestamp::ZERO..due, after: None, limit: 100 };
+        self.errand_question(partition, question, Call::Ended);
+    }
+
+    /// These were found to be due. Which comes first is open: the purge, or somebody who wants one to run again.
+    pub(super) fn purge_old(&mut self, ended: &[Finished]) {
+        let (old, others): (Vec<_>, Vec<_>) =
+            ended.iter().map(|it| &it.instance).partition(|id| program_of(id.as_str()).is_some());
+        if let Some(other) = self.errands.one_of(&others).filter(|_| self.errands.random.chance(300)) {
+            self.purge_by_age(other, KEEP_OTHERS);
+        }
+        for id in old {
+            self.purge_by_age(id, KEEP);
+            if !self.errands.random.chance(200) {
+                continue;
+            }
+            self.marks.reach("purge by age races with a new beginning");
+            let (instance, partition) = (id.to_string(), id.partition(self.setup.partitions));
+            self.begin_old(partition, |execution| match id.as_str() == FRAIL.0 {
+                true => Command::Rewind(Rewind { instance, ..Rewind::default() }),
+                false => Command::Restart(Restart { instance, execution, request: None }),
+            });
+        }
+    }
+
+    fn purge_by_age(&mut self, id: &InstanceId, age: Duration) {
+        let only = Some(PurgeFilter { ended_for_seconds: age.as_secs(), ..PurgeFilter::default() });
+        let purge = Command::Purge(Purge { instance: id.to_string(), only, ..Purge::default() });
+        self.errand_request(
+            id.partition(self.setup.partitions),
+            &Request::Partition(purge),
+            Some(Call::Purge),
+        );
+    }
+
+    /// Sent once, with an execution of its own: one that came again after a purge would run again.
+    fn begin_old(&mut self, partition: PartitionId, command: impl FnOnce(String) -> Command) {
+        let Some((at, to)) = self.errand_way(partition, 100) else { return };
+        let execution = format!("{:032x}", self.errands.number());
+        self.bring(at, (to, partition), command(execution), Asker::Onlooker);
+    }
+}

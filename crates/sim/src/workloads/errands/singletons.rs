@@ -1,0 +1,75 @@
+//! Programs contend for a singleton, and some let it go. SingletonsHaveOneHolder: a number is one holder's, and a
+//! higher one begins when the time of the lower is over, by the log's clock, unless that was let go.
+//!
+//! Not here: whether a program knows in time that it has lost the right; the number fences it.
+
+use std::collections::BTreeMap;
+
+use engine::id::PartitionId;
+use engine::partition::command::Command;
+use engine::partition::singletons::{HoldSingleton, Singleton};
+use engine::time::Timestamp;
+use server::partition::messages::{Question, Request};
+
+use super::Call;
+use crate::cluster::World;
+use crate::violation::{Violation, require};
+
+const NAME: &str = "cron";
+const HELD_IN: PartitionId = PartitionId(0);
+/// Programs that want it at one time.
+const CONTENDERS: u64 = 3;
+
+/// Who was seen to hold it, by number, and who has let it go.
+#[derive(Debug, Default)]
+pub(super) struct Holders {
+    seen: BTreeMap<u64, Singleton>,
+    /// Programs below this number have let it go, and ended.
+    gone: u64,
+}
+
+impl Holders {
+    fn on_shown(&mut self, held: Singleton) -> Result<(), Violation> {
+        let known = self.seen.entry(held.number).or_insert_with(|| held.clone());
+        require(
+            (&known.holder, known.since) == (&held.holder, held.since),
+            "SingletonsHaveOneHolder",
+            || format!("{known:?} is shown as {held:?}"),
+        )?;
+        if Timestamp::from(held.until) > known.until.into() {
+            *known = held;
+        }
+        self.seen.values().zip(self.seen.values().skip(1)).try_for_each(|(before, next)| {
+            let has_let_go = (0..self.gone).any(|number| program(number) == before.holder);
+            let free = Timestamp::from(if has_let_go { before.since } else { before.until });
+            require(free <= next.since.into(), "SingletonsHaveOneHolder", || {
+                format!("{next:?} follows {before:?}")
+            })
+        })
+    }
+}
+
+fn program(number: u64) -> String {
+    format!("program-{number}")
+}
+
+impl World {
+    /// A program wants it for a second, or the oldest one ends; somebody looks who has it.
+    pub(super) fn contend(&mut self) {
+        let (random, gone) = (&self.errands.random, &mut self.errands.holders.gone);
+        let ends = random.chance(150);
+        let holder = program(*gone + if ends { 0 } else { random.below(CONTENDERS) });
+        *gone += u64::from(ends);
+        let hold = HoldSingleton { name: NAME.to_owned(), request: None, holder, seconds: u32::from(!ends) };
+        self.errand_request(HELD_IN, &Request::Partition(Command::HoldSingleton(hold)), None);
+        self.errand_question(HELD_IN, Question::Singleton { name: NAME.to_owned() }, Call::Singleton);
+    }
+
+    pub(super) fn singleton_shown(&mut self, held: Singleton) -> Result<(), Violation> {
+        let holders = &mut self.errands.holders;
+        if holders.seen.last_key_value().is_some_and(|(last, _)| *last < held.number) {
+            self.marks.reach("singleton held by the next");
+        }
+        holders.on_shown(held)
+    }
+}

@@ -1,0 +1,71 @@
+//! Some node is of the oldest edition at first; now and then all know the next, and each process hears of that later.
+//! EntriesAreKnown: nothing is written to a log that a node of the cluster would not understand.
+//!
+//! Not here: raising the edition in a catalog, and older programs: every node runs this one.
+
+use engine::catalog::EDITION;
+use engine::id::PartitionId;
+use engine::partition::command::{Command, Entry, Purge, PurgeFilter};
+use prost::Message as _;
+use replication::testing::memory_log::proposed;
+use server::partition::messages::{LogOutput, Request};
+use server::peers::edition::Agreed;
+use storage::Record;
+
+use super::Errand;
+use crate::cluster::World;
+use crate::cluster::process::Setup;
+use crate::violation::{Violation, require};
+
+/// The first edition that understands all of a command.
+fn since(command: &Command) -> u32 {
+    if matches!(command, Command::Purge(Purge { only: Some(_), .. })) {
+        3
+    } else if matches!(command, Command::CompleteActivities(_)) {
+        2
+    } else {
+        1
+    }
+}
+
+impl Setup {
+    /// What a process that starts takes all nodes to know.
+    pub fn first_edition(&self) -> Agreed {
+        if Errand::of(self).contains(&Errand::Upgrade) { Agreed::not_yet() } else { Agreed::default() }
+    }
+}
+
+impl World {
+    /// The upgrade goes on, and a client that knows nothing of it purges by a filter.
+    pub(super) fn upgrade(&mut self) {
+        let errands = &mut self.errands;
+        if errands.edition < EDITION && errands.random.chance(80) {
+            self.marks.reach("edition raised");
+            errands.edition += 1;
+        }
+        let processes = self.nodes.iter().filter_map(|machine| machine.process.as_ref());
+        processes.filter(|_| errands.random.chance(300)).for_each(|it| it.edition.hear(errands.edition));
+        if errands.random.chance(200) {
+            let only = Some(PurgeFilter::default());
+            let purge = Purge { instance: "nobody".to_owned(), only, ..Purge::default() };
+            self.errand_request(PartitionId(0), &Request::Partition(Command::Purge(purge)), None);
+        }
+    }
+
+    /// These are for a replica's log.
+    pub(crate) fn look_at_editions(&self, outputs: &[LogOutput]) -> Result<(), Violation> {
+        let edition = self.errands.edition;
+        if edition == EDITION {
+            return Ok(());
+        }
+        for record in outputs.iter().flat_map(|output| &output.records) {
+            let Record::Entries { entries, .. } = record else { continue };
+            let mut commands = entries.iter().filter_map(|it| Entry::decode(proposed(it)?).ok()?.command);
+            let unknown = commands.find(|command| since(command) > edition);
+            require(unknown.is_none(), "EntriesAreKnown", || {
+                format!("some node is of edition {edition}, and {unknown:?} is written")
+            })?;
+        }
+        Ok(())
+    }
+}
