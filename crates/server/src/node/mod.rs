@@ -50,7 +50,7 @@ use self::layout::Layout;
 use self::log_writer::SharedLog;
 use self::member::Member;
 pub(crate) use self::opening::tables_file;
-pub use self::start::{Platform, StartError};
+pub use self::start::{Platform, StartError, meet_damage, take_replaced};
 use crate::config::Config;
 use crate::observe::metrics::Metrics;
 use crate::partition::address::{Address, Delivery};
@@ -235,8 +235,8 @@ impl Node {
         let (mut log, mut recovered) =
             start::open_log(&platform, &directory, options, place.gateway.agreed())?;
         start::close_to_others(&*platform.disk, &directory);
-        start::meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
-        let ended = start::take_replaced(&mut recovered);
+        meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
+        let ended = take_replaced(&mut recovered);
         let cache_bytes = config.storage.cache_bytes;
         let uploads = uploads::Room::default();
         let (seats, copies) = (Seats::default(), Mailbox::default());

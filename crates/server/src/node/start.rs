@@ -75,11 +75,7 @@ pub(super) fn close_to_others(disk: &dyn Disk, data_dir: &Path) {
 
 /// A node with others salvages what it can of a damaged log, and leaves the rest to them. One alone changes nothing
 /// on its only disk before a person has looked.
-pub(super) fn meet_damage(
-    log: &mut NodeLog,
-    found: &mut Recovered,
-    has_others: bool,
-) -> Result<(), StartError> {
+pub fn meet_damage(log: &mut NodeLog, found: &mut Recovered, has_others: bool) -> Result<(), StartError> {
     let is_complete = found.roster == Roster::Complete;
     if let Some((group, damage)) = found.quarantined.first_key_value().filter(|_| !has_others || !is_complete)
     {
@@ -100,7 +96,7 @@ pub(super) fn meet_damage(
 
 /// Takes out the damaged groups that have a successor here. Damage has hidden their end, and the table file is the
 /// successor's. That may be damaged itself: it would not have begun unless the one before it had left the group.
-pub(super) fn take_replaced(found: &mut Recovered) -> Vec<GroupKey> {
+pub fn take_replaced(found: &mut Recovered) -> Vec<GroupKey> {
     let is_replaced = |old: &GroupKey| {
         let mut here = found.groups.keys().chain(found.quarantined.keys());
         here.any(|new| new.partition == old.partition && new.replica > old.replica)

@@ -26,34 +26,57 @@ use crate::partition::replica::Seat;
 /// What is left of a partition's replicas must have a majority that can lose one.
 const OTHERS_MIN: usize = 2;
 
+/// What is wrong with a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Harm {
+    /// The scrubber has found rot that nobody else has met.
+    Rot,
+    /// It works, and is known to be damaged: its rows could not be copied, or it is given up for its rot.
+    Damaged,
+    /// It has halted for damage.
+    Halted,
+    /// It did not open, and would not another time.
+    Unopened,
+    /// It did not open, and may at the next start.
+    Failed,
+}
+
+/// What its node does about it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Asks the catalog for this.
+    GiveUp(PlaceReplicas),
+    /// Makes room for another replica.
+    PutAside,
+}
+
 impl Node {
-    /// One step for each replica of this node that is damaged or did not open. One that is open leaves like any that is
-    /// placed elsewhere; one that is not damaged waits for the next start, or for a person who has it replaced.
+    /// One step for each replica of this node that is damaged or did not open.
     pub(super) async fn mend(&self, layout: &Layout) {
-        let mut open = self.seats.all();
-        open.retain(|(seat, _)| is_to_go(layout, seat));
-        let open = open.into_iter().map(|(seat, _)| (seat.key, None));
-        let closed = self.hearing.unopened().into_iter().map(|(key, why)| (key, Some(why)));
+        let open = self.seats.all().into_iter().filter_map(|(seat, _)| Some((seat.key, harm_of(&seat)?)));
+        let ailing = open.chain(self.unopened()).filter(|(key, harm)| is_to_go(layout, *key, *harm));
         // Whoever leads can say who takes part. All are asked at once: where nobody leads, nobody else waits for it.
-        let asked = open.chain(closed).map(async |(key, closed)| {
+        let asked = ailing.map(async |(key, harm)| {
             let (hub, partition) = place_of(key);
             let members = tokio::time::timeout(MEMBERS_WAIT, self.members(hub, partition)).await;
-            Some((key, closed, members.ok()?.ok()?))
+            Some((key, harm, members.ok()?.ok()?))
         });
-        for (key, closed, members) in join_all(asked).await.into_iter().flatten() {
-            let place = place_of(key);
+        for (key, harm, members) in join_all(asked).await.into_iter().flatten() {
             // One may have begun blank while it was asked.
-            if closed.is_some_and(|why| !self.hearing.unopened().contains(&(key, why))) {
+            if matches!(harm, Harm::Unopened | Harm::Failed) && !self.unopened().contains(&(key, harm)) {
                 continue;
             }
-            match (closed, stays(layout, place, key.replica)) {
-                (None, _) | (Some(Broken::Damaged(_)), true) => {
-                    self.give_up(layout, place, key, &members).await
-                }
-                (Some(_), false) if has_left(&members, key.replica) => self.put_aside(place, key),
-                (Some(_), _) => {}
+            match next_step(layout, key, harm, &members) {
+                Some(Step::GiveUp(step)) => self.give_up(key, step).await,
+                Some(Step::PutAside) => self.put_aside(place_of(key), key),
+                None => {}
             }
         }
+    }
+
+    fn unopened(&self) -> Vec<(GroupKey, Harm)> {
+        let harm = |key, why| if why == Broken::Damaged(key) { Harm::Unopened } else { Harm::Failed };
+        self.hearing.unopened().into_iter().map(|(key, why)| (key, harm(key, why))).collect()
     }
 
     /// A hub is no more, nor are its replicas that are open or never were. The log frees no segment while it has one
@@ -72,18 +95,8 @@ impl Node {
         self.metrics.partitions.halted.dec_by(i64::try_from(halted).unwrap_or(0));
     }
 
-    async fn give_up(
-        &self,
-        layout: &Layout,
-        (hub, partition): (HubId, PartitionId),
-        key: GroupKey,
-        members: &Membership,
-    ) {
-        let Some(placement) = layout.placement(hub, partition) else { return };
-        let Some(step) = without(placement, key.replica) else { return };
-        if !can_go(layout, (hub, partition), members, key.replica) {
-            return;
-        }
+    async fn give_up(&self, key: GroupKey, step: PlaceReplicas) {
+        let (hub, partition) = place_of(key);
         // Where somebody else has changed it, or nobody leads the catalog, there will be another look.
         let placed = self.change_layout(catalog::Command::PlaceReplicas(step)).await;
         if let Ok(catalog::Reply::Placement(_)) = placed {
@@ -115,10 +128,33 @@ impl Node {
     }
 }
 
-/// Whether an open replica is damaged; or has rot that nobody has met, and would not be missed.
-fn is_to_go(layout: &Layout, seat: &Seat) -> bool {
-    let spares = |placement: &PlacementView| is_spare(placement, &layout.absent, seat.key.replica);
-    seat.is_damaged() || (seat.has_rot() && layout.placement(seat.hub, seat.partition).is_some_and(spares))
+fn harm_of(seat: &Seat) -> Option<Harm> {
+    match (seat.is_damaged(), seat.has_halted()) {
+        (true, true) => Some(Harm::Halted),
+        (true, false) => Some(Harm::Damaged),
+        (false, _) => seat.has_rot().then_some(Harm::Rot),
+    }
+}
+
+/// Whether its group is to be asked who takes part: not for rot that nobody has met, in a replica that would be missed.
+pub fn is_to_go(layout: &Layout, key: GroupKey, harm: Harm) -> bool {
+    let (hub, partition) = place_of(key);
+    let spares = |placement: &PlacementView| is_spare(placement, &layout.absent, key.replica);
+    harm != Harm::Rot || layout.placement(hub, partition).is_some_and(spares)
+}
+
+/// What to do about a replica that [is to go](is_to_go), in a group with these members. One that is open leaves like any
+/// that is placed elsewhere; one that is not damaged waits for the next start, or for a person who has it replaced.
+pub fn next_step(layout: &Layout, key: GroupKey, harm: Harm, members: &Membership) -> Option<Step> {
+    let place @ (hub, partition) = place_of(key);
+    match (harm, stays(layout, place, key.replica)) {
+        (Harm::Rot | Harm::Damaged | Harm::Halted | Harm::Unopened, true) => {
+            let step = without(layout.placement(hub, partition)?, key.replica)?;
+            can_go(layout, place, members, key.replica).then_some(Step::GiveUp(step))
+        }
+        (Harm::Unopened | Harm::Failed, false) => has_left(members, key.replica).then_some(Step::PutAside),
+        (Harm::Rot | Harm::Damaged | Harm::Halted, false) | (Harm::Failed, true) => None,
+    }
 }
 
 /// Whether a partition goes on without this replica: it has enough others, all are heard and can write, and one has

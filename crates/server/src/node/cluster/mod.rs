@@ -24,10 +24,10 @@ pub mod placing;
 mod remembering;
 mod reporting;
 mod room;
-pub(super) mod scrubber;
+pub mod scrubber;
 mod seats;
 pub mod serving;
-mod suspects;
+pub mod suspects;
 #[cfg(test)]
 mod tests;
 mod twins;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platform::Clock;
+use storage::Tables;
 
 use super::Seats;
 use crate::observe::codes;
@@ -73,15 +74,13 @@ impl Scrubber {
     fn read(&self, seat: &Seat, from: Vec<u8>) -> Option<Vec<u8>> {
         let tables = seat.tables().filter(|_| !seat.has_halted())?;
         let (hub, partition) = (seat.hub.0, seat.partition.0);
-        match tables.scrub_from(&from, STEP_BYTES) {
-            Ok(Some(next)) => return Some(next),
-            Ok(None) => seat.scrubbed(false),
-            // A file that rests is written to when it is opened.
-            Err(storage::Error::Full { .. }) => return Some(from),
-            Err(error) if !error.is_damage() => {
+        match scrub(&tables, from) {
+            Found::More(next) => return Some(next),
+            Found::Whole => seat.scrubbed(false),
+            Found::Unread(error) => {
                 tracing::warn!(code = error.code(), hub, partition, %error, "rows are left for the next pass");
             }
-            Err(error) => {
+            Found::Rot(error) => {
                 let code = codes::ROWS_ROTTED.id;
                 tracing::warn!(code, hub, partition, %error, "rows that nobody has asked for are damaged");
                 seat.scrubbed(true);
@@ -98,6 +97,30 @@ impl Scrubber {
     }
 }
 
+/// What one step has found in a replica's rows.
+#[derive(Debug)]
+pub enum Found {
+    /// Nothing yet; the next goes on from this key.
+    More(Vec<u8>),
+    /// Nothing, and that was the last.
+    Whole,
+    /// Damage.
+    Rot(storage::Error),
+    /// They cannot be read now, and may be whole.
+    Unread(storage::Error),
+}
+
+/// Reads as many rows from a key on as one step does.
+pub fn scrub(tables: &Tables, from: Vec<u8>) -> Found {
+    match tables.scrub_from(&from, STEP_BYTES) {
+        Ok(next) => next.map_or(Found::Whole, Found::More),
+        // A file that rests is written to when it is opened.
+        Err(storage::Error::Full { .. }) => Found::More(from),
+        Err(error) if error.is_damage() => Found::Rot(error),
+        Err(error) => Found::Unread(error),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;
@@ -106,7 +129,7 @@ mod tests {
     use engine::id::{HubId, PartitionId};
     use platform::fault::{SimClock, SimDisk};
     use storage::tables::Options;
-    use storage::{Batch, Durability, GroupKey, Tables};
+    use storage::{Batch, Durability, GroupKey};
 
     use super::*;
     use crate::partition::address::Address;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use engine::id::{HubId, PartitionId};
+use engine::id::{HubId, NodeId, PartitionId};
 use platform::Disk;
 use replication::{LogId, ReplicaId, Suspect};
 use storage::tables::copy;
@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 use super::Broken;
 use super::following::{Seated, kept_or_placed};
 use crate::node::Node;
+use crate::node::layout::Layout;
 use crate::node::opening::{CATALOG, place_of};
 use crate::observe::codes;
 use crate::partition::machine::Machine;
@@ -25,7 +26,7 @@ use crate::peers::frame::Raft;
 
 /// See the file's header.
 #[derive(Debug, Default)]
-pub(crate) struct Suspects {
+pub struct Suspects {
     inside: Mutex<Inside>,
     covered: Notify,
 }
@@ -44,18 +45,18 @@ impl Suspects {
     }
 
     /// The node log has found so much of its damaged groups.
-    pub(crate) fn found(&self, remains: &BTreeMap<GroupKey, Remains>) {
+    pub fn found(&self, remains: &BTreeMap<GroupKey, Remains>) {
         let all = remains.iter().filter_map(|(key, remains)| Some((*key, Suspect::of(*key, remains)?)));
         self.lock().all = all.collect();
     }
 
     /// What a replica knows of itself, if its log is damaged. Given once: from then on the new log has it.
-    pub(crate) fn take(&self, key: GroupKey) -> Option<Suspect> {
+    pub fn take(&self, key: GroupKey) -> Option<Suspect> {
         self.lock().all.remove(&key)
     }
 
     /// A message came for a replica that is not open.
-    pub(super) fn heard(&self, message: &Raft) {
+    pub fn heard(&self, message: &Raft) {
         let Inside { all, covered } = &mut *self.lock();
         for (key, suspect) in all.iter() {
             let is_meant = place_of(*key) == (HubId(message.hub), PartitionId(message.partition));
@@ -64,6 +65,11 @@ impl Suspects {
                 self.covered.notify_one();
             }
         }
+    }
+
+    /// Those that a candidate has covered since this was asked last, with their floors.
+    pub fn take_covered(&self) -> BTreeMap<GroupKey, LogId> {
+        std::mem::take(&mut self.lock().covered)
     }
 }
 
@@ -74,10 +80,8 @@ impl Node {
         let suspects = &self.hearing.suspects;
         loop {
             suspects.covered.notified().await;
-            let covered = std::mem::take(&mut suspects.lock().covered);
-            for (key, floor) in covered {
-                let is_damaged = self.hearing.unopened().contains(&(key, Broken::Damaged(key)));
-                if is_damaged && self.leader_of(place_of(key)).is_none() {
+            for (key, floor) in suspects.take_covered() {
+                if self.hearing.unopened().contains(&(key, Broken::Damaged(key))) {
                     self.begin_blank(key, floor);
                 }
             }
@@ -87,16 +91,14 @@ impl Node {
     fn begin_blank(&self, key: GroupKey, floor: LogId) {
         let (layout, place @ (id, partition)) = (Arc::clone(&self.known.borrow()), place_of(key));
         let hub = layout.hubs.iter().find(|hub| hub.id == id);
-        let (machine, seated) =
-            match (hub, kept_or_placed(&layout, place, self.gateway().me(), &[key.replica])) {
-                _ if id == CATALOG => {
-                    (Machine::Catalog, Seated { replica: ReplicaId(key.replica), ..Seated::first() })
-                }
-                (Some(hub), Some(seated)) => {
-                    (Machine::Partition { id: partition, of: hub.partitions }, seated)
-                }
-                _ => return,
-            };
+        let Some(seated) = blank_seat(&layout, key, self.gateway().me(), self.leader_of(place)) else {
+            return;
+        };
+        let machine = match hub {
+            _ if id == CATALOG => Machine::Catalog,
+            Some(hub) => Machine::Partition { id: partition, of: hub.partitions },
+            None => return,
+        };
         let path = self.tables_path(id, partition);
         if let Err(error) = tokio::task::block_in_place(|| clear(&*self.platform.disk, &path, floor)) {
             return tracing::warn!(code = error.code(), %error, "the rows of a damaged replica do not go");
@@ -118,9 +120,19 @@ impl Node {
     }
 }
 
+/// How a suspect on this node (`here`) begins blank once it is covered. `None`: it does not, because a `leader` can replace
+/// it, or the catalog has not said yet what it is a replica of.
+pub fn blank_seat(layout: &Layout, key: GroupKey, here: NodeId, leader: Option<NodeId>) -> Option<Seated> {
+    match place_of(key) {
+        _ if leader.is_some() => None,
+        (CATALOG, _) => Some(Seated { replica: ReplicaId(key.replica), ..Seated::first() }),
+        place => kept_or_placed(layout, place, here, &[key.replica]),
+    }
+}
+
 /// Takes the rows at `path` out of the way, durably: they would be ahead of a blank log. They are kept for whoever looks
 /// for the cause, under a name of this damage, so that a second attempt does not put its empty file in their place.
-fn clear(disk: &dyn Disk, path: &Path, floor: LogId) -> Result<(), storage::Error> {
+pub fn clear(disk: &dyn Disk, path: &Path, floor: LogId) -> Result<(), storage::Error> {
     let aside = path.with_extension(format!("{}.damaged", floor.index));
     let unknown = |source| storage::Error::Io { doing: "look for", path: aside.clone(), source };
     if disk.exists(&aside).map_err(unknown)? {
