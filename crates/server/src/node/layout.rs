@@ -299,16 +299,17 @@ impl Node {
         let is_meant = |placement: &&PlacementView| *of == VotersOf::All || Some(placement.hub) == hub;
         let asked = layout.placements.iter().filter(is_meant).map(async |placement| {
             let group = (placement.hub, placement.partition);
-            Some((group, tokio::time::timeout(within, self.members_and_lags(group)).await.ok()?.ok()?))
+            Some((group, tokio::time::timeout(within, self.members_following(group)).await.ok()?.ok()?))
         });
-        for (group, (members, lags)) in futures_util::future::join_all(asked).await.into_iter().flatten() {
+        for (group, (members, following)) in futures_util::future::join_all(asked).await.into_iter().flatten()
+        {
             let voters = members.voters.union(&members.outgoing).map(|replica| replica.0);
             layout.voters.insert(group, voters.collect());
             if members.is_joint() {
                 let halves = members.halves().map(|half| half.iter().map(|it| it.0).collect::<Vec<u64>>());
                 layout.joint.insert(group, halves.collect());
             }
-            layout.lags.insert(group, lags);
+            layout.lags.insert(group, following.lags);
         }
         Ok(layout)
     }

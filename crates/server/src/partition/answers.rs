@@ -18,7 +18,7 @@ use storage::tables::Tables;
 use super::core::{Halt, Partition};
 use super::loading;
 use super::machine::Machine;
-use super::messages::{Answer, Question};
+use super::messages::{Answer, Following, Question};
 use crate::dispatch::{Fitness, Item, Work};
 
 /// Nodes of one catalog that are listed: all that there may be.
@@ -183,10 +183,12 @@ impl Partition {
     fn members(&self) -> Answer {
         let members = self.group.settled_members().clone();
         // What the leader itself has not synced yet is no lag.
-        let others = members.members().into_iter().filter(|member| *member != self.group.replica());
-        let lags = others.filter_map(|member| Some((member.0, self.group.behind(member)?)));
+        let others = || members.members().into_iter().filter(|member| *member != self.group.replica());
+        let lags = others().filter_map(|member| Some((member.0, self.group.behind(member)?)));
         let lags = lags.chain([(self.group.replica().0, 0)]).collect();
-        Answer::Members(members, lags)
+        let unheard =
+            others().filter(|member| !self.group.has_heard(*member)).map(|member| member.0).collect();
+        Answer::Members(members, Following { lags, unheard })
     }
 
     pub(super) fn load_meta(&mut self) -> Result<view::Meta, Halt> {

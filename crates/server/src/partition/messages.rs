@@ -3,7 +3,7 @@
 //! The order duties are written at the fields of [`Outputs`]. Not here: what a command means
 //! (`engine`), and how the outside world is reached (`outside`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -297,9 +297,8 @@ pub enum Answer {
     FeedEvents(Vec<LifecycleEvent>),
     /// To [`Question::FeedLetters`].
     FeedLetters(Vec<DeadLetter>),
-    /// To [`Question::Members`], as of the last change that counts on the leader, after a restart too; and how many
-    /// entries of the leader's log each of them lacks.
-    Members(replication::Membership, BTreeMap<u64, u64>),
+    /// To [`Question::Members`], as of the last change that counts on the leader, after a restart too.
+    Members(replication::Membership, Following),
     /// To [`Question::Fitness`].
     Fitness(Fitness),
     /// To [`Question::Singleton`]; `None`: nobody.
@@ -325,6 +324,15 @@ pub enum Answer {
     Leases(Vec<catalog::Lease>),
     /// To [`Question::LeaseChanges`], the oldest first.
     LeaseChanges(Vec<catalog::LeaseChange>),
+}
+
+/// How the members of a group follow its leader.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Following {
+    /// How many entries of the leader's log each of them lacks.
+    pub lags: BTreeMap<u64, u64>,
+    /// Those that have not answered it lately; for a moment now and then also such as do.
+    pub unheard: BTreeSet<u64>,
 }
 
 /// Why there is no answer.

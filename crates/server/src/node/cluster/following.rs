@@ -22,7 +22,7 @@ use crate::node::opening::{CATALOG, stays_closed};
 use crate::node::{HubError, Node, StartError};
 use crate::observe::codes;
 use crate::partition::machine::Machine;
-use crate::partition::messages::{Answer, Event, Question, Unavailable};
+use crate::partition::messages::{Answer, Event, Following, Question, Unavailable};
 use crate::partition::mutants;
 use crate::partition::replica::MembersWanted;
 
@@ -284,17 +284,17 @@ impl Node {
         hub: HubId,
         partition: PartitionId,
     ) -> Result<Membership, Unavailable> {
-        Ok(self.members_and_lags((hub, partition)).await?.0)
+        Ok(self.members_following((hub, partition)).await?.0)
     }
 
-    /// The same, and how many entries each of them lacks.
-    pub(crate) async fn members_and_lags(
+    /// The same, and how they follow.
+    pub(crate) async fn members_following(
         &self,
         (hub, partition): (HubId, PartitionId),
-    ) -> Result<(Membership, BTreeMap<u64, u64>), Unavailable> {
+    ) -> Result<(Membership, Following), Unavailable> {
         let member = self.member_of(hub, partition)?;
         match member.route.ask(&self.catalog_admission, Question::Members, None).await? {
-            Answer::Members(members, lags) => Ok((members, lags)),
+            Answer::Members(members, following) => Ok((members, following)),
             _ => Err(mismatch()),
         }
     }

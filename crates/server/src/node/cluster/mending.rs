@@ -21,6 +21,8 @@ use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::place_of;
 use crate::observe::codes;
+use crate::partition::messages::Following;
+use crate::partition::mutants;
 use crate::partition::replica::Seat;
 
 /// What is left of a partition's replicas must have a majority that can lose one.
@@ -57,16 +59,15 @@ impl Node {
         let ailing = open.chain(self.unopened()).filter(|(key, harm)| is_to_go(layout, *key, *harm));
         // Whoever leads can say who takes part. All are asked at once: where nobody leads, nobody else waits for it.
         let asked = ailing.map(async |(key, harm)| {
-            let (hub, partition) = place_of(key);
-            let members = tokio::time::timeout(MEMBERS_WAIT, self.members(hub, partition)).await;
-            Some((key, harm, members.ok()?.ok()?))
+            let told = tokio::time::timeout(MEMBERS_WAIT, self.members_following(place_of(key))).await;
+            Some((key, harm, told.ok()?.ok()?))
         });
-        for (key, harm, members) in join_all(asked).await.into_iter().flatten() {
+        for (key, harm, (members, following)) in join_all(asked).await.into_iter().flatten() {
             // One may have begun blank while it was asked.
             if matches!(harm, Harm::Unopened | Harm::Failed) && !self.unopened().contains(&(key, harm)) {
                 continue;
             }
-            match next_step(layout, key, harm, &members) {
+            match next_step(layout, key, harm, &members, &following) {
                 Some(Step::GiveUp(step)) => self.give_up(key, step).await,
                 Some(Step::PutAside) => self.put_aside(place_of(key), key),
                 None => {}
@@ -145,9 +146,16 @@ pub fn is_to_go(layout: &Layout, key: GroupKey, harm: Harm) -> bool {
 
 /// What to do about a replica that [is to go](is_to_go), in a group with these members. One that is open leaves like any
 /// that is placed elsewhere; one that is not damaged waits for the next start, or for a person who has it replaced.
-pub fn next_step(layout: &Layout, key: GroupKey, harm: Harm, members: &Membership) -> Option<Step> {
+pub fn next_step(
+    layout: &Layout,
+    key: GroupKey,
+    harm: Harm,
+    members: &Membership,
+    following: &Following,
+) -> Option<Step> {
     let place @ (hub, partition) = place_of(key);
     match (harm, stays(layout, place, key.replica)) {
+        (Harm::Rot | Harm::Damaged, true) if is_needed(following, key.replica) => None,
         (Harm::Rot | Harm::Damaged | Harm::Halted | Harm::Unopened, true) => {
             let step = without(layout.placement(hub, partition)?, key.replica)?;
             can_go(layout, place, members, key.replica).then_some(Step::GiveUp(step))
@@ -155,6 +163,13 @@ pub fn next_step(layout: &Layout, key: GroupKey, harm: Harm, members: &Membershi
         (Harm::Unopened | Harm::Failed, false) => has_left(members, key.replica).then_some(Step::PutAside),
         (Harm::Rot | Harm::Damaged | Harm::Halted, false) | (Harm::Failed, true) => None,
     }
+}
+
+/// Whether a replica that works has to stay, because another may not. That one could not be given up after it, nor the
+/// group do without this one.
+fn is_needed(following: &Following, replica: u64) -> bool {
+    following.unheard.iter().any(|other| *other != replica)
+        && !mutants::active("given-up-beside-a-halted-replica")
 }
 
 /// Whether a partition goes on without this replica: it has enough others, all are heard and can write, and one has
@@ -188,20 +203,24 @@ mod tests {
 
     use super::*;
 
-    /// Whether the first of these is spare, each on the node of its number.
-    fn first_is_spare(replicas: &[u64], silent: &[u64], full: &[u64]) -> bool {
-        let placement = PlacementView {
+    /// Each replica is on the node of its number.
+    fn placed(replicas: &[u64]) -> PlacementView {
+        PlacementView {
             hub: HubId(1),
             partition: PartitionId(0),
             first: vec![1],
             replicas: replicas.iter().map(|it| ReplicaView { replica: *it, node: NodeId(*it) }).collect(),
             version: 1,
             left: Vec::new(),
-        };
+        }
+    }
+
+    /// Whether the first of these is spare.
+    fn first_is_spare(replicas: &[u64], silent: &[u64], full: &[u64]) -> bool {
         let absence = Absence { since: Duration::ZERO, replaced_at: None };
         let nodes = silent.iter().map(|node| (NodeId(*node), absence)).collect();
         let full = full.iter().copied().map(NodeId).collect();
-        is_spare(&placement, &Absent { nodes, full, ..Absent::default() }, 1)
+        is_spare(&placed(replicas), &Absent { nodes, full, ..Absent::default() }, 1)
     }
 
     #[test]
@@ -213,5 +232,18 @@ mod tests {
         assert!(!first_is_spare(&[1, 2, 3], &[3], &[]), "the second would be alone");
         assert!(!first_is_spare(&[1, 2, 3], &[], &[3]), "only the second could write");
         assert!(!first_is_spare(&[1, WITNESSES_FROM, WITNESSES_FROM + 1], &[], &[]), "nobody else has rows");
+    }
+
+    #[test]
+    fn a_replica_that_works_is_given_up_only_while_its_leader_hears_the_others() {
+        let layout = Layout { placements: vec![placed(&[1, 2, 3])], ..Layout::default() };
+        let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
+        let members = Membership::of_voters([1, 2, 3].map(ReplicaId));
+        let goes = |harm, unheard: u64| {
+            let following = Following { unheard: [unheard].into(), ..Following::default() };
+            next_step(&layout, key, harm, &members, &following).is_some()
+        };
+        assert!(!goes(Harm::Rot, 2) && !goes(Harm::Damaged, 2), "the second may have halted");
+        assert!(goes(Harm::Rot, 1) && goes(Harm::Halted, 2) && goes(Harm::Unopened, 2));
     }
 }

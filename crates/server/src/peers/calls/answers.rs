@@ -21,7 +21,7 @@ use super::instances::{WireCounts, WireFinished, WireHistory, WireInstance, Wire
 use super::outcomes::WireUnavailable;
 use super::{Malformed, Read, all};
 use crate::dispatch::Fitness;
-use crate::partition::messages::{Answer, Unavailable};
+use crate::partition::messages::{Answer, Following, Unavailable};
 
 #[derive(Clone, PartialEq, Message)]
 struct WireAnswer {
@@ -33,6 +33,9 @@ struct WireAnswer {
     /// Beside `Members`: entries that each lacks. Older nodes do not say.
     #[prost(btree_map = "uint64, uint64", tag = "60")]
     lags: BTreeMap<u64, u64>,
+    /// Beside `Members`: those that the leader does not hear. Nor do they say this.
+    #[prost(uint64, repeated, tag = "61")]
+    unheard: Vec<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -167,8 +170,9 @@ pub fn answer(answer: &Result<Answer, Unavailable>) -> Bytes {
         Ok(Answer::Approvals(approvals)) => Kind::Approvals(List { items: approvals.clone() }),
         Ok(Answer::Deeds(page)) => Kind::Deeds(page.into()),
     };
-    let lags = if let Ok(Answer::Members(_, lags)) = answer { lags.clone() } else { BTreeMap::new() };
-    WireAnswer { kind: Some(kind), lags }.encode_to_vec().into()
+    let Following { lags, unheard } =
+        if let Ok(Answer::Members(_, following)) = answer { following.clone() } else { Following::default() };
+    WireAnswer { kind: Some(kind), lags, unheard: unheard.into_iter().collect() }.encode_to_vec().into()
 }
 
 /// See [`answer`].
@@ -206,7 +210,8 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<Answer, Unavailable>> {
         Kind::Deeds(page) => Answer::Deeds(page.read()?),
         Kind::Members(members) => {
             let members = replication::Membership::decode(members);
-            Answer::Members(members.ok_or(Malformed("members that may not be"))?, wire.lags)
+            let following = Following { lags: wire.lags, unheard: wire.unheard.into_iter().collect() };
+            Answer::Members(members.ok_or(Malformed("members that may not be"))?, following)
         }
     }))
 }

@@ -26,7 +26,7 @@ use engine::partition::view::{
 
 use super::*;
 use crate::dispatch::{Filter, Fitness, Needed};
-use crate::partition::messages::{Answer, Outcome, Question, Unavailable};
+use crate::partition::messages::{Answer, Following, Outcome, Question, Unavailable};
 
 fn at(seconds: i64) -> Timestamp {
     Timestamp::new(seconds, 7)
@@ -270,6 +270,11 @@ fn standing() -> Standing {
     }
 }
 
+fn members() -> Answer {
+    let following = Following { lags: [(3, 17)].into(), unheard: [3].into() };
+    Answer::Members(replication::Membership::of_voters([replication::ReplicaId(3)]), following)
+}
+
 fn answers() -> Vec<Answer> {
     let tasks = OpenTasks { activities: 1, children: 2, timers: 3, calls: 4, locks: 5 };
     let reason = || "why".to_owned();
@@ -335,7 +340,7 @@ fn answers() -> Vec<Answer> {
         }]),
         Answer::Fitness(fitness()),
         Answer::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
-        Answer::Members(replication::Membership::of_voters([replication::ReplicaId(3)]), [(3, 17)].into()),
+        members(),
         Answer::Credentials(vec![credential()]),
         Answer::Approvals(vec![Approval { number: 7, by: "ann".to_owned(), ..Approval::default() }]),
         Answer::Reports(vec![engine::catalog::health::Report { sequence: 7, ..Default::default() }]),
