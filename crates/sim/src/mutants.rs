@@ -57,13 +57,17 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("lease-looked-at-when-asked", 176),
     ("doubtful-vote-counts-in-full", 137),
     ("vouched-without-sync", 92),
+    ("placed-where-it-is-barred", 85),
     ("vote-forgotten", 84),
     ("full-disk-keeps-the-lead", 72),
+    ("given-up-beside-a-halted-replica", 72),
     ("vote-leaves-unvouched", 65),
     ("lost-entries-go-unnoticed", 52),
+    ("half-replaced", 49),
     ("event-dropped-on-continue-as-new", 37),
     ("lease-told-again", 36),
     ("recursion-stops-at-children", 29),
+    ("blank-replica-votes-below-its-floor", 24),
 ];
 
 /// Seeded bugs of what a catalog says and what follows from it, such as replicas that move: whole clusters find them.
@@ -73,9 +77,12 @@ const CLUSTERS: &[&str] = &[
     "raised-for-the-old-owner",
     "raised-for-every-app",
     "gone-before-others-vote",
+    "given-up-beside-a-halted-replica",
     "lease-looked-at-when-asked",
     "time-of-one-clock",
     "lost-entries-go-unnoticed",
+    "blank-replica-votes-below-its-floor",
+    "blank-replica-is-a-candidate",
     "decided-before-it-stood-still",
     "replicas-wait-for-the-catalog",
     "seeds-wait-for-the-catalog",
@@ -84,6 +91,8 @@ const CLUSTERS: &[&str] = &[
     "domains-ignored",
     "seeds-counted-by-nodes",
     "silent-chosen",
+    "placed-where-it-is-barred",
+    "half-replaced",
     "lease-epoch-given-again",
     "change-done-again",
     "deed-without-the-one-before",
@@ -98,10 +107,8 @@ const CLUSTERS: &[&str] = &[
 ];
 
 /// Seeded bugs that take more accidents in a row than random runs have, or sit in what is not simulated, such as
-/// blank replicas and routing: tests of their own crates play these.
+/// routing: tests of their own crates play these.
 const ELSEWHERE: &[&str] = &[
-    "blank-replica-votes-below-its-floor",
-    "blank-replica-is-a-candidate",
     "change-written-before-the-commit-of-the-last",
     "log-let-go-while-a-state-is-carried",
     "witness-takes-more-than-it-may",
@@ -111,9 +118,6 @@ const ELSEWHERE: &[&str] = &[
     "salvaged-without-its-state",
     "replaced-record-carried-forward",
     "explained-loss-clears-earlier-ones",
-    "placed-where-it-is-barred",
-    "half-replaced",
-    "refused-work-forgotten",
     "older-leader-comes-back",
     "lost-node-still-leads",
     "worker-has-more-than-its-slots",

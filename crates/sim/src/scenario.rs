@@ -180,8 +180,25 @@ fn play(world: &mut World) -> Result<(), Violation> {
     everything_ends(world)?;
     removals_reach_all(world)?;
     replicas_agree(world)?;
+    timer_is_due_in_a_hand_over(world)?;
     lost_leader_is_missed(world)?;
     damage(world)
+}
+
+/// On some seeds a timer is due while its leader waits in vain for an heir. Nothing else happens that would remind of it.
+fn timer_is_due_in_a_hand_over(world: &mut World) -> Result<(), Violation> {
+    let partition = PartitionId(0);
+    let Some(leader) = world.leader(partition).filter(|_| world.nodes.len() > 1 && world.setup.seed % 8 == 2)
+    else {
+        return Ok(());
+    };
+    world.start_aside(partition, "t80");
+    world.run(world.now + 40 * MS, |_| false)?;
+    let lasts = world.hand_over_in_vain(partition, (leader + 1) % world.nodes.len(), 150)?;
+    world.run(world.now + lasts, |_| false)?;
+    world.network.mend();
+    everything_ends(world)?;
+    replicas_agree(world)
 }
 
 /// LostLeaderIsMissed: where nobody uses a partition, its leader's end is noticed as soon as anywhere.

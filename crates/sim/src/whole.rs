@@ -10,6 +10,7 @@ use crate::cluster::World;
 use crate::cluster::process::{CATALOG, Setup};
 use crate::cluster::queue::{MS, Micros};
 use crate::control::serving::{DRIFT_MAX, LEASE};
+use crate::faults::damage;
 use crate::faults::whole::{Of, plan, plan_without_catalog};
 use crate::scenario::{PEACE, everything_ends};
 use crate::violation::{Violation, require};
@@ -61,6 +62,10 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
     world.bring_liar_back()?;
     everything_ends(world)?;
     settles(world)?;
+    if let Some((partition, how)) = damage::of_several(world.setup.seed, world.setup.partitions) {
+        world.harm_several(partition, how)?;
+        settles(world)?;
+    }
     (0..world.nodes.len()).for_each(|node| world.kill(node, Restart::PowerCut));
     world.look_again(false);
     everything_ends(world)?;

@@ -17,7 +17,7 @@ const VOTERS_MIN: usize = 3;
 #[derive(Debug, Default)]
 pub struct Grants {
     raised: BTreeMap<PartitionId, LeaseEpoch>,
-    /// Partitions that were placed anew for a silent node while a replica was on its way.
+    /// Partitions that were placed anew for a silent node while a replica was on its way, or without a damaged one.
     turned: BTreeSet<PartitionId>,
 }
 
@@ -42,6 +42,11 @@ impl Grants {
 
     /// A silent node is replaced while a replica is on its way: it counts as lost, though it may come back.
     pub fn on_turned(&mut self, partition: PartitionId) {
+        self.turned.insert(partition);
+    }
+
+    /// A damaged replica is to go before another comes.
+    pub fn on_given_up(&mut self, partition: PartitionId) {
         self.turned.insert(partition);
     }
 

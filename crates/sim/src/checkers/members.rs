@@ -55,6 +55,11 @@ impl Members {
         })
     }
 
+    /// A replica has given up all that it had.
+    pub fn on_blank(&mut self, partition: PartitionId, replica: u64) {
+        self.settled.remove(&(partition, replica));
+    }
+
     /// Records of a replica are durable.
     pub fn on_durable(&mut self, partition: PartitionId, replica: u64, records: &[Record]) {
         for record in records {

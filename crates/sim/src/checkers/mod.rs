@@ -53,6 +53,8 @@
 //! | DeedsAreChained          | `control::operating` |
 //! | HistoriesEnd             | `control::histories` |
 //! | MovesAreHeard            | `control::placing` |
+//! | BarredStaysFree          | `control::placing` |
+//! | DisastersWaitForPeople   | `control::placing` |
 //! | ReplicasAreSpread        | `control::settled` |
 //! | SeedsAreSpread           | `control::settled` |
 //! | ClusterSettles           | `control::settled` |

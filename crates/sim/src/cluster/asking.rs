@@ -31,7 +31,9 @@ impl World {
             | Asker::Operator
             | Asker::Onlooker => Some(resident.ticket(asker)),
         };
+        let barred = self.barred_by(life, &request);
         self.feed(life, partition, Event::Asked { request, ticket })?;
+        barred.map_or(Ok(()), |barred| self.look_at_barred(life, barred))?;
         self.heard(life, partition, ticket, 0);
         Ok(())
     }

@@ -108,7 +108,7 @@ impl World {
     }
 
     /// After how long the heir is heard again.
-    fn hand_over_in_vain(
+    pub(crate) fn hand_over_in_vain(
         &mut self,
         partition: PartitionId,
         heir: usize,
@@ -221,13 +221,14 @@ impl World {
         if self.is_lying(node) {
             return self.take_away(node);
         }
+        let is_one_short = self.lost.is_some() || !self.harmed.is_empty();
         let Some(machine) = self.nodes.get_mut(node) else { return };
         if machine.restarting {
             return;
         }
         machine.restarting = true;
         // See `can_spare`.
-        let how = if self.lost.is_some() && !self.healed { Restart::ProcessKilled } else { how };
+        let how = if is_one_short && !self.healed { Restart::ProcessKilled } else { how };
         machine.die(how);
         self.trace.line(format_args!("{} node {node} died: {how:?}", self.now));
         let at = self.soon(10 * MS, 150 * MS) + late;

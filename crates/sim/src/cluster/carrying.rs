@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::id::PartitionId;
 use platform::fault::Restart;
+use server::partition::core::Halt;
 use server::partition::messages::Event;
 use storage::tables::copy::{self, Copy, Totals};
 use storage::{Applied, Error, Tables};
@@ -35,23 +36,32 @@ pub struct Carried {
 
 impl World {
     /// A leader says who needs its rows.
-    pub(super) fn carry(&mut self, life: Life, partition: PartitionId, behind: &[u64]) {
+    pub(super) fn carry(
+        &mut self,
+        life: Life,
+        partition: PartitionId,
+        behind: &[u64],
+    ) -> Result<(), Violation> {
         let now = self.now;
         for replica in behind {
-            let Some(resident) = self.resident(life, partition) else { return };
+            let Some(resident) = self.resident(life, partition) else { break };
             if resident.carried.get(replica).is_some_and(|last| last + AGAIN > now) {
                 continue;
             }
             resident.carried.insert(*replica, now);
             let Some(to) = resident.node_of(*replica) else { continue };
-            // The rows cannot be read: the core will notice that for itself.
-            let Some(carried) = taken(resident, *replica) else { continue };
-            let carried = Arc::new(carried);
+            let carried = match taken(resident, *replica) {
+                Ok(Some(carried)) => Arc::new(carried),
+                Err(why) if why.is_damage() => return self.make_way(life, partition),
+                // The core will notice that for itself.
+                Ok(None) | Err(_) => continue,
+            };
             for delay in self.network.deliveries(life.node, to) {
                 let (at, to) = (now + delay + self.random.below(20 * MS), (to, *replica));
                 self.queue.push(at, Happening::Rows { to, partition, carried: Arc::clone(&carried) });
             }
         }
+        Ok(())
     }
 
     /// Rows arrive.
@@ -110,15 +120,15 @@ impl World {
     }
 }
 
-fn taken(resident: &mut super::process::Resident, replica: u64) -> Option<Carried> {
-    let mut rows = resident.core.rows_for(replica).ok()?;
+fn taken(resident: &mut super::process::Resident, replica: u64) -> Result<Option<Carried>, Halt> {
+    let mut rows = resident.core.rows_for(replica)?;
     let (applied, totals) = (rows.applied(), rows.totals());
-    let members = resident.core.group().members_at(applied.index)?.clone();
+    let Some(members) = resident.core.group().members_at(applied.index).cloned() else { return Ok(None) };
     let mut pages = Vec::new();
     loop {
-        let page = rows.page(2 << 10).ok()?;
+        let page = rows.page(2 << 10)?;
         if page.is_empty() {
-            return Some(Carried { applied, totals, pages, members });
+            return Ok(Some(Carried { applied, totals, pages, members }));
         }
         pages.push(page);
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use engine::id::PartitionId;
 use replication::Proof;
+use server::partition::core::Halt;
 use server::partition::messages::{Event, LogOutput, StoreOutput};
 use storage::{Durability, Tables};
 
@@ -32,6 +33,7 @@ impl World {
     }
 
     pub(super) fn log_write(&mut self, life: Life) -> Result<(), Violation> {
+        self.fail_log_if_due(life);
         let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
         let delayed_before = machine.disk.counters().sync_delay;
         let Some(process) = machine.process(life) else { return Ok(()) };
@@ -161,7 +163,7 @@ impl World {
         let event = match stored.and_then(|()| if upto.is_multiple_of(4) { rests() } else { Ok(()) }) {
             Ok(()) => Event::Stored { upto },
             Err(storage::Error::Full { .. }) => Event::StoreDeferred,
-            Err(error) => Event::Failed { why: error.to_string() },
+            Err(error) => Event::from(&Halt::Tables(error)),
         };
         if matches!(event, Event::Stored { .. }) {
             self.marks.reach("checkpoint stored");

@@ -37,7 +37,8 @@ impl World {
         machine.bring_up_disk();
         machine.catch_up(now);
         let life = machine.next_life(node);
-        match Process::start(life, &setup, &machine.disk, machine.clock.clone()) {
+        match Process::start(life, &setup, &machine.disk, machine.clock.clone(), self.harmed.contains(&node))
+        {
             Ok(process) => {
                 machine.process = Some(process);
                 machine.rotted = None;
@@ -47,7 +48,7 @@ impl World {
                 self.queue.push(now + 20 * MS, Happening::Start(node));
                 return Ok(());
             }
-            Err(StartError::Other(why)) => {
+            Err(StartError::Damaged(why) | StartError::Other(why)) => {
                 let is_rotted = machine.rotted.is_some();
                 if self.is_given_up(node) {
                     return Ok(());
@@ -254,8 +255,8 @@ impl World {
             self.look_at_disk(life.node);
             return Ok(());
         }
-        if let Some(why) = &outputs.halted {
-            let may_halt = machine.may_halt();
+        let may_halt = machine.may_halt();
+        if let Some(why) = outputs.halted.as_ref().filter(|why| !self.goes_on_without(life, partition, why)) {
             if self.is_given_up(life.node) {
                 return Ok(());
             }
@@ -294,7 +295,7 @@ impl World {
             let at = self.soon(50, 3 * MS);
             self.queue.push(at, Happening::Store(life, partition, Box::new((tables, store))));
         }
-        self.carry(life, partition, &outputs.behind);
+        self.carry(life, partition, &outputs.behind)?;
         self.send(life, partition, outputs.messages);
         for perform in outputs.perform {
             self.perform(life, partition, perform)?;
@@ -332,8 +333,10 @@ impl World {
         bytes: bytes::Bytes,
     ) -> Result<(), Violation> {
         let Some(life) = self.life(to.0) else { return Ok(()) };
-        let resident = self.resident(life, partition).filter(|resident| resident.replica == to.1);
-        if resident.is_some_and(|resident| resident.learn(from.1, from.0)) {
+        let Some(resident) = self.resident(life, partition) else {
+            return self.suspects_hear(life, partition, (from.1, to.1), bytes);
+        };
+        if resident.replica == to.1 && resident.learn(from.1, from.0) && !resident.declines(&bytes) {
             self.feed(life, partition, Event::Received { from: from.1, bytes })
         } else {
             Ok(())

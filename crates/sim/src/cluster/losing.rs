@@ -1,7 +1,7 @@
 //! A node is lost with its disk; or its disk lies, and it comes back with less than it had acknowledged.
 //!
-//! Either happens to one node of a run, and only where the others can do without it. Not here: what becomes of a
-//! damaged replica in a server, which is made anew where it is; here its node is lost, and removed.
+//! Either happens to one node of a run, and only where the others can do without it. Not here: making a damaged
+//! replica anew where it is (`control::mending`); a node whose disk has lied is lost, and removed.
 
 use engine::id::PartitionId;
 use platform::fault::Restart;
@@ -15,7 +15,7 @@ impl World {
     /// Whether a node runs, and the others can do without it. At first the catalog is on one node alone, a replica
     /// whose log was torn by a power cut cannot spare another, and witnesses are full within moments here, after which
     /// they wait for whoever lacks something (`FAULTS.md`).
-    fn can_spare(&self, node: usize) -> bool {
+    pub(crate) fn can_spare(&self, node: usize) -> bool {
         let can_spare_one = |partition: PartitionId| {
             let processes = self.nodes.iter().filter_map(|machine| machine.process.as_ref());
             let residents = processes.filter_map(|process| process.residents.get(&partition));

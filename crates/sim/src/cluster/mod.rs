@@ -95,10 +95,18 @@ pub struct World {
     pub lost: Option<usize>,
     /// The machine whose disk has lied.
     pub liar: Option<usize>,
+    /// The machines whose disk a fault has harmed: they may find damage.
+    pub harmed: BTreeSet<usize>,
+    /// The machine whose log fails with its next sync.
+    pub log_fails: Option<usize>,
+    /// The process that has gone on after that, and says so to the others.
+    pub failed: Option<Life>,
     /// What whoever runs the cluster was told last.
     pub operator: Option<Settled>,
     /// The last hand-over that he has asked for.
     pub hand_over: Option<engine::catalog::Command>,
+    /// Since when he waits to keep the hub off the node that one of its replicas is next sent to.
+    pub bars_next: Option<Micros>,
     /// Nobody hears what the catalog's replicas say, until then.
     pub catalog_mute_until: Micros,
     /// A history that is to be over.
@@ -140,8 +148,12 @@ impl World {
             vote_rots: None,
             lost: None,
             liar: None,
+            harmed: BTreeSet::new(),
+            log_fails: None,
+            failed: None,
             operator: None,
             hand_over: None,
+            bars_next: None,
             catalog_mute_until: 0,
             ending: None,
             wrong_clock: None,

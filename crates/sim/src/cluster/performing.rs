@@ -104,7 +104,7 @@ impl World {
         }
     }
 
-    pub(super) fn tell_peer(&mut self, to: PartitionId, command: Command) {
+    pub(crate) fn tell_peer(&mut self, to: PartitionId, command: Command) {
         let node = self.leader(to).unwrap_or(0);
         if self.random.chance(if self.healed { 0 } else { self.network.lost }) {
             return;
@@ -136,7 +136,7 @@ impl World {
                 resident.out.remove(work);
                 return Ok(());
             }
-            Err(halt) => return self.feed(*life, *partition, Event::Failed { why: halt.to_string() }),
+            Err(halt) => return self.feed(*life, *partition, Event::from(&halt)),
         };
         let committed = resident.core.committed().index;
         if let Work::Activity { key } = work {

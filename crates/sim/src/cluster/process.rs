@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use engine::id::{Epoch, HubId, Lineage, LogId, NodeId, PartitionId};
 use engine::partition::effect::Durability;
 use platform::fault::{SimClock, SimDisk};
@@ -15,13 +16,16 @@ use replication::{Config, Group, Proof, ReplicaId};
 use server::dispatch::Work;
 use server::node::budget::Budget;
 use server::node::cluster::following::Seated;
+use server::node::cluster::mending::Harm;
 use server::node::cluster::serving::Serving;
+use server::node::cluster::suspects::Suspects;
+use server::node::{meet_damage, take_replaced};
 use server::partition::clock::{AgreedTime, StampClock};
-use server::partition::core::{Partition, Parts, Tuning};
+use server::partition::core::{Halt, Partition, Parts, Tuning};
 use server::partition::machine::Machine;
 use server::partition::messages::{LogOutput, Outputs, Ticket};
 use server::peers::edition::Agreed;
-use storage::log::{NodeLog, Options, Roster};
+use storage::log::{NodeLog, Options};
 use storage::tables::copy;
 use storage::{GroupKey, GroupLog, Record};
 
@@ -120,6 +124,8 @@ pub struct Resident {
     pub replica: u64,
     /// Where the replicas of the group are, as far as is known here.
     pub nodes: BTreeMap<u64, NodeId>,
+    /// What is known to be wrong with it.
+    pub harm: Option<Harm>,
     /// The core.
     pub core: Partition,
     /// What it has said since the last settling.
@@ -157,6 +163,7 @@ impl Resident {
         Self {
             replica: seated.replica.0,
             nodes: seated.others.clone(),
+            harm: None,
             core,
             outputs: Outputs::default(),
             settling: false,
@@ -200,6 +207,22 @@ impl Resident {
     /// A replica on a node, if there is one.
     pub fn replica_on(&self, node: NodeId) -> Option<u64> {
         self.nodes.iter().find(|(_, at)| **at == node).map(|(replica, _)| *replica)
+    }
+
+    /// The voters beside this one.
+    pub fn other_voters(&self) -> Vec<u64> {
+        let voters = self.core.group().members().voters.iter().map(|voter| voter.0);
+        voters.filter(|voter| *voter != self.replica).collect()
+    }
+
+    /// It is known to be damaged, also if it still works.
+    pub fn damaged(&mut self) {
+        self.harm = self.harm.filter(|harm| *harm == Harm::Halted).or(Some(Harm::Damaged));
+    }
+
+    /// Whether a message would have it lead, though it is known to be damaged.
+    pub fn declines(&self, message: &Bytes) -> bool {
+        self.harm == Some(Harm::Damaged) && replication::is_hand_over(message)
     }
 
     /// A ticket for whoever asks.
@@ -283,6 +306,10 @@ pub struct Process {
     pub residents: BTreeMap<PartitionId, Resident>,
     /// What the log held of replicas that are not open.
     recovered: BTreeMap<GroupKey, GroupLog>,
+    /// Replicas that are damaged, and not open.
+    pub closed: BTreeMap<PartitionId, u64>,
+    /// What some of them still know.
+    pub suspects: Suspects,
     /// What it does about the catalog.
     pub control: Control,
     /// Whether it may act for the hub's partitions.
@@ -301,31 +328,43 @@ pub struct Process {
 pub enum StartError {
     /// The disk has no room; it is tried again.
     Full,
+    /// What the disk holds of a replica is damaged.
+    Damaged(String),
     /// Anything else, in words.
     Other(String),
 }
 
 impl From<storage::Error> for StartError {
     fn from(error: storage::Error) -> Self {
-        if matches!(error, storage::Error::Full { .. }) { Self::Full } else { Self::Other(error.to_string()) }
+        if matches!(error, storage::Error::Full { .. }) { Self::Full } else { Halt::Tables(error).into() }
+    }
+}
+
+impl From<Halt> for StartError {
+    fn from(halt: Halt) -> Self {
+        if halt.is_damage() { Self::Damaged(halt.to_string()) } else { Self::Other(halt.to_string()) }
     }
 }
 
 impl Process {
-    /// Opens everything that the disk holds.
+    /// Opens everything that the disk holds. Only where that `is_harmed` it goes on without what is damaged.
     pub fn start(
         life: Life,
         setup: &Setup,
         disk: &SimDisk,
         clock: Arc<SimClock>,
+        is_harmed: bool,
     ) -> Result<Self, StartError> {
         let (mut log, mut recovered) = NodeLog::open(Arc::new(disk.clone()), Path::new(LOG), log_options())?;
-        // As in a server: a node alone waits for somebody's word.
-        if setup.voters > 1 && recovered.roster == Roster::Complete && !recovered.salvageable.is_empty() {
-            log.salvage(&mut recovered)?;
+        if !recovered.quarantined.is_empty() {
+            let met = meet_damage(&mut log, &mut recovered, setup.voters > 1);
+            met.map_err(|why| StartError::Other(why.to_string()))?;
         }
-        if let Some((group, damage)) = recovered.quarantined.first_key_value() {
+        if let Some((group, damage)) = recovered.quarantined.first_key_value().filter(|_| !is_harmed) {
             return Err(StartError::Other(format!("{group:?} is quarantined: {damage:?}")));
+        }
+        for group in take_replaced(&mut recovered) {
+            log.append(&[Record::Destroyed { group }])?;
         }
         let agreed = AgreedTime::default();
         let mut process = Self {
@@ -338,6 +377,8 @@ impl Process {
             vouched: false,
             residents: BTreeMap::new(),
             recovered: recovered.groups,
+            closed: recovered.quarantined.keys().map(|key| (place_of(*key), key.replica)).collect(),
+            suspects: Suspects::default(),
             control: Control::default(),
             // Without a catalog there are no seeds.
             serving: if setup.sites > 0 { Serving::not_yet(clock.clone()) } else { Serving::default() },
@@ -346,9 +387,14 @@ impl Process {
             agreed,
             edition: setup.first_edition(),
         };
+        process.suspects.found(&recovered.remains);
         if setup.sites > 0 {
-            if let Some(seated) = process.catalog_seat() {
-                process.open(setup, disk, CATALOG, &seated)?;
+            let Some(seated) = process.catalog_seat() else { return Ok(process) };
+            match process.open(setup, disk, CATALOG, &seated) {
+                Err(StartError::Damaged(_)) if is_harmed && !disk.is_halted() => {
+                    process.closed.insert(CATALOG, seated.replica.0);
+                }
+                opened => opened?,
             }
             return Ok(process);
         }
@@ -387,8 +433,12 @@ impl Process {
         let tables = Arc::new(copy::open(disk, &path, compacted, tables_options())?);
         let applied = tables.applied()?;
         let applied = replication::LogId { term: applied.term, index: applied.index };
-        let group = Group::open(group_config(setup, key, seated.voters.clone()), log, applied)
-            .map_err(|error| StartError::Other(error.to_string()))?;
+        let config = group_config(setup, key, seated.voters.clone());
+        let group = match self.suspects.take(key) {
+            Some(suspect) => Group::open_blank(config, suspect),
+            None => Group::open(config, log, applied),
+        };
+        let group = group.map_err(Halt::from)?;
         let machine = match partition {
             CATALOG => Machine::Catalog,
             id => Machine::Partition { id, of: setup.partitions },
@@ -396,7 +446,7 @@ impl Process {
         let serving = if partition == CATALOG { Serving::default() } else { self.serving.clone() };
         let tuning = Tuning { serving, agreed: self.edition.clone(), ..tuning(setup) };
         let parts = Parts { machine, group, tables, lineage: LINEAGE, tuning };
-        let core = Partition::open(parts).map_err(|halt| StartError::Other(halt.to_string()))?;
+        let core = Partition::open(parts)?;
         self.residents.insert(partition, Resident::new(core, seated));
         Ok(())
     }
@@ -406,6 +456,13 @@ impl Process {
         self.recovered.keys().find(|key| place_of(**key) == partition).map(|key| key.replica)
     }
 
+    /// The replica of a partition with which something is wrong, and what.
+    pub fn ailing(&self, partition: PartitionId) -> Option<(GroupKey, Harm)> {
+        let open = self.residents.get(&partition).and_then(|it| Some((it.replica, it.harm?)));
+        let (replica, harm) = open.or_else(|| Some((*self.closed.get(&partition)?, Harm::Unopened)))?;
+        Some((key_of(partition, replica), harm))
+    }
+
     /// Removes a replica and all that the disk holds of it.
     pub fn forget(
         &mut self,
@@ -413,6 +470,7 @@ impl Process {
         (partition, replica): (PartitionId, u64),
     ) -> Result<(), storage::Error> {
         self.residents.remove(&partition);
+        self.closed.remove(&partition);
         self.recovered.remove(&key_of(partition, replica));
         // As in the server: the file goes first, and a stop may come between.
         copy::remove(disk, &tables_path(partition))?;
@@ -437,13 +495,13 @@ pub fn node_id(node: usize) -> NodeId {
 }
 
 /// The log of a replica.
-fn key_of(partition: PartitionId, replica: u64) -> GroupKey {
+pub(crate) fn key_of(partition: PartitionId, replica: u64) -> GroupKey {
     let place = if partition == CATALOG { 0 } else { u64::from(HUB.0) << 32 | u64::from(partition.0) };
     GroupKey { partition: place, lineage: LINEAGE.0, replica }
 }
 
 /// The partition that a log is of.
-fn place_of(key: GroupKey) -> PartitionId {
+pub(crate) fn place_of(key: GroupKey) -> PartitionId {
     if key.partition == 0 {
         CATALOG
     } else {
@@ -474,7 +532,7 @@ pub fn log_options() -> Options {
 }
 
 /// The file with a partition's rows.
-pub(super) fn tables_path(partition: PartitionId) -> PathBuf {
+pub(crate) fn tables_path(partition: PartitionId) -> PathBuf {
     PathBuf::from(format!("/data/partition-{}.redb", partition.0))
 }
 

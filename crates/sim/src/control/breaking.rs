@@ -19,13 +19,13 @@ const HOUR_MS: u64 = 60 * 60 * 1_000;
 impl World {
     /// Something breaks, the plan's fault of this number, and may end later.
     pub(crate) fn break_whole(&mut self, number: usize, fault: &Fault) -> Result<(), Violation> {
-        if let Some(lasts) = self.breaks_for(fault) {
+        if let Some(lasts) = self.breaks_for(number, fault) {
             self.queue.push(self.now + lasts, Happening::FaultEnds(number));
         }
         Ok(())
     }
 
-    fn breaks_for(&mut self, fault: &Fault) -> Option<Micros> {
+    fn breaks_for(&mut self, number: usize, fault: &Fault) -> Option<Micros> {
         match *fault {
             Fault::StopLeader { partition, ms } => {
                 let node = self.leader(PartitionId(partition))?;
@@ -55,13 +55,11 @@ impl World {
                 None
             }
             Fault::StopSeeds { ms } => {
-                let seeds = self.seeds_now();
-                for seed in seeds.iter().take(seeds.len() / 2 + 1) {
-                    self.kill_for(*seed, Restart::ProcessKilled, ms * MS);
-                }
-                if !seeds.is_empty() {
-                    self.marks.reach("majority of the seeds stopped");
-                }
+                self.stop_seeds(ms);
+                None
+            }
+            Fault::StopHalf { ms } => {
+                self.stop_half(ms);
                 None
             }
             Fault::EndHistory { node, ms } => self.end_history(node).then_some(ms * MS),
@@ -70,6 +68,7 @@ impl World {
                 None
             }
             Fault::LyingDisk { node, ms } => self.begin_lying(node).then_some(ms * MS),
+            Fault::Harm(harm) => self.harm_one(number, harm),
             Fault::MuteCatalog { ms } => {
                 self.catalog_mute_until = self.now + ms * MS;
                 None
@@ -85,12 +84,41 @@ impl World {
                 self.bar(Some(node));
                 Some(ms * MS)
             }
+            Fault::BarNext => {
+                self.bars_next = Some(self.now);
+                None
+            }
             Fault::Drain { node, ms } => {
                 self.marks.reach("node drained");
                 self.drain(node, NodeState::Draining);
                 Some(ms * MS)
             }
         }
+    }
+
+    fn stop_seeds(&mut self, ms: u64) {
+        let seeds = self.seeds_now();
+        for seed in seeds.iter().take(seeds.len() / 2 + 1) {
+            self.kill_for(*seed, Restart::ProcessKilled, ms * MS);
+        }
+        if !seeds.is_empty() {
+            self.marks.reach("majority of the seeds stopped");
+        }
+    }
+
+    /// The catalog and the hub's first partition go on where that can be, the latter without one of its replicas.
+    fn stop_half(&mut self, ms: u64) {
+        let (seeds, leader) = (self.seeds_now(), self.leader(CATALOG));
+        let mut nodes: Vec<_> = (0..self.nodes.len()).collect();
+        let holders = self.holders(PartitionId(0));
+        let one = holders.iter().min_by_key(|node| (seeds.contains(node), leader == Some(**node)));
+        nodes.sort_by_key(|it| {
+            (seeds.contains(it), one != Some(it), holders.contains(it), leader == Some(*it))
+        });
+        for node in nodes.iter().take(nodes.len() / 2) {
+            self.kill_for(*node, Restart::ProcessKilled, ms * MS);
+        }
+        self.marks.reach("half of all nodes stopped");
     }
 
     /// The nodes that hold the catalog, as whoever leads it knows.
@@ -107,11 +135,14 @@ impl World {
             Fault::CutSite { .. } | Fault::CutLinks { .. } | Fault::EndHistory { .. } => self.network.mend(),
             Fault::Bar { .. } => self.bar(None),
             Fault::LyingDisk { node, .. } => self.take_away(node),
+            Fault::Harm(_) => self.restart_failed(),
             Fault::Drain { node, .. } => self.drain(node, NodeState::Active),
             Fault::StopLeader { .. }
             | Fault::HandOver { .. }
             | Fault::GiveUp
             | Fault::StopSeeds { .. }
+            | Fault::StopHalf { .. }
+            | Fault::BarNext
             | Fault::LoseNode { .. }
             | Fault::HourOff { .. }
             | Fault::MuteCatalog { .. } => {}

@@ -15,7 +15,7 @@ use server::partition::replica::MembersWanted;
 
 use super::{Asked, Call, group};
 use crate::cluster::World;
-use crate::cluster::process::{CATALOG, HUB, LogWriter, StartError, node_id};
+use crate::cluster::process::{CATALOG, HUB, LogWriter, Process, StartError, node_id};
 use crate::cluster::queue::{Happening, Life, MS};
 use crate::violation::Violation;
 
@@ -31,10 +31,13 @@ impl World {
     pub(crate) fn follow(&mut self, life: Life) -> Result<(), Violation> {
         let at = self.soon(FOLLOW_EVERY / 2, FOLLOW_EVERY);
         self.queue.push(at, Happening::Follow(life));
+        self.scrub(life);
         let hubs = [group(CATALOG).0, HUB].map(|hub| Question::Placements { hub, name: None });
         let questions = [Question::Nodes, Question::Hubs].into_iter().chain(hubs);
         let Some(control) = self.control(life) else { return Ok(()) };
-        control.calls.retain(|_, call| !matches!(call, Call::Layout | Call::Leaves(_) | Call::Settles(_)));
+        control.calls.retain(|_, call| {
+            !matches!(call, Call::Layout | Call::Leaves(_) | Call::Mends(_) | Call::Settles(_))
+        });
         control.reading = (Layout::default(), questions.size_hint().0);
         questions.for_each(|question| self.ask_group(life, CATALOG, Asked::Question(question), Call::Layout));
         self.open_as_kept(life)
@@ -68,7 +71,10 @@ impl World {
 
     /// A part of the layout is here; with the last one, it is followed.
     pub(super) fn layout_told(&mut self, life: Life, answer: Answer) -> Result<(), Violation> {
-        let (now, heard) = (self.monotonic(life.node), self.heard_by(life.node).into_iter().collect());
+        let (now, mut heard) = (self.monotonic(life.node), BTreeSet::from_iter(self.heard_by(life.node)));
+        if let Some(failed) = self.runs_failed() {
+            heard.remove(&node_id(failed));
+        }
         let Some(control) = self.control(life) else { return Ok(()) };
         let (layout, missing) = &mut control.reading;
         match answer {
@@ -96,9 +102,9 @@ impl World {
     }
 
     fn become_as(&mut self, life: Life, layout: &Layout) -> Result<(), Violation> {
-        let all = (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
-        for partition in all {
-            if self.resident(life, partition).is_some() {
+        for partition in self.groups() {
+            let is_closed = self.process(life).is_some_and(|process| process.closed.contains_key(&partition));
+            if is_closed || self.resident(life, partition).is_some() {
                 continue;
             }
             let held = self.process(life).and_then(|process| process.held(partition));
@@ -123,13 +129,14 @@ impl World {
                 self.ask_group(life, partition, Asked::Question(Question::Members), Call::Leaves(partition));
             }
         }
+        self.mend(life, layout);
         if self.leads(life, CATALOG) {
             self.place(life, BTreeSet::new());
         }
         Ok(())
     }
 
-    fn seat(
+    pub(super) fn seat(
         &mut self,
         life: Life,
         partition: PartitionId,
@@ -137,9 +144,15 @@ impl World {
     ) -> Result<(), Violation> {
         let setup = self.setup.clone();
         let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
-        let disk = machine.disk.clone();
+        let (disk, is_harmed) = (machine.disk.clone(), self.harmed.contains(&life.node));
         let Some(process) = machine.process(life) else { return Ok(()) };
         let opened = process.open(&setup, &disk, partition, seated);
+        if let (Err(StartError::Damaged(why)), true) = (&opened, is_harmed && !disk.is_halted()) {
+            process.closed.insert(partition, seated.replica.0);
+            self.marks.reach("damaged replica did not open");
+            self.trace.line(format_args!("{} node {} closes {partition:?}: {why}", self.now, life.node));
+            return Ok(());
+        }
         if disk.is_halted() {
             self.look_at_disk(life.node);
             return Ok(());
@@ -152,8 +165,8 @@ impl World {
                 self.opened(life, partition)
             }
             Err(StartError::Full) => Ok(()),
-            Err(StartError::Other(_)) if self.is_given_up(life.node) => Ok(()),
-            Err(StartError::Other(why)) => {
+            Err(StartError::Damaged(_) | StartError::Other(_)) if self.is_given_up(life.node) => Ok(()),
+            Err(StartError::Damaged(why) | StartError::Other(why)) => {
                 let detail = format!("{partition:?} on node {}: {why}", life.node);
                 Err(Violation { invariant: "NodeOpens", detail })
             }
@@ -162,14 +175,23 @@ impl World {
 
     /// A replica that is to be elsewhere goes, once its group has no part for it any more.
     pub(super) fn leave(&mut self, life: Life, partition: PartitionId, members: &Membership) {
+        let Some(process) = self.process(life) else { return };
+        let open = process.residents.get(&partition).map(|resident| resident.replica);
+        if let Some(replica) = open.or_else(|| process.held(partition)).filter(|it| has_left(members, *it)) {
+            self.remove(life, (partition, replica));
+        }
+    }
+
+    /// A replica has no part in its group any more.
+    pub(super) fn remove(&mut self, life: Life, (partition, replica): (PartitionId, u64)) {
         let Some(machine) = self.nodes.get_mut(life.node) else { return };
         let disk = machine.disk.clone();
-        let Some(process) = machine.process(life) else { return };
-        let open = process.residents.get(&partition).map(|resident| resident.replica);
-        let replica = open.or_else(|| process.held(partition));
         // The log thread takes one thing after the other: this waits until it has time.
-        let has_time = process.writer == LogWriter::Idle && process.jobs.is_empty();
-        let Some(replica) = replica.filter(|replica| has_time && has_left(members, *replica)) else { return };
+        let has_time = |process: &&mut Process| process.writer == LogWriter::Idle && process.jobs.is_empty();
+        let Some(process) = machine.process(life).filter(has_time) else { return };
+        if self.failed == Some(life) {
+            self.marks.reach("replica left a node whose log has failed");
+        }
         // Where the disk refuses, the process is about to end.
         let _refused = process.forget(&disk, (partition, replica));
         self.marks.reach("replica left its node");

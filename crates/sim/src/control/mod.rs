@@ -4,6 +4,7 @@
 //! - `following`: replicas open and leave as the catalog says; `placing`: where they should be
 //! - `leases`: who owns the hub, and what follows from it; [`serving`]: whether a node may act at all
 //! - `histories`: seeds say that one is over
+//! - `mending`: damaged replicas are replaced, or begin blank; `harming`: how they come to be damaged
 //! - `breaking`: faults; `operating`: whoever runs the cluster; `settled`: whether all is as the catalog says
 //!
 //! A round that is not answered is begun anew, and answers to an earlier one are dropped; commands that
@@ -12,8 +13,10 @@
 
 mod breaking;
 mod following;
+mod harming;
 pub(crate) mod histories;
 mod leases;
+mod mending;
 mod operating;
 mod placing;
 pub(crate) mod serving;
@@ -22,6 +25,7 @@ mod settled;
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice::from_ref;
 
+use engine::catalog::Reply;
 use engine::catalog::placement::Silence;
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::clocks::Clocks;
@@ -53,6 +57,8 @@ pub struct Control {
     /// Partitions that were asked whether a replica has left that is not open.
     asked_for: BTreeSet<PartitionId>,
     placing: Placing,
+    /// Steps that its scrubber has taken.
+    scrubbed: usize,
     /// Nodes that this one does not hear.
     silence: Silence,
     watch: Watch,
@@ -76,6 +82,10 @@ enum Call {
     Leaves(PartitionId),
     /// A partition whether it has become what it was to be.
     Settles(PartitionId),
+    /// A partition who takes part beside its damaged replica here.
+    Mends(PartitionId),
+    /// The catalog to place a partition without that.
+    GivesUp(PartitionId),
     /// The catalog for leases.
     Leases,
     /// A partition to take an epoch.
@@ -113,6 +123,11 @@ impl World {
         self.begin_serving(life);
     }
 
+    /// The hub's partitions, and the catalog.
+    fn groups(&self) -> Vec<PartitionId> {
+        (0..self.setup.partitions).map(PartitionId).chain([CATALOG]).collect()
+    }
+
     fn control(&mut self, life: Life) -> Option<&mut Control> {
         self.process(life).map(|process| &mut process.control)
     }
@@ -145,7 +160,7 @@ impl World {
         settled: Settled,
     ) -> Result<(), Violation> {
         let leases = match &settled {
-            Settled::Reply(Ok(Outcome::Catalog(engine::catalog::Reply::Lease(lease)))) => from_ref(lease),
+            Settled::Reply(Ok(Outcome::Catalog(Reply::Lease(lease)))) => from_ref(lease),
             Settled::Answer(Ok(Answer::Leases(leases))) => leases.as_slice(),
             Settled::Reply(_) | Settled::Answer(_) => &[],
         };
@@ -172,6 +187,14 @@ impl World {
             }
             (Some(Call::Leaves(partition)), Settled::Answer(Ok(Answer::Members(members, _)))) => {
                 self.leave(life, partition, &members);
+                Ok(())
+            }
+            (Some(Call::Mends(partition)), Settled::Answer(Ok(Answer::Members(members, following)))) => {
+                self.mends(life, partition, &members, &following);
+                Ok(())
+            }
+            (Some(Call::GivesUp(partition)), Settled::Reply(Ok(Outcome::Catalog(Reply::Placement(_))))) => {
+                self.given_up(life, partition);
                 Ok(())
             }
             (Some(Call::Settles(partition)), Settled::Answer(answer)) => {

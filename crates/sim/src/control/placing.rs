@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use engine::catalog;
-use engine::catalog::placement::Move;
-use engine::id::{HubId, PartitionId};
+use engine::catalog::placement::{Move, Why};
+use engine::catalog::{self, NodeState, NodeView};
+use engine::id::{HubId, NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
 use server::node::cluster::placing::{has_settled, is_given_up, moves, place};
 use server::node::layout::Layout;
@@ -15,7 +15,7 @@ use server::partition::messages::{Question, Request};
 
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;
-use crate::cluster::process::CATALOG;
+use crate::cluster::process::{CATALOG, HUB};
 use crate::cluster::queue::Life;
 use crate::violation::{Violation, require};
 
@@ -70,7 +70,11 @@ impl World {
             return Ok(());
         }
         let layout = &control.layout;
-        moves.iter().try_for_each(|step| is_heard(layout, step))?;
+        moves
+            .iter()
+            .try_for_each(|step| is_heard(layout, step).and_then(|()| waits_for_people(layout, step)))?;
+        let mut of_hub = moves.iter().filter(|step| step.hub == HUB);
+        let next = of_hub.find_map(|step| coming(layout, step).next());
         let has_silent = |group: &(HubId, PartitionId)| {
             let replicas = || layout.placement(group.0, group.1).into_iter().flat_map(|it| &it.replicas);
             replicas().any(|it| is_given_up(layout, it.node))
@@ -78,6 +82,9 @@ impl World {
         };
         let turned: Vec<_> = moves.iter().map(|step| (step.hub, step.partition)).filter(has_silent).collect();
         turned.into_iter().for_each(|group| self.checkers.grants.on_turned(partition_of(group)));
+        if let Some(NodeId(next)) = next.filter(|_| self.bars_next.take().is_some()) {
+            self.bar(usize::try_from(next - 1).ok());
+        }
         for step in &moves {
             let command = catalog::Command::PlaceReplicas(place(step));
             self.trace.line(format_args!("{} node {} asks for {step:?}", self.now, life.node));
@@ -85,12 +92,64 @@ impl World {
         }
         Ok(())
     }
+
+    /// A partition and a node, if a request would bring a replica of the one to the other, and the catalog's leader in
+    /// this process knows that the hub is to be kept off it.
+    pub(crate) fn barred_by(&mut self, life: Life, request: &Request) -> Option<(PartitionId, NodeId)> {
+        let Request::Catalog(catalog::Command::PlaceReplicas(asked)) = request else { return None };
+        let rows = self.resident(life, CATALOG).filter(|_| asked.hub == HUB.0)?.core.whole().ok()?;
+        let (hub, partition) = (catalog::list(&rows, None, 1).ok()?.pop()?, PartitionId(asked.partition));
+        let placed = catalog::placement(&rows, HUB, partition).ok()?.replicas;
+        let mut nodes = catalog::nodes(&rows, None, usize::MAX).ok()?;
+        nodes.retain(|node| asked.nodes.contains(&node.id.0) && placed.iter().all(|it| it.node != node.id));
+        let barred = nodes.iter().find(|node| hub.placement.bars(&node.fault_domain).is_some())?;
+        self.marks.reach("move asked for to a node that is barred by now");
+        Some((partition, barred.id))
+    }
+
+    /// BarredStaysFree: such a request has changed nothing there.
+    pub(crate) fn look_at_barred(
+        &mut self,
+        life: Life,
+        (partition, node): (PartitionId, NodeId),
+    ) -> Result<(), Violation> {
+        let rows = self.resident(life, CATALOG).and_then(|resident| resident.core.whole().ok());
+        let placed = rows.and_then(|rows| catalog::placement(&rows, HUB, partition).ok());
+        let is_free = placed.iter().flat_map(|it| &it.replicas).all(|it| it.node != node);
+        require(is_free, "BarredStaysFree", || format!("{placed:?}, and the hub is kept off {node}"))
+    }
+}
+
+/// The nodes that a move brings a replica to.
+fn coming<'a>(layout: &'a Layout, step: &'a Move) -> impl Iterator<Item = NodeId> + 'a {
+    step.nodes.iter().copied().filter(|node| holders(layout, step).all(|holder| holder != *node))
+}
+
+/// Those that hold one before it.
+fn holders<'a>(layout: &'a Layout, step: &Move) -> impl Iterator<Item = NodeId> + use<'a> {
+    layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas).map(|it| it.node)
+}
+
+/// DisastersWaitForPeople: while half of all nodes are silent, a replica has to leave one of them only where somebody has
+/// said so.
+fn waits_for_people(layout: &Layout, step: &Move) -> Result<(), Violation> {
+    let hub = layout.hubs.iter().find(|hub| hub.id == step.hub);
+    let is_wanted = |node: &&NodeView| {
+        node.state == NodeState::Active
+            && hub.is_none_or(|hub| hub.placement.bars(&node.fault_domain).is_none())
+    };
+    let left =
+        holders(layout, step).filter(|node| !step.nodes.contains(node) && layout.absent.is_silent(*node));
+    let replaced =
+        left.filter_map(|node| layout.node(node)).find(is_wanted).filter(|_| step.why == Why::Leaves);
+    let silent = layout.absent.nodes.len();
+    require(replaced.is_none() || silent * 2 < layout.nodes.len(), "DisastersWaitForPeople", || {
+        format!("{step:?}, and {silent} of {} nodes are silent", layout.nodes.len())
+    })
 }
 
 /// MovesAreHeard: no replica is sent to a node that is known to be silent.
 fn is_heard(layout: &Layout, step: &Move) -> Result<(), Violation> {
-    let placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
-    let holders: BTreeSet<_> = placed.map(|replica| replica.node).collect();
-    let silent = step.nodes.iter().find(|node| !holders.contains(node) && layout.absent.is_silent(**node));
+    let silent = coming(layout, step).find(|node| layout.absent.is_silent(*node));
     require(silent.is_none(), "MovesAreHeard", || format!("{step:?}, and nobody hears {silent:?}"))
 }

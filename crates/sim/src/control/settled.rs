@@ -21,7 +21,7 @@ impl World {
     /// What is not yet as the catalog says, for people; `None`: nothing.
     pub fn unsettled(&mut self) -> Option<String> {
         let Some(layout) = self.layout_now() else { return Some("nobody leads the catalog".to_owned()) };
-        if let Some(why) = self.tidy_up() {
+        if let Some(why) = self.tidy_up().or_else(|| self.unmended()) {
             return Some(why);
         }
         let Some(lease) = self.lease_now().filter(|lease| lease.moving.is_none()) else {

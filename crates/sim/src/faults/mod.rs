@@ -3,6 +3,7 @@
 //! Not here: breaking it (`cluster::breaking`). Each kind has its share; a run has a few of them,
 //! so that a failing one can be understood.
 
+pub mod damage;
 pub mod whole;
 
 use std::collections::BTreeSet;

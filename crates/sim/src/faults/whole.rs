@@ -4,12 +4,13 @@
 
 use platform::fault::{Restart, SimEntropy};
 
+use super::damage::{self, One};
 use super::{Death, Fault as Any};
 use crate::cluster::process::CATALOG;
 use crate::cluster::queue::{MS, Micros};
 
 /// A partition has so many replicas: with fewer nodes nobody could take the place of a lost one.
-const VOTERS: usize = 3;
+pub(super) const VOTERS: usize = 3;
 
 /// One thing that breaks in a whole cluster alone, or that somebody wants of it meanwhile.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +57,11 @@ pub enum Fault {
         /// For so long.
         ms: u64,
     },
+    /// Half of all nodes end and come back late, as few of them as can be of those that hold the catalog.
+    StopHalf {
+        /// So late.
+        ms: u64,
+    },
     /// A machine and its disk are lost, and never come back: whoever runs the cluster removes the node.
     LoseNode {
         /// This one.
@@ -69,6 +75,8 @@ pub enum Fault {
         /// For so long.
         ms: u64,
     },
+    /// One node's disk is harmed.
+    Harm(One),
     /// The catalog's replicas do not hear each other for a while; their nodes do.
     MuteCatalog {
         /// For so long.
@@ -88,6 +96,8 @@ pub enum Fault {
         /// For so long.
         ms: u64,
     },
+    /// The same for the node that a replica of the hub is next sent to, at the moment at which that is asked for.
+    BarNext,
     /// Whoever runs the cluster drains a node for a while.
     Drain {
         /// This one.
@@ -168,6 +178,8 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
         // Late, so that it is often back before it is replaced for its silence.
         plan.push((end - ms * MS - random.below(end / 8), Any::Whole(Fault::LyingDisk { node, ms })));
     }
+    vex_placing(&SimEntropy::new(seed ^ 0x706c_6163_6500), (of, end), &mut plan);
+    plan.extend(damage::of_one(seed, (of, end), &plan));
     let random = SimEntropy::new(seed ^ 0x736c_6f77_0000);
     if random.chance(300) {
         let (node, ms) =
@@ -192,6 +204,19 @@ pub fn plan_without_catalog(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)
     plan.push((random.below(end), fault(&random, of)));
     plan.sort_by_key(|(at, _)| *at);
     plan
+}
+
+/// Replicas must not go where they would: half of the nodes are silent, which takes six for the catalog to go on and
+/// another node to be free; or the hub's policy changes under a move.
+fn vex_placing(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Micros, Any)>) {
+    let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
+    let at = 200 * MS + random.below(end / 4);
+    if of.nodes >= 2 * VOTERS && of.nodes.is_multiple_of(2) && random.chance(400) {
+        // Late, so that the catalog has grown, and whoever counts the silence is left alone.
+        plan.push((end - at / 2, Any::Whole(Fault::StopHalf { ms: 2_300 + random.below(300) })));
+    } else if of.nodes > VOTERS && random.chance(150) {
+        plan.extend([Fault::BarNext, Fault::Drain { node, ms: 600 }].map(|fault| (at, Any::Whole(fault))));
+    }
 }
 
 /// Links in shapes that no site has, or one node's that come and go.

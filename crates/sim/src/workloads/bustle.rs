@@ -32,21 +32,24 @@ impl World {
         let partitions = || (0..count).map(PartitionId);
         let words: Vec<String> =
             partitions().map(|to| format!("n{}:z", name_in("nobody", to, count))).collect();
-        for partition in partitions() {
-            let Some(leader) = self.leader(partition) else { continue };
-            let start = StartOrchestration {
-                instance: name_in(&format!("bustle-{now}"), partition, count),
-                execution: format!("{now:024x}{:08x}", partition.0),
-                name: "program".to_owned(),
-                input: Some(program::input(&words.join(" "))),
-                ..StartOrchestration::default()
-            };
-            self.bring(now, (leader, partition), Command::StartOrchestration(start), Asker::Peer);
-        }
+        partitions().for_each(|partition| self.start_aside(partition, &words.join(" ")));
         if self.healed {
             self.marks.reach("work keeps coming in peace");
         }
         self.queue.push(now + EVERY, Happening::Bustle);
+    }
+
+    /// Whoever leads a partition is asked once to start an orchestration with this program.
+    pub(crate) fn start_aside(&mut self, partition: PartitionId, words: &str) {
+        let (now, Some(leader)) = (self.now, self.leader(partition)) else { return };
+        let start = StartOrchestration {
+            instance: name_in(&format!("bustle-{now}"), partition, self.setup.partitions),
+            execution: format!("{now:024x}{:08x}", partition.0),
+            name: "program".to_owned(),
+            input: Some(program::input(words)),
+            ..StartOrchestration::default()
+        };
+        self.bring(now, (leader, partition), Command::StartOrchestration(start), Asker::Peer);
     }
 }
 

@@ -1,0 +1,259 @@
+//! Logs and rows rot, sectors go bad, and a log fails.
+//!
+//! Among other faults one node is harmed, where the others can do without it. Several are harmed only once a cluster has
+//! settled, step by step, since one more accident then would be more than is promised (`FAULTS.md`). Not here: what the
+//! nodes do about it (`mending`).
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use engine::id::PartitionId;
+use engine::partition::command::{Command, FireTimers};
+use platform::Disk as _;
+use platform::fault::{Restart, SimDisk};
+use replication::Suspect;
+use storage::testing::rot::unvouched;
+use storage::{NodeLog, Recovered, Roster};
+
+use crate::cluster::World;
+use crate::cluster::process::{CATALOG, LOG, log_options, place_of, tables_path};
+use crate::cluster::queue::{Happening, Life, MS, Micros};
+use crate::faults::damage::{One, Rot, Several};
+use crate::violation::Violation;
+
+/// So many places of a log are tried, with so many bytes between them that are not zero: a frame has hardly fewer.
+const PLACES: (usize, usize) = (24, 48);
+/// A value of so many bytes is nowhere else in its file by chance.
+const VALUE_MIN: usize = 16;
+/// The first byte of the keys of histories.
+const HISTORY: u8 = 0x04;
+/// After so long it is tried again to let something rot.
+const AGAIN: Micros = 200 * MS;
+/// After so long the rows are in their files, and the next checkpoint is as far away as it can be.
+const CHECKPOINTS: Micros = 200 * MS;
+/// In peace an entry is committed within so long.
+const MOMENT: Micros = 6 * MS;
+/// After so long all processes are back, and whoever misses a leader has asked for votes.
+const LATE: Micros = 400 * MS;
+
+impl World {
+    /// The plan's fault of this number; after how long it ends. Rot waits until the cluster can bear it.
+    pub(super) fn harm_one(&mut self, number: usize, harm: One) -> Option<Micros> {
+        let has_rotted = match harm {
+            One::Log { node } => self.rot_log_of(node),
+            One::Row { partition, rot } => self.rot_rows_of(PartitionId(partition), rot),
+            One::LogFails { node, ms } => {
+                self.log_fails = Some(node);
+                (0..self.setup.partitions).for_each(|partition| self.ask_for_entry(PartitionId(partition)));
+                return Some(ms * MS);
+            }
+        };
+        if !has_rotted {
+            self.queue.push(self.now + AGAIN, Happening::Fault(number));
+        }
+        None
+    }
+
+    /// A node's log rots while it is down; whether it has.
+    fn rot_log_of(&mut self, node: usize) -> bool {
+        if !self.can_spare(node) {
+            return false;
+        }
+        self.kill(node, Restart::ProcessKilled);
+        let skipped = self.any_below(50);
+        self.rot_log(node, skipped, |found| found.quarantined.len() > found.salvageable.len())
+    }
+
+    /// A row of a partition rots, on one of the nodes that have it; whether it has.
+    fn rot_rows_of(&mut self, partition: PartitionId, rot: Rot) -> bool {
+        let holders = self.holders(partition);
+        let any = holders.get(self.any_below(holders.len())).copied();
+        any.is_some_and(|node| self.can_spare(node) && self.rot_row(node, partition, rot))
+    }
+
+    /// A process is about to write to its log. One whose log has failed may remove the rows of replicas that have left,
+    /// and cannot note that: it counts as harmed.
+    pub(crate) fn fail_log_if_due(&mut self, life: Life) {
+        let is_due = self.log_fails == Some(life.node) && self.life(life.node) == Some(life);
+        let Some(machine) = self.nodes.get(life.node).filter(|_| is_due) else { return };
+        machine.disk.fail_syncs(1);
+        self.harmed.insert(life.node);
+        (self.log_fails, self.failed) = (None, Some(life));
+    }
+
+    /// The node that runs on with a log that has failed.
+    pub(super) fn runs_failed(&self) -> Option<usize> {
+        self.failed.filter(|life| self.life(life.node) == Some(*life)).map(|life| life.node)
+    }
+
+    /// Somebody has seen its alarm, and starts it anew.
+    pub(super) fn restart_failed(&mut self) {
+        self.log_fails = None;
+        if let Some(node) = self.runs_failed() {
+            self.kill(node, Restart::PowerCut);
+        }
+    }
+
+    /// Several replicas of a partition are harmed, in a cluster that has settled.
+    pub(crate) fn harm_several(&mut self, partition: PartitionId, how: Several) -> Result<(), Violation> {
+        if self.setup.witness || self.liar.is_some() {
+            return Ok(());
+        }
+        self.run(self.now + CHECKPOINTS, |_| false)?;
+        self.trace.line(format_args!("{} fault {how:?} of {partition:?}", self.now));
+        match how {
+            Several::Logs => self.rot_most_logs(partition),
+            Several::Rows { halts } => self.rot_two(partition, halts),
+        }
+    }
+
+    /// Two replicas have rot in a row that nobody reads, and one of them may not open any more. Meanwhile nobody can
+    /// ask the catalog, so it is open who asks first.
+    fn rot_two(&mut self, partition: PartitionId, halts: bool) -> Result<(), Violation> {
+        let mut holders = self.holders(partition);
+        let any = self.any_below(holders.len());
+        holders.rotate_left(any);
+        let [first, second, _] = holders[..] else { return Ok(()) };
+        self.catalog_mute_until = self.now + 2 * LATE;
+        if self.rot_row(first, partition, Rot::Unread) && halts {
+            self.kill(first, Restart::ProcessKilled);
+        }
+        if self.rot_row(second, partition, Rot::Unread) {
+            self.marks.reach("rows of two replicas rotted");
+        }
+        self.run(self.catalog_mute_until, |_| false).map(drop)
+    }
+
+    /// As many as can be spared miss an entry, and all lose power. The logs rot of all followers that have it, and of one
+    /// that has not. The leader is back late, and is gone again as soon as the others have given up what they had.
+    fn rot_most_logs(&mut self, partition: PartitionId) -> Result<(), Violation> {
+        // What is to rot, and what tells how the log went on.
+        self.write_to(partition)?;
+        self.write_to(partition)?;
+        let Some(leader) = self.leader(partition) else { return Ok(()) };
+        let mut followers = self.holders(partition);
+        followers.retain(|node| *node != leader);
+        let spare = followers.len() / 2;
+        followers
+            .iter()
+            .rev()
+            .take(spare)
+            .for_each(|node| self.kill_for(*node, Restart::PowerCut, 3 * MOMENT));
+        self.write_to(partition)?;
+        let resident = self.life(leader).and_then(|life| self.resident(life, partition));
+        let whole = resident.map_or(0, |resident| resident.core.committed().index);
+        self.kill_for(leader, Restart::PowerCut, LATE);
+        (0..self.nodes.len()).for_each(|node| self.kill(node, Restart::PowerCut));
+        let is_suspect = |found: &Recovered| {
+            let covered = found.remains.iter().filter(|(key, remains)| {
+                let floor = Suspect::of(**key, remains).map(|suspect| suspect.floor().index);
+                place_of(**key) == partition && floor.is_some_and(|floor| floor <= whole)
+            });
+            found.salvageable.is_empty() && found.quarantined.len() == 1 && covered.count() == 1
+        };
+        let mut rotted: Vec<_> = followers.into_iter().take(spare + 1).collect();
+        rotted.retain(|node| self.rot_log(*node, 0, is_suspect));
+        if rotted.len() <= spare {
+            return Ok(());
+        }
+        self.marks.reach("logs of most replicas rotted");
+        let is_blank = |world: &Self| rotted.first().is_some_and(|it| world.holders(partition).contains(it));
+        if self.run(self.now + 3 * LATE, is_blank)? {
+            self.kill_for(leader, Restart::ProcessKilled, LATE);
+        }
+        Ok(())
+    }
+
+    fn write_to(&mut self, partition: PartitionId) -> Result<(), Violation> {
+        self.ask_for_entry(partition);
+        self.run(self.now + MOMENT, |_| false).map(drop)
+    }
+
+    /// One that changes nothing.
+    fn ask_for_entry(&mut self, partition: PartitionId) {
+        match partition {
+            CATALOG => self.bar(None),
+            _ => self.tell_peer(partition, Command::FireTimers(FireTimers {})),
+        }
+    }
+
+    fn any_below(&self, count: usize) -> usize {
+        usize::try_from(self.random.below(count.max(1) as u64)).unwrap_or(0)
+    }
+
+    /// The nodes on which a replica of a partition is open.
+    pub(super) fn holders(&self, partition: PartitionId) -> Vec<usize> {
+        let holds =
+            |node: &usize| self.life(*node).is_some_and(|it| self.partitions_on(it).contains(&partition));
+        (0..self.nodes.len()).filter(holds).collect()
+    }
+
+    /// Flips the last bit of a log, but for some that are `skipped`, with which it would be found as wanted and with
+    /// all its groups. Its node is down. Whether there was one.
+    fn rot_log(&mut self, node: usize, skipped: usize, is_wanted: impl Fn(&Recovered) -> bool) -> bool {
+        let Some(machine) = self.nodes.get_mut(node) else { return false };
+        machine.bring_up_disk();
+        machine.restarting = true;
+        let disk = &machine.disk;
+        let mut segments = disk.list(Path::new(LOG)).unwrap_or_default();
+        segments.retain(|path| path.extension().is_some_and(|kind| kind == "log"));
+        // Behind its end is what a segment held before it was recycled.
+        let end = unvouched(disk, Path::new(LOG)).map(|(path, last)| (path, last.start));
+        segments.retain(|path| end.as_ref().is_none_or(|(last, _)| path <= last));
+        let places = segments.iter().rev().flat_map(|path| {
+            let used = end.as_ref().filter(|(last, _)| last == path).map_or(usize::MAX, |(_, used)| *used);
+            let bytes = disk.contents(path).unwrap_or_default().into_iter().take(used).enumerate().rev();
+            bytes.filter(|(_, byte)| *byte != 0).step_by(PLACES.1).map(move |(at, _)| (path, at as u64))
+        });
+        let place = places.skip(skipped).take(PLACES.0).find(|(path, at)| {
+            let copy = disk.fork(0);
+            copy.flip_bit(path, *at, 3) && found_on(copy).is_some_and(|found| is_wanted(&found))
+        });
+        let Some((path, at)) = place.filter(|(path, at)| disk.flip_bit(path, *at, 3)) else { return false };
+        self.harmed.insert(node);
+        self.marks.reach("log rotted on a node of a cluster");
+        self.trace.line(format_args!("{} node {node}: {} rots at {at}", self.now, path.display()));
+        true
+    }
+
+    /// Harms the value of a row wherever a replica's file has it. Whether there was such a row.
+    fn rot_row(&mut self, node: usize, partition: PartitionId, rot: Rot) -> bool {
+        let resident = self.life(node).and_then(|life| self.resident(life, partition));
+        let Some(tables) = resident.map(|resident| resident.core.tables()) else { return false };
+        let rows = tables.scan(&[], &[u8::MAX; 64], usize::MAX).unwrap_or_default();
+        let fit = |three: &[(Bytes, Bytes)]| {
+            let (_, value) = three.get(1)?;
+            // Who looks for a row that is not there reads its neighbours.
+            let is_between = three.iter().all(|(key, _)| key.first() == Some(&HISTORY));
+            (value.len() >= VALUE_MIN && (rot != Rot::Unread || is_between)).then(|| value.clone())
+        };
+        let values: Vec<_> = rows.windows(3).filter_map(fit).collect();
+        let any = self.any_below(values.len());
+        // Its pages are forgotten, or nobody would read the disk.
+        let has_rested = tables.rest().and_then(|()| tables.rest()).is_ok();
+        self.look_at_disk(node);
+        let (Some(value), Some(machine), true) = (values.get(any), self.nodes.get_mut(node), has_rested)
+        else {
+            return false;
+        };
+        let path = tables_path(partition);
+        let file = machine.disk.contents(&path).unwrap_or_default();
+        for (at, _) in (0..).zip(file.windows(value.len())).filter(|(_, there)| *there == &value[..]) {
+            let _is_there = match rot {
+                Rot::Any | Rot::Unread => machine.disk.flip_bit(&path, at, 1),
+                Rot::Sector => machine.disk.fail_reads(&path, at..at + 1),
+            };
+        }
+        self.harmed.insert(node);
+        self.marks.reach(if rot == Rot::Sector { "row on a bad sector" } else { "row rotted" });
+        self.trace.line(format_args!("{} node {node}: a row of {partition:?} rots: {rot:?}", self.now));
+        true
+    }
+}
+
+/// What a start would find; `None`: the node would not start.
+fn found_on(disk: SimDisk) -> Option<Recovered> {
+    let (_, found) = NodeLog::open(Arc::new(disk), Path::new(LOG), log_options()).ok()?;
+    (found.roster == Roster::Complete).then_some(found)
+}

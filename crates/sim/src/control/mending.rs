@@ -1,0 +1,157 @@
+//! A node finds damage in its replicas and has them replaced, or lets them begin blank.
+//!
+//! Only a node whose disk was harmed may find any: on others it ends the run. Not here: deciding
+//! (`server::node::cluster`: `mending`, `scrubber`, `suspects`), and doing harm (`harming`).
+
+use bytes::Bytes;
+use engine::catalog;
+use engine::id::PartitionId;
+use replication::{LogId, Membership};
+use server::node::cluster::mending::{Harm, Step, is_to_go, next_step};
+use server::node::cluster::scrubber::{Found, scrub};
+use server::node::cluster::suspects::{blank_seat, clear};
+use server::node::layout::Layout;
+use server::partition::core::Halt;
+use server::partition::messages::{Event, Following, Question, Request};
+use server::peers::frame::Raft;
+use storage::GroupKey;
+
+use super::{Asked, Call, group};
+use crate::cluster::World;
+use crate::cluster::process::{CATALOG, key_of, node_id, tables_path};
+use crate::cluster::queue::Life;
+use crate::violation::Violation;
+
+impl World {
+    /// A replica halts; whether it may, and its process goes on without it.
+    pub(crate) fn goes_on_without(&mut self, life: Life, partition: PartitionId, why: &Halt) -> bool {
+        let is_damaged = why.is_damage() && self.harmed.contains(&life.node);
+        if !is_damaged && self.failed != Some(life) {
+            return false;
+        }
+        if let Some(resident) = self.resident(life, partition).filter(|_| is_damaged) {
+            resident.harm = Some(Harm::Halted);
+            self.marks.reach("replica halted for damage");
+        }
+        self.trace.line(format_args!("{} node {} halts {partition:?}: {why}", self.now, life.node));
+        true
+    }
+
+    /// A leader's rows are too damaged to be copied: another voter is to lead.
+    pub(crate) fn make_way(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+        let Some(resident) = self.resident(life, partition) else { return Ok(()) };
+        resident.damaged();
+        let to = resident.other_voters();
+        self.marks.reach("leader whose rows cannot be copied makes way");
+        self.feed(life, partition, Event::HandOver { to })
+    }
+
+    /// The scrubber reads the rows of the next replica; to save time, only where it may find something.
+    pub(super) fn scrub(&mut self, life: Life) {
+        let (all, is_harmed) = (self.partitions_on(life), self.harmed.contains(&life.node));
+        let Some(control) = self.control(life).filter(|_| is_harmed) else { return };
+        control.scrubbed += 1;
+        let Some(partition) = all.iter().cycle().nth(control.scrubbed).copied() else { return };
+        let Some(resident) = self.resident(life, partition).filter(|it| it.harm.is_none()) else { return };
+        if let Found::Rot(error) = scrub(&resident.core.tables(), Vec::new()) {
+            resident.harm = Some(Harm::Rot);
+            self.marks.reach("rot found by the scrubber");
+            self.trace.line(format_args!("{} node {} scrubs {partition:?}: {error}", self.now, life.node));
+        }
+        self.look_at_disk(life.node);
+    }
+
+    /// Asks the groups of replicas that are to go who takes part.
+    pub(super) fn mend(&mut self, life: Life, layout: &Layout) {
+        for partition in self.groups() {
+            let ailing = self.process(life).and_then(|process| process.ailing(partition));
+            if ailing.is_some_and(|(key, harm)| is_to_go(layout, key, harm)) {
+                self.ask_group(life, partition, Asked::Question(Question::Members), Call::Mends(partition));
+            }
+        }
+    }
+
+    /// One of them has answered.
+    pub(super) fn mends(
+        &mut self,
+        life: Life,
+        partition: PartitionId,
+        members: &Membership,
+        following: &Following,
+    ) {
+        let Some(process) = self.process(life) else { return };
+        let Some((key, harm)) = process.ailing(partition) else { return };
+        match next_step(&process.control.layout, key, harm, members, following) {
+            Some(Step::GiveUp(step)) => {
+                self.trace.line(format_args!("{} node {} is {harm:?}: {step:?}", self.now, life.node));
+                self.checkers.grants.on_given_up(partition);
+                let request = Request::Catalog(catalog::Command::PlaceReplicas(step));
+                self.ask_group(life, CATALOG, Asked::Request(request), Call::GivesUp(partition));
+            }
+            Some(Step::PutAside) => self.remove(life, (partition, key.replica)),
+            None => {}
+        }
+    }
+
+    /// The catalog has placed a partition without its replica here.
+    pub(super) fn given_up(&mut self, life: Life, partition: PartitionId) {
+        self.marks.reach("damaged replica given up");
+        if let Some(resident) = self.resident(life, partition).filter(|it| it.harm.is_some()) {
+            resident.damaged();
+        }
+    }
+
+    /// A message of one replica for another comes to a node where none of that partition is open.
+    pub(crate) fn suspects_hear(
+        &mut self,
+        life: Life,
+        partition: PartitionId,
+        (from, to): (u64, u64),
+        bytes: Bytes,
+    ) -> Result<(), Violation> {
+        let Some(process) = self.process(life) else { return Ok(()) };
+        let ((hub, of), lineage) = (group(partition), key_of(partition, to).lineage);
+        process.suspects.heard(&Raft { hub: hub.0, partition: of.0, lineage, from, to, bytes });
+        let mut covered = process.suspects.take_covered().into_iter();
+        covered.try_for_each(|(key, floor)| self.begin_blank(life, partition, key, floor))
+    }
+
+    fn begin_blank(
+        &mut self,
+        life: Life,
+        partition: PartitionId,
+        key: GroupKey,
+        floor: LogId,
+    ) -> Result<(), Violation> {
+        let leader = self.leader(partition).map(node_id).filter(|at| self.heard_by(life.node).contains(at));
+        let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
+        let disk = machine.disk.clone();
+        let process = machine.process(life).filter(|it| it.closed.get(&partition) == Some(&key.replica));
+        let Some(process) = process else { return Ok(()) };
+        let Some(seated) = blank_seat(&process.control.layout, key, node_id(life.node), leader) else {
+            return Ok(());
+        };
+        if clear(&disk, &tables_path(partition), floor).is_err() {
+            self.look_at_disk(life.node);
+            return Ok(());
+        }
+        process.closed.remove(&partition);
+        self.marks.reach("damaged replica begins blank");
+        self.trace.line(format_args!("{} node {} is blank in {partition:?}: {floor:?}", self.now, life.node));
+        self.checkers.members.on_blank(partition, key.replica);
+        self.seat(life, partition, &seated)
+    }
+
+    /// Damage that is not mended yet, for people; also such as nobody has found.
+    pub(super) fn unmended(&self) -> Option<String> {
+        if let Some(node) = self.runs_failed() {
+            return Some(format!("the log of node {node} has failed"));
+        }
+        self.harmed.iter().find_map(|node| {
+            let process = self.nodes.get(*node)?.process.as_ref()?;
+            let is_unread = |of| process.residents.get(&of).is_some_and(|it| it.core.whole().is_err());
+            let of = self.groups().into_iter().find(|of| process.ailing(*of).is_some() || is_unread(*of))?;
+            Some(format!("{of:?} is damaged on node {node}: {:?}", process.ailing(of)))
+        })
+    }
+}

@@ -1,0 +1,91 @@
+//! What is harmed on the disks of a whole cluster. Most seeds have none of it.
+//!
+//! Not here: harming it (`control::harming`).
+
+use engine::id::PartitionId;
+use platform::fault::SimEntropy;
+
+use super::Fault as Any;
+use super::whole::{Fault, Of, VOTERS};
+use crate::cluster::process::CATALOG;
+use crate::cluster::queue::{MS, Micros};
+
+/// What happens to one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum One {
+    /// Its log rots while it is down.
+    Log {
+        /// This one's.
+        node: usize,
+    },
+    /// A row rots under one of the replicas that have it.
+    Row {
+        /// Of this partition.
+        partition: u32,
+        /// How.
+        rot: Rot,
+    },
+    /// The next sync of its log fails. Its process goes on, until somebody starts it anew.
+    LogFails {
+        /// This one's.
+        node: usize,
+        /// After so long.
+        ms: u64,
+    },
+}
+
+/// What becomes of a row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rot {
+    /// A bit of any row flips.
+    Any,
+    /// A bit flips in the middle of a history, which nobody reads once its orchestration has ended.
+    Unread,
+    /// The sector of any row cannot be read.
+    Sector,
+}
+
+/// What happens to several replicas of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Several {
+    /// The logs of most of them rot.
+    Logs,
+    /// Rows of two of them rot.
+    Rows {
+        /// One of the two takes no part any more.
+        halts: bool,
+    },
+}
+
+/// Harm to one node among the faults of a `plan` that lasts until `end`, unless another loses what it has.
+pub(super) fn of_one(seed: u64, (of, end): (Of, Micros), plan: &[(Micros, Any)]) -> Option<(Micros, Any)> {
+    let random = SimEntropy::new(seed ^ 0x6861_726d_0000);
+    let loses = |fault: &Any| matches!(fault, Any::Whole(Fault::LoseNode { .. } | Fault::LyingDisk { .. }));
+    let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
+    let partition = u32::try_from(random.below(u64::from(of.partitions))).unwrap_or(0);
+    let any = if random.chance(300) { CATALOG.0 } else { partition };
+    let harm = match random.below(24) {
+        _ if plan.iter().any(|(_, fault)| loses(fault)) => return None,
+        0..3 => One::Log { node },
+        3 | 4 => One::Row { partition: any, rot: Rot::Any },
+        5 => One::Row { partition, rot: Rot::Unread },
+        6 | 7 => One::Row { partition: any, rot: Rot::Sector },
+        8 | 9 if of.nodes > VOTERS => One::LogFails { node, ms: 2_400 + random.below(500) },
+        _ => return None,
+    };
+    // Rot comes while there is work. A log fails late, or other faults would end its process too soon.
+    let from = if matches!(harm, One::LogFails { .. }) { end * 2 / 3 } else { 200 * MS };
+    Some((from + random.below(end / 3), Any::Whole(Fault::Harm(harm))))
+}
+
+/// Harm to several replicas of a partition, once the cluster has settled.
+pub fn of_several(seed: u64, partitions: u32) -> Option<(PartitionId, Several)> {
+    let random = SimEntropy::new(seed ^ 0x776f_7273_7400);
+    let partition = PartitionId(u32::try_from(random.below(u64::from(partitions))).unwrap_or(0));
+    match random.below(40) {
+        0..4 => Some((CATALOG, Several::Logs)),
+        4 | 5 => Some((partition, Several::Logs)),
+        6..10 => Some((partition, Several::Rows { halts: random.chance(750) })),
+        _ => None,
+    }
+}
