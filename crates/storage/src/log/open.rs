@@ -35,7 +35,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     check_presence(dir, &found, known)?;
     check_one_log(dir, &found)?;
     let (outcome, damage) = replay(&*disk, dir, &found)?;
-    check_oldest(dir, &found, outcome.oldest, known)?;
+    check_oldest(&*disk, dir, &found, outcome.oldest, known)?;
     if outcome.roster == Roster::GroupsMayBeMissing {
         // A roll call would list those that are known, and the next start would take them for all.
         let mut log = NodeLog::assemble(disk, dir, options, lock);
@@ -114,8 +114,10 @@ fn check_presence(dir: &Path, found: &Survey, known: bool) -> Result<(), Error> 
     Ok(())
 }
 
-/// Segments up to the oldest needed one may be gone; one behind it may not.
+/// Segments up to the oldest needed one may be gone; one behind it may not. Where what has let it go is lost, groups miss
+/// what was carried out of it by their numbers; but nobody misses what was in a tail that is cut off.
 fn check_oldest(
+    disk: &dyn Disk,
     dir: &Path,
     found: &Survey,
     Oldest { ordinal: oldest, may_be_later }: Oldest,
@@ -124,11 +126,32 @@ fn check_oldest(
     let Some(first) = found.ordinals.first().copied() else { return Ok(()) };
     // A log that was being made when the process stopped has said nothing yet.
     let is_begun = known || oldest > 0;
-    if first > oldest.max(1) && is_begun && !may_be_later {
+    if first > oldest.max(1) && is_begun && (!may_be_later || ends_in_a_cut(disk, dir, found)?) {
         let why = format!("segments from {} on are needed", oldest.max(1));
         return Err(Error::Missing { path: segment::path(dir, first - 1), why });
     }
     Ok(())
+}
+
+fn ends_in_a_cut(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<bool, Error> {
+    let Some(newest) = found.ordinals.last().copied() else { return Ok(false) };
+    let bytes = segment::read(&segment::open(disk, dir, newest, Mode::Read)?)?;
+    Ok(is_cut(found, newest, &bytes))
+}
+
+/// Whether a tail has to be cut off; `bytes` are those of the newest segment.
+fn is_cut(found: &Survey, newest: u64, bytes: &[u8]) -> bool {
+    // Nothing in this one vouches for the end of the segment before it, where nobody has looked for a remnant.
+    let is_empty = end_of(found, newest).0 == 0 && found.ordinals.len() > 1;
+    found.reading.end.verdict() != Verdict::Quarantine && (is_empty || has_remnant(found, newest, bytes))
+}
+
+/// Whether something was begun behind the believed appends of the newest segment.
+fn has_remnant(found: &Survey, newest: u64, bytes: &[u8]) -> bool {
+    let (reading, (end, _)) = (&found.reading, end_of(found, newest));
+    let behind = &bytes[end.min(bytes.len())..];
+    found.frames.iter().any(|frame| frame.ordinal == newest && frame.offset >= end)
+        || Header::is_remnant(behind, newest, reading.last_sequence + 1, reading.last_crc)
 }
 
 fn replay(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<(Outcome, Vec<Damage>), Error> {
@@ -170,24 +193,20 @@ fn settle(disk: &dyn Disk, dir: &Path, found: &Survey, first: u64) -> Result<Set
     let bytes = segment::read(&segment)?;
     check_same(found, &segment, &bytes)?;
     let (end, unproven) = end_of(found, newest);
-    let (mut torn, mut cut) = (0, false);
+    let mut torn = 0;
     if reading.end.verdict() != Verdict::Quarantine {
         let leftovers = found.frames.iter().filter(|frame| frame.ordinal == newest && frame.offset >= end);
         let last = leftovers.map(Found::end).max().unwrap_or(end);
         let claimed = Header::claimed_len(&bytes[end.min(bytes.len())..], newest).unwrap_or(0);
-        let (sequence, chain) = (reading.last_sequence + 1, reading.last_crc);
-        cut = last > end || Header::is_remnant(&bytes[end.min(bytes.len())..], newest, sequence, chain);
         torn = (last - end).max(claimed.min(bytes.len().saturating_sub(end)));
         // Leftovers would be of this generation, and must not stand behind what is written next.
         let mut remains = vec![0; torn];
-        if cut {
-            let head = Header::remnant(newest, sequence, chain);
+        if has_remnant(found, newest, &bytes) {
+            let head = Header::remnant(newest, reading.last_sequence + 1, reading.last_crc);
             remains.splice(..head.len().min(torn), head);
         }
         write(&segment, &remains, end)?;
     }
-    // Nothing in this one vouches for the end of the segment before it, where nobody has looked for a remnant.
-    cut |= end == 0 && found.ordinals.len() > 1 && reading.end.verdict() != Verdict::Quarantine;
     if unproven < end {
         write(&segment, &bytes[unproven..end], unproven)?;
     }
@@ -200,7 +219,7 @@ fn settle(disk: &dyn Disk, dir: &Path, found: &Survey, first: u64) -> Result<Set
         sequence: reading.last_sequence,
         torn_bytes: len_u64(torn),
     };
-    let end = if cut { Tail::Cut } else { Tail::Whole };
+    let end = if is_cut(found, newest, &bytes) { Tail::Cut } else { Tail::Whole };
     Ok(Settled { current: Some(segment), tail, end })
 }
 

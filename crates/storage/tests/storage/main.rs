@@ -11,6 +11,7 @@ mod log_crash;
 mod log_fault;
 mod log_rot;
 mod log_salvage;
+mod log_tail;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod tables_copy;

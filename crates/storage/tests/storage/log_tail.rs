@@ -1,0 +1,51 @@
+//! Rot in a tail that nothing vouches for, where the log itself has written part of it.
+//!
+//! Not here: rot anywhere else (`log_rot`), and crashes (`log_crash`).
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use platform::fault::SimDisk;
+use storage::Error;
+use storage::log::{NodeLog, Options, Record, Recovered};
+use storage::testing::model::group;
+
+const DIR: &str = "/data/log";
+
+fn open(disk: &SimDisk) -> Result<(NodeLog, Recovered), Error> {
+    NodeLog::open(Arc::new(disk.clone()), Path::new(DIR), Options::small())
+}
+
+fn segment(ordinal: u64) -> PathBuf {
+    Path::new(DIR).join(format!("{ordinal:020}.log"))
+}
+
+#[test]
+fn a_vote_that_was_carried_into_a_tail_that_is_cut_off_is_missed_whatever_else_is_damaged() {
+    let (disk, quiet, busy) = (SimDisk::new(1), group(1), group(2));
+    let (mut log, _) = open(&disk).unwrap();
+    let vote = Record::State { group: quiet, state: Bytes::from_static(b"vote") };
+    log.append(&[Record::Opened { group: quiet }, vote, Record::Opened { group: busy }]).unwrap();
+    let mut last = 0;
+    let mut write = |log: &mut NodeLog| {
+        last += 1;
+        let entries = vec![Bytes::from(vec![1; 900])];
+        log.append(&[Record::Entries { group: busy, first: last, entries }]).unwrap();
+        log.sync().unwrap();
+        last
+    };
+    let upto = (0..20).map(|_| write(&mut log)).max().unwrap();
+    assert_eq!((log.usage().segments, log.usage().recycled), (2, 0));
+    // The vote is all that is still needed of the first segment.
+    log.append(&[Record::Compacted { group: busy, upto }, Record::Compacted { group: quiet, upto: 0 }])
+        .unwrap();
+    while log.usage().recycled == 0 {
+        write(&mut log);
+    }
+    drop(log);
+    assert!(disk.flip_bit(&segment(2), 10_000, 0));
+    assert!((0..1_600).step_by(32).all(|offset| disk.flip_bit(&segment(3), offset, 0)));
+    let refused = open(&disk).map(|(_, found)| found.groups);
+    assert!(matches!(&refused, Err(Error::Missing { path, .. }) if *path == segment(1)), "{refused:?}");
+}
