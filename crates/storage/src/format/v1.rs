@@ -108,10 +108,14 @@ impl Header {
     /// Whether the damaged bytes here were written as the frame that should follow: after damage to
     /// some of its fields the others still say so. What a recycled file holds of old never does.
     pub(crate) fn is_remnant(bytes: &[u8], generation: u64, sequence: u64, chain: u32) -> bool {
+        let is_of_segment = |head: &[u8; HEADER_LEN]| u64_at(head, 16) == generation;
+        bytes.first_chunk().is_some_and(is_of_segment) || Self::follows(bytes, sequence, chain)
+    }
+
+    /// The same by number and chain alone, which no longer holds once the log has gone on.
+    pub(crate) fn follows(bytes: &[u8], sequence: u64, chain: u32) -> bool {
         let Some(head) = bytes.first_chunk::<HEADER_LEN>() else { return false };
-        u64_at(head, 16) == generation
-            || u64_at(head, 24) == sequence
-            || (chain != 0 && u32_at(head, 12) == chain)
+        u64_at(head, 24) == sequence || (chain != 0 && u32_at(head, 12) == chain)
     }
 
     /// The header of a frame that is none: it only says that one was begun here.

@@ -17,7 +17,7 @@ use platform::{Disk, Lock, LockError, Mode};
 use super::node_log::NodeLog;
 use super::recovery::{Row, Step, Verdict};
 use super::replay::{Oldest, Outcome, Replay};
-use super::scan::{Found, scan};
+use super::scan::{APART, Found, scan};
 use super::segment::{self, Segment};
 use super::survey::{self, Pages, Survey};
 use super::types::{Damage, Options, Recovered, Roster, Tail, TailReport, Usage};
@@ -146,12 +146,16 @@ fn is_cut(found: &Survey, newest: u64, bytes: &[u8]) -> bool {
     found.reading.end.verdict() != Verdict::Quarantine && (is_empty || has_remnant(found, newest, bytes))
 }
 
-/// Whether something was begun behind the believed appends of the newest segment.
+/// Whether something was begun behind the believed appends of the newest segment: right there, or where a note would
+/// stand, behind which the log goes on.
 fn has_remnant(found: &Survey, newest: u64, bytes: &[u8]) -> bool {
-    let (reading, (end, _)) = (&found.reading, end_of(found, newest));
-    let behind = &bytes[end.min(bytes.len())..];
+    let (end, _) = end_of(found, newest);
+    let (sequence, chain) = (found.reading.last_sequence + 1, found.reading.last_crc);
+    let from = |offset: usize| bytes.get(offset..).unwrap_or_default();
+    let note = usize::try_from(len_u64(end).next_multiple_of(APART)).unwrap_or(usize::MAX);
     found.frames.iter().any(|frame| frame.ordinal == newest && frame.offset >= end)
-        || Header::is_remnant(behind, newest, reading.last_sequence + 1, reading.last_crc)
+        || Header::is_remnant(from(end), newest, sequence, chain)
+        || Header::follows(from(note), sequence, chain)
 }
 
 fn replay(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<(Outcome, Vec<Damage>), Error> {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform::fault::SimDisk;
 use storage::Error;
-use storage::log::{NodeLog, Options, Record, Recovered};
+use storage::log::{NodeLog, Options, Record, Recovered, Tail};
 use storage::testing::model::group;
 
 const DIR: &str = "/data/log";
@@ -48,4 +48,26 @@ fn a_vote_that_was_carried_into_a_tail_that_is_cut_off_is_missed_whatever_else_i
     assert!((0..1_600).step_by(32).all(|offset| disk.flip_bit(&segment(3), offset, 0)));
     let refused = open(&disk).map(|(_, found)| found.groups);
     assert!(matches!(&refused, Err(Error::Missing { path, .. }) if *path == segment(1)), "{refused:?}");
+}
+
+#[test]
+fn a_cut_is_known_although_the_note_before_the_last_append_rots_with_it() {
+    let (disk, group) = (SimDisk::new(1), group(1));
+    let vote = [Record::State { group, state: Bytes::from_static(b"vote") }];
+    let (mut log, _) = open(&disk).unwrap();
+    log.append(&[Record::Opened { group }]).unwrap();
+    log.sync().unwrap();
+    let before = log.usage().bytes;
+    log.note_durable().unwrap();
+    let (note, append) = (4096, 4096 + log.usage().bytes - before);
+    log.append(&vote).unwrap();
+    log.sync().unwrap();
+    drop(log);
+    assert!([note, append].iter().all(|frame| disk.flip_bit(&segment(1), frame + 50, 0)));
+    let (mut log, found) = open(&disk).unwrap();
+    assert_eq!(found.groups[&group].tail, Tail::Cut);
+    // What is left of the note is not taken for another cut.
+    log.append(&vote).unwrap();
+    log.close().unwrap();
+    assert_eq!(open(&disk).unwrap().1.groups[&group].tail, Tail::Whole);
 }
