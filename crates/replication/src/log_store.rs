@@ -236,7 +236,7 @@ const ENTRIES_ROOM: usize = 256;
 /// What an entry costs in a message beside its data; only size limits depend on it.
 const ENTRY_OVERHEAD: u64 = 24;
 
-fn size(entry: &Entry) -> u64 {
+pub(crate) fn size(entry: &Entry) -> u64 {
     entry.data.len() as u64 + ENTRY_OVERHEAD
 }
 

@@ -27,8 +27,9 @@ use prost::Message as _;
 use storage::{GroupLog, Record};
 
 use super::MemoryLog;
+use super::written::{changes_ahead, commit};
 use crate::Group;
-use crate::format::{EntryBytes, StateBytes, kind_of};
+use crate::format::{EntryBytes, StateBytes};
 use crate::membership::{Change, Membership};
 use crate::types::{CommittedEntry, EntryKind, LogId, ReplicaId, Role};
 
@@ -268,20 +269,4 @@ impl Checks {
             format!("{replica} went from term {before} to {after}")
         })
     }
-}
-
-/// Where a log changes members beyond what its state calls committed.
-fn changes_ahead(log: &GroupLog) -> Vec<u64> {
-    let commit = commit(log);
-    let is_change = |(index, bytes): &(u64, &Bytes)| {
-        let entry = EntryBytes::decode(Bytes::clone(bytes)).ok().and_then(|entry| entry.entry(*index).ok());
-        *index > commit && entry.is_some_and(|entry| kind_of(&entry) == EntryKind::Configuration)
-    };
-    (log.first..).zip(&log.entries).filter(is_change).map(|(index, _)| index).collect()
-}
-
-/// Up to where a restart knows that entries are committed.
-fn commit(log: &GroupLog) -> u64 {
-    let state = log.state.as_ref().and_then(|state| StateBytes::decoded(state).ok());
-    state.map_or(0, |state| state.commit).max(log.compacted)
 }

@@ -6,7 +6,7 @@
 //! - [`random`]: the generator behind every choice.
 //! - [`cluster`]: replicas, messages and faults; `links`: cut and mended; `churn`: members that come and go;
 //!   `time`: how it passes; `damage`: logs that rot before their end.
-//! - [`checks`]: what must hold after every step.
+//! - [`checks`]: what must hold after every step; [`written`]: what a log says to those who check it.
 //!
 //! Not here: the real node log, tables and partitions; crate `sim` runs those.
 
@@ -19,6 +19,7 @@ mod links;
 pub mod memory_log;
 pub mod random;
 mod time;
+pub mod written;
 
 pub use checks::{Checks, Violation};
 pub use cluster::{Cluster, Faults, WITNESS};
