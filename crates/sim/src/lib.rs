@@ -15,6 +15,7 @@ pub mod cluster;
 pub mod control;
 pub mod entities;
 pub mod faults;
+mod log_alone;
 pub mod marks;
 pub mod models;
 pub mod mutants;
@@ -23,6 +24,7 @@ mod scenario;
 pub mod trace;
 pub mod violation;
 mod whole;
+mod witness;
 pub mod workers;
 pub mod workloads;
 

@@ -58,6 +58,7 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("doubtful-vote-counts-in-full", 137),
     ("vouched-without-sync", 92),
     ("placed-where-it-is-barred", 85),
+    ("replaced-record-carried-forward", 89),
     ("vote-forgotten", 84),
     ("full-disk-keeps-the-lead", 72),
     ("given-up-beside-a-halted-replica", 72),
@@ -109,15 +110,6 @@ const CLUSTERS: &[&str] = &[
 /// Seeded bugs that take more accidents in a row than random runs have, or sit in what is not simulated, such as
 /// routing: tests of their own crates play these.
 const ELSEWHERE: &[&str] = &[
-    "change-written-before-the-commit-of-the-last",
-    "log-let-go-while-a-state-is-carried",
-    "witness-takes-more-than-it-may",
-    "witness-filled-to-the-brim",
-    "dozes-before-the-others",
-    "cut-taken-for-a-compaction",
-    "salvaged-without-its-state",
-    "replaced-record-carried-forward",
-    "explained-loss-clears-earlier-ones",
     "older-leader-comes-back",
     "lost-node-still-leads",
     "worker-has-more-than-its-slots",

@@ -16,9 +16,11 @@ use crate::cluster::node::Node;
 use crate::cluster::process::Setup;
 use crate::cluster::queue::{MS, Micros};
 use crate::faults;
+use crate::log_alone;
 use crate::marks::Marks;
 use crate::violation::{self, Violation, require};
 use crate::whole;
+use crate::witness;
 
 /// For how long things go wrong.
 const TROUBLE: Micros = 1_500 * MS;
@@ -182,7 +184,10 @@ fn play(world: &mut World) -> Result<(), Violation> {
     replicas_agree(world)?;
     timer_is_due_in_a_hand_over(world)?;
     lost_leader_is_missed(world)?;
-    damage(world)
+    witness::outlast_a_voter(world)?;
+    damage(world)?;
+    // Once for each seed.
+    if world.setup.voters == 1 { log_alone::play(world.setup.seed, &mut world.marks) } else { Ok(()) }
 }
 
 /// On some seeds a timer is due while its leader waits in vain for an heir. Nothing else happens that would remind of it.
@@ -284,7 +289,7 @@ fn removals_reach_all(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-fn replicas_agree(world: &mut World) -> Result<(), Violation> {
+pub(crate) fn replicas_agree(world: &mut World) -> Result<(), Violation> {
     let (until, idle) = (world.now + PEACE, world.idle_payloads()?);
     let agreed = world.run(until, agreed)?;
     require(agreed, "ReplicasAgree", || format!("some replica does not catch up: {}", positions(world)))?;

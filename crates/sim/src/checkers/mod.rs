@@ -11,6 +11,10 @@
 //! | SettledIsKept            | `members`      |
 //! | WitnessHasWhatIsLacked   | `members`      |
 //! | InstalledIsDurable       | `members`      |
+//! | OneChangeAhead           | `records`      |
+//! | WitnessKeepsItsLimit     | `records`      |
+//! | LogReachesCarriedRows    | `records`      |
+//! | LeaderDozesLast          | `dozing`       |
 //! | StateIsFunctionOfLog     | `digests`      |
 //! | CatalogIsSound           | `catalog`      |
 //! | ActivitiesAreCommitted   | `ahead`        |
@@ -45,9 +49,11 @@
 //! | PayloadsAreWhole         | `cluster::payloads` |
 //! | RowsAreSound             | `engine::partition::invariants`, over all rows |
 //! | RotChangesNoLog          | `rot`          |
+//! | QuarantineHasItsDamage   | `rot`          |
 //! | DamageIsNeverSilent      | `scenario`     |
 //! | LostLeaderIsMissed       | `scenario`     |
 //! | WorkNeedsNoCatalog       | `whole`        |
+//! | FullWitnessLetsVotersGo  | `witness`      |
 //! | ClusterComesUp           | `control::operating` |
 //! | ChangesCountOnce         | `control::operating` |
 //! | DeedsAreChained          | `control::operating` |
@@ -66,12 +72,14 @@ pub mod catalog;
 pub mod committed;
 pub mod deliveries;
 pub mod digests;
+pub mod dozing;
 pub mod elections;
 pub mod grants;
 pub mod histories;
 pub mod members;
 pub mod outcomes;
 pub mod owners;
+pub mod records;
 pub mod results;
 pub mod rot;
 pub mod serving;
@@ -90,6 +98,8 @@ pub struct Checkers {
     pub deliveries: deliveries::Deliveries,
     /// Who takes part in groups.
     pub members: members::Members,
+    /// Who has dozed.
+    pub dozing: dozing::Dozing,
     /// State at each position.
     pub digests: digests::Digests,
     /// The catalog's rows after each entry.

@@ -1,19 +1,25 @@
 //! RotChangesNoLog: whatever bits of a node log flip, each group is found with exactly what it had, also where it is
 //! salvaged; or it is in quarantine, or told that a tail was cut off.
 //!
-//! Tried on copies of a disk, with the log that a run has left there. Not here: what a node does next (`scenario`).
+//! QuarantineHasItsDamage: no group is in quarantine unless the log can name a damaged place.
+//!
+//! Tried on copies of a disk, with the log that a run has left there, and at each start of a log alone (`log_alone`).
+//! Not here: what a node does next (`scenario`).
 
 use std::path::Path;
 use std::sync::Arc;
 
 use platform::Disk as _;
 use platform::fault::{SimDisk, SimEntropy};
-use storage::log::{NodeLog, Recovered, Roster, Tail};
+use storage::log::{GroupLog, NodeLog, Recovered, Roster, Tail};
+use storage::testing::model::Model;
 
 use crate::cluster::process::{LOG, log_options};
 use crate::violation::{Violation, require};
 
 const COPIES: u64 = 6;
+/// So many bits flip at once, at most.
+pub(crate) const FLIPS_MAX: usize = 3;
 /// Flips of one copy are within so many bytes of each other: what an append says of the one before may be lost too.
 const NEAR: u64 = 1_500;
 
@@ -38,19 +44,52 @@ pub fn try_on(disk: &SimDisk, seed: u64) -> Result<u64, Violation> {
     Ok(salvaged)
 }
 
+/// `written` is what a log held after each append, and the first `durable` of them were; with how many it is found. Each
+/// of so many `flips` may have taken one from its end, which all groups must be told.
+pub fn on_opened(
+    found: &Recovered,
+    written: &[Model],
+    durable: usize,
+    flips: usize,
+) -> Result<usize, Violation> {
+    require(found.quarantined.is_empty() || !found.damage.is_empty(), "QuarantineHasItsDamage", || {
+        format!("{:?}", found.quarantined)
+    })?;
+    let logs = || found.groups.iter().chain(&found.salvageable);
+    let is_complete = found.roster == Roster::Complete;
+    let is_found = |had: &Model| {
+        let is_named = |group| found.groups.contains_key(group) || found.quarantined.contains_key(group);
+        let whole = |log: &GroupLog| GroupLog { tail: Tail::Whole, ..log.clone() };
+        logs().all(|(group, log)| had.groups.get(group) == Some(&whole(log)))
+            && (!is_complete || had.groups.keys().all(is_named))
+    };
+    let is_told = !is_complete || logs().all(|(_, log)| log.tail == Tail::Cut);
+    let least = if is_told { durable.saturating_sub(flips) } else { durable };
+    let kept = written.iter().rposition(is_found).map(|last| last + 1);
+    kept.filter(|kept| *kept >= least).ok_or_else(|| Violation {
+        invariant: "RotChangesNoLog",
+        detail: format!("{:?} was written, and {found:?} is found", written.last()),
+    })
+}
+
 /// `None`: it is refused.
 fn open(disk: &SimDisk) -> Option<Recovered> {
     NodeLog::open(Arc::new(disk.clone()), Path::new(LOG), log_options()).ok().map(|(_, found)| found)
 }
 
 /// One to three bits of a segment, mostly of the newest; says which.
-fn flip(disk: &SimDisk, random: &SimEntropy) -> Option<String> {
+pub(crate) fn flip(disk: &SimDisk, random: &SimEntropy) -> Option<String> {
     let mut segments = disk.list(Path::new(LOG)).ok()?;
     segments.retain(|path| path.extension().is_some_and(|kind| kind == "log"));
     let older = if random.chance(300) { random.below(segments.len() as u64) } else { 0 };
     let path = segments.iter().rev().nth(usize::try_from(older).ok()?)?;
     let used = disk.contents(path)?.iter().rposition(|byte| *byte != 0)? as u64;
-    let last = random.below(used + 1);
-    let offsets: Vec<_> = (0..=random.below(3)).map(|_| last.saturating_sub(random.below(NEAR))).collect();
+    flip_before(disk, random, path, random.below(used + 1))
+}
+
+/// One to three bits shortly before byte `last` of a segment; says which.
+pub(crate) fn flip_before(disk: &SimDisk, random: &SimEntropy, path: &Path, last: u64) -> Option<String> {
+    let offsets: Vec<_> =
+        (0..=random.below(FLIPS_MAX as u64)).map(|_| last.saturating_sub(random.below(NEAR))).collect();
     offsets.iter().all(|at| disk.flip_bit(path, *at, 3)).then(|| format!("{} at {offsets:?}", path.display()))
 }

@@ -99,7 +99,11 @@ impl World {
         }
     }
 
-    fn want_members(&mut self, partition: PartitionId, nodes: BTreeSet<u64>) -> Result<(), Violation> {
+    pub(crate) fn want_members(
+        &mut self,
+        partition: PartitionId,
+        nodes: BTreeSet<u64>,
+    ) -> Result<(), Violation> {
         self.marks.reach("other members wanted");
         let replicas = nodes.into_iter().map(|node| self.setup.replica_on(NodeId(node)));
         self.wanted.insert(partition, replicas.collect());

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::id::PartitionId;
 use platform::fault::Restart;
+use replication::ReplicaId;
 use server::partition::core::Halt;
 use server::partition::messages::Event;
 use storage::tables::copy::{self, Copy, Totals};
@@ -44,7 +45,8 @@ impl World {
     ) -> Result<(), Violation> {
         let now = self.now;
         for replica in behind {
-            let Some(resident) = self.resident(life, partition) else { break };
+            let Some(process) = self.process(life) else { break };
+            let Some(resident) = process.residents.get_mut(&partition) else { break };
             if resident.carried.get(replica).is_some_and(|last| last + AGAIN > now) {
                 continue;
             }
@@ -56,6 +58,8 @@ impl World {
                 // The core will notice that for itself.
                 Ok(None) | Err(_) => continue,
             };
+            let (leader, member) = (resident.core.group(), ReplicaId(*replica));
+            process.records.on_carried(partition, leader, member, carried.applied.index);
             for delay in self.network.deliveries(life.node, to) {
                 let (at, to) = (now + delay + self.random.below(20 * MS), (to, *replica));
                 self.queue.push(at, Happening::Rows { to, partition, carried: Arc::clone(&carried) });

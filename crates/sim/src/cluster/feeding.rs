@@ -217,6 +217,7 @@ impl World {
             resident.compared = None;
         }
         resident.core.step(event, stamp, &mut resident.outputs);
+        self.checkers.dozing.on_step(partition, resident.core.group())?;
         let settles = !std::mem::replace(&mut resident.settling, true);
         let has_answered = !resident.outputs.settled.is_empty();
         if let Some(pause) = machine.pause_due.take_if(|_| has_answered) {
@@ -251,6 +252,8 @@ impl World {
         resident.settling = false;
         resident.core.settle(stamp, &mut resident.outputs);
         let outputs = std::mem::take(&mut resident.outputs);
+        let records = outputs.log.iter().flat_map(|output| &output.records);
+        process.records.on_records(partition, resident.core.group(), records)?;
         if machine.disk.is_halted() {
             self.look_at_disk(life.node);
             return Ok(());
@@ -491,6 +494,6 @@ impl World {
     }
 }
 
-pub(super) fn group_on(nodes: &[Node], node: usize, partition: PartitionId) -> Option<&Group> {
+pub(crate) fn group_on(nodes: &[Node], node: usize, partition: PartitionId) -> Option<&Group> {
     Some(nodes.get(node)?.process.as_ref()?.residents.get(&partition)?.core.group())
 }

@@ -33,6 +33,7 @@ use platform::fault::SimEntropy;
 use server::partition::messages::Settled;
 use server::partition::owner::Owner;
 
+pub(crate) use self::feeding::group_on;
 use self::network::Network;
 use self::node::Node;
 use self::process::{Process, Setup};

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use engine::id::{Epoch, HubId, Lineage, LogId, NodeId, PartitionId};
 use engine::partition::effect::Durability;
 use platform::fault::{SimClock, SimDisk};
-use replication::{Config, Group, Proof, ReplicaId};
+use replication::{Config, Group, Limits, Proof, ReplicaId};
 use server::dispatch::Work;
 use server::node::budget::Budget;
 use server::node::cluster::following::Seated;
@@ -33,6 +33,7 @@ use super::couriers::Played;
 use super::payloads;
 use super::queue::{Asker, Life, Micros};
 use super::tickers::Ticker;
+use crate::checkers::records::Records;
 use crate::control::Control;
 
 /// The hub of the simulation.
@@ -77,6 +78,22 @@ impl Setup {
     /// The first voters, where there is no catalog.
     pub fn first_voters(&self) -> impl Iterator<Item = u64> {
         (1..=self.voters).map(|node| self.replica_on(NodeId(node)))
+    }
+
+    /// Of the groups: small, so that a batch takes several messages. On every third seed hardly anything is kept for a
+    /// replica that is behind.
+    pub fn limits(&self) -> Limits {
+        let small = Limits {
+            message_bytes_max: 2 << 10,
+            messages_in_flight_max: 8,
+            committed_bytes_max: 8 << 10,
+            ..Limits::default()
+        };
+        if self.seed % 3 == 1 {
+            Limits { behind_bytes_max: 3 << 10, catch_up_bytes_max: 12 << 10, ..small }
+        } else {
+            small
+        }
     }
 
     /// What an activity's turn must be before it may run: on two seeds of five the hub is speculative.
@@ -310,6 +327,8 @@ pub struct Process {
     pub closed: BTreeMap<PartitionId, u64>,
     /// What some of them still know.
     pub suspects: Suspects,
+    /// What its replicas have written, for a checker.
+    pub records: Records,
     /// What it does about the catalog.
     pub control: Control,
     /// Whether it may act for the hub's partitions.
@@ -376,6 +395,7 @@ impl Process {
             written: 0,
             vouched: false,
             residents: BTreeMap::new(),
+            records: Records::new(recovered.groups.clone(), setup.limits()),
             recovered: recovered.groups,
             closed: recovered.quarantined.keys().map(|key| (place_of(*key), key.replica)).collect(),
             suspects: Suspects::default(),
@@ -514,15 +534,7 @@ fn group_config(setup: &Setup, key: GroupKey, voters: Vec<ReplicaId>) -> Config 
     config.seed = setup.seed ^ key.partition;
     // Soon, so that groups doze among all the faults.
     config.doze_ticks = 4;
-    // Small, so that a batch takes several messages.
-    config.limits.message_bytes_max = 2 << 10;
-    config.limits.messages_in_flight_max = 8;
-    config.limits.committed_bytes_max = 8 << 10;
-    // On some seeds hardly anything is kept for a replica that is behind.
-    if setup.seed % 3 == 1 {
-        config.limits.behind_bytes_max = 3 << 10;
-        config.limits.catch_up_bytes_max = 12 << 10;
-    }
+    config.limits = setup.limits();
     config
 }
 

@@ -54,7 +54,7 @@ impl World {
 }
 
 /// An id that begins like this and belongs to a partition.
-fn name_in(beginning: &str, partition: PartitionId, of: u32) -> String {
+pub(crate) fn name_in(beginning: &str, partition: PartitionId, of: u32) -> String {
     let mut names = (0..u16::MAX).map(|number| format!("{beginning}-{number}"));
     let is_there = |name: &String| InstanceId::parse(name).is_ok_and(|id| id.partition(of) == partition);
     names.find(is_there).unwrap_or_default()

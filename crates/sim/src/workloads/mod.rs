@@ -6,7 +6,7 @@
 //!
 //! Not here: delivering calls (`cluster`).
 
-mod bustle;
+pub(crate) mod bustle;
 pub mod clients;
 mod errands;
 pub mod scripts;

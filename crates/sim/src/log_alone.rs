@@ -1,0 +1,173 @@
+//! A node log alone, without groups that mean what they write: many more lives, segments and rot for the same time.
+//!
+//! Groups are busy and quiet by turns. Bits flip while the log is written and while it is down, anywhere and in its
+//! last appends. What is damaged is salvaged or destroyed, as on a node of several, and the log goes on.
+//!
+//! Not here: what must be found at each start (`checkers::rot`).
+
+use std::path::Path;
+use std::sync::Arc;
+
+use platform::fault::{Restart, SimDisk, SimEntropy};
+use storage::log::{NodeLog, Roster};
+use storage::testing::model::{Model, Workload};
+use storage::{Error, Record};
+
+use crate::checkers::rot;
+use crate::cluster::process::{LOG, log_options};
+use crate::marks::Marks;
+use crate::violation::Violation;
+
+const GROUPS: u64 = 5;
+const LIVES: u64 = 32;
+
+/// See the file's header.
+pub(crate) fn play(seed: u64, marks: &mut Marks) -> Result<(), Violation> {
+    let random = SimEntropy::new(seed ^ 0x616c_6f6e_6500);
+    let mut alone = Alone::new(&random);
+    for _ in 0..LIVES {
+        match alone.start()? {
+            Some((log, damaged)) => alone.live(log, &damaged, marks)?,
+            None => alone = Alone::new(&random),
+        }
+    }
+    alone.start().map(drop)
+}
+
+/// A disk, and what its log was given.
+struct Alone<'a> {
+    random: &'a SimEntropy,
+    disk: SimDisk,
+    workload: Workload,
+    /// What the log held at first, and after each append that it has kept.
+    written: Vec<Model>,
+    /// How many of these were durable.
+    durable: usize,
+    /// Where bits have flipped since the last start.
+    flipped: Vec<String>,
+    /// Whether any ever has: then the log may refuse to open.
+    has_rotted: bool,
+}
+
+impl<'a> Alone<'a> {
+    fn new(random: &'a SimEntropy) -> Self {
+        let seed = random.below(u64::MAX);
+        Self {
+            random,
+            disk: SimDisk::new(seed),
+            workload: Workload::new(seed, GROUPS, if random.chance(600) { 1_000 } else { 100 }),
+            written: vec![Model::default()],
+            durable: 1,
+            flipped: Vec::new(),
+            has_rotted: false,
+        }
+    }
+
+    /// The log, and the records that end what it has in quarantine. `None`: the node has to be replaced.
+    fn start(&mut self) -> Result<Option<(NodeLog, Vec<Record>)>, Violation> {
+        let (mut log, mut found) =
+            match NodeLog::open(Arc::new(self.disk.clone()), Path::new(LOG), log_options()) {
+                Ok(opened) => opened,
+                Err(_) if self.has_rotted => return Ok(None),
+                Err(error) => return Err(Violation { invariant: "NodeOpens", detail: error.to_string() }),
+            };
+        let flipped = std::mem::take(&mut self.flipped);
+        let kept = rot::on_opened(&found, &self.written, self.durable, flipped.len() * rot::FLIPS_MAX);
+        self.durable =
+            kept.map_err(|it| Violation { detail: format!("{flipped:?}: {}", it.detail), ..it })?;
+        self.written.truncate(self.durable);
+        if found.roster != Roster::Complete {
+            return Ok(None);
+        }
+        log.salvage(&mut found).map_err(|error| halted(&error))?;
+        Ok(Some((log, found.quarantined.into_keys().map(|group| Record::Destroyed { group }).collect())))
+    }
+
+    fn live(&mut self, mut log: NodeLog, damaged: &[Record], marks: &mut Marks) -> Result<(), Violation> {
+        marks.reach_times("log went on after a quarantine", damaged.len() as u64);
+        let worked = self.append(&mut log, damaged).and_then(|()| self.work(&mut log, marks));
+        let ended = worked.and_then(|()| self.end(log));
+        if let Some(error) = ended.err().filter(|_| !self.disk.is_halted()) {
+            return Err(halted(&error));
+        }
+        self.disk.restart(if self.random.chance(700) { Restart::PowerCut } else { Restart::ProcessKilled });
+        while self.random.chance(500) {
+            self.rot();
+        }
+        Ok(())
+    }
+
+    fn work(&mut self, log: &mut NodeLog, marks: &mut Marks) -> Result<(), Error> {
+        // Short lives have many ends; in long ones segments that have rotted are recycled.
+        let batches = if self.random.chance(250) { 200 } else { 40 };
+        let mut busy = self.random.below(1 << GROUPS);
+        for _ in 0..10 + self.random.below(batches) {
+            if self.random.chance(30) {
+                busy = self.random.below(1 << GROUPS);
+            }
+            let batch = self.next_batch(busy);
+            self.append(log, &batch)?;
+            if self.random.chance(8) {
+                marks.reach("log rotted while it was written");
+                self.rot();
+            }
+        }
+        if log.usage().unreadable.is_some() {
+            marks.reach("rot kept a segment from being recycled");
+        }
+        Ok(())
+    }
+
+    /// In order, while idle, between two appends, or in the middle of one.
+    fn end(&mut self, mut log: NodeLog) -> Result<(), Error> {
+        match self.random.below(6) {
+            0 => log.close(),
+            1 => log.note_durable(),
+            2 => Ok(()),
+            _ => {
+                self.disk.crash_at_io(self.disk.counters().ios + self.random.below(8));
+                loop {
+                    let batch = self.next_batch(u64::MAX);
+                    self.append(&mut log, &batch)?;
+                }
+            }
+        }
+    }
+
+    /// Records of the groups whose bit is set in `busy`. Now and then one lets go of all that it has, as after a checkpoint.
+    fn next_batch(&mut self, busy: u64) -> Vec<Record> {
+        self.workload.model = self.written.last().cloned().unwrap_or_default();
+        let mut batch = self.workload.next_batch();
+        let logs = self.workload.model.groups.iter().filter(|_| self.random.chance(30));
+        batch.extend(logs.map(|(group, log)| Record::Compacted { group: *group, upto: log.last() }));
+        batch.retain(|record| busy & (1 << record.group().partition) != 0);
+        batch
+    }
+
+    fn append(&mut self, log: &mut NodeLog, records: &[Record]) -> Result<(), Error> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        let mut model = self.written.last().cloned().unwrap_or_default();
+        model.apply(records);
+        self.written.push(model);
+        log.append(records)?;
+        log.sync()?;
+        self.durable = self.written.len();
+        Ok(())
+    }
+
+    fn rot(&mut self) {
+        let last = storage::testing::rot::unvouched(&self.disk, Path::new(LOG));
+        let flipped = match last.filter(|_| self.random.chance(700)) {
+            Some((path, place)) => rot::flip_before(&self.disk, self.random, &path, place.end as u64 - 1),
+            None => rot::flip(&self.disk, self.random),
+        };
+        self.flipped.extend(flipped);
+        self.has_rotted = true;
+    }
+}
+
+fn halted(error: &Error) -> Violation {
+    Violation { invariant: "NothingHalts", detail: error.to_string() }
+}

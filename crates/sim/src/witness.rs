@@ -1,0 +1,84 @@
+//! FullWitnessLetsVotersGo: a voter is away until the witness holds all that it may for it, and clients go on asking.
+//! The group can still be rid of that voter, which takes the witness' voice.
+//!
+//! Played in peace, where a witness has little room. Not here: what it holds meanwhile (`checkers::records`).
+
+use engine::id::PartitionId;
+use engine::partition::command::{Command, RaiseEvent};
+use platform::fault::Restart;
+use replication::{Group, Membership, ReplicaId};
+
+use crate::cluster::queue::{Asker, MS, Micros};
+use crate::cluster::{World, group_on};
+use crate::scenario::{positions, replicas_agree};
+use crate::violation::{Violation, require};
+use crate::workloads::bustle::name_in;
+
+const PARTITION: PartitionId = PartitionId(0);
+/// The node of the witness; the two before it have rows.
+const WITNESS: usize = 2;
+/// So many requests are several times what a witness may hold.
+const REQUESTS: u64 = 100;
+/// Longer than a round trip: the witness' reserve is for what its leader proposes within one, and is tiny here.
+const EVERY: Micros = 8 * MS;
+/// How long a change of members may take.
+const CHANGED_WITHIN: Micros = 500 * MS;
+
+/// See the file's header.
+pub(crate) fn outlast_a_voter(world: &mut World) -> Result<(), Violation> {
+    if !world.setup.witness || world.setup.limits().behind_bytes_max == u64::MAX {
+        return Ok(());
+    }
+    want_all(world)?;
+    // All at once: the leader has sent them before it hears that the witness is full.
+    (0..REQUESTS).for_each(|_| ask(world));
+    world.run(world.now + EVERY, |_| false)?;
+    // It lets go only when more is written.
+    let has_room = |world: &World| {
+        let leader = world.leader(PARTITION).and_then(|leader| group(world, leader));
+        let both = group(world, WITNESS).zip(leader);
+        both.is_some_and(|(witness, leader)| !witness.is_full() && witness.last() == leader.last())
+    };
+    let has_room = keep_asking(world, has_room)?;
+    let Some(leader) = world.leader(PARTITION).filter(|_| has_room) else { return Ok(()) };
+    world.kill_for(1 - leader, Restart::ProcessKilled, REQUESTS * EVERY + CHANGED_WITHIN);
+    keep_asking(world, |_| false)?;
+    if group(world, WITNESS).is_some_and(Group::is_full) {
+        world.marks.reach("voter to go while its witness is full");
+    }
+    world.want_members(PARTITION, [leader, WITNESS].map(|node| node as u64 + 1).into())?;
+    let left = Membership::of_voters(world.wanted[&PARTITION].iter().copied().map(ReplicaId));
+    let is_rid = |world: &World| group(world, leader).is_some_and(|group| group.members() == &left);
+    let is_rid = world.run(world.now + CHANGED_WITHIN, is_rid)?;
+    require(is_rid, "FullWitnessLetsVotersGo", || positions(world))?;
+    want_all(world)
+}
+
+fn want_all(world: &mut World) -> Result<(), Violation> {
+    world.want_members(PARTITION, (1..=world.setup.voters).collect())?;
+    replicas_agree(world)
+}
+
+/// Asks again and again, until `done` says so; whether it did.
+fn keep_asking(world: &mut World, done: impl Fn(&World) -> bool) -> Result<bool, Violation> {
+    for _ in 0..REQUESTS {
+        if done(world) {
+            return Ok(true);
+        }
+        ask(world);
+        world.run(world.now + EVERY, |_| false)?;
+    }
+    Ok(false)
+}
+
+/// An event that nobody waits for: one entry, and nothing follows from it.
+fn ask(world: &mut World) {
+    let Some(leader) = world.leader(PARTITION) else { return };
+    let instance = name_in("nobody", PARTITION, world.setup.partitions);
+    let event = RaiseEvent { instance, name: "in vain ".repeat(8), ..RaiseEvent::default() };
+    world.bring(world.now, (leader, PARTITION), Command::RaiseEvent(event), Asker::Peer);
+}
+
+fn group(world: &World, node: usize) -> Option<&Group> {
+    group_on(&world.nodes, node, PARTITION)
+}
