@@ -11,6 +11,23 @@ use super::queue::{Asker, Happening, Life, MS};
 use crate::violation::{Violation, require};
 
 impl World {
+    /// The node that leads a partition, as far as anybody can tell: the one in the latest term.
+    pub fn leader(&self, partition: PartitionId) -> Option<usize> {
+        self.leaders(partition).last().map(|(_, at)| *at)
+    }
+
+    /// The nodes that believe to lead a partition, and in which term; the latest last.
+    pub fn leaders(&self, partition: PartitionId) -> Vec<(u64, usize)> {
+        let leads = |node: &super::node::Node| {
+            let resident = node.process.as_ref()?.residents.get(&partition)?;
+            resident.core.leads().map(|epoch| epoch.term)
+        };
+        let leaders = self.nodes.iter().enumerate().filter_map(|(at, node)| Some((leads(node)?, at)));
+        let mut leaders: Vec<_> = leaders.collect();
+        leaders.sort_unstable();
+        leaders
+    }
+
     pub(super) fn ask(
         &mut self,
         to: usize,

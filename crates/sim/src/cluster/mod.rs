@@ -281,21 +281,4 @@ impl World {
     pub(crate) fn soon(&self, least: Micros, spread: Micros) -> Micros {
         self.now + least + self.random.below(spread)
     }
-
-    /// The node that leads a partition, as far as anybody can tell: the one in the latest term.
-    pub fn leader(&self, partition: PartitionId) -> Option<usize> {
-        self.leaders(partition).last().map(|(_, at)| *at)
-    }
-
-    /// The nodes that believe to lead a partition, and in which term; the latest last.
-    pub fn leaders(&self, partition: PartitionId) -> Vec<(u64, usize)> {
-        let leads = |node: &Node| {
-            let resident = node.process.as_ref()?.residents.get(&partition)?;
-            resident.core.leads().map(|epoch| epoch.term)
-        };
-        let leaders = self.nodes.iter().enumerate().filter_map(|(at, node)| Some((leads(node)?, at)));
-        let mut leaders: Vec<_> = leaders.collect();
-        leaders.sort_unstable();
-        leaders
-    }
 }
