@@ -207,6 +207,11 @@ fn settle(disk: &dyn Disk, dir: &Path, found: &Survey, first: u64) -> Result<Set
         let mut remains = vec![0; torn];
         if has_remnant(found, newest, &bytes) {
             let head = Header::remnant(newest, reading.last_sequence + 1, reading.last_crc);
+            if torn > head.len() {
+                // First, or a power cut could keep the zeros alone: in the gap before a note nothing else tells.
+                write(&segment, &head, end)?;
+                segment.file.sync_all().map_err(Error::io("sync", &segment.path))?;
+            }
             remains.splice(..head.len().min(torn), head);
         }
         write(&segment, &remains, end)?;

@@ -1,12 +1,12 @@
 //! Rot in a tail that nothing vouches for, where the log itself has written part of it.
 //!
-//! Not here: rot anywhere else (`log_rot`), and crashes (`log_crash`).
+//! Not here: rot anywhere else (`log_rot`), and crashes without rot (`log_crash`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use platform::fault::SimDisk;
+use platform::fault::{Restart, SimDisk};
 use storage::Error;
 use storage::log::{NodeLog, Options, Record, Recovered, Tail};
 use storage::testing::model::group;
@@ -50,24 +50,45 @@ fn a_vote_that_was_carried_into_a_tail_that_is_cut_off_is_missed_whatever_else_i
     assert!(matches!(&refused, Err(Error::Missing { path, .. }) if *path == segment(1)), "{refused:?}");
 }
 
-#[test]
-fn a_cut_is_known_although_the_note_before_the_last_append_rots_with_it() {
-    let (disk, group) = (SimDisk::new(1), group(1));
-    let vote = [Record::State { group, state: Bytes::from_static(b"vote") }];
+fn vote() -> [Record; 1] {
+    [Record::State { group: group(1), state: Bytes::from_static(b"vote") }]
+}
+
+/// A log that ends in a note and a vote behind it, and where these two begin.
+fn vote_behind_a_note() -> (SimDisk, [u64; 2]) {
+    let disk = SimDisk::new(1);
     let (mut log, _) = open(&disk).unwrap();
-    log.append(&[Record::Opened { group }]).unwrap();
+    log.append(&[Record::Opened { group: group(1) }]).unwrap();
     log.sync().unwrap();
     let before = log.usage().bytes;
     log.note_durable().unwrap();
-    let (note, append) = (4096, 4096 + log.usage().bytes - before);
-    log.append(&vote).unwrap();
+    let frames = [4096, 4096 + log.usage().bytes - before];
+    log.append(&vote()).unwrap();
     log.sync().unwrap();
-    drop(log);
-    assert!([note, append].iter().all(|frame| disk.flip_bit(&segment(1), frame + 50, 0)));
+    (disk, frames)
+}
+
+#[test]
+fn a_cut_is_known_although_the_note_before_the_last_append_rots_with_it() {
+    let ((disk, frames), group) = (vote_behind_a_note(), group(1));
+    assert!(frames.iter().all(|frame| disk.flip_bit(&segment(1), frame + 50, 0)));
     let (mut log, found) = open(&disk).unwrap();
     assert_eq!(found.groups[&group].tail, Tail::Cut);
     // What is left of the note is not taken for another cut.
-    log.append(&vote).unwrap();
+    log.append(&vote()).unwrap();
     log.close().unwrap();
     assert_eq!(open(&disk).unwrap().1.groups[&group].tail, Tail::Whole);
+}
+
+#[test]
+fn a_cut_behind_a_note_is_never_forgotten_by_a_power_cut_while_opening() {
+    let (disk, [note, _]) = vote_behind_a_note();
+    assert!(disk.flip_bit(&segment(1), note + 50, 0));
+    for (io, seed) in (0..12).flat_map(|io| (0..64).map(move |seed| (io, seed))) {
+        let disk = disk.fork(seed);
+        disk.crash_at_io(disk.counters().ios + io);
+        drop(open(&disk));
+        disk.restart(Restart::PowerCut);
+        assert_eq!(open(&disk).unwrap().1.groups[&group(1)].tail, Tail::Cut, "at I/O {io}, seed {seed}");
+    }
 }
