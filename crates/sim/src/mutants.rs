@@ -107,8 +107,7 @@ const CLUSTERS: &[&str] = &[
     "node-lease-from-the-answer",
 ];
 
-/// Seeded bugs that take more accidents in a row than random runs have, or sit in what is not simulated, such as
-/// routing: tests of their own crates play these.
+/// Seeded bugs that sit in what is not simulated, such as routing: tests of their own crates play these.
 const ELSEWHERE: &[&str] = &[
     "older-leader-comes-back",
     "lost-node-still-leads",

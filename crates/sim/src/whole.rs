@@ -22,7 +22,7 @@ const LOOK_EVERY: Micros = 100 * MS;
 /// For how long a catalog that is halted has stood still when the first client begins.
 const HALTED_BEFORE: Micros = 4 * LEASE;
 
-/// Whether a seed's catalog is halted: by a number that nothing else is drawn by.
+/// Whether a seed's catalog is halted. No errand of a whole cluster has these seeds.
 fn halts_catalog(seed: u64) -> bool {
     seed % 11 == 1
 }

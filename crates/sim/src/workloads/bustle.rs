@@ -12,7 +12,7 @@ use crate::program;
 
 /// Less than what is lost waits before it is sent again.
 const EVERY: Micros = 120 * MS;
-/// One of so many seeds has it: a number that nothing else is drawn by.
+/// One of so many seeds has it: those whose sites may be lopsided.
 const SEEDS: u64 = 7;
 
 impl World {

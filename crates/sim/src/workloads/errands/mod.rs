@@ -28,7 +28,7 @@ use crate::cluster::process::Setup;
 use crate::cluster::queue::{Asker, Happening, MS, Micros};
 use crate::violation::Violation;
 
-/// One of so many seeds has each of them: a number that nothing else is drawn by.
+/// One of so many seeds has each of them. In a whole cluster those that leave 1 have none: their catalog is halted.
 const SEEDS: u64 = 11;
 /// For how long there are rounds.
 const LASTS: Micros = 3_000 * MS;
