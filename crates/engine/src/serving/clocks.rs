@@ -41,15 +41,18 @@ impl Clocks {
         if all.is_empty() {
             return None;
         }
-        all.extend(seeds.contains(&me).then_some(own));
-        if all.len() <= seeds.len() / 2 {
+        // An only seed is one clock as well, and no better than this node's.
+        let is_beside_one = seeds.len() == 1;
+        all.extend((is_beside_one || seeds.contains(&me)).then_some(own));
+        let half = (seeds.len() + usize::from(is_beside_one)) / 2;
+        if all.len() <= half {
             return None;
         }
         all.sort_unstable();
         // Whatever more than half of them say, the one in the middle says.
         let middle = *all.get(all.len() / 2)?;
         let agree = all.iter().filter(|began| began.abs_diff(middle) <= AGREES).count();
-        if agree > seeds.len() / 2 { Some(middle) } else { all.first().copied() }
+        if agree > half { Some(middle) } else { all.first().copied() }
     }
 }
 
@@ -87,5 +90,17 @@ mod tests {
         assert_eq!(time(3, now, &[now + HOUR, now - HOUR]), Some(now - HOUR));
         assert_eq!(time(5, now, &[now]), None);
         assert_eq!(time(1, now, &[]), None, "a node alone goes by its own");
+    }
+
+    #[test]
+    fn an_only_seed_does_not_put_another_nodes_clock_forward() {
+        let time = |own: u64, seed: u64| {
+            let (mut clocks, at) = (Clocks::default(), Duration::ZERO);
+            clocks.heard(NodeId(1), (at, at), Duration::from_secs(seed));
+            clocks
+                .began((NodeId(2), Duration::from_secs(own)), &[NodeId(1)].into(), at)
+                .map(|it| it.as_secs())
+        };
+        assert_eq!([time(HOUR, 2 * HOUR), time(2 * HOUR, HOUR), time(HOUR, HOUR)], [Some(HOUR); 3]);
     }
 }
