@@ -71,7 +71,7 @@ impl Setup {
 
     /// The site of a node: each in turn, or on one seed of seven the first for all nodes but one of each other.
     pub fn site_of(&self, node: usize) -> u64 {
-        let (node, is_lopsided) = (node as u64, self.seed % 7 == 2 && !self.witness);
+        let (node, is_lopsided) = (node as u64, self.seed % 7 == 4 && !self.witness);
         if is_lopsided && node >= self.sites { 0 } else { node % self.sites.max(1) }
     }
 
