@@ -82,6 +82,15 @@ impl Driver {
         }
     }
 
+    pub(super) fn state_record(&self) -> Record {
+        let store = self.node.store();
+        let mut state = StateBytes::of(&store.hard, store.base(), store.compacted(), self.doubt);
+        if mutants::active("vote-forgotten") {
+            state.vote = 0;
+        }
+        Record::State { group: self.config.group, state: state.encoded() }
+    }
+
     /// Before a change of members, what is committed: the change before it is among that, since one is
     /// proposed only when the last counts. So a replica that restarts is at most one change behind its
     /// own log, and its quorums share a half with everybody's.

@@ -34,7 +34,7 @@ use self::held::Held;
 use self::witness::Full;
 use crate::election::Timeouts;
 use crate::error::Error;
-use crate::format::{Doubt, StateBytes};
+use crate::format::Doubt;
 use crate::log_store::LogStore;
 use crate::membership::Membership;
 use crate::mutants;
@@ -165,15 +165,6 @@ impl Driver {
         };
         self.observe();
         outcome.map_err(|refusal| self.refused(refusal))
-    }
-
-    fn state_record(&self) -> Record {
-        let store = self.node.store();
-        let mut state = StateBytes::of(&store.hard, store.base(), store.compacted(), self.doubt);
-        if mutants::active("vote-forgotten") {
-            state.vote = 0;
-        }
-        Record::State { group: self.config.group, state: state.encoded() }
     }
 
     /// Looks at what an input has changed in term, role and leader.
