@@ -131,6 +131,7 @@ impl Driver {
             Input::Tick => {
                 self.grow_idle();
                 self.note_end();
+                self.vouch_for_a_new_witness();
                 self.node.tick();
                 Ok(())
             }

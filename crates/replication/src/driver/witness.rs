@@ -85,7 +85,17 @@ impl Driver {
         self.node.raft.prs().get(member.0).is_some_and(|progress| progress.recent_active)
     }
 
-    /// The same, to be told to others.
+    /// A witness that joins waits until all have vouched for their logs, which only a further write does. Where nobody
+    /// uses the group there is none, so the state is written once more.
+    pub(super) fn vouch_for_a_new_witness(&mut self) {
+        let is_awaited = !self.is_witness() && self.members().learners.iter().any(|it| it.is_witness());
+        let is_quiet = self.in_flight.is_empty() && self.records.is_empty();
+        if is_awaited && is_quiet && self.vouched < self.durable_end() {
+            self.records.push(self.state_record());
+        }
+    }
+
+    /// The same as [`Self::in_full_now`], to be told to others.
     pub(super) fn say_in_full(&mut self) -> u64 {
         let in_full = self.in_full_now();
         self.full.told = self.full.told.max(in_full);

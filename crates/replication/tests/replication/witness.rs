@@ -147,6 +147,25 @@ fn a_witness_that_joins_late_begins_where_all_others_are() {
 }
 
 #[test]
+fn a_witness_joins_a_group_that_nobody_has_used_since_a_voter_was_started_again() {
+    let (mut cluster, leader, other) = settled();
+    assert_eq!(committed(&mut cluster, leader, 40), 40);
+    compact(&mut cluster);
+    let spare = ReplicaId(WITNESS.0 + 1);
+    cluster.isolate(spare.0);
+    let joins = Input::ChangeMembers(vec![MemberChange::Learner(spare)]);
+    cluster.group(leader).expect("it is up").step(joins).expect("it may join");
+    cluster.rest(20).expect("no violation");
+    cluster.checkpoint(other).expect("no violation");
+    cluster.crash(other).expect("no violation");
+    cluster.start_only(&[other]).expect("no violation");
+    cluster.rest(20).expect("no violation");
+    cluster.mend();
+    cluster.rest(200).expect("no violation");
+    assert!(cluster.group(spare.0).is_some_and(|group| group.first_index() > 1));
+}
+
+#[test]
 fn the_only_voter_with_a_state_waits_for_nobody() {
     let (mut cluster, leader, other) = settled();
     let leaves = Input::ChangeMembers(vec![MemberChange::Remove(ReplicaId(other))]);
