@@ -53,9 +53,8 @@ impl Arguments {
     pub(crate) fn must_reach(&self) -> Vec<&'static str> {
         let of_clusters = self.shapes == [Shape::Cluster];
         let is_full = self.seeds >= if of_clusters { CLUSTERS_FULL } else { SEEDS_FULL };
-        let is_due = |mark: &&&str| marks::WHOLE.contains(*mark) == of_clusters;
-        let all = marks::ALL.iter().filter(is_due).copied();
-        if is_full && (of_clusters || self.shapes.is_empty()) { all.collect() } else { Vec::new() }
+        let due = if of_clusters { marks::WHOLE } else { marks::PARTITIONS };
+        if is_full && (of_clusters || self.shapes.is_empty()) { due.to_vec() } else { Vec::new() }
     }
 
     /// Whether a seed is to be run, so long after the first.

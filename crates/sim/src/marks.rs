@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default, Clone)]
 pub struct Marks(BTreeMap<&'static str, u64>);
 
-/// Every situation that a full run has to reach.
-pub const ALL: &[&str] = &[
+/// Every situation that a full run of partitions alone has to reach.
+pub const PARTITIONS: &[&str] = &[
     "process killed between two I/Os",
     "power cut of all nodes",
     "process died while opening",
@@ -89,51 +89,9 @@ pub const ALL: &[&str] = &[
     "process ends while other rows take a log's place",
     "last append rotted right after a vote",
     "lease claimed for another owner",
-    "members change while rows are on their way",
-    "leader stopped for long",
-    "site cut off",
-    "links left in a ring",
-    "halves joined by one node",
-    "node drained",
-    "half of all nodes stopped",
-    "move asked for to a node that is barred by now",
-    "node lost with its disk",
-    "node back whose disk had lied",
-    "what a lying disk lost is noticed",
-    "log rotted on a node of a cluster",
-    "row rotted",
-    "row on a bad sector",
-    "rot found by the scrubber",
-    "replica halted for damage",
-    "damaged replica did not open",
-    "damaged replica given up",
-    "leader whose rows cannot be copied makes way",
-    "rows of two replicas rotted",
-    "logs of most replicas rotted",
-    "damaged replica begins blank",
-    "replica left a node whose log has failed",
-    "replica left its node",
-    "hub handed over",
-    "hand-over given up",
-    "lease granted",
-    "lease leaves a site that is gone",
-    "leader sent to the owner's site",
-    "feed told of the lease",
-    "report of health overtaken",
-    "majority of the seeds stopped",
-    "seed ends when it has kept that a history is over",
-    "seed says that a history is over",
-    "node serves nobody for want of seeds",
-    "work goes on without the catalog",
-    "all work ended without the catalog",
-    "node opened what it had without the catalog",
-    "leader asked while its witness is full",
-    "clock an hour off",
-    "clocks go at different paces",
-    "wrong clock corrected by the seeds'",
 ];
 
-/// Those of them that take a whole cluster.
+/// Those that take a whole cluster.
 pub const WHOLE: &[&str] = &[
     "members change while rows are on their way",
     "leader stopped for long",
@@ -182,14 +140,13 @@ pub const WHOLE: &[&str] = &[
 impl Marks {
     /// A situation came up.
     pub fn reach(&mut self, mark: &'static str) {
-        debug_assert!(ALL.contains(&mark), "mark {mark:?} is in ALL");
-        *self.0.entry(mark).or_default() += 1;
+        self.reach_times(mark, 1);
     }
 
     /// A situation came up this often.
     pub fn reach_times(&mut self, mark: &'static str, times: u64) {
         if times > 0 {
-            debug_assert!(ALL.contains(&mark), "mark {mark:?} is in ALL");
+            debug_assert!(PARTITIONS.contains(&mark) || WHOLE.contains(&mark), "mark {mark:?} is in a list");
             *self.0.entry(mark).or_default() += times;
         }
     }
@@ -206,9 +163,9 @@ impl Marks {
         self.0.get(mark).copied().unwrap_or(0)
     }
 
-    /// A line for each, in the order of [`ALL`].
+    /// A line for each, in the order of the lists.
     pub fn table(&self) -> String {
         let line = |mark: &&str| format!("{:>10}  {mark}\n", self.reached(mark));
-        ALL.iter().map(line).collect()
+        PARTITIONS.iter().chain(WHOLE).map(line).collect()
     }
 }

@@ -12,7 +12,8 @@ const FAULTS: &str = "docs/FAULTS.md";
 
 /// Each mark is reached somewhere, and each mark that the page on faults names is one.
 pub(super) fn check_marks(repository: &Repository) -> Vec<String> {
-    let marks = listed(repository.texts.get(MARKS).map_or("", String::as_str));
+    let lists = repository.texts.get(MARKS).map_or("", String::as_str);
+    let marks = &listed(lists, "PARTITIONS") | &listed(lists, "WHOLE");
     let beside = |path: &str| path.starts_with("crates/sim/src") && path != MARKS;
     let reaching: String = repository.rust().filter(|(path, _)| beside(path)).map(|(_, text)| text).collect();
     let unreached = marks.iter().filter(|mark| !reaching.contains(&format!("\"{mark}\"")));
@@ -30,7 +31,8 @@ pub(super) fn check_seeded(repository: &Repository) -> Vec<String> {
         let beside = |other: &str| other.starts_with(room) && other.contains("/src/") && other != path;
         let code: String =
             repository.rust().filter(|(other, _)| beside(other)).map(|(_, text)| text).collect();
-        let missing = listed(text).into_iter().filter(|name| !code.contains(&format!("active(\"{name}\")")));
+        let missing =
+            listed(text, "ALL").into_iter().filter(|name| !code.contains(&format!("active(\"{name}\")")));
         found.extend(missing.map(|name| format!("{path}: {name:?} breaks no line")));
     }
     let code: String =
@@ -43,9 +45,11 @@ pub(super) fn check_seeded(repository: &Repository) -> Vec<String> {
     found
 }
 
-/// The strings of a list `ALL`.
-fn listed(text: &str) -> BTreeSet<String> {
-    let list = text.split_once("pub const ALL: &[&str] = &[").and_then(|(_, rest)| rest.split_once("];"));
+/// The strings of the list of this name.
+fn listed(text: &str, name: &str) -> BTreeSet<String> {
+    let list = text
+        .split_once(&format!("pub const {name}: &[&str] = &["))
+        .and_then(|(_, rest)| rest.split_once("];"));
     list.map_or("", |(list, _)| list).split('"').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
@@ -64,7 +68,8 @@ mod tests {
     #[test]
     fn a_mark_needs_a_place_that_reaches_it_and_a_name_needs_a_mark() {
         let found = |code: &str, page: &str| {
-            check_marks(&Repository::of(&[(MARKS, LIST), ("crates/sim/src/a.rs", code), (FAULTS, page)]))
+            let list = LIST.replace("ALL", "WHOLE");
+            check_marks(&Repository::of(&[(MARKS, &list), ("crates/sim/src/a.rs", code), (FAULTS, page)]))
         };
         let code = "reach(\"disk full\"); reach(\"clock jumped\");";
         assert_eq!(found(code, "| x | sim: *disk full* |\n"), [""; 0]);
