@@ -94,6 +94,9 @@ fn free_beside(seat: &Seat) -> Option<u64> {
 
 impl Node {
     fn without_room(&self) -> Vec<GroupKey> {
+        if self.hearing.room.lock().is_empty() {
+            return Vec::new();
+        }
         let free = self.platform.disk.free_bytes(&self.config.node.data_dir).unwrap_or(0);
         self.hearing.room.lacking(free, self.platform.clock.monotonic())
     }
