@@ -346,6 +346,15 @@ async fn logs_that_are_all_damaged_in_what_the_tables_have_go_on() {
     check_all_is_back(&net, disks, &orders).await;
 }
 
+/// Orders of these numbers, whose input is their id 50,000 times.
+pub(super) async fn begin_large(hub: &Hub, numbers: std::ops::Range<u32>) {
+    for id in numbers.map(|number| format!("order-{number}")) {
+        let input = Some(id.repeat(50_000));
+        let start = StartOrchestration { instance: id.clone(), input, ..StartOrchestration::default() };
+        hub.ask(&instance(&id), Command::StartOrchestration(start)).await.expect("a leader takes it");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_rows_goes_on_where_a_part_was_lost() {
     let net = Net::new();
@@ -353,11 +362,7 @@ async fn a_copy_of_rows_goes_on_where_a_part_was_lost() {
     net.cable.lose_part(1);
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let hub = first.hub().await;
-    for id in (0..8).map(|number| format!("order-{number}")) {
-        let input = Some(id.repeat(50_000));
-        let start = StartOrchestration { instance: id.clone(), input, ..StartOrchestration::default() };
-        hub.ask(&instance(&id), Command::StartOrchestration(start)).await.expect("a leader takes it");
-    }
+    begin_large(&hub, 0..8).await;
     let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
     first.has_voters(3).await;
     assert!(net.cable.copies_torn() >= 4, "two partitions went to two nodes");

@@ -2,6 +2,7 @@
 //!
 //! Not here: disks that have no room for the log (`leading`).
 
+use super::mending::begin_large;
 use super::*;
 use crate::observe::codes;
 
@@ -11,11 +12,7 @@ async fn a_replica_whose_rows_do_not_fit_goes_to_another_node() {
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let hub = first.hub().await;
     // About 12 MB in each partition.
-    for id in (10..70).map(|number| format!("order-{number}")) {
-        let input = Some(id.repeat(50_000));
-        let start = StartOrchestration { instance: id.clone(), input, ..StartOrchestration::default() };
-        hub.ask(&instance(&id), Command::StartOrchestration(start)).await.expect("a leader takes it");
-    }
+    begin_large(&hub, 10..70).await;
     let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
     first.has_voters(3).await;
 
