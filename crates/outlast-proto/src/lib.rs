@@ -6,9 +6,11 @@
 //! ignored by the decoder.
 
 pub mod codec;
+mod corked;
 mod keep;
 mod rounds;
 
+pub use corked::Corked;
 pub use keep::Keep;
 pub use rounds::in_rounds;
 

@@ -15,6 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use hyper::rt::Executor;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use outlast_proto::Corked;
 use server::accept::accept;
 use server::partition::runner::tray::Gathering;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -108,7 +109,8 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
     let mut stopping = false;
     let begun = Begun::default();
     let builder = builder(begun.clone(), &shared.options);
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    let stream = Corked::new(stream);
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream.clone()), service));
     // Dropped with the connection: nobody is left to hear of what they would answer.
     let mut calls = FuturesUnordered::new();
     let mut silence = Some(Box::pin(tokio::time::sleep(FIRST_CALL_WAIT)));
@@ -136,7 +138,7 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
                 answered = true;
             }
             if !answered && !gathering.settle() {
-                return Poll::Pending;
+                return stream.uncork(context).map_or(Poll::Ready(()), |()| Poll::Pending);
             }
         }
     })

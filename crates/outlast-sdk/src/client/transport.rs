@@ -18,6 +18,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper::rt::Executor;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use outlast_proto::Corked;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -172,14 +173,14 @@ async fn connect(authority: &Authority, tls: Option<&Arc<ClientConfig>>) -> Conn
 }
 
 async fn speak(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Connected {
-    let begun = Begun::default();
+    let (stream, begun) = (Corked::new(stream), Begun::default());
     let (sender, connection) = http2::Builder::new(begun.clone())
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .handshake::<_, Body>(TokioIo::new(stream))
+        .handshake::<_, Body>(TokioIo::new(stream.clone()))
         .await?;
     tokio::spawn(async move {
         let mut connection = pin!(connection);
@@ -199,7 +200,7 @@ async fn speak(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> 
                     return Poll::Ready(());
                 }
                 if ended || !done {
-                    return Poll::Pending;
+                    return stream.uncork(context).map_or(Poll::Ready(()), |()| Poll::Pending);
                 }
             }
         })

@@ -1,0 +1,115 @@
+//! Lets all that a connection says in one round leave in one write.
+//!
+//! HTTP/2 flushes after each message of more than 256 bytes, which is nearly each of ours: a system call here, and a
+//! wake-up at the other end. Not here: the rounds (`rounds`).
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+
+use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
+
+/// As much as a frame and a TLS record have: what is larger is not copied.
+const HELD_BYTES_MAX: usize = 16 << 10;
+
+/// A stream that only [`Self::uncork`] and its shutdown flush. Clones are the same stream.
+#[derive(Debug)]
+pub struct Corked<S>(Arc<Mutex<BufWriter<S>>>);
+
+impl<S> Clone for Corked<S> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> Corked<S> {
+    /// Corks a stream.
+    pub fn new(stream: S) -> Self {
+        Self(Arc::new(Mutex::new(BufWriter::with_capacity(HELD_BYTES_MAX, stream))))
+    }
+
+    /// Sends what was written; to be called at the end of each round. Where the stream takes only a part, the task is
+    /// woken for the rest. An error is the stream's, which is of no use then.
+    pub fn uncork(&self, context: &mut Context<'_>) -> io::Result<()> {
+        match self.stream().as_mut().poll_flush(context) {
+            Poll::Ready(flushed) => flushed,
+            Poll::Pending => Ok(()),
+        }
+    }
+
+    fn stream(&self) -> Pin<MutexGuard<'_, BufWriter<S>>> {
+        Pin::new(self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Corked<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.stream().as_mut().poll_read(context, into)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Corked<S> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.stream().as_mut().poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.stream().as_mut().poll_write_vectored(context, pieces)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream().as_mut().poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn nothing_leaves_before_the_end_of_the_round_or_of_the_stream() {
+        let mut corked = Corked::new(Vec::new());
+        corked.write_all(b"one ").await.unwrap();
+        corked.flush().await.unwrap();
+        assert_eq!(corked.stream().get_ref(), b"");
+        poll_fn(|context| Poll::Ready(corked.uncork(context))).await.unwrap();
+        corked.write_all(b"two").await.unwrap();
+        assert_eq!(corked.stream().get_ref(), b"one ");
+        corked.shutdown().await.unwrap();
+        assert_eq!(corked.stream().get_ref(), b"one two");
+    }
+
+    #[tokio::test]
+    async fn a_slow_reader_brings_the_rounds_that_send_the_rest() {
+        let (near, mut far) = tokio::io::duplex(3);
+        let mut corked = Corked::new(near);
+        corked.write_all(b"more than three").await.unwrap();
+        tokio::spawn(poll_fn(move |context| {
+            corked.uncork(context).map_or_else(Poll::Ready, |()| Poll::Pending)
+        }));
+        let mut read = [0; 15];
+        far.read_exact(&mut read).await.unwrap();
+        assert_eq!(&read, b"more than three");
+    }
+}
