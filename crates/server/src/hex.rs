@@ -7,8 +7,8 @@ const DIGITS: &[u8; 16] = b"0123456789abcdef";
 /// Two digits a byte, in lower case.
 pub fn encode(bytes: &[u8]) -> String {
     let digit = |value: u8| DIGITS[usize::from(value & 15)];
-    let digits = bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(*byte)]).collect();
-    String::from_utf8(digits).expect("digits are ASCII")
+    let pairs: Vec<_> = bytes.iter().map(|byte| [digit(byte >> 4), digit(*byte)]).collect();
+    String::from_utf8(pairs.into_flattened()).expect("digits are ASCII")
 }
 
 /// 32 digits that go with these bytes alone. .NET reads them as a GUID.

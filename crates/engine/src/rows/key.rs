@@ -17,16 +17,17 @@ const SHORT_BYTES_MAX: usize = 38;
 const WORDS: [usize; 5] = [0, 8, 16, 24, SHORT_BYTES_MAX - 8];
 
 /// The name of a row: ordered bytes, of which the first names the room.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Key(Form);
 
-#[derive(Clone)]
+/// Invariant: what fits a short key is one.
+#[derive(Clone, PartialEq, Eq)]
 enum Form {
     Short(Short),
     Long(Bytes),
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Short {
     len: u8,
     bytes: [u8; SHORT_BYTES_MAX],
@@ -39,37 +40,39 @@ impl Short {
         self.bytes.get(..usize::from(self.len)).unwrap_or_default()
     }
 
+    /// Eight bytes as a number that orders as they do.
+    #[inline]
+    fn word(&self, at: usize) -> u64 {
+        self.bytes.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |word| u64::from_be_bytes(*word))
+    }
+
     /// Orders as the bytes do, eight at a time: unused bytes are 0, and where one text is the beginning
     /// of the other, the shorter comes first.
+    #[inline]
     fn order(&self, other: &Self) -> Ordering {
-        let word = |bytes: &[u8; SHORT_BYTES_MAX], at: usize| {
-            bytes.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |word| u64::from_be_bytes(*word))
-        };
         for at in WORDS {
-            let order = word(&self.bytes, at).cmp(&word(&other.bytes, at));
-            if order != Ordering::Equal {
-                return order;
+            if self.word(at) != other.word(at) {
+                return self.word(at).cmp(&other.word(at));
             }
         }
         self.len.cmp(&other.len)
     }
 
-    /// These bytes with more behind them, if there is room.
-    fn and(mut self, more: &[u8]) -> Option<Self> {
+    /// Puts more behind these bytes, if there is room.
+    #[inline]
+    fn push(&mut self, more: &[u8]) -> Option<()> {
         let from = usize::from(self.len);
         self.bytes.get_mut(from..from + more.len())?.copy_from_slice(more);
         self.len += u8::try_from(more.len()).ok()?;
-        Some(self)
+        Some(())
     }
 }
 
 impl Key {
     /// A key as it was stored.
     pub fn from_bytes(bytes: Bytes) -> Self {
-        Self(match Short::EMPTY.and(&bytes) {
-            Some(short) => Form::Short(short),
-            None => Form::Long(bytes),
-        })
+        let mut short = Short::EMPTY;
+        Self(short.push(&bytes).map_or(Form::Long(bytes), |()| Form::Short(short)))
     }
 
     /// The bytes to store it under.
@@ -100,14 +103,6 @@ impl Key {
     }
 }
 
-impl PartialEq for Key {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
-    }
-}
-
-impl Eq for Key {}
-
 impl PartialOrd for Key {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
@@ -115,6 +110,7 @@ impl PartialOrd for Key {
 }
 
 impl Ord for Key {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         match (&self.0, &other.0) {
             (Form::Short(short), Form::Short(other)) => short.order(other),
@@ -148,30 +144,41 @@ enum Parts {
 }
 
 impl KeyBuilder {
+    #[inline]
     pub(crate) fn room(tag: u8) -> Self {
         Self::of(&[tag])
     }
 
+    #[inline]
     fn of(bytes: &[u8]) -> Self {
         Self(Parts::Short(Short::EMPTY)).and(bytes)
     }
 
-    fn and(self, more: &[u8]) -> Self {
-        let mut bytes = match self.0 {
-            Parts::Short(short) => match short.and(more) {
-                Some(short) => return Self(Parts::Short(short)),
-                None => short.as_bytes().to_vec(),
-            },
-            Parts::Long(bytes) => bytes,
-        };
-        bytes.extend_from_slice(more);
-        Self(Parts::Long(bytes))
+    /// Inlined, a part of a fixed length is one move.
+    #[inline(always)]
+    fn and(mut self, more: &[u8]) -> Self {
+        match &mut self.0 {
+            Parts::Short(short) => {
+                if short.push(more).is_none() {
+                    return Self::long(*short, more);
+                }
+            }
+            Parts::Long(bytes) => bytes.extend_from_slice(more),
+        }
+        self
     }
 
+    #[cold]
+    fn long(short: Short, more: &[u8]) -> Self {
+        Self(Parts::Long([short.as_bytes(), more].concat()))
+    }
+
+    #[inline]
     pub(crate) fn number(self, number: u64) -> Self {
         self.and(&number.to_be_bytes())
     }
 
+    #[inline]
     pub(crate) fn small(self, number: u32) -> Self {
         self.and(&number.to_be_bytes())
     }
@@ -201,6 +208,7 @@ impl KeyBuilder {
         self.number(seconds).small(time.nanos().cast_unsigned())
     }
 
+    #[inline]
     pub(crate) fn key(self) -> Key {
         Key(match self.0 {
             Parts::Short(short) => Form::Short(short),

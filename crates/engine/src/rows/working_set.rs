@@ -217,13 +217,14 @@ impl WorkingSet {
         self.written = Vec::with_capacity(changes.len() + 1);
         let mut moved = 0_u64;
         for (key, value) in changes {
-            let step = match &value {
+            let bytes = value.as_ref().map(|value| value.bytes.clone());
+            let step = match value {
                 Some(new) => self.overwrite(&key, new),
                 None => self.remove(&key),
             };
             if let Some(step) = step {
                 moved = moved.wrapping_add(step);
-                self.written.push((key, value.map(|value| value.bytes)));
+                self.written.push((key, bytes));
             }
         }
         let (key, value) = own(moved);
@@ -233,7 +234,7 @@ impl WorkingSet {
 
     /// Gives a row its new value; by how much that moves the state digest, `None` where it is the old
     /// value.
-    fn overwrite(&mut self, key: &Key, new: &Value) -> Option<u64> {
+    fn overwrite(&mut self, key: &Key, new: Value) -> Option<u64> {
         let key_bytes = key.as_bytes().len();
         let cell = self.cells.entry(key.clone()).or_insert_with(|| {
             self.bytes += CELL_OVERHEAD_BYTES + key_bytes;
@@ -244,7 +245,7 @@ impl WorkingSet {
         }
         let (old_digest, digest) = (cell.digest(key), row_digest(key, &new.bytes));
         self.bytes -= cell.bytes(key_bytes);
-        *cell = Cell { value: Some(new.clone()), digest: Some(digest), used: self.clock };
+        *cell = Cell { value: Some(new), digest: Some(digest), used: self.clock };
         self.bytes += cell.bytes(key_bytes);
         Some(digest.wrapping_sub(old_digest))
     }

@@ -13,7 +13,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, V
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Frame, Incoming};
 use prost::Message;
-use prost::bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use prost::bytes::{Buf as _, BufMut as _, Bytes};
 use tonic::Status;
 use tonic::body::Body;
 
@@ -87,11 +87,11 @@ impl hyper::body::Body for OneMessage {
 
 fn framed(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
-    let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + length);
+    let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     message.encode_raw(&mut bytes);
-    bytes.freeze()
+    bytes.into()
 }
 
 async fn read<Out: Message + Default>(answer: Response<Incoming>) -> Result<Out, Status> {

@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use engine::event::{EventKind, HistoryEvent, kind_in};
 use engine::id::{EntityId, Epoch, HubId, InstanceId, LogId};
 use engine::partition::command::{ActivityKey, Command, MarkEntityStuck, MarkStuck};
@@ -215,7 +215,7 @@ impl Item {
         if bytes > bytes_max {
             return Encoded::TooLarge { bytes };
         }
-        let mut out = BytesMut::with_capacity(bytes);
+        let mut out = Vec::with_capacity(bytes);
         put_header(&mut out, field, length);
         match self {
             Self::Turn(turn, _) => {
@@ -237,7 +237,7 @@ impl Item {
         put_string(&mut out, WORK_ITEM_TOKEN, token);
         debug_assert_eq!(out.len(), bytes, "a work item's length was foretold");
         add(&counts.bytes, bytes);
-        Encoded::Bytes(out.freeze())
+        Encoded::Bytes(out.into())
     }
 }
 
@@ -329,7 +329,7 @@ fn turn_len(turn: &view::Turn, past: Past) -> usize {
         + turn.trace.as_ref().map_or(0, |trace| message_len(ORCHESTRATOR_TRACE, trace.encoded_len()))
 }
 
-fn put_turn(out: &mut BytesMut, turn: &view::Turn, past: Past) {
+fn put_turn(out: &mut Vec<u8>, turn: &view::Turn, past: Past) {
     let inline = past.len_inline(turn).is_some();
     put_string(out, ORCHESTRATOR_INSTANCE, turn.instance.as_str());
     put_value(out, ORCHESTRATOR_EXECUTION, &turn.execution);
@@ -362,7 +362,7 @@ fn batch_len(batch: &view::Batch) -> usize {
         + batch.operations.iter().map(operation).sum::<usize>()
 }
 
-fn put_batch(out: &mut BytesMut, batch: &view::Batch) {
+fn put_batch(out: &mut Vec<u8>, batch: &view::Batch) {
     put_string(out, BATCH_INSTANCE, batch.entity.as_str());
     put_string(out, BATCH_EXECUTION, &batch.execution);
     if let Some(state) = &batch.state {
@@ -392,7 +392,7 @@ fn activity_len(activity: &view::ActivityTask) -> usize {
             .sum::<usize>()
 }
 
-fn put_activity(out: &mut BytesMut, activity: &view::ActivityTask) {
+fn put_activity(out: &mut Vec<u8>, activity: &view::ActivityTask) {
     put_string(out, ACTIVITY_NAME, &activity.name);
     if let Some(version) = &activity.version {
         put_value(out, ACTIVITY_VERSION, version);
@@ -436,24 +436,24 @@ fn value_len(field: u32, text: &str) -> usize {
     message_len(field, string_len(1, text))
 }
 
-fn put_header(out: &mut BytesMut, field: u32, length: usize) {
+fn put_header(out: &mut Vec<u8>, field: u32, length: usize) {
     encode_key(field, WireType::LengthDelimited, out);
     encode_varint(varint(length), out);
 }
 
-fn put_string(out: &mut BytesMut, field: u32, text: &str) {
+fn put_string(out: &mut Vec<u8>, field: u32, text: &str) {
     if !text.is_empty() {
         put_header(out, field, text.len());
         out.put_slice(text.as_bytes());
     }
 }
 
-fn put_value(out: &mut BytesMut, field: u32, text: &str) {
+fn put_value(out: &mut Vec<u8>, field: u32, text: &str) {
     put_header(out, field, string_len(1, text));
     put_string(out, 1, text);
 }
 
-fn put_message(out: &mut BytesMut, field: u32, message: &impl Message) {
+fn put_message(out: &mut Vec<u8>, field: u32, message: &impl Message) {
     put_header(out, field, message.encoded_len());
     message.encode_raw(out);
 }

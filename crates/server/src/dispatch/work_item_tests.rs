@@ -21,11 +21,11 @@ fn raised(name: &str, input: &str) -> HistoryEvent {
 }
 
 fn stored(events: &[HistoryEvent]) -> Bytes {
-    let mut chunk = BytesMut::new();
+    let mut chunk = Vec::new();
     for event in events {
         put_message(&mut chunk, 3, event);
     }
-    chunk.freeze()
+    chunk.into()
 }
 
 fn turn(past: Vec<Bytes>, new: &[HistoryEvent]) -> Item {

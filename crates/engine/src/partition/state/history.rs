@@ -72,6 +72,11 @@ pub(crate) enum Audience {
 pub(crate) struct Addition(Vec<(Audience, Bytes)>);
 
 impl Addition {
+    /// What they take in a chunk.
+    fn bytes(&self) -> usize {
+        self.0.iter().map(|(_, event)| 1 + prost::length_delimiter_len(event.len()) + event.len()).sum()
+    }
+
     pub(crate) fn push(&mut self, event: &HistoryEvent) {
         self.0.push((Audience::All, Bytes::from(event.encode_to_vec())));
     }
@@ -109,7 +114,8 @@ impl State<'_> {
         let number = instance.row.number;
         let head = instance.row.history.get_or_insert_default();
         let open = head.chunks > 0 && (head.tail_bytes as usize) < limits::CHUNK_BYTES;
-        let mut chunk = Vec::new();
+        let bytes = addition.bytes() + if open { head.tail_bytes as usize } else { 0 };
+        let mut chunk = Vec::with_capacity(bytes.min(limits::CHUNK_BYTES));
         let mut fresh = !open;
         if open {
             let tail = self.tx.bytes(&keys::history(number, head.chunks - 1))?;

@@ -140,15 +140,14 @@ pub(crate) enum Look {
 impl State<'_> {
     /// Puts an item last.
     pub(crate) fn push_back(&mut self, queue: &Queue, head: &mut QueueHead, item: Bytes) -> Loaded<()> {
-        let part = QueueChunk { owner: String::new(), items: vec![item] }.encode_to_vec();
+        let part = QueueChunk { owner: String::new(), items: vec![item] };
         if head.length == 0 {
             *head = QueueHead { first: MIDDLE, next: MIDDLE, ..QueueHead::default() };
         }
         let tail_bytes = head.tail_bytes as usize;
         head.length = head.length.saturating_add(1);
-        if head.first == head.next || tail_bytes + part.len() > limits::CHUNK_BYTES {
-            let mut chunk = queue.begin_chunk().encode_to_vec();
-            chunk.extend_from_slice(&part);
+        if head.first == head.next || tail_bytes + part.encoded_len() > limits::CHUNK_BYTES {
+            let chunk = QueueChunk { items: part.items, ..queue.begin_chunk() }.encode_to_vec();
             head.tail_bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
             let key = queue.chunk(head.next);
             head.next += 1;
@@ -158,9 +157,9 @@ impl State<'_> {
         // Protobuf messages concatenate, so a chunk grows without being decoded.
         let key = queue.chunk(head.next - 1);
         let tail = self.tx.bytes(&key)?.expect("InboxIsWhole: the last chunk exists");
-        let mut chunk = Vec::with_capacity(tail.len() + part.len());
+        let mut chunk = Vec::with_capacity(tail.len() + part.encoded_len());
         chunk.extend_from_slice(&tail);
-        chunk.extend_from_slice(&part);
+        part.encode_raw(&mut chunk);
         head.tail_bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
         self.tx.put_bytes(key, Bytes::from(chunk))
     }
