@@ -98,7 +98,7 @@ pub enum Effect {
     /// Schedules are due at other times than before: [`Durability::Committed`].
     ScheduleMoved,
     /// The next bounded step of a cascade, for the leader to propose: [`Durability::Proposed`].
-    FollowUp(Command),
+    FollowUp(Box<Command>),
 }
 
 /// What a feed has more of.
@@ -111,6 +111,11 @@ pub enum Growth {
 }
 
 impl Effect {
+    /// [`Self::FollowUp`], whose command is in a box: it is several times as large as any other effect.
+    pub fn follow_up(command: Command) -> Self {
+        Self::FollowUp(Box::new(command))
+    }
+
     /// How durable the cause must be before this may be performed.
     pub fn durability(&self) -> Durability {
         match self {

@@ -160,7 +160,7 @@ fn batches(tx: &Transaction, page: &[(Key, Bytes)], effects: &mut Effects) -> Lo
         let entity = Entity { id, row };
         if entity.goes_on() {
             let entity = entity.id.as_str().to_owned();
-            effects.push(Effect::FollowUp(Command::AdvanceEntity(AdvanceEntity { entity })));
+            effects.push(Effect::follow_up(Command::AdvanceEntity(AdvanceEntity { entity })));
         } else if entity.has_batch() {
             effects.push(Effect::OfferBatch { entity: entity.id });
         }
@@ -202,7 +202,7 @@ fn rebuild(room: Room, key: &Key, bytes: &Bytes) -> Option<Effect> {
         }
         Room::Sweeps => {
             let row: SweepRow = decode(bytes);
-            Some(Effect::FollowUp(Command::Sweep(Sweep { instance: row.instance })))
+            Some(Effect::follow_up(Command::Sweep(Sweep { instance: row.instance })))
         }
     }
 }

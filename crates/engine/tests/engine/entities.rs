@@ -50,12 +50,15 @@ fn cancelled_lock_requests_are_passed_over_a_page_at_a_time() {
     let mut pages = 0;
     loop {
         let advance = effects.iter().find_map(|effect| match effect {
-            Effect::FollowUp(Command::AdvanceEntity(advance)) => Some(advance.clone()),
+            Effect::FollowUp(command) => match &**command {
+                Command::AdvanceEntity(advance) => Some(advance.clone()),
+                _ => None,
+            },
             _ => None,
         });
         let outstanding = peer.machine.outstanding();
         let Some(advance) = advance else { break };
-        let again = Effect::FollowUp(Command::AdvanceEntity(advance.clone()));
+        let again = Effect::follow_up(Command::AdvanceEntity(advance.clone()));
         assert!(outstanding.contains(&again), "a new leader goes on with it");
         pages += 1;
         effects = peer.machine.apply(Command::AdvanceEntity(advance)).0;
@@ -104,7 +107,7 @@ fn backlogs_when_stuck(calls: usize, then: Option<MessageBody>) -> Vec<usize> {
     let (mut next, mut backlogs) = (Some(Command::MarkEntityStuck(stuck)), Vec::new());
     while let Some(command) = next {
         next = peer.machine.apply(command).0.into_iter().find_map(|effect| match effect {
-            Effect::FollowUp(advance @ Command::AdvanceEntity(_)) => Some(advance),
+            Effect::FollowUp(next) if matches!(*next, Command::AdvanceEntity(_)) => Some(*next),
             _ => None,
         });
         peer.machine.check();

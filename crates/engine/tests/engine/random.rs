@@ -81,7 +81,7 @@ impl World {
                 }
                 Effect::OfferActivity { activity, .. } => self.activities.push(activity.clone()),
                 Effect::OfferBatch { entity } => self.build_batch(entity),
-                Effect::FollowUp(command) => self.follow_ups.push(command.clone()),
+                Effect::FollowUp(command) => self.follow_ups.push(*command.clone()),
                 Effect::WithdrawTurn { instance } => {
                     let turn = self.kept.ask(|rows| view::turn(rows, instance, epoch, now, 4 << 20));
                     let mut later = effects.iter().skip(at);
@@ -471,7 +471,7 @@ impl World {
                 self.apply(Command::ForceTerminate(ForceTerminate { instance, execution }));
             }
             Effect::FollowUp(command) => {
-                self.apply(command.clone());
+                self.apply(*command.clone());
             }
             Effect::OfferBatch { entity } => {
                 self.build_batch(entity);

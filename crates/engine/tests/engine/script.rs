@@ -129,7 +129,7 @@ impl Script {
                     self.activities.push((activity.clone(), task.task, task.execution, epoch));
                 }
             }
-            Effect::FollowUp(command) => self.follow_ups.push(command.clone()),
+            Effect::FollowUp(command) => self.follow_ups.push(*command.clone()),
             Effect::OfferTurn { .. }
             | Effect::OfferBatch { .. }
             | Effect::WithdrawTurn { .. }

@@ -153,10 +153,10 @@ impl Caller {
     {
         let Self { asker, request } = self;
         let (shared, rpc) = (Arc::clone(&asker.shared), asker.rpc);
+        let (head, body) = request.into_parts();
+        let metadata = MetadataMap::from_headers(head.headers);
+        let deadline = deadline::of(&metadata);
         Box::pin(async move {
-            let (head, body) = request.into_parts();
-            let metadata = MetadataMap::from_headers(head.headers);
-            let deadline = deadline::of(&metadata);
             // Pinned, because each hand that a future goes through keeps room for a copy of it.
             let answered = pin!(async {
                 let call = Call::begin(asker, metadata).await?;

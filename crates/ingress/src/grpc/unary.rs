@@ -8,12 +8,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures_util::TryFutureExt as _;
-use http::{HeaderMap, HeaderValue, Response, header};
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, Incoming};
 use prost::Message;
 use server::observe::codes;
+use tonic::metadata::GRPC_CONTENT_TYPE;
 use tonic::{Code, Status};
 
 use super::rpc::Rpc;
@@ -31,7 +32,13 @@ pub(super) async fn read<In: Message + Default>(
     rpc: Rpc,
 ) -> Result<In, Status> {
     let mut gathered = Gathered::default();
-    while let Some(frame) = in_time(body.frame(), options).await? {
+    while !body.is_end_stream() {
+        // Mostly it has come with its headers, and needs no timer.
+        let frame = match body.frame().now_or_never() {
+            Some(frame) => frame,
+            None => Box::pin(in_time(body.frame(), options)).await?,
+        };
+        let Some(frame) = frame else { break };
         let frame = frame.map_err(|error| {
             status::coded(&codes::UNAVAILABLE, Code::Unavailable, format!("the request broke off: {error}"))
         })?;
@@ -135,19 +142,19 @@ pub(super) enum AnswerBody {
 /// An answer of one message.
 pub(super) fn answer(message: &impl Message) -> Response<AnswerBody> {
     let length = message.encoded_len();
-    let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + length);
+    let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     message.encode_raw(&mut bytes);
-    let mut response = Response::new(AnswerBody::Message(bytes.freeze()));
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    let mut response = Response::new(AnswerBody::Message(bytes.into()));
+    *response.headers_mut() = only(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
     response
 }
 
-fn well() -> HeaderMap {
-    let mut trailers = HeaderMap::with_capacity(1);
-    trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
-    trailers
+fn only(name: HeaderName, value: HeaderValue) -> HeaderMap {
+    let mut headers = HeaderMap::with_capacity(1);
+    headers.insert(name, value);
+    headers
 }
 
 impl Body for AnswerBody {
@@ -163,7 +170,9 @@ impl Body for AnswerBody {
         }
         let (frame, next) = match std::mem::take(&mut *self) {
             Self::Message(bytes) => (Frame::data(bytes), Self::Well),
-            Self::Well => (Frame::trailers(well()), Self::Empty),
+            Self::Well => {
+                (Frame::trailers(only(Status::GRPC_STATUS, HeaderValue::from_static("0"))), Self::Empty)
+            }
             Self::Empty | Self::Other(_) => return Poll::Ready(None),
         };
         *self = next;

@@ -224,7 +224,7 @@ impl Hub {
     ) -> Result<Option<InstanceView>, Unavailable> {
         let question = Question::Instance { instance: instance.clone(), with_values };
         match self.question(instance.partition(self.partitions()), question).await? {
-            Answer::Instance(found) => Ok(found),
+            Answer::Instance(found) => Ok(found.map(|view| *view)),
             _ => Err(mismatch()),
         }
     }
@@ -237,7 +237,7 @@ impl Hub {
     ) -> Result<Option<EntityView>, Unavailable> {
         let question = Question::Entity { entity: entity.clone(), with_state };
         match self.question(entity.as_instance().partition(self.partitions()), question).await? {
-            Answer::Entity(found) => Ok(found),
+            Answer::Entity(found) => Ok(found.map(|view| *view)),
             _ => Err(mismatch()),
         }
     }

@@ -371,7 +371,7 @@ impl Node {
         let request = Request::Catalog(self.numbered(command));
         let outcome = self.catalog.route.ask(&self.catalog_admission, request, None).await;
         match outcome.inspect_err(|_| self.hubs_in_doubt.notify_one())? {
-            Outcome::Catalog(reply) => Ok(reply),
+            Outcome::Catalog(reply) => Ok(*reply),
             Outcome::Partition(_) => Err(mismatch()),
         }
     }

@@ -62,7 +62,7 @@ impl Partition {
         Ok(match question {
             Question::Here(question) => Answer::Here(Box::new(self.answer(question)?), self.as_of()?),
             Question::Instance { instance, with_values } => {
-                Answer::Instance(self.see(|rows| view::instance(rows, instance, *with_values))?)
+                Answer::Instance(self.see(|rows| view::instance(rows, instance, *with_values))?.map(Box::new))
             }
             Question::Instances { filter, after, limit } => {
                 Answer::Instances(self.see(|rows| view::instances(rows, filter, after.as_ref(), *limit))?)
@@ -78,7 +78,7 @@ impl Partition {
                 Answer::Finished(self.see(|rows| view::finished(rows, span.start, span.end, after, *limit))?)
             }
             Question::Entity { entity, with_state } => {
-                Answer::Entity(self.see(|rows| view::entity(rows, entity, *with_state))?)
+                Answer::Entity(self.see(|rows| view::entity(rows, entity, *with_state))?.map(Box::new))
             }
             Question::Entities { filter, after, limit } => {
                 Answer::Entities(self.see(|rows| view::entities(rows, filter, after.as_ref(), *limit))?)

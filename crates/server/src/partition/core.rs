@@ -361,7 +361,7 @@ impl Partition {
             Event::Asked { request, ticket } => {
                 let rides = request.may_ride(self.tuning.activities) && self.asked != Some(Haste::Now);
                 self.asked = Some(if rides { Haste::Rides } else { Haste::Now });
-                return self.on_asked(request, ticket, now, outputs);
+                return self.on_asked(*request, ticket, now, outputs);
             }
             Event::Questioned { question, ticket } => {
                 self.asked.get_or_insert(Haste::Rides);

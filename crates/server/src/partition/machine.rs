@@ -46,7 +46,7 @@ pub(super) struct Applied {
     /// A partition's effects, its reply among them.
     pub effects: Effects,
     /// The catalog's reply.
-    pub catalog: Option<catalog::Reply>,
+    pub catalog: Option<Box<catalog::Reply>>,
 }
 
 impl Entry {
@@ -104,7 +104,7 @@ impl Machine {
             Entry::Catalog(entry) => {
                 let effects = catalog::try_apply(rows, id, entry)?;
                 let reply = effects.into_iter().find_map(|effect| match effect {
-                    catalog::Effect::Reply(reply) => Some(reply),
+                    catalog::Effect::Reply(reply) => Some(Box::new(reply)),
                     // Hubs are opened and closed by whoever asked, and by every start from the list.
                     catalog::Effect::Open(_) | catalog::Effect::Close(_) | catalog::Effect::Remove(_) => None,
                 });

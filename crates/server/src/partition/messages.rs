@@ -270,7 +270,7 @@ pub enum Answer {
     /// To [`Question::Here`], and how far the rows were.
     Here(Box<Answer>, AsOf),
     /// To [`Question::Instance`].
-    Instance(Option<InstanceView>),
+    Instance(Option<Box<InstanceView>>),
     /// To [`Question::Instances`].
     Instances(InstancesPage),
     /// To [`Question::History`]; `None`: no such instance.
@@ -280,7 +280,7 @@ pub enum Answer {
     /// To [`Question::Finished`].
     Finished(Vec<Finished>),
     /// To [`Question::Entity`].
-    Entity(Option<EntityView>),
+    Entity(Option<Box<EntityView>>),
     /// To [`Question::Entities`].
     Entities(EntitiesPage),
     /// To [`Question::Locks`].
@@ -377,7 +377,7 @@ pub enum Outcome {
     /// By a partition.
     Partition(Reply),
     /// By the catalog.
-    Catalog(catalog::Reply),
+    Catalog(Box<catalog::Reply>),
 }
 
 /// What a held request or read ends with.
@@ -395,7 +395,7 @@ pub enum Event {
     /// A command; with a ticket where somebody waits for its outcome.
     Asked {
         /// What.
-        request: Request,
+        request: Box<Request>,
         /// Who waits.
         ticket: Option<Ticket>,
     },
@@ -466,6 +466,13 @@ pub enum Event {
         /// What was found.
         why: String,
     },
+}
+
+impl Event {
+    /// [`Self::Asked`], whose request is in a box: it is twice as large as any other event.
+    pub fn asked(request: Request, ticket: Option<Ticket>) -> Self {
+        Self::Asked { request: Box::new(request), ticket }
+    }
 }
 
 /// Records for the node log.

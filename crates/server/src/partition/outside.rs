@@ -311,7 +311,7 @@ impl Outside {
             Ok(Some(item)) => {
                 if let Some(stuck) = grant.deliver(item) {
                     let request = Request::Partition(stuck);
-                    self.address.send(Event::Asked { request, ticket: None });
+                    self.address.send(Event::asked(request, None));
                 }
             }
             Ok(None) => grant.nothing(),

@@ -297,7 +297,7 @@ impl Partition {
                     let by = self.last_at.plus(self.tuning.termination_wait);
                     leader.terminations.entry(by).or_default().push((instance, execution));
                 }
-                Effect::FollowUp(command) => leader.follow_ups.push_back(Request::Partition(command)),
+                Effect::FollowUp(command) => leader.follow_ups.push_back(Request::Partition(*command)),
             }
         }
     }

@@ -151,7 +151,7 @@ impl Solo {
 
     fn ask(&mut self, command: Command) -> Reply {
         self.settled.clear();
-        self.feed(Event::Asked { request: Request::Partition(command), ticket: Some(Ticket(1)) });
+        self.feed(Event::asked(Request::Partition(command), Some(Ticket(1))));
         match self.settled.pop() {
             Some(Settled::Reply(Ok(Outcome::Partition(reply)))) => reply,
             other => panic!("no reply but {other:?}"),
@@ -299,7 +299,7 @@ fn timers_due_at_once_fire_over_rounds_none_early_and_who_asks_is_heard_between(
     // One page, and as many as follow it in a round: all of them have the time of its beginning.
     assert_eq!(solo.inbox(), 9 * 256);
     let raised = Command::RaiseEvent(RaiseEvent { instance: "order-1".to_owned(), ..Default::default() });
-    let asked = Event::Asked { request: Request::Partition(raised), ticket: Some(Ticket(1)) };
+    let asked = Event::asked(Request::Partition(raised), Some(Ticket(1)));
     follow.insert(0, asked);
     solo.settled.clear();
     let follow = solo.round(follow);
@@ -388,7 +388,7 @@ fn a_rotten_row_under_a_turn_halts_the_partition_and_tells_those_who_wait() {
     let question = Question::Instance { instance: order(), with_values: false };
     let raised = Command::RaiseEvent(RaiseEvent { instance: "order-1".to_owned(), ..Default::default() });
     let request = Request::Partition(raised);
-    solo.partition.step(Event::Asked { request, ticket: Some(Ticket(8)) }, solo.now, &mut outputs);
+    solo.partition.step(Event::asked(request, Some(Ticket(8))), solo.now, &mut outputs);
     solo.partition.step(Event::Questioned { question, ticket: Ticket(9) }, solo.now, &mut outputs);
     assert!(outputs.settled.is_empty(), "both wait for the disk");
 
@@ -448,7 +448,7 @@ fn outcomes_that_come_together_are_one_entry_and_each_is_answered() {
     for (key, number) in offered.iter().zip(1..) {
         let request = Request::Partition(solo.answer_to_activity(key.clone()));
         let ticket = Some(Ticket(number));
-        solo.partition.step(Event::Asked { request, ticket }, solo.now, &mut outputs);
+        solo.partition.step(Event::asked(request, ticket), solo.now, &mut outputs);
     }
     solo.partition.settle(solo.now, &mut outputs);
     assert_eq!(solo.partition.applied().index, before + 1);
@@ -491,7 +491,7 @@ fn a_command_is_not_answered_before_it_is_durable() {
         ..Default::default()
     });
     let request = Request::Partition(start);
-    solo.partition.step(Event::Asked { request, ticket: Some(Ticket(9)) }, solo.now, &mut outputs);
+    solo.partition.step(Event::asked(request, Some(Ticket(9))), solo.now, &mut outputs);
     let question = Question::Instance { instance: order(), with_values: false };
     solo.partition.step(Event::Questioned { question, ticket: Ticket(10) }, solo.now, &mut outputs);
     solo.partition.settle(solo.now, &mut outputs);
@@ -518,7 +518,7 @@ fn what_was_decided_before_the_process_stood_still_does_not_leave_after_its_leas
         ..Default::default()
     };
     let request = Request::Partition(Command::StartOrchestration(start));
-    solo.partition.step(Event::Asked { request, ticket: Some(Ticket(9)) }, solo.now, &mut outputs);
+    solo.partition.step(Event::asked(request, Some(Ticket(9))), solo.now, &mut outputs);
     let question = Question::Instance { instance: order(), with_values: false };
     solo.partition.step(Event::Questioned { question, ticket: Ticket(10) }, solo.now, &mut outputs);
     solo.partition.settle(solo.now, &mut outputs);
@@ -561,7 +561,7 @@ fn who_waits_on_a_full_disk_is_told_and_the_work_goes_on_when_there_is_room() {
         ..Default::default()
     };
     let request = Request::Partition(Command::StartOrchestration(start));
-    solo.partition.step(Event::Asked { request, ticket: Some(Ticket(9)) }, solo.now, &mut outputs);
+    solo.partition.step(Event::asked(request, Some(Ticket(9))), solo.now, &mut outputs);
     solo.partition.step(Event::DiskFull(true), solo.now, &mut outputs);
     let question = Question::Instance { instance: order(), with_values: false };
     solo.partition.step(Event::Questioned { question, ticket: Ticket(10) }, solo.now, &mut outputs);

@@ -361,7 +361,7 @@ impl Gateway {
         }
         let request = calls::read_request(call.request.clone()).map_err(senseless)?;
         if call.call == 0 {
-            address.send(Event::Asked { request, ticket: None });
+            address.send(Event::asked(request, None));
             return Ok(());
         }
         let admitted = enter()?;

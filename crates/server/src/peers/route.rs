@@ -228,7 +228,7 @@ impl Route {
         let node = match &*self.leading.borrow() {
             Leading::Nobody => return,
             Leading::Here { address, .. } => {
-                return address.send(Event::Asked { request, ticket: None });
+                return address.send(Event::asked(request, None));
             }
             Leading::At { node, .. } => *node,
         };

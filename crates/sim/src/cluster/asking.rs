@@ -49,7 +49,7 @@ impl World {
             | Asker::Onlooker => Some(resident.ticket(asker)),
         };
         let barred = self.barred_by(life, &request);
-        self.feed(life, partition, Event::Asked { request, ticket })?;
+        self.feed(life, partition, Event::asked(request, ticket))?;
         barred.map_or(Ok(()), |barred| self.look_at_barred(life, barred))?;
         self.heard(life, partition, ticket, 0);
         Ok(())

@@ -117,7 +117,7 @@ impl World {
                 let request = Request::Partition(Command::AcknowledgeFeed(told));
                 let Some(resident) = self.resident(life, partition) else { return Ok(()) };
                 let ticket = Some(resident.asked_by_courier());
-                self.feed(life, partition, Event::Asked { request, ticket })
+                self.feed(life, partition, Event::asked(request, ticket))
             }
             Some(Step::Post(events)) => self.post(life, partition, &events),
             Some(Step::Pause(pause)) => {

@@ -155,7 +155,7 @@ impl World {
             *ticker = Ticker::Busy;
         }
         let request = Request::Partition(Command::FireSchedule(command));
-        self.feed(life, partition, Event::Asked { request, ticket })
+        self.feed(life, partition, Event::asked(request, ticket))
     }
 
     /// Whether every schedule is over, and each of its runs has had time to arrive.

@@ -160,7 +160,10 @@ impl World {
         settled: Settled,
     ) -> Result<(), Violation> {
         let leases = match &settled {
-            Settled::Reply(Ok(Outcome::Catalog(Reply::Lease(lease)))) => from_ref(lease),
+            Settled::Reply(Ok(Outcome::Catalog(reply))) => match &**reply {
+                Reply::Lease(lease) => from_ref(lease),
+                _ => &[],
+            },
             Settled::Answer(Ok(Answer::Leases(leases))) => leases.as_slice(),
             Settled::Reply(_) | Settled::Answer(_) => &[],
         };
@@ -193,7 +196,9 @@ impl World {
                 self.mends(life, partition, &members, &following);
                 Ok(())
             }
-            (Some(Call::GivesUp(partition)), Settled::Reply(Ok(Outcome::Catalog(Reply::Placement(_))))) => {
+            (Some(Call::GivesUp(partition)), Settled::Reply(Ok(Outcome::Catalog(reply))))
+                if matches!(*reply, Reply::Placement(_)) =>
+            {
                 self.given_up(life, partition);
                 Ok(())
             }

@@ -73,7 +73,7 @@ impl World {
             self.run(self.now + 300 * MS, |world| world.operator.is_some())?;
             if let Some(Settled::Reply(Ok(Outcome::Catalog(reply)))) = self.operator.take() {
                 self.trace.line(format_args!("{} {reply:?}", self.now));
-                return require(!matches!(reply, catalog::Reply::Refused(_)), "ClusterComesUp", || {
+                return require(!matches!(*reply, catalog::Reply::Refused(_)), "ClusterComesUp", || {
                     format!("{command:?} is refused: {reply:?}")
                 });
             }

@@ -346,8 +346,10 @@ impl World {
         let (instance, expected) = (client.script.instance.clone(), client.script.expected.clone());
         let done = match settled {
             Settled::Reply(Ok(Outcome::Partition(reply))) => self.replied(&instance, &deed, &reply)?,
-            Settled::Answer(Ok(Answer::Instance(view))) => self.shown(&instance, view.as_ref(), &expected)?,
-            Settled::Answer(Ok(Answer::Entity(view))) => self.ledger_shown(&instance, view.as_ref())?,
+            Settled::Answer(Ok(Answer::Instance(view))) => {
+                self.shown(&instance, view.as_deref(), &expected)?
+            }
+            Settled::Answer(Ok(Answer::Entity(view))) => self.ledger_shown(&instance, view.as_deref())?,
             Settled::Reply(Err(why)) | Settled::Answer(Err(why)) => self.unavailable(&instance, &why)?,
             Settled::Reply(Ok(Outcome::Catalog(_))) | Settled::Answer(Ok(_)) => None,
         };

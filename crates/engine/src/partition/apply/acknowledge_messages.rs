@@ -22,7 +22,7 @@ pub(super) fn apply(state: &mut State, command: &AcknowledgeMessages) -> Loaded<
     let now = upto.min(cursor.acknowledged.saturating_add(page));
     state.acknowledge(to, cursor, now)?;
     if now < upto {
-        state.effect(Effect::FollowUp(Command::AcknowledgeMessages(command.clone())));
+        state.effect(Effect::follow_up(Command::AcknowledgeMessages(command.clone())));
     }
     Ok(())
 }

@@ -35,7 +35,7 @@ pub(super) fn apply(state: &mut State) -> Loaded<()> {
     }
     let more = entities::deliver_due(state, after_now)? | state.remove_idle(after_now)?;
     if more || page.len() >= limits::CASCADE_ROWS_MAX {
-        state.effect(Effect::FollowUp(Command::FireTimers(FireTimers {})));
+        state.effect(Effect::follow_up(Command::FireTimers(FireTimers {})));
         return Ok(());
     }
     let timer = state.tx.range(&timers::due_from(after_now, 1))?;

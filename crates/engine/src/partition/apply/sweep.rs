@@ -30,7 +30,7 @@ pub(super) fn apply(state: &mut State, command: &Sweep) -> Loaded<()> {
         state.tx.put(key.clone(), &sweep)?;
     }
     if !done || rows.len() > 1 {
-        state.effect(Effect::FollowUp(Command::Sweep(command.clone())));
+        state.effect(Effect::follow_up(Command::Sweep(command.clone())));
     }
     Ok(())
 }

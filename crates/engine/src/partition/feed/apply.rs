@@ -30,7 +30,7 @@ pub(crate) fn configure(state: &mut State, command: &ConfigureFeed) -> Loaded<Re
         steps = steps.max(Steps::Some);
     }
     if steps == Steps::More {
-        state.effect(Effect::FollowUp(Command::ConfigureFeed(command.clone())));
+        state.effect(Effect::follow_up(Command::ConfigureFeed(command.clone())));
     }
     Ok(if steps == Steps::None { Reply::Unchanged } else { Reply::Done })
 }

@@ -79,6 +79,6 @@ impl State<'_> {
         let number = self.meta.take_number();
         self.tx.insert(keys::sweep(&instance.id, number), &row);
         let follow_up = Sweep { instance: row.instance };
-        self.effect(Effect::FollowUp(Command::Sweep(follow_up)));
+        self.effect(Effect::follow_up(Command::Sweep(follow_up)));
     }
 }

@@ -37,7 +37,24 @@ pub(in crate::grpc) async fn complete_activity(
 }
 
 /// Brings an activity's outcome to its partition; returns once it is durable. `site`: its worker's.
-pub(super) async fn settle_activity(hub: &Hub, answer: ActivityAnswer, site: String) -> Result<(), Status> {
+pub(super) fn settle_activity(
+    hub: &Hub,
+    answer: ActivityAnswer,
+    site: String,
+) -> impl Future<Output = Result<(), Status>> {
+    settle(hub, check_activity(hub, answer, site))
+}
+
+/// What an answer comes to; `None`: nothing that its partition has to hear.
+type Checked = Result<Option<(Token, Box<Command>)>, Status>;
+
+/// Apart from the checks, so that who waits for the commit keeps no room for the answer.
+async fn settle(hub: &Hub, checked: Checked) -> Result<(), Status> {
+    let Some((token, command)) = checked? else { return Ok(()) };
+    answer_with(hub, &token, command).await
+}
+
+fn check_activity(hub: &Hub, answer: ActivityAnswer, site: String) -> Checked {
     let token = token(hub, &answer.completion_token)?;
     same_instance(&token, &answer.instance)?;
     let Task::Activity { scheduled_by, ordinal, task } = token.task else {
@@ -45,7 +62,7 @@ pub(super) async fn settle_activity(hub: &Hub, answer: ActivityAnswer, site: Str
     };
     if let Some(name) = lacking::activity(&answer) {
         lacking::pass_on(hub, &token, name);
-        return Ok(());
+        return Ok(None);
     }
     let (result, failure) = outcome(answer);
     let command = Box::new(Command::CompleteActivity(CompleteActivity {
@@ -62,7 +79,7 @@ pub(super) async fn settle_activity(hub: &Hub, answer: ActivityAnswer, site: Str
         failure,
         site,
     }));
-    answer_with(hub, &token, command).await
+    Ok(Some((token, command)))
 }
 
 /// A result that cannot be kept is a failure of the activity: doing it again would not make it smaller.
@@ -96,13 +113,21 @@ pub(in crate::grpc) async fn complete_turn(
 }
 
 fn told(call: &Call, hub: &Hub, settled: Result<(), Status>) -> Result<proto::CompleteTaskResponse, Status> {
-    let told = if java::speaks(call) { java::told(hub, settled) } else { settled };
+    let told = if settled.is_err() && java::speaks(call) { java::told(hub, settled) } else { settled };
     told.map(|()| proto::CompleteTaskResponse {})
 }
 
 /// Brings a turn's answer to its partition; returns once it is durable, or kept until its other parts
 /// are there.
-pub(super) async fn settle_turn(parts: &Parts, hub: &Hub, answer: TurnAnswer) -> Result<(), Status> {
+pub(super) fn settle_turn(
+    parts: &Parts,
+    hub: &Hub,
+    answer: TurnAnswer,
+) -> impl Future<Output = Result<(), Status>> {
+    settle(hub, check_turn(parts, hub, answer))
+}
+
+fn check_turn(parts: &Parts, hub: &Hub, answer: TurnAnswer) -> Checked {
     if answer.completion_token.is_empty() {
         return Err(unnamed(hub, &answer));
     }
@@ -114,12 +139,12 @@ pub(super) async fn settle_turn(parts: &Parts, hub: &Hub, answer: TurnAnswer) ->
     if answer.requires_history {
         // The worker was counted on to have the past, and has not: hand it all out again.
         hub.abandoned(&token);
-        return Ok(());
+        return Ok(None);
     }
-    let Some((answer, bytes)) = whole(parts, hub, &token, answer)? else { return Ok(()) };
+    let Some((answer, bytes)) = whole(parts, hub, &token, answer)? else { return Ok(None) };
     if let Some(name) = lacking::orchestration(&answer) {
         lacking::pass_on(hub, &token, name);
-        return Ok(());
+        return Ok(None);
     }
     let answer = turn::check(answer, bytes).map_err(|unusable| give_up(hub, &token, &unusable))?;
     let command = Box::new(Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
@@ -134,7 +159,7 @@ pub(super) async fn settle_turn(parts: &Parts, hub: &Hub, answer: TurnAnswer) ->
         custom_status: answer.custom_status,
         trace: answer.trace,
     }));
-    answer_with(hub, &token, command).await
+    Ok(Some((token, command)))
 }
 
 /// An answer that does not say what it answers: the turn goes to another worker. What the worker says of a failure

@@ -61,7 +61,7 @@ fn who_waits_for_a_reply_while_the_lease_moves_gets_it() {
         ..Default::default()
     };
     let request = Request::Partition(Command::StartOrchestration(start));
-    solo.partition.step(Event::Asked { request, ticket: Some(Ticket(9)) }, solo.now, &mut outputs);
+    solo.partition.step(Event::asked(request, Some(Ticket(9))), solo.now, &mut outputs);
     solo.partition.step(Event::OwnedBy(owner(2, "east")), solo.now, &mut outputs);
     solo.partition.settle(solo.now, &mut outputs);
     assert!(outputs.settled.is_empty(), "nothing is durable yet");

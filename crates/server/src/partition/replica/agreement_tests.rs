@@ -169,7 +169,7 @@ fn grow(replicas: &mut [Replica], entries: u64) {
         let leader = leader(replicas).unwrap();
         let before = replicas[leader].core.committed().index;
         let request = Request::Partition(start(instance));
-        replicas[leader].events.push_back(Event::Asked { request, ticket: None });
+        replicas[leader].events.push_back(Event::asked(request, None));
         until(replicas, |replicas| {
             replicas[leader].halted.is_some()
                 || replicas
@@ -247,7 +247,7 @@ fn a_leader_whose_heir_does_not_answer_still_does_what_is_due() {
     let Command::StartOrchestration(start) = start(100) else { unreachable!() };
     let later = StartOrchestration { scheduled_start: Some(due.into()), ..start };
     let request = Request::Partition(Command::StartOrchestration(later));
-    replicas[before].events.push_back(Event::Asked { request, ticket: None });
+    replicas[before].events.push_back(Event::asked(request, None));
     until(&mut replicas, |replicas| replicas[before].core.committed() == replicas[before].core.applied());
     replicas[heir].hearing = Hearing::None;
     replicas[before].events.push_back(Event::HandOver { to: vec![u64::try_from(heir).unwrap() + 1] });

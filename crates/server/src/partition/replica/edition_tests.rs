@@ -26,10 +26,8 @@ fn entries_of_two_results(agreed: Agreed) -> u64 {
     let answers = open.into_iter().map(|key| Request::Partition(solo.answer_to_activity(key)));
     let answers = answers.collect::<Vec<_>>();
     assert_eq!(answers.len(), 2);
-    let asked = answers
-        .into_iter()
-        .zip(1..)
-        .map(|(request, ticket)| Event::Asked { request, ticket: Some(Ticket(ticket)) });
+    let asked =
+        answers.into_iter().zip(1..).map(|(request, ticket)| Event::asked(request, Some(Ticket(ticket))));
     solo.settled.clear();
     let mut events = asked.collect::<Vec<_>>();
     while !events.is_empty() {

@@ -22,7 +22,7 @@ fn told(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
 #[test]
 fn who_asks_for_what_cannot_be_read_hears_that_the_partition_has_halted() {
     let answers = |solo: &mut Solo| Request::Partition(solo.answer_to_turn(vec![done()]));
-    let told = told(|solo| Event::Asked { request: answers(solo), ticket: Some(Ticket(8)) });
+    let told = told(|solo| Event::asked(answers(solo), Some(Ticket(8))));
     assert!(matches!(told[..], [(Ticket(8), Settled::Reply(Err(Unavailable::Halted(_))))]), "{told:?}");
 }
 

@@ -51,7 +51,7 @@ fn events_of_a_lease_that_has_never_moved_begin_before_its_first_move_can_end() 
 fn the_catalogs_time_goes_on_under_a_leader_whose_clock_is_an_hour_behind() {
     let time_of_a_change = |solo: &mut Solo| {
         let request = Request::Catalog(catalog::Command::DeleteHub(DeleteHub { name: "none".to_owned() }));
-        solo.feed(Event::Asked { request, ticket: Some(Ticket(1)) });
+        solo.feed(Event::asked(request, Some(Ticket(1))));
         catalog::time(&solo.partition.whole().expect("healthy rows")).expect("all rows")
     };
     let disk = Arc::new(SimDisk::new(7));

@@ -205,7 +205,7 @@ impl Runner {
                 }
                 Some(resident) => {
                     let ticket = Some(resident.ticket(Waiter::Reply(waiting)));
-                    let event = Event::Asked { request: *request, ticket };
+                    let event = Event::Asked { request, ticket };
                     resident.partition.step(event, now, &mut resident.outputs);
                     Some(slot)
                 }

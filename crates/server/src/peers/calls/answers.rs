@@ -140,12 +140,12 @@ pub fn answer(answer: &Result<Answer, Unavailable>) -> Bytes {
         Err(why) => Kind::Unavailable(why.into()),
         // Nobody asks another node for it.
         Ok(Answer::Here(..)) => Kind::Unavailable((&Unavailable::NotLeading).into()),
-        Ok(Answer::Instance(view)) => Kind::Instance(found(view.as_ref())),
+        Ok(Answer::Instance(view)) => Kind::Instance(found(view.as_deref())),
         Ok(Answer::Instances(page)) => Kind::Instances(page.into()),
         Ok(Answer::History(page)) => Kind::History(found(page.as_ref())),
         Ok(Answer::Children(page)) => Kind::Children(List { items: page.clone() }),
         Ok(Answer::Finished(page)) => Kind::Finished(list(page)),
-        Ok(Answer::Entity(view)) => Kind::Entity(found(view.as_ref())),
+        Ok(Answer::Entity(view)) => Kind::Entity(found(view.as_deref())),
         Ok(Answer::Entities(page)) => Kind::Entities(page.into()),
         Ok(Answer::Locks(page)) => Kind::Locks(list(page)),
         Ok(Answer::Counts(counts)) => Kind::Counts(counts.into()),
@@ -180,12 +180,14 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<Answer, Unavailable>> {
     let wire = WireAnswer::decode(bytes).map_err(|_| Malformed("an answer that cannot be read"))?;
     Ok(Ok(match wire.kind.ok_or(Malformed("an answer of an unknown kind"))? {
         Kind::Unavailable(why) => return Ok(Err(why.read()?)),
-        Kind::Instance(view) => Answer::Instance(view.found.map(WireInstance::read).transpose()?),
+        Kind::Instance(view) => {
+            Answer::Instance(view.found.map(WireInstance::read).transpose()?.map(Box::new))
+        }
         Kind::Instances(page) => Answer::Instances(page.read()?),
         Kind::History(page) => Answer::History(page.found.map(HistoryPage::from)),
         Kind::Children(page) => Answer::Children(page.items),
         Kind::Finished(page) => Answer::Finished(all(page.items, WireFinished::read)?),
-        Kind::Entity(view) => Answer::Entity(view.found.map(WireEntity::read).transpose()?),
+        Kind::Entity(view) => Answer::Entity(view.found.map(WireEntity::read).transpose()?.map(Box::new)),
         Kind::Entities(page) => Answer::Entities(page.read()?),
         Kind::Locks(page) => Answer::Locks(all(page.items, WireLocked::read)?),
         Kind::Counts(counts) => Answer::Counts(counts.read()?),

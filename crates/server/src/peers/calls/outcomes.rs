@@ -107,7 +107,7 @@ struct TooLarge {
 pub fn outcome(outcome: &Result<Outcome, Unavailable>) -> Bytes {
     let kind = match outcome {
         Ok(Outcome::Partition(reply)) => Kind::Partition(reply.into()),
-        Ok(Outcome::Catalog(reply)) => Kind::Catalog(reply.into()),
+        Ok(Outcome::Catalog(reply)) => Kind::Catalog(reply.as_ref().into()),
         Err(why) => Kind::Unavailable(why.into()),
     };
     WireOutcome { kind: Some(kind) }.encode_to_vec().into()
@@ -119,7 +119,7 @@ pub fn read_outcome(bytes: Bytes) -> Read<Result<Outcome, Unavailable>> {
     match wire.kind.ok_or(Malformed("an outcome of an unknown kind"))? {
         Kind::Unavailable(why) => Ok(Err(why.read()?)),
         Kind::Partition(reply) => Ok(Ok(Outcome::Partition(reply.read()?))),
-        Kind::Catalog(reply) => Ok(Ok(Outcome::Catalog(reply.read().map_err(Malformed)?))),
+        Kind::Catalog(reply) => Ok(Ok(Outcome::Catalog(Box::new(reply.read().map_err(Malformed)?)))),
     }
 }
 

@@ -307,7 +307,7 @@ fn answers() -> Vec<Answer> {
     let by_status = [(StatusName::Running, 4)].into();
     vec![
         Answer::Instance(None),
-        Answer::Instance(views.first().cloned()),
+        Answer::Instance(views.first().cloned().map(Box::new)),
         Answer::Instances(InstancesPage { instances: views, next: Some(instance("z")) }),
         Answer::History(None),
         Answer::History(Some(HistoryPage {
@@ -318,7 +318,7 @@ fn answers() -> Vec<Answer> {
         Answer::Children(vec![child()]),
         Answer::Finished(vec![finished]),
         Answer::Entity(None),
-        Answer::Entity(Some(entity_of.clone())),
+        Answer::Entity(Some(Box::new(entity_of.clone()))),
         Answer::Entities(EntitiesPage { entities: vec![entity_of], next: None }),
         Answer::Locks(vec![locked]),
         Answer::Counts(Counts { by_status, stuck: 1, stuck_entities: 2, has_locks: true }),
@@ -351,7 +351,7 @@ fn answers() -> Vec<Answer> {
 fn outcomes() -> Vec<Result<Outcome, Unavailable>> {
     use engine::catalog::{Refusal as No, Reply as Told};
     let partition = |reply| Ok(Outcome::Partition(reply));
-    let catalog = |reply| Ok(Outcome::Catalog(reply));
+    let catalog = |reply| Ok(Outcome::Catalog(Box::new(reply)));
     let mut all = vec![
         partition(Reply::Done),
         partition(Reply::Unchanged),

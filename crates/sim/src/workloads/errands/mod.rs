@@ -206,7 +206,7 @@ impl World {
                 return retention::look_at_end(&view);
             }
             (Call::Report(number), Settled::Reply(Ok(Outcome::Catalog(reply)))) => {
-                self.reported(number, reply == catalog::Reply::Noted);
+                self.reported(number, *reply == catalog::Reply::Noted);
             }
             (Call::Reports(noted), Settled::Answer(Ok(Answer::Reports(shown)))) => {
                 return reports::look_at(&shown, noted);

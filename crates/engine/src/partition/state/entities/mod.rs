@@ -161,7 +161,7 @@ impl State<'_> {
         self.tx.put(key, &entity.row)?;
         if entity.goes_on() {
             let entity = entity.id.as_str().to_owned();
-            self.effect(Effect::FollowUp(Command::AdvanceEntity(AdvanceEntity { entity })));
+            self.effect(Effect::follow_up(Command::AdvanceEntity(AdvanceEntity { entity })));
         } else if entity.has_batch() {
             self.effect(Effect::OfferBatch { entity: entity.id });
         }
