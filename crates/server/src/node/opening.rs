@@ -184,6 +184,7 @@ impl Node {
             riding_number: 0,
             written: 0,
             lead,
+            follow: Arc::clone(&self.hearing.moved),
         };
         address.adopt(core, outside);
         Ok(address)

@@ -12,7 +12,7 @@ use engine::partition::command::{AcknowledgeMessages, Command, ReceiveMessages};
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::ConfigureFeed;
 use engine::time::Timestamp;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::address::Address;
 use super::core::{Halt, Partition, Room};
@@ -121,6 +121,8 @@ pub struct Outside {
     pub written: u64,
     /// Says when this partition leads.
     pub lead: Lead,
+    /// Has the node look at the catalog, and tell its replicas who should take part.
+    pub follow: Arc<Notify>,
 }
 
 impl Outside {
@@ -229,6 +231,7 @@ impl Outside {
                 // A new leader has forgotten who should take part.
                 self.seat.has_heard(&MembersWanted::default());
                 self.lead.begins(epoch);
+                self.follow.notify_one();
                 if let Some(hub) = hub {
                     hub.watchers.changed_all();
                     changed(&hub.feeds, self.partition);

@@ -425,6 +425,7 @@ fn outside(tray: &Tray) -> Outside {
         log: SharedLog::default(),
         stores: Mailbox::default(),
         metrics: Arc::new(Metrics::new("test", Duration::ZERO)),
+        follow: Arc::default(),
         riding: Vec::new(),
         riding_vouch: false,
         riding_number: 0,

@@ -264,7 +264,7 @@ impl Node {
                     self.metrics.partitions.halted.inc();
                     self.put_aside((seat.hub, seat.partition), seat.key);
                 } else {
-                    self.forget(&[seat.key]);
+                    tokio::task::block_in_place(|| self.forget(&[seat.key]));
                 }
                 // Another one may be placed here by now.
                 self.hearing.moved.notify_one();
