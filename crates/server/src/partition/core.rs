@@ -8,12 +8,10 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use engine::id::{Epoch, Lineage, LogId};
 use engine::partition::command::CompleteActivity;
-use engine::partition::effect::Durability;
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 use replication::{Group, ReplicaId, Sum};
@@ -27,11 +25,9 @@ use super::mutants;
 use super::overlay::Overlay;
 use super::owner::Owner;
 use super::proposing::joins;
+pub use super::replica::tuning::Tuning;
 use super::replica::{MembersWanted, freshness::Freshness};
-use crate::node::budget::{Budget, Share};
-use crate::node::cluster::serving::Serving;
-use crate::node::payloads::Apart;
-use crate::peers::edition::Agreed;
+use crate::node::budget::Share;
 
 /// See the file's header.
 #[derive(Debug)]
@@ -163,67 +159,6 @@ impl Halt {
             Self::Replication(error) => !matches!(error, replication::Error::Config { .. }),
             Self::Row(_) | Self::Entry { .. } | Self::Differs { .. } | Self::Damaged(_) => true,
             Self::Storage(_) => false,
-        }
-    }
-}
-
-/// What a core may be tuned with; `sim` has tiny ones.
-#[derive(Debug, Clone)]
-pub struct Tuning {
-    /// For rows kept in memory.
-    pub working_set: Budget,
-    /// For row changes that are not in the tables; a checkpoint is begun when it is used up.
-    pub changes: Budget,
-    /// Age of the oldest such change before a checkpoint is begun.
-    pub checkpoint_age: Duration,
-    /// How long a record that has to be durable may wait for company, where nobody waits for it.
-    pub ride_along: Duration,
-    /// How long a termination waits for a worker before it is forced.
-    pub termination_wait: Duration,
-    /// How long messages stay unacknowledged before they are sent again.
-    pub resend_after: Duration,
-    /// Messages in one delivery.
-    pub messages_max: usize,
-    /// How durable the cause of an activity must be before it may run. Nothing else is ever released
-    /// before it is committed.
-    pub activities: Durability,
-    /// Bytes of large texts that go ahead of one delivery; those of one message always may.
-    pub provided_max: usize,
-    /// Which texts are large.
-    pub apart: Apart,
-    /// Bytes of a work item: what the workers take in one message.
-    pub work_item_bytes: usize,
-    /// After how many entries replicas compare their rows. All have to use the same number.
-    pub compared_every: u64,
-    /// Whether each entry's changes are held against the engine's invariants, as a debug build always does.
-    pub is_checked: bool,
-    /// Whether the node may act for its partitions.
-    pub serving: Serving,
-    /// What all nodes of the cluster know.
-    pub agreed: Agreed,
-    /// The feed of a partition that has never had one, from before its first request.
-    pub feed: Option<engine::partition::feed::command::ConfigureFeed>,
-}
-
-impl Default for Tuning {
-    fn default() -> Self {
-        Self {
-            working_set: Budget::new(8 << 20),
-            changes: Budget::new(4 << 20),
-            checkpoint_age: Duration::from_secs(5),
-            ride_along: Duration::from_millis(2),
-            termination_wait: Duration::from_secs(5),
-            resend_after: Duration::from_secs(1),
-            messages_max: 256,
-            activities: Durability::Committed,
-            provided_max: 4 << 20,
-            apart: Apart::default(),
-            work_item_bytes: engine::limits::WORK_ITEM_BYTES_MAX,
-            compared_every: 1_024,
-            is_checked: false,
-            serving: Serving::default(),
-            agreed: Agreed::default(),
-            feed: None,
         }
     }
 }

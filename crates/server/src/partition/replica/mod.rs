@@ -11,6 +11,7 @@ pub mod looking;
 mod members;
 mod office;
 mod seat;
+pub(super) mod tuning;
 
 pub use self::members::{MembersWanted, Pace};
 pub use self::seat::Seat;

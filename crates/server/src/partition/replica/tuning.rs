@@ -1,0 +1,73 @@
+//! What a partition's core may be tuned with, and what it is where nobody says.
+//!
+//! Not here: which settings these come from (`node::opening`), and limits that replicas must share (`engine::limits`).
+
+use std::time::Duration;
+
+use engine::partition::effect::Durability;
+
+use crate::node::budget::Budget;
+use crate::node::cluster::serving::Serving;
+use crate::node::payloads::Apart;
+use crate::peers::edition::Agreed;
+
+/// What a core may be tuned with; `sim` has tiny ones.
+#[derive(Debug, Clone)]
+pub struct Tuning {
+    /// For rows kept in memory.
+    pub working_set: Budget,
+    /// For row changes that are not in the tables; a checkpoint is begun when it is used up.
+    pub changes: Budget,
+    /// Age of the oldest such change before a checkpoint is begun.
+    pub checkpoint_age: Duration,
+    /// How long a record that has to be durable may wait for company, where nobody waits for it.
+    pub ride_along: Duration,
+    /// How long a termination waits for a worker before it is forced.
+    pub termination_wait: Duration,
+    /// How long messages stay unacknowledged before they are sent again.
+    pub resend_after: Duration,
+    /// Messages in one delivery.
+    pub messages_max: usize,
+    /// How durable the cause of an activity must be before it may run. Nothing else is ever released
+    /// before it is committed.
+    pub activities: Durability,
+    /// Bytes of large texts that go ahead of one delivery; those of one message always may.
+    pub provided_max: usize,
+    /// Which texts are large.
+    pub apart: Apart,
+    /// Bytes of a work item: what the workers take in one message.
+    pub work_item_bytes: usize,
+    /// After how many entries replicas compare their rows. All have to use the same number.
+    pub compared_every: u64,
+    /// Whether each entry's changes are held against the engine's invariants, as a debug build always does.
+    pub is_checked: bool,
+    /// Whether the node may act for its partitions.
+    pub serving: Serving,
+    /// What all nodes of the cluster know.
+    pub agreed: Agreed,
+    /// The feed of a partition that has never had one, from before its first request.
+    pub feed: Option<engine::partition::feed::command::ConfigureFeed>,
+}
+
+impl Default for Tuning {
+    fn default() -> Self {
+        Self {
+            working_set: Budget::new(8 << 20),
+            changes: Budget::new(4 << 20),
+            checkpoint_age: Duration::from_secs(5),
+            ride_along: Duration::from_millis(2),
+            termination_wait: Duration::from_secs(5),
+            resend_after: Duration::from_secs(1),
+            messages_max: 256,
+            activities: Durability::Committed,
+            provided_max: 4 << 20,
+            apart: Apart::default(),
+            work_item_bytes: engine::limits::WORK_ITEM_BYTES_MAX,
+            compared_every: 1_024,
+            is_checked: false,
+            serving: Serving::default(),
+            agreed: Agreed::default(),
+            feed: None,
+        }
+    }
+}
