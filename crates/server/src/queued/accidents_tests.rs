@@ -199,7 +199,7 @@ fn live(seed: u64) {
     world.is_led = true;
     let is_open = |standing| !matches!(standing, Standing::Ended(_));
     for _ in 0..100 * STEPS {
-        if world.store.count(is_open) == 0 {
+        if world.store.numbers(is_open).count() == 0 {
             break;
         }
         world.time_passes();

@@ -37,21 +37,57 @@ tokio::task_local! {
 
 /// The queued writes of a node.
 #[derive(Debug)]
-pub struct Queued(Mutex<Store>);
+pub struct Queued {
+    /// Held while the disk is waited for.
+    store: Mutex<Store>,
+    /// As of the last change, or later: who tells of a disk that hangs must not wait for it.
+    summary: Mutex<Summary>,
+}
+
+#[derive(Debug, Clone)]
+struct Summary {
+    waiting: usize,
+    undecided: Vec<u64>,
+    trouble: Option<Trouble>,
+}
+
+impl Summary {
+    fn of(store: &Store) -> Self {
+        Self {
+            waiting: store.numbers(|standing| !matches!(standing, Standing::Ended(_))).count(),
+            undecided: store.numbers(|standing| standing == Standing::Undecided).collect(),
+            trouble: store.trouble().cloned(),
+        }
+    }
+}
 
 impl Queued {
     /// Reads what was queued before.
     pub fn open(disk: Arc<dyn Disk>, data_dir: &Path, clock: Arc<dyn Clock>) -> Self {
-        Self(Mutex::new(Store::open(disk, data_dir, clock, LIMITS)))
+        let store = Store::open(disk, data_dir, clock, LIMITS);
+        Self { summary: Mutex::new(Summary::of(&store)), store: Mutex::new(store) }
     }
 
     fn store(&self) -> MutexGuard<'_, Store> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        let wait = || self.store.lock().unwrap_or_else(PoisonError::into_inner);
+        self.store.try_lock().ok().unwrap_or_else(|| tokio::task::block_in_place(wait))
     }
 
     /// Changes what is on disk.
     fn change<T>(&self, how: impl FnOnce(&mut Store) -> T) -> T {
-        tokio::task::block_in_place(|| how(&mut self.store()))
+        let mut store = self.store();
+        let outcome = tokio::task::block_in_place(|| how(&mut store));
+        *self.summary.lock().unwrap_or_else(PoisonError::into_inner) = Summary::of(&store);
+        outcome
+    }
+
+    fn summary(&self) -> Summary {
+        let mut summary = self.summary.lock().unwrap_or_else(PoisonError::into_inner);
+        // Writes become undecided by time alone.
+        if let Ok(store) = self.store.try_lock() {
+            *summary = Summary::of(&store);
+        }
+        summary.clone()
     }
 
     /// All that wait, and the last that have ended, by number.
@@ -61,23 +97,24 @@ impl Queued {
 
     /// How many are to be sent yet, or need a person to decide. A file that cannot be read may hold one at least.
     pub fn waiting(&self) -> u32 {
-        let store = self.store();
-        let waiting = store.count(|standing| !matches!(standing, Standing::Ended(_)));
-        u32::try_from(waiting).unwrap_or(u32::MAX).max(store.trouble().is_some().into())
+        let Summary { waiting, trouble, .. } = self.summary();
+        u32::try_from(waiting).unwrap_or(u32::MAX).max(trouble.is_some().into())
+    }
+
+    /// The numbers of those that need a person to decide.
+    pub fn undecided(&self) -> Vec<u64> {
+        self.summary().undecided
     }
 
     /// Sets the gauges.
     pub fn measure(&self, metrics: &PartitionMetrics) {
-        let store = self.store();
-        let undecided = store.count(|standing| standing == Standing::Undecided);
-        drop(store);
         metrics.queued.set(self.waiting().into());
-        metrics.undecided.set(i64::try_from(undecided).unwrap_or(i64::MAX));
+        metrics.undecided.set(i64::try_from(self.undecided().len()).unwrap_or(i64::MAX));
     }
 
     /// Why nothing can be queued or sent, if that is so.
     pub fn trouble(&self) -> Option<Trouble> {
-        self.store().trouble().cloned()
+        self.summary().trouble
     }
 
     /// Somebody has found out that a write was not carried out: it is sent. `false`: none waits of that number.
@@ -212,5 +249,25 @@ pub(crate) fn verb(command: &Command) -> Option<&'static str> {
         Command::Purge(_) => Some("purge"),
         Command::SignalEntity(_) => Some("signal"),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::partition::command::RaiseEvent;
+    use platform::fault::{SimClock, SimDisk};
+
+    use super::*;
+
+    #[test]
+    fn how_many_wait_is_told_while_a_change_waits_for_the_disk() {
+        let (disk, dir) = (Arc::new(SimDisk::new(1)), Path::new("/data"));
+        disk.create_dir_all(dir).unwrap();
+        let queued = Queued::open(disk, dir, Arc::new(SimClock::new(Duration::from_secs(1))));
+        queued
+            .change(|store| store.push(Write::default(), Command::RaiseEvent(RaiseEvent::default())))
+            .unwrap();
+        let meanwhile = queued.change(|_| (queued.waiting(), queued.undecided(), queued.trouble()));
+        assert_eq!(meanwhile, (1, Vec::new(), None));
     }
 }

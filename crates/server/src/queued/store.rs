@@ -228,9 +228,9 @@ impl Store {
     }
 
     /// How many stand so.
-    pub(super) fn count(&self, so: impl Fn(Standing) -> bool) -> usize {
+    pub(super) fn numbers(&self, so: impl Fn(Standing) -> bool) -> impl Iterator<Item = u64> {
         let now = self.now_ms();
-        self.writes.values().filter(|write| so(write.standing(now))).count()
+        self.writes.iter().filter(move |(_, write)| so(write.standing(now))).map(|(number, _)| *number)
     }
 
     fn open_writes(&self) -> impl Iterator<Item = (u64, &Write)> {

@@ -203,8 +203,7 @@ fn shaped((number, write, standing): (u64, Write, Standing)) -> QueuedWrite {
 /// What somebody has to know of a node's queue.
 pub(super) fn of_queue(queued: &Queued) -> Vec<Warning> {
     let broken = queued.trouble().map(|trouble| warning(&codes::QUEUE_BROKEN, trouble.to_string()));
-    let undecided = queued.list().into_iter().filter(|(.., standing)| *standing == Standing::Undecided);
-    let numbers: Vec<String> = undecided.map(|(number, ..)| number.to_string()).collect();
+    let numbers: Vec<String> = queued.undecided().iter().map(ToString::to_string).collect();
     let told = || warning(&codes::QUEUED_UNDECIDED, format!("on this node: {}", numbers.join(", ")));
     broken.into_iter().chain((!numbers.is_empty()).then(told)).collect()
 }
