@@ -32,6 +32,8 @@ const ELECTION_MAX: Duration = Duration::from_secs(3);
 const SESSION_DOUBTED: Duration = Duration::from_secs(30);
 /// For so long an item that was given back waits until its leader is heard.
 const KEPT_BACK_MAX: Duration = Duration::from_secs(60 * 60);
+/// How long a leader is waited for once another is known: it may know what came of a call, and the next does not.
+const LAST_WORD_WAIT: Duration = Duration::from_secs(1);
 /// Before somebody is asked again who said that he does not lead.
 const AGAIN: Duration = Duration::from_millis(50);
 
@@ -267,16 +269,13 @@ impl Route {
         let going = |asked| Going { admission, asked, answered, may_repeat, held_until, repeat_until };
         let mut unknown = false;
         let going = match self.post(admission, asked)? {
-            Posted::Here(told, copy) => {
-                // A runner that went away without an answer: it may be in the log or not.
-                match (told.await.unwrap_or(Err(A::LOST)), copy.map(going)) {
-                    (Err(why), Some(going)) if going.goes_on(&why) => {
-                        unknown = why == Unavailable::Unknown;
-                        going
-                    }
-                    (told, _) => return told,
+            Posted::Here(told, copy) => match (self.told_here::<A>(told).await, copy.map(going)) {
+                (Err(why), Some(going)) if going.goes_on(&why) => {
+                    unknown = why == Unavailable::Unknown;
+                    going
                 }
-            }
+                (told, _) => return told,
+            },
             Posted::Back(asked) => going(asked),
         };
         // In a box: who is led here does not carry it around.
@@ -299,6 +298,31 @@ impl Route {
         let copy = (!self.gateway.is_alone()).then(|| asked.clone());
         asked.post(address, waiting);
         Ok(Posted::Here(told, copy))
+    }
+
+    /// What the local replica says. If its runner goes away or stands still, it may be in the log or not.
+    async fn told_here<A: Asked>(
+        &self,
+        told: oneshot::Receiver<Result<A::Told, Unavailable>>,
+    ) -> Result<A::Told, Unavailable> {
+        let told = match self.gateway.is_alone() {
+            true => Some(told.await),
+            false => Box::pin(self.unless_replaced(self.gateway.me(), told)).await,
+        };
+        told.and_then(Result::ok).unwrap_or(Err(A::LOST))
+    }
+
+    /// What a node's replica says; `None`: another leads, and it does not say so. Its node may be heard all the time.
+    async fn unless_replaced<T>(&self, node: NodeId, told: impl Future<Output = T>) -> Option<T> {
+        let replaced = async {
+            self.until_led_by(|leader| leader != node).await;
+            tokio::time::sleep(LAST_WORD_WAIT).await;
+        };
+        tokio::select! {
+            biased;
+            told = told => Some(told),
+            () = replaced => None,
+        }
     }
 
     /// Asks until there is an answer. `unknown` is set while it may have happened and nobody knows.
@@ -329,7 +353,7 @@ impl Route {
                 Some(None) => match self.post(going.admission, going.asked.clone()) {
                     Ok(Posted::Here(told, _)) => {
                         *unknown = true;
-                        told.await.unwrap_or(Err(A::LOST))
+                        self.told_here::<A>(told).await
                     }
                     Ok(Posted::Back(_)) => continue,
                     Err(why) => Err(why),
@@ -363,7 +387,7 @@ impl Route {
         }
         let called = self.gateway.call(node, call).ok_or(Unavailable::NotLeading)?;
         *unknown = true;
-        let told = called.told().await.ok_or(A::LOST)?;
+        let told = self.unless_replaced(node, called.told()).await.flatten().ok_or(A::LOST)?;
         A::read(told).unwrap_or_else(|malformed| {
             tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %node, %malformed, "another node's answer makes no sense");
             Err(A::LOST)
