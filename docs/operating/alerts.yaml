@@ -78,6 +78,13 @@ groups:
         annotations:
           summary: "A disk did not keep what {{ $labels.instance }} wrote; the node takes nothing any more"
           next: "Look at the disk, then start the node again"
+      - alert: OutlastStalled
+        expr: outlast_stalled > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} stands still; most likely its disk does not answer"
+          next: "outlast explain OL-S016"
       - alert: OutlastDiskFull
         expr: outlast_disk_full > 0
         labels: { severity: critical }

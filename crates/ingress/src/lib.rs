@@ -6,6 +6,7 @@
 use engine::partition::command::RequestId;
 
 pub mod bind;
+mod calls;
 pub mod door;
 pub mod grpc;
 pub mod http;

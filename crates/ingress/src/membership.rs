@@ -182,7 +182,7 @@ impl Membership {
         let renewing = renewing.run(Arc::clone(node.metrics()), where_others_are(node, &self.kept));
         let following = following::run(Arc::clone(node), Some(self.about.clone()), stop);
         let knowing = know(Arc::clone(node), sessions, (self.files.clone(), self.kept.clone()));
-        tasks.spawn(async move {
+        let all = Box::pin(async move {
             tokio::select! {
                 biased;
                 () = following => {}
@@ -190,6 +190,8 @@ impl Membership {
                 () = renewing => {}
             }
         });
+        let node = Arc::clone(node);
+        tasks.spawn(async move { node.watch_following(all).await });
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use server::auth::access::Access;
 use server::config::Config;
-use server::node::cluster::{Place, leases};
+use server::node::cluster::{Place, leases, watchdog};
 use server::node::{Node, Platform, StartError};
 use server::observe::metrics::{Certificate, Metrics};
 use server::observe::{codes, health};
@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::bind::{BindError, bind, bind_if_free};
+use crate::calls::CallThreads;
 use crate::door::tls::{Certificates, Protocol};
 use crate::door::{Door, HANDSHAKE_MAX, Porter};
 use crate::grpc::{self, Phase};
@@ -53,6 +54,7 @@ pub struct Server {
     listeners: JoinSet<()>,
     /// Where the node is one of a cluster.
     membership: Option<Membership>,
+    _calls: CallThreads,
 }
 
 /// How often it is said that the node is open to others.
@@ -97,9 +99,12 @@ impl Server {
             listeners.spawn(server::node::follow_late_changes(Arc::clone(&node), stopped));
         }
         api.serve_node(Arc::clone(&node));
+        listeners.spawn(watchdog::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped)));
+        let calls = CallThreads::of(&node)?;
         for listener in listening.grpc {
             let door = doors.of(&listener, Protocol::Grpc);
-            listeners.spawn(serve_grpc(Arc::clone(&node), listener.socket, phase.subscribe(), door));
+            let serving = serve_grpc(Arc::clone(&node), listener.socket, phase.subscribe(), door);
+            listeners.spawn_on(serving, &calls.handle());
         }
         doors.watch(&node, &mut listeners, &phase);
         listeners.spawn(tick_dispatch(Arc::clone(&node), phase.subscribe()));
@@ -117,7 +122,7 @@ impl Server {
             let stopped = reached(phase.subscribe(), Phase::Stopped);
             listeners.spawn(repeat(WARN_EVERY, stopped, move || warn_open(&open)));
         }
-        Ok(Self { node, api, addresses, phase, listeners, membership })
+        Ok(Self { node, api, addresses, phase, listeners, membership, _calls: calls })
     }
 
     /// The node behind the listeners.

@@ -41,6 +41,7 @@ const UNMOVED: &[(&str, &str)] = &[
     ("outlast_workers_refused_total", "no hub of this run belongs to an app: `strangers_tests`"),
     ("outlast_log_poisoned", "a failed sync: `storage/tests/storage/log_fault.rs` and `log_writer`"),
     ("outlast_disk_full", "a full disk: `log_writer`"),
+    ("outlast_stalled", "a disk that hangs: `it/namespaces/stalls.rs`"),
     ("outlast_tables_scrubbed_timestamp_seconds", "the first pass is an hour away: `mending_tests`"),
     ("outlast_tables_rotted", "as above"),
     ("outlast_partitions_halted", "damage: `partition/tests.rs`"),

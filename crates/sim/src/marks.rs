@@ -30,6 +30,7 @@ pub const PARTITIONS: &[&str] = &[
     "heir lost before it led",
     "clock of an unused group went slowly",
     "leader of an unused group lost",
+    "disk of a leader hung",
     "voter to go while its witness is full",
     "leader deposed with a dirty working set",
     "leader change with an uncommitted inherited tail",

@@ -3,6 +3,8 @@
 //!
 //! Not here: what may go wrong (`faults`) and what must not (`checkers`).
 
+use std::time::Duration;
+
 use engine::id::PartitionId;
 use platform::fault::Restart;
 use replication::testing::{Cluster as Groups, Faults as Troubled};
@@ -184,6 +186,7 @@ fn play(world: &mut World) -> Result<(), Violation> {
     replicas_agree(world)?;
     timer_is_due_in_a_hand_over(world)?;
     lost_leader_is_missed(world)?;
+    stalled_leader_gives_way(world)?;
     witness::outlast_a_voter(world)?;
     damage(world)?;
     // Once for each seed.
@@ -215,8 +218,7 @@ fn lost_leader_is_missed(world: &mut World) -> Result<(), Violation> {
         core.is_some_and(|core| core.pace() == Pace::Slow)
     };
     let has_dozed = world.run(world.now + 2_000 * MS, dozes)?;
-    // Of two voters both are needed.
-    let is_spare = world.wanted.get(&partition).is_some_and(|wanted| wanted.len() > 2);
+    let is_spare = has_a_spare_voter(world, partition);
     let Some(lost) = world.leader(partition).filter(|_| has_dozed && is_spare) else { return Ok(()) };
     world.marks.reach("leader of an unused group lost");
     world.kill_for(lost, Restart::ProcessKilled, 2 * MISSED_WITHIN);
@@ -227,6 +229,28 @@ fn lost_leader_is_missed(world: &mut World) -> Result<(), Violation> {
     })?;
     // Until all are there again.
     replicas_agree(world)
+}
+
+/// StalledLeaderGivesWay: a partition whose leader's disk hangs goes on without it, though its node is heard.
+fn stalled_leader_gives_way(world: &mut World) -> Result<(), Violation> {
+    let partition = PartitionId(0);
+    let is_played = world.setup.seed % 5 == 1 && has_a_spare_voter(world, partition);
+    let Some(stalled) = world.leader(partition).filter(|_| is_played) else { return Ok(()) };
+    world.marks.reach("disk of a leader hung");
+    world.on_disk(stalled, |disk| disk.slow_syncs(1_000, Duration::from_micros(2 * MISSED_WITHIN)));
+    world.start_aside(partition, "a1");
+    let is_replaced = |world: &World| world.leader(partition).is_some_and(|leader| leader != stalled);
+    let replaced = world.run(world.now + MISSED_WITHIN, is_replaced)?;
+    require(replaced, "StalledLeaderGivesWay", || format!("node {stalled} hangs: {}", positions(world)))?;
+    world.on_disk(stalled, |disk| disk.slow_syncs(0, Duration::ZERO));
+    world.run(world.now + 2 * MISSED_WITHIN, |_| false)?;
+    everything_ends(world)?;
+    replicas_agree(world)
+}
+
+/// Of two voters both are needed.
+fn has_a_spare_voter(world: &World, partition: PartitionId) -> bool {
+    world.wanted.get(&partition).is_some_and(|wanted| wanted.len() > 2)
 }
 
 /// A bit of one node's disk flips while it is down: it is noticed, or it was none that mattered.

@@ -106,7 +106,7 @@ impl Begun {
 async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHubService) {
     let shared = Arc::clone(&service.shared);
     let mut stop = pin!(shared.reached(Phase::Stopped));
-    let mut stopping = false;
+    let (mut stopping, has_peers) = (false, shared.node.is_one_of_several());
     let begun = Begun::default();
     let builder = builder(begun.clone(), &shared.options);
     let stream = Corked::new(stream);
@@ -116,7 +116,7 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
     let mut silence = Some(Box::pin(tokio::time::sleep(FIRST_CALL_WAIT)));
     outlast_proto::in_rounds(|context| {
         // Partitions hear together what all of these calls have to say.
-        let mut gathering = Gathering::begin();
+        let mut gathering = if has_peers { Gathering::begin().hands_off() } else { Gathering::begin() };
         if !stopping && stop.as_mut().poll(context).is_ready() {
             stopping = true;
             connection.as_mut().graceful_shutdown();

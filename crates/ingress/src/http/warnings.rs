@@ -172,7 +172,8 @@ pub(super) fn silent(node: &NodeView, absent: &Absent) -> Option<Warning> {
         Some(at) if *at <= absent.at => "others take the place of its replicas".to_owned(),
         Some(at) => format!("its replicas are replaced in {}", span(*at - absent.at)),
     };
-    let detail = format!("{} silent for {}, {then}", node.name, span(absent.at - *since));
+    let how = if absent.failed.contains(&node.id) { "without a working disk" } else { "silent" };
+    let detail = format!("{} {how} for {}, {then}", node.name, span(absent.at - *since));
     Some(warning(&codes::NODE_SILENT, detail))
 }
 

@@ -344,6 +344,12 @@ pub const SETTINGS: &[Setting] = &[
         "How long the node waits after it has read all its rows to find rot, until it does so again. It reads half a MiB a second, more where this is below 100s, and begins an hour after its start at the latest. 0s: never.",
     ),
     setting(
+        "storage.stall_after",
+        span(SECOND, HOUR),
+        "5s",
+        "After so long in one write, sync or other step the node has stalled (OL-S016), and lets others lead. Calls are held for 15 seconds, and the change of leaders takes up to four more than this.",
+    ),
+    setting(
         "work.item_bytes_max",
         Kind::Bytes { min: 4 * MIB, max: 256 * MIB },
         "4MiB",

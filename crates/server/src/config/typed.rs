@@ -311,6 +311,8 @@ pub struct Storage {
     pub segment_bytes: u64,
     /// `storage.scrub_interval`
     pub scrub_interval: Duration,
+    /// `storage.stall_after`
+    pub stall_after: Duration,
 }
 
 /// `[work]`
@@ -514,6 +516,7 @@ fn read_storage(read: &Read<'_>) -> Storage {
         checkpoint_bytes: read.size("storage.checkpoint_bytes"),
         segment_bytes: read.bytes("storage.segment_bytes"),
         scrub_interval: read.time("storage.scrub_interval"),
+        stall_after: read.time("storage.stall_after"),
     }
 }
 

@@ -17,6 +17,7 @@ use storage::{GroupKey, NodeLog, Record, Usage};
 
 use crate::observe::codes;
 use crate::observe::metrics::LogMetrics;
+use crate::observe::pulse::Pulse;
 use crate::partition::address::Address;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
@@ -72,6 +73,8 @@ pub struct SharedLog {
     jobs: Mailbox<Job>,
     /// `None`: not open yet, or closed.
     open: Arc<Mutex<Option<OpenLog>>>,
+    /// Of the log thread.
+    pulse: Pulse,
 }
 
 /// The log, and what is measured of it. Whoever has it may write.
@@ -107,6 +110,10 @@ impl SharedLog {
     /// Gives the log thread something to do.
     pub fn send(&self, job: Job) {
         self.jobs.send(job);
+    }
+
+    pub(super) fn pulse(&self) -> &Pulse {
+        &self.pulse
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<OpenLog>> {
@@ -195,11 +202,11 @@ pub fn run(shared: &SharedLog, calm: fn()) {
         if jobs.is_empty() {
             shared.jobs.receive(&mut jobs, || (!idle).then_some(IDLE));
         }
-        idle = jobs.is_empty() && writer.rest();
+        idle = jobs.is_empty() && shared.pulse.step(|| writer.rest());
         if idle {
             calm();
         } else if !jobs.is_empty() {
-            writer.work(jobs);
+            shared.pulse.step(|| writer.work(jobs));
         }
     }
     let closed = shared.lock().take().map_or(Ok(()), |open| open.log.close());
@@ -359,6 +366,7 @@ impl Writer<'_> {
     }
 
     fn wait_for_room(&mut self) {
+        self.shared.pulse.beat();
         let mut jobs = Vec::new();
         self.shared.jobs.receive(&mut jobs, || Some(RETRY));
         for job in jobs {

@@ -51,7 +51,7 @@ impl Node {
 
     /// As many as were asked for; else one for every two cores, since logging, tables and the
     /// network have threads of their own.
-    fn runner_count(&self) -> usize {
+    pub fn runner_count(&self) -> usize {
         match self.config.runner.threads {
             0 => std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)).min(8),
             threads => threads,

@@ -27,6 +27,9 @@ pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Standing> {
     if metrics.log.poisoned.get() != 0 {
         add(&codes::LOG_POISONED, format!("the log in {directory} takes no more records"));
     }
+    if metrics.log.stalled.get() != 0 {
+        add(&codes::STALLED, format!("the node stands still, most likely for the disk of {directory}"));
+    }
     let halted = metrics.partitions.halted.get();
     if halted > 0 {
         add(&codes::PARTITION_HALTED, format!("{halted} partitions of this node have stopped"));

@@ -1,7 +1,7 @@
 //! What people and machines can see of a node: codes, log lines, metrics, health.
 //!
 //! `codes` is the register behind every error and warning, `log` writes lines, `metrics` holds the
-//! counters that the rooms increment, `health` says what is wrong now.
+//! counters that the rooms increment, `health` says what is wrong now, `pulse` who stands still.
 //!
 //! Not here: serving any of it (`ingress::http`). Nothing is sent anywhere that was not configured.
 
@@ -9,4 +9,5 @@ pub mod codes;
 pub mod health;
 pub mod log;
 pub mod metrics;
+pub mod pulse;
 pub mod rfc3339;

@@ -13,6 +13,9 @@ use super::outside::Outside;
 use super::runner::tray::Tray;
 use crate::dispatch::{Grant, Work};
 
+/// More mail than a runner that works ever has.
+const FLOOD: usize = 1 << 18;
+
 /// Where one partition is reached.
 #[derive(Debug, Clone)]
 pub struct Address {
@@ -125,6 +128,13 @@ impl Address {
     /// Gives the partition an event.
     pub fn send(&self, event: Event) {
         self.tray.post(Delivery::Event { slot: self.slot, event });
+    }
+
+    /// The same for one that comes again if it is lost: a runner that stands still for days must not take all memory.
+    pub fn send_unless_flooded(&self, event: Event) {
+        if self.tray.mail().len() < FLOOD {
+            self.send(event);
+        }
     }
 
     /// Asks for a command, with someone waiting.

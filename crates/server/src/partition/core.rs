@@ -82,6 +82,7 @@ pub struct Partition {
     pub(super) time: LogTime,
     pub(super) node_time: Timestamp,
     pub(super) room: Room,
+    pub(super) is_stalled: bool,
     pub(super) halted: Option<String>,
     /// Rows looked up in the tables that nobody has counted yet.
     pub(super) rows_read: u64,
@@ -216,6 +217,7 @@ impl Partition {
             time: LogTime::default(),
             node_time: Timestamp::ZERO,
             room: Room::Enough,
+            is_stalled: false,
             halted: None,
             rows_read: 0,
         })
@@ -345,6 +347,7 @@ impl Partition {
             }
             Event::Stored { upto } => self.on_stored(upto)?,
             Event::DiskFull(full) => self.on_disk_full(full, outputs),
+            Event::Stalled(is_stalled) => self.is_stalled = is_stalled,
             Event::Refill => {
                 if let Some(leader) = &mut self.leader {
                     leader.offer_again();
@@ -520,6 +523,7 @@ impl Partition {
             | Event::Persisted { .. }
             | Event::Stored { .. }
             | Event::DiskFull(_)
+            | Event::Stalled(_)
             | Event::Refill
             | Event::StoreDeferred
             | Event::Failed { .. }

@@ -452,6 +452,8 @@ pub enum Event {
     TimeSet,
     /// The disk refused room for a log record, or has room again.
     DiskFull(bool),
+    /// The node has stalled, or goes on again (`node::cluster::watchdog`).
+    Stalled(bool),
     /// Offers were dropped for want of room, and there is room again: offer everything outstanding.
     Refill,
     /// The tables could not take a transaction for want of room: it is tried again later.

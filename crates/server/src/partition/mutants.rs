@@ -37,6 +37,7 @@ pub const ALL: &[&str] = &[
     "replicas-wait-for-the-catalog",
     "seeds-wait-for-the-catalog",
     "full-disk-keeps-the-lead",
+    "stalled-node-keeps-the-lead",
     "time-of-one-clock",
     "node-lease-by-the-wall-clock",
     "joined-before-all-know-it",

@@ -403,7 +403,7 @@ pub struct Hears {
     /// Which process of each of `nodes`, in their order. Older nodes do not say.
     #[prost(fixed64, repeated, tag = "4")]
     pub incarnations: Vec<u64>,
-    /// The sender's node log has failed: none of its replicas takes part before it is started again.
+    /// The sender's node log has failed, or it has stalled: none of its replicas takes part until it says otherwise.
     #[prost(bool, tag = "5")]
     pub has_failed: bool,
 }

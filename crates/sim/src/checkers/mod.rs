@@ -52,6 +52,7 @@
 //! | QuarantineHasItsDamage   | `rot`          |
 //! | DamageIsNeverSilent      | `scenario`     |
 //! | LostLeaderIsMissed       | `scenario`     |
+//! | StalledLeaderGivesWay    | `scenario`     |
 //! | WorkNeedsNoCatalog       | `whole`        |
 //! | FullWitnessLetsVotersGo  | `witness`      |
 //! | ClusterComesUp           | `control::operating` |

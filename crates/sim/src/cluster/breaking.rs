@@ -127,7 +127,7 @@ impl World {
         Ok(ms * MS)
     }
 
-    fn on_disk(&self, node: usize, change: impl Fn(&platform::fault::SimDisk)) {
+    pub(crate) fn on_disk(&self, node: usize, change: impl Fn(&platform::fault::SimDisk)) {
         if let Some(machine) = self.nodes.get(node) {
             change(&machine.disk);
         }

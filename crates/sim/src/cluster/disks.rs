@@ -18,6 +18,8 @@ use crate::violation::{Violation, require};
 
 /// How long an idle log waits before it records how far it is durable; as the server's.
 const IDLE: u64 = 500 * MS;
+/// `storage.stall_after`: shorter than an election, so that many stalls end in the middle of one.
+const STALL_AFTER: u64 = 80 * MS;
 
 impl World {
     pub(super) fn write(&mut self, life: Life, partition: PartitionId, outputs: Vec<LogOutput>, flush: bool) {
@@ -72,9 +74,19 @@ impl World {
         }
         self.trace.line(format_args!("{} node {} wrote {} of the log", self.now, life.node, jobs.len()));
         self.queue.push(at, Happening::LogDone(life, owners));
+        if took > STALL_AFTER {
+            self.queue.push(self.now + STALL_AFTER, Happening::Stalled(life, true));
+            self.queue.push(at + super::TICK, Happening::Stalled(life, false));
+        }
         if has_voted {
             self.voted(life.node);
         }
+    }
+
+    pub(super) fn stalled(&mut self, life: Life, is_stalled: bool) -> Result<(), Violation> {
+        self.partitions_on(life)
+            .into_iter()
+            .try_for_each(|it| self.feed(life, it, Event::Stalled(is_stalled)))
     }
 
     fn log_full(&mut self, life: Life, jobs: Vec<Job>) -> Result<(), Violation> {

@@ -223,6 +223,7 @@ impl World {
             Happening::Feed(life, partition, event) => self.feed(life, partition, *event),
             Happening::LogWrite(life) => self.log_write(life),
             Happening::LogDone(life, owners) => self.log_done(life, owners),
+            Happening::Stalled(life, is_stalled) => self.stalled(life, is_stalled),
             Happening::LogIdle(life, appends) => self.log_idle(life, appends),
             Happening::Store(life, partition, store) => self.store(life, partition, *store),
             Happening::Rows { to, partition, carried } => self.bring_rows(to, partition, &carried),

@@ -83,6 +83,8 @@ pub enum Happening {
     LogWrite(Life),
     /// The log thread tells what is durable.
     LogDone(Life, Vec<(PartitionId, u64)>),
+    /// The watchdog finds that the log has stalled, or goes on.
+    Stalled(Life, bool),
     /// The log thread has been idle, unless more than so many appends were made by now.
     LogIdle(Life, u64),
     /// The store thread writes a checkpoint, to the file that was the replica's when it was begun.
@@ -211,6 +213,7 @@ impl Happening {
             | Self::Feed(life, ..)
             | Self::LogWrite(life)
             | Self::LogDone(life, _)
+            | Self::Stalled(life, _)
             | Self::LogIdle(life, _)
             | Self::Store(life, ..) => Some(life.node),
             Self::Posted(posted) => Some(posted.node()),

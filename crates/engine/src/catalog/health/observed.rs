@@ -44,7 +44,8 @@ fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
     let mut findings = Vec::new();
     if cluster.absent.is_silent(node.id) {
         let has_failed = cluster.absent.failed.contains(&node.id);
-        let told = if has_failed { "its log has failed (OL-S001)" } else { "no node hears it" };
+        let told =
+            if has_failed { "its log has failed (OL-S001) or stalled (OL-S016)" } else { "no node hears it" };
         findings.push(Finding::own("silence", Health::Error, told.to_owned()));
     }
     if node.is_over_capacity(held) {

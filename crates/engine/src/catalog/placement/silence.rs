@@ -64,7 +64,7 @@ pub struct Absent {
     pub at: Duration,
     /// Each that nobody hears.
     pub nodes: BTreeMap<NodeId, Absence>,
-    /// Those of them that only count as such: they are heard, and say that their log has failed.
+    /// Those of them that only count as such: they are heard, and say that their log has failed or stalled.
     pub failed: BTreeSet<NodeId>,
     /// Each that says that its disk is full, or too full for a copy. It keeps what it holds, however long that lasts.
     pub full: BTreeSet<NodeId>,

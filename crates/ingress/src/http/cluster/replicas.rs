@@ -153,7 +153,7 @@ fn with(
         return Err(format!("{name} is draining"));
     }
     if layout.absent.failed.contains(&node.id) {
-        return Err(format!("the log of {name} has failed"));
+        return Err(format!("the log of {name} has failed or stalled"));
     }
     if layout.absent.nodes.contains_key(&node.id) {
         return Err(format!("no node hears {name}"));

@@ -290,7 +290,7 @@ async fn health_tells_a_node_whose_log_has_failed_from_one_that_is_not_heard() {
     let mut layout = with_voters(&[vec![1, 2, 3]], Some(3));
     assert_eq!(found_of(layout.clone(), "node/n3").await, ["no node hears it"]);
     layout.absent.failed.insert(NodeId(3));
-    assert_eq!(found_of(layout, "node/n3").await, ["its log has failed (OL-S001)"]);
+    assert_eq!(found_of(layout, "node/n3").await, ["its log has failed (OL-S001) or stalled (OL-S016)"]);
 }
 
 #[tokio::test]

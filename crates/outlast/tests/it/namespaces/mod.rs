@@ -1,5 +1,5 @@
 //! Three real nodes, each on a host with a network and a clock of its own: bad links, links cut one way, processes
-//! that stand still or are killed, clocks that jump, a disk that fails or is full.
+//! that stand still or are killed, clocks that jump, a disk that fails, hangs or is full.
 //!
 //! `cargo xtask test namespaces` runs these where the kernel lets anybody make such hosts. What is judged is every
 //! order that was acknowledged (`tests/sdk/python/orders.py`). Not here: the hosts and what is between them (`wires`).
@@ -7,6 +7,7 @@
 mod full_disk;
 pub(crate) mod host;
 mod smoke;
+mod stalls;
 mod wires;
 
 use std::process::Command;
@@ -76,10 +77,11 @@ fn orders_end_once_while_links_are_cut_one_way_and_clocks_jump() {
 
 /// Waits until a node warns of this.
 fn until_warned(cluster: &Cluster, node: usize, code: &str) {
-    cluster.ask_until(node, &["status"], |status| {
-        let warnings = status["warnings"].as_array().cloned().unwrap_or_default();
-        warnings.iter().any(|warning| warning["code"] == code)
-    });
+    cluster.ask_until(node, &["status"], |status| warns(status, code));
+}
+
+fn warns(status: &serde_json::Value, code: &str) -> bool {
+    status["warnings"].as_array().into_iter().flatten().any(|warning| warning["code"] == code)
 }
 
 fn move_leaders(cluster: &Cluster, to: &str) {

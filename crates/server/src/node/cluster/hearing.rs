@@ -1,7 +1,8 @@
 //! Hears what other nodes say to the replicas of this one, that the catalog has changed, and who is there.
 //!
 //! Nodes tell each other whom they hear, so that one is silent only where nobody hears it: a link that is
-//! broken is no lost node. One that says that its log has failed counts as silent too. Not here: calls, work and
+//! broken is no lost node. One that says that its log has failed or stalled counts as silent too. Not here:
+//! calls, work and
 //! waits (`peers::gateway`, which hands on what is for here), and what follows from silence
 //! (`engine::catalog::placement`).
 
@@ -22,6 +23,7 @@ use super::twins::Twins;
 use super::{Room, Seats, copies};
 use crate::node::Node;
 use crate::observe::codes;
+use crate::observe::pulse::Pulse;
 use crate::partition::mailbox::Mailbox;
 use crate::peers::frame::{self, Frame, Kind};
 use crate::peers::links::{Hears, Peer};
@@ -41,7 +43,11 @@ pub(crate) struct Hearing {
     pub(crate) leases_moved: Notify,
     /// Whom this node hears has changed, or whom others do, or which nodes there are.
     pub(super) heard_moved: Notify,
+    /// Of the task that acts on all of this.
+    pub(super) following: Pulse,
     heard: Mutex<Heard>,
+    /// Held while others are told of that: what they hear last is the newest.
+    telling: Mutex<()>,
     /// What is on disk of what the catalog says.
     pub(super) on_disk: Mutex<OnDisk>,
     /// Partitions whose replica here is closed.
@@ -74,7 +80,7 @@ struct Heard {
     queued: BTreeMap<NodeId, u32>,
     /// Nodes that have said that they leave, and have not come back.
     left: BTreeSet<NodeId>,
-    /// Nodes that have said in this session that their log has failed; this one too, once it has.
+    /// Nodes that have said last in this session that their log has failed or stalled; this one too.
     failed: BTreeSet<NodeId>,
     silence: Silence,
     /// Where a person wants partitions to be led: until when, as soon as that was looked up.
@@ -83,6 +89,13 @@ struct Heard {
     is_news: bool,
     /// How many queued writes they were told of.
     told_queued: u32,
+}
+
+impl Heard {
+    /// Whether that is news.
+    fn note_failed(&mut self, node: NodeId, has_failed: bool) -> bool {
+        if has_failed { self.failed.insert(node) } else { self.failed.remove(&node) }
+    }
 }
 
 impl Hearing {
@@ -95,7 +108,9 @@ impl Hearing {
             moved: Arc::default(),
             leases_moved: Notify::default(),
             heard_moved: Notify::default(),
+            following: Pulse::default(),
             heard: Mutex::default(),
+            telling: Mutex::default(),
             on_disk: Mutex::default(),
             broken: Mutex::default(),
             suspects: Suspects::default(),
@@ -226,14 +241,15 @@ impl Node {
         self.gateway().links().refuse(twins);
     }
 
-    /// Tells the others whom this node hears, how many writes it has queued and whether its log has failed, if that
-    /// has changed.
+    /// Tells the others whom this node hears, how many writes it has queued and whether its log has failed or
+    /// stalled, if that has changed.
     pub(super) fn tell_heard(&self) {
-        let queued = self.queued.waiting();
-        let has_failed = self.is_one_of_several() && self.metrics.log.poisoned.get() != 0;
+        let _in_order = self.hearing.telling.lock().unwrap_or_else(PoisonError::into_inner);
+        let (queued, log) = (self.queued.waiting(), &self.metrics.log);
+        let has_failed = self.is_one_of_several() && (log.poisoned.get() != 0 || log.stalled.get() != 0);
         let connected = {
             let mut heard = self.hearing.lock();
-            if has_failed && heard.failed.insert(self.gateway().me()) {
+            if heard.note_failed(self.gateway().me(), has_failed) {
                 heard.is_news = true;
             }
             let is_more = std::mem::replace(&mut heard.told_queued, queued) != queued;
@@ -289,7 +305,7 @@ impl Hears for Hearing {
                 heard.queued.insert(from, queued);
                 heard.editions.insert(from, edition);
                 let hears: BTreeSet<NodeId> = nodes.into_iter().map(NodeId).collect();
-                heard.failed.extend(has_failed.then_some(from));
+                let is_news = heard.note_failed(from, has_failed);
                 for node in &hears {
                     if !heard.failed.contains(node) {
                         heard.silence.ends(*node);
@@ -299,6 +315,10 @@ impl Hears for Hearing {
                     *known = hears;
                 }
                 drop(heard);
+                if is_news {
+                    // What it led may doze, and its runner cannot say a word.
+                    self.seats.stir(from);
+                }
                 self.heard_moved.notify_one();
             }
             _ => {}

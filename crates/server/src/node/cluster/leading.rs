@@ -93,7 +93,11 @@ impl Leaders {
         };
         let leadership = Leadership {
             leaders,
-            fit: seen.sites().flat_map(|site| seen.at(site)).collect(),
+            fit: seen
+                .sites()
+                .flat_map(|site| seen.at(site))
+                .filter(|node| !absent.failed.contains(node))
+                .collect(),
             at_owner: one_site
                 .map(|lease| (HubId(lease.hub), seen.at(lease.given().1.site).collect()))
                 .collect(),

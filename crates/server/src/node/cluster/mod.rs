@@ -5,7 +5,7 @@
 //!   others say to them; `twins`: two processes of one node; `room`: a copy that does not fit
 //! - [`following`]: this node becomes what the catalog says; [`placing`]: where replicas should be;
 //!   `remembering`: what it said last; `editions`: what all nodes know; `reporting`: what is wrong here
-//! - `scrubber`: looks for rot; `mending`: a damaged replica is replaced; `suspects`: where too many are
+//! - `scrubber`: looks for rot; `mending`: a damaged replica is replaced; `suspects`: where too many are; [`watchdog`]: stalls
 //! - [`serving`]: whether this node may act for its partitions at all; `histories`: and by which history
 //! - `leases`: which site owns a hub, and what follows; [`leading`]: who should lead; `leaving`: an orderly end
 //!
@@ -31,6 +31,7 @@ pub mod suspects;
 #[cfg(test)]
 mod tests;
 mod twins;
+pub mod watchdog;
 
 use std::sync::Arc;
 

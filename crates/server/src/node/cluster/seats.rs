@@ -89,5 +89,5 @@ fn deliver((seat, address): (&Seat, &Address), from: NodeId, message: Raft) {
     if seat.is_damaged() && replication::is_hand_over(&message.bytes) {
         return;
     }
-    address.send(Event::Received { from: message.from, bytes: message.bytes });
+    address.send_unless_flooded(Event::Received { from: message.from, bytes: message.bytes });
 }

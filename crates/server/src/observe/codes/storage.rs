@@ -78,4 +78,9 @@ super::codes! { STORAGE_CODES
         "Nothing is lost, and the node goes on with what it holds. It gets no new replica until it has room for these rows, is started again, or a day has passed. A replica that was on its way there goes to another node. Where there is none, or where the replica votes already and has fallen behind, the copy is tried again and again."
         "Make room or enlarge the disk, or add a node. A replica that has fallen behind needs room for the copy beside its old rows."
     }
+    Error STALLED "OL-S016" "the node has stalled" {
+        "One step of its log, of a runner or of following the catalog has taken longer than `storage.stall_after`. As a rule the disk does not answer."
+        "Nothing acknowledged is lost. In a cluster others lead meanwhile, and the node counts as silent: after `placement.replace_after` they get its replicas. What has no other replica waits. It goes on by itself when the step ends."
+        "Look at the disk, or the storage network, and at the kernel's log. If the disk is only slow at times, raise `storage.stall_after`."
+    }
 }

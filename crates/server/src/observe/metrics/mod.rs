@@ -75,6 +75,8 @@ pub struct LogMetrics {
     pub segments: Gauge,
     /// 1 after a failed sync.
     pub poisoned: Gauge,
+    /// 1 while the node has stalled.
+    pub stalled: Gauge,
     /// 1 while new work is refused for want of disk space.
     pub disk_full: Gauge,
     /// Checkpoints of partitions' tables.

@@ -251,6 +251,12 @@ impl Register {
             "1 while new work is refused for want of disk space",
             log.disk_full.clone(),
         );
+        self.add(
+            "stalled",
+            "",
+            "1 while the node stands still, as for a disk that hangs",
+            log.stalled.clone(),
+        );
         self.add("checkpoints", "", "Checkpoints of partitions' tables", log.checkpoints.clone());
         self.add("table_rows_written", "", "Rows written to tables", log.rows.clone());
         self.bytes("table_written", "", "Written to tables", log.row_bytes.clone());

@@ -1,12 +1,12 @@
-//! When this replica acts as its group's leader: it is established, its node may serve, and its disk has room.
+//! When this replica acts as its group's leader: it is established, its node may serve, and its disk works.
 //!
 //! ```text
 //! established --(the node may serve)--> in office --(it may not any more, or another leads)--> not
 //! ```
 //!
 //! A leader whose node may not serve leaves its office as if it were deposed, and takes it again by itself. What
-//! it had proposed may be committed meanwhile, and is applied as a follower does it. One whose disk is full does so
-//! too, and says nothing more to the others: they elect one that has room. Not here: who lets a node serve
+//! it had proposed may be committed meanwhile, and is applied as a follower does it. One whose disk is full or has
+//! stalled does so too, and says nothing more to the others: they elect another. Not here: who lets a node serve
 //! (`node::cluster::serving`).
 
 use engine::id::{Epoch, LeaseEpoch, PartitionId};
@@ -90,7 +90,9 @@ impl Partition {
 
     /// Whether others should lead, because this node's disk takes nothing more.
     pub(in crate::partition) fn gives_way(&self) -> bool {
-        self.room == Room::None && !self.group.is_lone_voter() && !mutants::active("full-disk-keeps-the-lead")
+        let is_full = self.room == Room::None && !mutants::active("full-disk-keeps-the-lead");
+        let is_stalled = self.is_stalled && !mutants::active("stalled-node-keeps-the-lead");
+        (is_full || is_stalled) && !self.group.is_lone_voter()
     }
 
     /// What is in the log stays there and goes on once there is room. Where nobody else could lead, those who

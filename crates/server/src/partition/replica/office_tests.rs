@@ -63,3 +63,18 @@ fn the_catalogs_time_goes_on_under_a_leader_whose_clock_is_an_hour_behind() {
     second.now = second.now.plus(Duration::from_secs(10));
     assert_eq!(time_of_a_change(&mut second).since(before), Duration::from_secs(9));
 }
+
+#[test]
+fn a_new_leader_has_its_node_look_at_the_catalog_at_once() {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    let (outside, epoch) = (outside(&Tray::default()), solo.partition.leads().expect("it is alone"));
+    outside.perform(&mut solo.partition, Perform::Leading(epoch), solo.now);
+    assert!(futures_util::FutureExt::now_or_never(outside.follow.notified()).is_some());
+}
+
+#[test]
+fn an_only_voter_stays_in_office_when_its_node_has_stalled() {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    solo.feed(Event::Stalled(true));
+    assert!(solo.partition.leads().is_some());
+}

@@ -12,6 +12,7 @@ use std::time::Duration;
 use platform::clock::Clock;
 
 use super::Runner;
+use crate::observe::pulse::Pulse;
 use crate::partition::address::Delivery;
 use crate::partition::mailbox::Mailbox;
 
@@ -28,6 +29,8 @@ pub struct Tray(Arc<Inside>);
 struct Inside {
     mail: Mailbox<Delivery>,
     runner: Mutex<Option<Manned>>,
+    /// Of whoever has the runner.
+    pulse: Pulse,
 }
 
 #[derive(Debug)]
@@ -46,12 +49,16 @@ impl Tray {
     /// The tray of a runner, whose thread is to call [`Tray::run`].
     pub fn new(runner: Runner) -> Self {
         let manned = Manned { runner, sleeps_until: None };
-        Self(Arc::new(Inside { mail: Mailbox::default(), runner: Mutex::new(Some(manned)) }))
+        Self(Arc::new(Inside { runner: Mutex::new(Some(manned)), ..Inside::default() }))
     }
 
     /// What waits to be dealt with.
     pub fn mail(&self) -> &Mailbox<Delivery> {
         &self.0.mail
+    }
+
+    pub(crate) fn pulse(&self) -> &Pulse {
+        &self.0.pulse
     }
 
     /// Brings something. It is dealt with soon, or when the [`Gathering`] of this thread ends.
@@ -74,7 +81,7 @@ impl Tray {
         loop {
             let mut runner = self.runner();
             let Some(manned) = runner.as_mut() else { return };
-            manned.runner.work(&self.0.mail);
+            self.0.pulse.step(|| manned.runner.work(&self.0.mail));
             if manned.runner.has_stopped() {
                 *runner = None;
                 return;
@@ -99,7 +106,7 @@ impl Tray {
             Err(TryLockError::WouldBlock) => return false,
         };
         let Some(manned) = runner.as_mut().filter(|manned| !manned.runner.is_due()) else { return false };
-        manned.runner.work(&self.0.mail);
+        self.0.pulse.step(|| manned.runner.work(&self.0.mail));
         let until = manned.runner.wakes_at();
         let sleeps_too_long = until.is_some_and(|at| manned.sleeps_until.is_none_or(|until| at < until));
         if sleeps_too_long || manned.runner.has_stopped() {
@@ -133,6 +140,13 @@ impl Gathering {
     pub fn begin() -> Self {
         BROUGHT.set(Some(Vec::new()));
         Self { steps_left: STEPS_MAX }
+    }
+
+    /// Its task does no runner's work, which may wait for the disk: it has other nodes to serve.
+    #[must_use]
+    pub fn hands_off(mut self) -> Self {
+        self.steps_left = 0;
+        self
     }
 
     /// Sees to what was brought so far. True: some of it has been dealt with already, so there may be answers.

@@ -1,0 +1,63 @@
+//! A disk that gives no answer and no error, while its node is heard as ever.
+//!
+//! Not here: one that fails or is full (`namespaces`), and a whole process that stands still.
+
+use std::process::Command;
+
+use super::{bad_weather, cluster, move_leaders, until_warned, warns};
+use crate::cluster::{ORDERS, Shop};
+use crate::program::{Program, given, python};
+use crate::scratch::Scratch;
+use crate::server::Server;
+
+const STALLED: &str = "OL-S016";
+const SILENT: &str = "OL-5033";
+
+/// While this runs, no read, write or sync of a server's files ends.
+fn hang_disk(server: &Server) -> Program {
+    let calls = "pread64,pwrite64,fdatasync,fsync";
+    let mut hangs = Command::new(given("OUTLAST_STRACE"));
+    hangs.args([
+        "-f",
+        "-e",
+        &format!("trace={calls}"),
+        "-e",
+        &format!("inject={calls}:delay_enter=600s"),
+        "-p",
+    ]);
+    let mut hangs = Program::start(hangs.arg(server.id().to_string()));
+    hangs.wait_for("it is attached", |line| line.contains("attached").then_some(()));
+    hangs
+}
+
+#[test]
+fn orders_go_on_even_through_a_leader_whose_disk_hangs() {
+    let (_wires, mut cluster) = cluster(bad_weather());
+    cluster.has_leaders();
+    move_leaders(&cluster, "n1");
+    let mut shop = Shop::open(&cluster, (1, 0));
+    shop.client.wait_for_lines(ORDERS / 8, "acknowledged");
+    let hangs = hang_disk(cluster.nodes[0].server());
+    cluster.ask(1, &["instance", "start", "unhosted", "--id", "meanwhile"]);
+    shop.close();
+    until_warned(&cluster, 0, STALLED);
+    until_warned(&cluster, 1, SILENT);
+    drop(hangs);
+    cluster.ask_until(1, &["status"], |status| !warns(status, SILENT));
+    // It makes a majority with one other again.
+    cluster.kill(1);
+    cluster.ask(2, &["instance", "start", "unhosted", "--id", "afterwards"]);
+}
+
+#[test]
+fn a_node_alone_says_that_its_disk_hangs_and_goes_on_afterwards() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    server.ask(&["hub", "create", "default"]);
+    let hangs = hang_disk(&server);
+    let sequence = Program::start(python("scenarios.py").args([server.grpc().as_str(), "sequence"]));
+    server.ask_until(&["status"], |status| warns(status, STALLED));
+    drop(hangs);
+    sequence.succeeded();
+    server.ask_until(&["status"], |status| !warns(status, STALLED));
+}
