@@ -1,7 +1,10 @@
 //! Takes connections from a listener, as many at once as there are permits.
 //!
+//! They never take the last descriptors: a log that cannot open its next file stops for good.
 //! Not here: what is spoken on them. More than the limit wait in the system's queue.
 
+use std::io;
+use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,12 +17,45 @@ const READ_WAIT: Duration = Duration::from_secs(60);
 /// How long accepting pauses when the system has no descriptors or memory for a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// Who comes to a listener. Where descriptors run short, each leaves some to the next, and the last to files.
+#[derive(Debug, Clone, Copy)]
+pub enum Callers {
+    /// Workers and clients.
+    Grpc,
+    /// Operators among them.
+    Http,
+    /// Other nodes.
+    Peers,
+}
+
+impl Callers {
+    /// The system gives out the lowest number that is free, so whoever keeps no high one leaves those to others.
+    fn admit(self, stream: TcpStream) -> io::Result<TcpStream> {
+        let max = platform::real::descriptors_max();
+        let left = match self {
+            Self::Grpc => max / 5,
+            Self::Http => max / 6,
+            Self::Peers => max / 8,
+        };
+        if u64::try_from(stream.as_raw_fd()).is_ok_and(|number| number < max - left) {
+            return Ok(stream);
+        }
+        Err(io::Error::other(format!(
+            "the last {left} of {max} descriptors are kept for the node's own needs"
+        )))
+    }
+}
+
 /// The next connection, and its permit, to be held as long as it lives.
-pub async fn accept(listener: &TcpListener, permits: &Arc<Semaphore>) -> (TcpStream, OwnedSemaphorePermit) {
+pub async fn accept(
+    listener: &TcpListener,
+    permits: &Arc<Semaphore>,
+    callers: Callers,
+) -> (TcpStream, OwnedSemaphorePermit) {
     let permit = Arc::clone(permits).acquire_owned().await.expect("nobody closes the semaphore");
     loop {
-        match listener.accept().await {
-            Ok((stream, _)) => {
+        match listener.accept().await.and_then(|(stream, _)| callers.admit(stream)) {
+            Ok(stream) => {
                 // Small answers must not wait for a second packet; failing to say so costs time only.
                 let _unset = stream.set_nodelay(true);
                 #[cfg(target_os = "linux")]
@@ -37,7 +73,7 @@ pub async fn accept(listener: &TcpListener, permits: &Arc<Semaphore>) -> (TcpStr
 }
 
 /// Whether only the connection being accepted is broken.
-fn is_of_one_connection(error: &std::io::Error) -> bool {
-    use std::io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
+fn is_of_one_connection(error: &io::Error) -> bool {
+    use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
 }

@@ -16,7 +16,7 @@ use hyper::rt::Executor;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use outlast_proto::Corked;
-use server::accept::accept;
+use server::accept::{Callers, accept};
 use server::partition::runner::tray::Gathering;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -56,7 +56,7 @@ pub(super) async fn serve(listener: TcpListener, service: TaskHubService, door: 
             biased;
             () = &mut stop => break,
             Some(_ended) = connections.join_next() => {}
-            (stream, permit) = accept(&listener, &permits) => {
+            (stream, permit) = accept(&listener, &permits, Callers::Grpc) => {
                 connections.spawn(admit(stream, permit, service.clone(), door.clone()));
             }
         }

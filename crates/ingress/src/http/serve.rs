@@ -16,7 +16,7 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use server::accept::accept;
+use server::accept::{Callers, accept};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -43,7 +43,7 @@ pub async fn serve(listener: TcpListener, router: Router, door: Door, stop: impl
             biased;
             () = &mut stop => break,
             Some(_ended) = connections.join_next() => {}
-            (stream, permit) = accept(&listener, &permits) => {
+            (stream, permit) = accept(&listener, &permits, Callers::Http) => {
                 let router = TowerToHyperService::new(router.clone());
                 connections.spawn(admit((stream, permit), router, door.clone(), closed.clone()));
             }

@@ -4,11 +4,12 @@
 //! say what happened and to whom, so each test also reads the message.
 
 use std::io::Read as _;
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::{Server, UNAVAILABLE, dev, outlast};
+use crate::until::until_it_is;
 
 const ANY_PORT: &str = "127.0.0.1:0";
 const FAILURE: i32 = 1;
@@ -360,4 +361,22 @@ fn a_worker_that_stands_still_loses_its_work_to_another() {
     client.wait_for("the verdict", |line| serde_json::from_str::<serde_json::Value>(line).ok());
     second.close_stdin();
     still.kill();
+}
+
+#[test]
+fn more_connections_than_descriptors_stop_neither_the_log_nor_the_operator() {
+    let scratch = Scratch::new();
+    let data = scratch.join("data");
+    let (server, mut limited) = (dev(&data, ANY_PORT, ANY_PORT), std::process::Command::new("sh"));
+    limited.args(["-c", "ulimit -Sn 64 && ulimit -Hn 256 && exec \"$@\"", "sh"]);
+    limited.arg(server.get_program()).args(server.get_args()).env("OUTLAST_STORAGE__SEGMENT_BYTES", "1MiB");
+    let mut server = Server::ready(&data, Program::start(&mut limited));
+    server.ask(&["hub", "create", "default"]);
+    let _crowd: Vec<_> = (0..256).map(|_| TcpStream::connect(server.grpc()).expect("it listens")).collect();
+    until_it_is(|| server.log(), |log| log.contains("of 256 descriptors"));
+    // Enough for the log to need new files.
+    let input = format!("{:?}", "x".repeat(60_000));
+    for _ in 0..40 {
+        server.ask(&["instance", "start", "nobody-runs-this", "--input", &input]);
+    }
 }

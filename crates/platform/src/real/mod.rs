@@ -5,6 +5,7 @@
 
 mod allocator;
 mod clock;
+mod descriptors;
 mod disk;
 mod entropy;
 mod ports;
@@ -12,6 +13,7 @@ mod thread;
 
 pub use allocator::Allocator;
 pub use clock::RealClock;
+pub use descriptors::{descriptors_max, raise_descriptors_max};
 pub use disk::RealDisk;
 pub use entropy::RealEntropy;
 pub use ports::listener_of;

@@ -69,9 +69,9 @@ super::codes! { START_CODES
         "Set `tls.certificate`, or make sure that only the right callers can reach the address, or listen on loopback."
     }
     Warning ACCEPT_FAILED "OL-1022" "connections cannot be accepted" {
-        "The system has no file descriptors or memory for another connection."
-        "Connections that are open go on; new ones wait and are accepted as soon as there is room."
-        "Raise the limit of open files (`ulimit -n`, `LimitNOFILE=`), and look for clients that open connections without end."
+        "The system has no memory for another connection, or only the file descriptors are left that the node keeps for its data."
+        "Connections that are open go on; new ones wait or are closed until there is room."
+        "Raise the hard limit of open files (`ulimit -Hn`, `LimitNOFILE=`), and look for clients that open connections without end."
     }
     Error LISTENER_ENDED "OL-1023" "a listener has ended" {
         "An address stopped taking connections although the node was not told to stop. The message carries the reason."

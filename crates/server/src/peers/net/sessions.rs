@@ -24,7 +24,7 @@ use super::quiet::Quiet;
 use super::table::Table;
 use super::tls;
 use super::way::Way;
-use crate::accept::accept;
+use crate::accept::{Callers, accept};
 use crate::auth::newcomers::{Newcomer, Newcomers};
 use crate::observe::codes;
 use crate::peers::Refusal;
@@ -218,7 +218,7 @@ impl Keeper {
                         self.know();
                     }
                 }
-                (stream, permit) = accept(&listener, &strangers) => {
+                (stream, permit) = accept(&listener, &strangers, Callers::Peers) => {
                     let Ok(from) = stream.peer_addr() else { continue };
                     let Some(newcomer) = newcomers.admit(from.ip(), STRANGERS_OF_ONE_MAX) else { continue };
                     let known = self.known.clone();
