@@ -9,6 +9,7 @@
 
 use std::fmt;
 use std::io::Write as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Map, Value};
@@ -22,6 +23,7 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
 
 use crate::config::{Color, Format, Log};
+use crate::observe::relay::Relay;
 use crate::observe::rfc3339;
 
 /// Where standard error goes, as the binary sees it.
@@ -38,7 +40,7 @@ pub enum Output {
 /// The wall clock since 1970, for the time on each line.
 pub type WallClock = Box<dyn Fn() -> Duration + Send + Sync>;
 
-/// A filter that cannot be read, or a second call.
+/// Why lines are not set up.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// `log.level` is not a filter.
@@ -49,12 +51,16 @@ pub enum Error {
     /// Lines already go somewhere.
     #[error("the log is set up already")]
     Twice,
+    /// The system gives no thread for them.
+    #[error("start the thread for log lines: {0}")]
+    Thread(#[from] std::io::Error),
 }
 
 /// Sets up the lines of the whole process; once.
 pub fn install(config: &Log, output: Output, clock: WallClock) -> Result<(), Error> {
     let filter = filter(&config.level).ok_or_else(|| Error::Level(config.level.clone()))?;
-    let lines = Lines { style: style(config, output), clock, output: std::io::stderr };
+    let lines =
+        Lines { style: style(config, output), clock, output: Arc::new(Relay::to(std::io::stderr())?) };
     let subscriber = Registry::default().with(filter).with(lines);
     tracing::subscriber::set_global_default(subscriber).map_err(|_| Error::Twice)
 }

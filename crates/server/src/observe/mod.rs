@@ -10,4 +10,5 @@ pub mod health;
 pub mod log;
 pub mod metrics;
 pub mod pulse;
+mod relay;
 pub mod rfc3339;

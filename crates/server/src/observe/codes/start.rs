@@ -108,4 +108,9 @@ super::codes! { START_CODES
         "Nothing is lost. Timers, schedules and the times in histories go by what those nodes say. Log lines and certificates still go by this machine's clock."
         "Look at time synchronisation on this machine (chrony, systemd-timesyncd, a suspended virtual machine). Nothing has to be restarted."
     }
+    Warning LINES_LOST "OL-1033" "log lines were lost" {
+        "Standard error took nothing for a while, and more lines came than are kept for it. The message says how many."
+        "Only these lines are lost. The node has worked on, and the audit log is whole."
+        "Look at what reads the node's standard error, or at the disk that it goes to."
+    }
 }
