@@ -11,6 +11,8 @@ use crate::id::NodeId;
 
 /// Clocks that are no further apart say the same.
 pub const AGREES: Duration = Duration::from_secs(1);
+/// An answer that comes so soon tells the time well within that.
+const PROMPT: Duration = Duration::from_millis(500);
 /// Two clocks that go forward are apart by a part of a second after so long.
 const KEPT: Duration = Duration::from_secs(60 * 60);
 
@@ -21,9 +23,17 @@ pub struct Clocks(BTreeMap<NodeId, (Duration, Duration)>);
 
 impl Clocks {
     /// A node's wall clock has shown `wall` at some moment between a question and now.
+    ///
+    /// Where that took long, it may have been at either end: a link is seldom crowded both ways. So a slow answer
+    /// changes what is known only as far as it contradicts it, and where nothing is known the earliest time counts.
     pub fn heard(&mut self, from: NodeId, (asked, now): (Duration, Duration), wall: Duration) {
-        let about = asked + now.saturating_sub(asked) / 2;
-        self.0.insert(from, (wall.saturating_sub(about), now));
+        let (earliest, took) = (wall.saturating_sub(now), now.saturating_sub(asked));
+        let began = match self.0.get(&from) {
+            _ if took <= PROMPT => earliest + took / 2,
+            Some((known, _)) => (*known).clamp(earliest, earliest + took),
+            None => earliest,
+        };
+        self.0.insert(from, (began, now));
     }
 
     /// What the wall clocks of more than half of the seeds showed when this node's own clock that goes forward began.
@@ -90,6 +100,20 @@ mod tests {
         assert_eq!(time(3, now, &[now + HOUR, now - HOUR]), Some(now - HOUR));
         assert_eq!(time(5, now, &[now]), None);
         assert_eq!(time(1, now, &[]), None, "a node alone goes by its own");
+    }
+
+    #[test]
+    fn answers_that_are_slow_in_one_direction_move_no_clock_that_is_right() {
+        let (mut clocks, at) = (Clocks::default(), Duration::from_secs);
+        let mut hear = |asked, wall, now| {
+            (2..=3).for_each(|seed| clocks.heard(NodeId(seed), (at(asked), at(now)), at(wall)));
+            clocks.began((NodeId(1), at(HOUR)), &(1..=3).map(NodeId).collect(), at(now))
+        };
+        assert_eq!(hear(0, HOUR + 20, 20), Some(at(HOUR)), "the first question was slow");
+        assert_eq!(hear(30, HOUR + 30, 30), Some(at(HOUR)));
+        assert_eq!(hear(40, HOUR + 60, 60), Some(at(HOUR)), "timers would fire ten seconds early");
+        assert_eq!(hear(70, HOUR + 70, 90), Some(at(HOUR)), "the answer was slow");
+        assert_eq!(hear(100, 2 * HOUR + 120, 120), Some(at(2 * HOUR)), "their clocks were set");
     }
 
     #[test]
