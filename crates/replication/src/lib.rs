@@ -33,4 +33,4 @@ pub use types::{
     CommittedEntry, Config, EntryKind, Event, Input, Limits, LogId, Outgoing, Output, Proof, ReplicaId, Role,
     Sum,
 };
-pub use wire::is_hand_over;
+pub use wire::{is_hand_over, may_overtake};

@@ -253,7 +253,20 @@ impl Incoming {
 /// Whether a message between replicas tells its receiver to take the lead. One that should not lead may drop it: the
 /// leader goes on after an election's time.
 pub fn is_hand_over(message: &Bytes) -> bool {
-    Envelope::decode(message.clone()).is_ok_and(|envelope| envelope.kind == i32::from(Kind::TimeoutNow))
+    KindOnly::decode(message.as_ref()).is_ok_and(|only| only.kind == i32::from(Kind::TimeoutNow))
+}
+
+/// Whether a message between replicas may go before those of its group that wait to be sent. Any order is safe, but an
+/// append that comes before its time has entries sent twice.
+pub fn may_overtake(message: &Bytes) -> bool {
+    KindOnly::decode(message.as_ref()).is_ok_and(|only| only.kind != i32::from(Kind::Append))
+}
+
+/// An [`Envelope`] whose entries are passed over.
+#[derive(prost::Message)]
+struct KindOnly {
+    #[prost(int32, tag = "6")]
+    kind: i32,
 }
 
 /// Reads a message for `group` that came over a connection with `from`.

@@ -38,7 +38,10 @@ impl Driver {
         let reach =
             Extra { all_matched: self.all_matched_now(), in_full: self.say_in_full(), ..Extra::default() };
         let mut messages = divided(ready.take_messages(), self.config.limits.message_bytes_max);
-        messages.iter_mut().for_each(|message| self.place_entries(message));
+        for message in &mut messages {
+            self.place_entries(message);
+            self.pacing.sent(message, &self.config);
+        }
         output.messages.extend(self.outgoing(&messages, reach));
         self.hold_messages(&mut ready, reach);
         for read in ready.take_read_states() {

@@ -73,7 +73,7 @@ impl Driver {
             self.full.heard_of_room(from, extra);
         }
         for message in counts {
-            self.node.step(message).map_err(|_| Refusal::Field("kind"))?;
+            self.step_paced(message).map_err(|_| Refusal::Field("kind"))?;
         }
         self.check_progress(peer);
         self.heard_in_full(said.in_full);

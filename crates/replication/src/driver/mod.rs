@@ -5,7 +5,7 @@
 //! - [`held`]: what waits for the disk; [`witness`]: voters that keep the log and no state.
 //! - [`members`]: who takes part, and states that take the log's place; [`reading`]: how far reads must see.
 //! - [`agreement`]: whether replicas hold the same; [`doubt`]: votes of those that may have lost
-//!   something; [`dozing`]: groups that nobody uses.
+//!   something; [`dozing`]: groups that nobody uses; [`pacing`]: when entries are sent again.
 //!
 //! Not here: containment of panics (`group`) and the checks on messages (`validate`).
 //! The one thing to know: what depends on the disk is *held* with the number of the output it
@@ -19,6 +19,7 @@ mod held;
 mod input;
 mod members;
 mod open;
+mod pacing;
 mod reading;
 mod witness;
 
@@ -31,6 +32,7 @@ use self::agreement::Agreement;
 use self::doubt::Ballot;
 use self::dozing::Dozing;
 use self::held::Held;
+use self::pacing::Pacing;
 use self::witness::Full;
 use crate::election::Timeouts;
 use crate::error::Error;
@@ -108,6 +110,7 @@ pub(crate) struct Driver {
     ballot: Ballot,
     agreement: Agreement,
     dozing: Dozing,
+    pacing: Pacing,
     /// To others, of what the library does not know: sums and reads.
     own_words: Vec<Outgoing>,
     /// Whether somebody waits for a read that the others have not been asked about.
@@ -131,6 +134,7 @@ impl Driver {
             Input::Tick => {
                 self.grow_idle();
                 self.note_end();
+                self.pacing.tick();
                 self.vouch_for_a_new_witness();
                 self.node.tick();
                 Ok(())
@@ -176,6 +180,7 @@ impl Driver {
             self.standing = now;
             self.ballot = Ballot::default();
             self.dozing = Dozing::default();
+            self.pacing = Pacing::default();
             self.told_vouched.clear();
             self.timeout = self.timeouts.draw();
             self.full.begin_term(raft.raft_log.last_index());

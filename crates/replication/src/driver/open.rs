@@ -101,6 +101,7 @@ impl Driver {
             reads_asked: 0,
             all_matched: 0,
             carried: BTreeMap::new(),
+            pacing: super::Pacing::default(),
             ends: VecDeque::new(),
             full: Full::default(),
             vouched: 0,

@@ -263,3 +263,24 @@ fn a_group_whose_replicas_all_doubt_themselves_goes_on_once_all_are_up() {
     cluster.converge().unwrap();
     assert!(cluster.checks().committed().iter().any(|entry| entry.data == "acknowledged"));
 }
+
+#[test]
+fn heartbeats_that_overtake_long_entries_keep_the_leader_and_have_few_more_sent() {
+    let (mut cluster, leader) = settled();
+    let follower = leader % 3 + 1;
+    let is_heard =
+        |input: &Input| matches!(input, Input::Message { bytes, .. } if replication::may_overtake(bytes));
+    for _ in 0..50 {
+        cluster.group(leader).unwrap().propose(vec![7; 100].into()).unwrap();
+        says(&mut cluster, (leader, follower), Vec::new());
+    }
+    let (mut answers, mut appends) = (Vec::new(), 0);
+    for _ in 0..50 {
+        answers.push(Input::Tick);
+        let (heard, waiting): (Vec<_>, Vec<_>) =
+            says(&mut cluster, (leader, follower), answers).into_iter().partition(is_heard);
+        appends += waiting.len();
+        answers = says(&mut cluster, (follower, leader), heard);
+    }
+    assert_eq!((cluster.leader(), appends), (Some(leader), 2), "one in twenty ticks, not one a heartbeat");
+}

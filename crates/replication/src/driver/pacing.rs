@@ -1,0 +1,53 @@
+//! Long messages get time to arrive before they count as lost.
+//!
+//! The library takes each answered heartbeat for a sign that entries were lost, and sends again or sends more. But on a
+//! narrow link heartbeats overtake entries, and every repeat would make it narrower. Not here: who overtakes (`server`).
+
+use std::collections::BTreeMap;
+
+use raft::ProgressState;
+use raft::eraftpb::{Message, MessageType};
+
+use super::Driver;
+use crate::types::Config;
+
+/// For how many ticks more the last entries for each member are taken to be on their way.
+#[derive(Debug, Default)]
+pub(super) struct Pacing(BTreeMap<u64, u32>);
+
+impl Pacing {
+    pub(super) fn sent(&mut self, message: &Message, config: &Config) {
+        let bytes: u64 = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
+        if bytes > config.limits.message_bytes_max / 2 {
+            self.0.insert(message.to, 2 * config.election_ticks);
+        }
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.0.retain(|_, ticks| {
+            *ticks -= 1;
+            *ticks > 0
+        });
+    }
+}
+
+impl Driver {
+    /// Gives the library a message. A heartbeat's answer always counts for the quorum and for reads.
+    pub(super) fn step_paced(&mut self, message: Message) -> raft::Result<()> {
+        let from = message.from;
+        let is_early = message.get_msg_type() == MessageType::MsgHeartbeatResponse
+            && message.term == self.node.raft.term
+            && self.pacing.0.contains_key(&from);
+        let waits =
+            self.node.raft.mut_prs().get_mut(from).filter(|progress| is_early && progress.is_paused());
+        // The one state in which the library sends nothing, whatever it hears.
+        let was = waits.map(|it| (std::mem::replace(&mut it.state, ProgressState::Snapshot), it.paused));
+        let stepped = self.node.step(message);
+        if let Some(was) = was
+            && let Some(progress) = self.node.raft.mut_prs().get_mut(from)
+        {
+            (progress.state, progress.paused) = was;
+        }
+        stepped
+    }
+}
