@@ -14,7 +14,8 @@ use super::frame::Frame;
 /// Which queue a frame waits in: a large state on its way must not delay a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// Consensus, calls and work items, in the order they were sent.
+    /// Consensus, calls and work items, in the order they were sent while little waits. What keeps its order
+    /// always: `net::fair`.
     Urgent,
     /// Rows of a replica that is far behind, in the order they were sent.
     Bulk,

@@ -25,6 +25,8 @@ use crate::scratch::Scratch;
 
 /// More than any packet of these interfaces has.
 const PACKET_BYTES_MAX: usize = 2 << 10;
+/// How long a packet may wait for a narrow link.
+const QUEUE_MAX: Duration = Duration::from_millis(30);
 /// `TUNSETIFF` of the kernel's `if_tun.h`, with packets as they are, without a head.
 const NAME_INTERFACE: u32 = opcode::write::<i32>(b'T', 202);
 const PACKETS_ALONE: i16 = 0x1001;
@@ -69,6 +71,9 @@ struct Inside {
     weather: Weather,
     /// Links that are cut, by whom they lead from and to.
     cut: Vec<(usize, usize)>,
+    /// How long a byte takes to get onto a link, and until when each link is busy with those before.
+    byte_takes: Duration,
+    busy: BTreeMap<(usize, usize), Instant>,
     /// Where packets arrive, and when; those of one moment in order.
     on_the_way: BTreeMap<(Instant, u64), (usize, Vec<u8>)>,
     drawn: u64,
@@ -84,6 +89,14 @@ impl Inside {
         hasher.finish() % below
     }
 
+    /// When a packet has got onto its link; `None`: too many wait for that.
+    fn leaves(&mut self, link: (usize, usize), packet: &[u8]) -> Option<Instant> {
+        let now = Instant::now();
+        let busy = Some(self.busy.entry(link).or_insert(now)).filter(|busy| **busy <= now + QUEUE_MAX)?;
+        *busy = now.max(*busy) + self.byte_takes * u32::try_from(packet.len()).expect("it is short");
+        Some(*busy)
+    }
+
     fn set_out(&mut self, from: usize, to: usize, packet: &[u8]) {
         if self.cut.contains(&(from, to)) {
             return;
@@ -92,12 +105,13 @@ impl Inside {
             self.counts.lost += 1;
             return;
         }
+        let Some(leaves) = self.leaves((from, to), packet) else { return };
         let is_doubled = self.draw(1_000) < self.weather.doubled;
         self.counts.doubled += u64::from(is_doubled);
         for _ in 0..=u64::from(is_doubled) {
             let Range { start, end } = self.weather.delay;
             let spread = u64::try_from((end - start).as_micros()).expect("it is short");
-            let arrives = Instant::now() + start + Duration::from_micros(self.draw(spread.max(1)));
+            let arrives = leaves + start + Duration::from_micros(self.draw(spread.max(1)));
             let later = (arrives, u64::MAX);
             self.counts.overtaken += u64::from(self.on_the_way.range(later..).next().is_some());
             self.on_the_way.insert((arrives, self.drawn), (to, packet.to_owned()));
@@ -156,6 +170,8 @@ impl Wires {
         let inside = Inside {
             weather,
             cut: Vec::new(),
+            byte_takes: Duration::ZERO,
+            busy: BTreeMap::new(),
             on_the_way: BTreeMap::new(),
             drawn: 0,
             counts: Counts::default(),
@@ -201,6 +217,11 @@ impl Wires {
         let mut inside = self.air.lock();
         inside.cut.retain(|link| *link != (from, to));
         inside.cut.extend(is_cut.then_some((from, to)));
+    }
+
+    /// From now on each link takes so many bytes a second.
+    pub(super) fn narrow(&self, bytes: u32) {
+        self.air.lock().byte_takes = Duration::from_secs(1) / bytes;
     }
 
     /// What has happened to packets so far.

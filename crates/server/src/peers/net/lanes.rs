@@ -3,14 +3,15 @@
 //! Putting one in never waits: where there is no room, it is refused. Urgent ones go first; of the bulk
 //! one at a time goes between them, so that an urgent frame waits for at most one part of rows. That holds also
 //! where urgent ones never end: a copy that does not get on is given up, and its group stays a replica short.
+//! Not here: the order within a lane (`fair`).
 
-use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
 use prost::Message as _;
 use tokio::sync::Notify;
 
+use super::fair::Fair;
 use super::wire::{FRAME_BYTES_MAX, put};
 use crate::peers::frame::Frame;
 use crate::peers::links::Lane;
@@ -44,28 +45,28 @@ pub(super) enum Phase {
 
 #[derive(Debug)]
 struct Queue {
-    frames: VecDeque<(usize, Frame)>,
+    frames: Fair,
     bytes: usize,
     room: Room,
 }
 
 impl Queue {
     fn new(room: Room) -> Self {
-        Self { frames: VecDeque::new(), bytes: 0, room }
+        Self { frames: Fair::default(), bytes: 0, room }
     }
 
     fn push(&mut self, bytes: usize, frame: Frame) -> bool {
         let fits = self.bytes + bytes <= self.room.bytes && self.frames.len() < self.room.frames;
         if fits || self.frames.is_empty() {
             self.bytes += bytes;
-            self.frames.push_back((bytes, frame));
+            self.frames.push(bytes, frame);
             return true;
         }
         false
     }
 
     fn pop(&mut self) -> Option<(usize, Frame)> {
-        let (bytes, frame) = self.frames.pop_front()?;
+        let (bytes, frame) = self.frames.pop()?;
         self.bytes -= bytes;
         Some((bytes, frame))
     }

@@ -9,6 +9,7 @@
 //! | `table` | with whom there is a session |
 //! | `session` | one session: reads, writes, notices silence |
 //! | `lanes` | frames that wait to be written |
+//! | `fair` | which of them goes next |
 //! | `quiet` | says what is wrong, not too often |
 //! | `tls` | what certificates are asked for, and what a failure of TLS means |
 //! | [`way`] | straight to other nodes, or through a proxy |
@@ -20,6 +21,7 @@
 
 mod detour;
 mod dialler;
+mod fair;
 pub(super) mod greeting;
 mod lanes;
 mod quiet;

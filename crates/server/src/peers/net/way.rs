@@ -10,6 +10,9 @@ use tokio::net::TcpStream;
 
 /// A proxy's answer is a few lines.
 const ANSWER_BYTES_MAX: usize = 8 << 10;
+/// What the system may hold of a connection and not have sent. By itself it takes megabytes, which nothing overtakes.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 /// See the file's header. Without a proxy it is straight.
 #[derive(Debug, Clone, Default)]
@@ -33,6 +36,13 @@ impl Way {
         }
         Err(io::Error::other(format!("proxy {proxy} does not connect to {address}: {line}")))
     }
+}
+
+/// Short frames are to wait neither for a second packet nor behind long ones. Failing to say so costs time only.
+pub(super) fn hurry(stream: &TcpStream) {
+    let _unset = stream.set_nodelay(true);
+    #[cfg(target_os = "linux")]
+    let _unset = socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
 }
 
 /// Up to the empty line and not a byte further: what follows is the other node's.

@@ -1,0 +1,141 @@
+//! A queue in which who has little to say does not wait for who has much.
+//!
+//! On a narrow link the entries of one group may wait for many seconds. Behind them, heartbeats would
+//! come too late, and so would a node's lease. So each [`Flow`] gets as many bytes in a round as any other (self-clocked
+//! fair queueing: Golestani, 1994). Frames of one flow keep their order, and so do all while little waits. Not here:
+//! which lane goes first (`lanes`).
+
+use std::collections::BTreeMap;
+
+use crate::peers::frame::{Call, Frame, Kind, Raft};
+
+/// What a flow may say in one round.
+const ROUND_BYTES: u64 = 64 << 10;
+
+/// Frames that do not overtake each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Flow {
+    /// Entries of one partition.
+    Entries { hub: u32, partition: u32 },
+    /// All else that its replicas say: heartbeats, votes and answers.
+    Consensus { hub: u32, partition: u32 },
+    /// Commands for one partition: one comes after the parts of its large values.
+    Commands { hub: u32, partition: u32 },
+    /// Whether a node may serve, and what time it is.
+    NodeLease,
+    /// Questions, answers, work, waits and who leads: these count on each other's order.
+    Rest,
+}
+
+impl Flow {
+    fn of(frame: &Frame) -> Self {
+        match frame.kind {
+            Some(Kind::Raft(Raft { hub, partition, ref bytes, .. })) if replication::may_overtake(bytes) => {
+                Self::Consensus { hub, partition }
+            }
+            Some(Kind::Raft(Raft { hub, partition, .. })) => Self::Entries { hub, partition },
+            Some(Kind::Call(Call { hub, partition, ref request, .. })) if !request.is_empty() => {
+                Self::Commands { hub, partition }
+            }
+            Some(Kind::AsksLease(_) | Kind::GrantsLease(_)) => Self::NodeLease,
+            _ => Self::Rest,
+        }
+    }
+}
+
+/// See the file's header.
+#[derive(Debug, Default)]
+pub(super) struct Fair {
+    /// With their bytes: by the round in which each ends, then as they came.
+    frames: BTreeMap<(u64, u64), (usize, Frame)>,
+    /// Where each flow's last frame ends, in bytes from the first round on.
+    ends: BTreeMap<Flow, u64>,
+    /// The latest that has begun since the queue was empty.
+    round: u64,
+    pushed: u64,
+}
+
+impl Fair {
+    pub(super) fn len(&self) -> usize {
+        self.frames.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.frames.is_empty()
+    }
+
+    pub(super) fn push(&mut self, bytes: usize, frame: Frame) {
+        let end = self.ends.entry(Flow::of(&frame)).or_default();
+        // Who was silent still has the round before: many long frames may end in this one.
+        let begin = (*end).max(self.round.saturating_sub(1) * ROUND_BYTES);
+        *end = begin + bytes as u64;
+        self.pushed += 1;
+        self.frames.insert((*end / ROUND_BYTES, self.pushed), (bytes, frame));
+    }
+
+    pub(super) fn pop(&mut self) -> Option<(usize, Frame)> {
+        let ((round, _), first) = self.frames.pop_first()?;
+        self.round = self.round.max(round);
+        if self.frames.is_empty() {
+            self.round = 0;
+            self.ends.clear();
+        }
+        Some(first)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::fault::SimEntropy;
+
+    use super::*;
+    use crate::peers::frame::{AsksLease, Work};
+
+    const LONG: usize = 512 << 10;
+
+    fn of(partition: u32, number: u64) -> Frame {
+        Kind::Raft(Raft { partition, to: number, ..Raft::default() }).into()
+    }
+
+    #[test]
+    fn a_heartbeat_or_a_lease_goes_before_all_long_frames_of_others() {
+        let mut queue = Fair::default();
+        for number in 0..4 {
+            (1..=8).for_each(|partition| queue.push(LONG, of(partition, number)));
+            queue.push(LONG, Kind::Work(Work::default()).into());
+        }
+        while queue.pop().is_some() {
+            for short in [of(0, 0), Kind::AsksLease(AsksLease::default()).into()] {
+                queue.push(40, short.clone());
+                assert_eq!(queue.pop(), Some((40, short)));
+            }
+        }
+    }
+
+    #[test]
+    fn short_frames_without_end_keep_a_long_one_waiting_for_as_many_bytes_as_it_has() {
+        let mut queue = Fair::default();
+        queue.push(LONG, of(1, 0));
+        let overtaken = (0..10_000).position(|number| {
+            queue.push(1 << 10, of(0, number));
+            queue.pop() == Some((LONG, of(1, 0)))
+        });
+        assert_eq!(overtaken, Some((LONG >> 10) - 1));
+    }
+
+    #[test]
+    fn every_frame_of_a_flow_leaves_once_and_in_order() {
+        let (random, mut queue) = (SimEntropy::new(1), Fair::default());
+        let (mut pushed, mut popped) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        for number in 0..20_000 {
+            if number < 10_000 && random.chance(500) {
+                let frame = of(random.below(5).try_into().unwrap(), number);
+                queue.push(1 << random.below(21), frame.clone());
+                pushed.entry(Flow::of(&frame)).or_default().push(frame);
+            } else if let Some((_, frame)) = queue.pop() {
+                popped.entry(Flow::of(&frame)).or_default().push(frame);
+            }
+        }
+        assert!(pushed == popped && queue.ends.is_empty());
+    }
+}
