@@ -85,6 +85,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} stands still; most likely its disk does not answer"
           next: "outlast explain OL-S016"
+      - alert: OutlastDiskSlow
+        expr: outlast_disk_slow > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} takes half a second or more for each sync"
+          next: "outlast explain OL-S008"
       - alert: OutlastDiskFull
         expr: outlast_disk_full > 0
         labels: { severity: critical }

@@ -18,7 +18,7 @@ use super::queued::of_queue;
 use super::shapes;
 use super::warnings::{
     catalog_silent, clock_wrong, degraded, ending, not_serving, of_locks, of_work, one_domain, owner_missed,
-    removed, silent, stuck, stuck_entities, warning,
+    removed, silent, slow, stuck, stuck_entities, warning,
 };
 
 /// How long one part of the status may take; there are two, one after the other.
@@ -51,6 +51,7 @@ impl NodeApi {
         let nodes = Arc::clone(&node.known().borrow());
         let absent = node.absent(&nodes.nodes);
         warnings.extend(nodes.nodes.iter().filter_map(|node| silent(node, &absent)));
+        warnings.extend(nodes.nodes.iter().filter_map(|node| slow(node, &absent)));
         warnings.extend(views.iter().filter_map(|hub| one_domain(hub, &nodes.nodes)));
         for (hub, partitions) in node.leaderless() {
             let list = partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");

@@ -164,6 +164,14 @@ pub(super) fn clock_wrong(node: &Node) -> Option<Warning> {
     Some(warning(&codes::CLOCK_WRONG, format!("it is {} {way} that of most seeds", span(by))))
 }
 
+/// A node whose disk is slow, if it is one.
+pub(super) fn slow(node: &NodeView, absent: &Absent) -> Option<Warning> {
+    absent
+        .slow
+        .contains(&node.id)
+        .then(|| warning(&codes::SYNC_SLOW, format!("the disk of {} is slow", node.name)))
+}
+
 /// A node that nobody hears, if it is one.
 pub(super) fn silent(node: &NodeView, absent: &Absent) -> Option<Warning> {
     let Absence { since, replaced_at } = absent.nodes.get(&node.id)?;

@@ -17,7 +17,7 @@ use storage::{GroupKey, NodeLog, Record, Usage};
 
 use crate::observe::codes;
 use crate::observe::metrics::LogMetrics;
-use crate::observe::pulse::Pulse;
+use crate::observe::pulse::{Limp, Pulse};
 use crate::partition::address::Address;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
@@ -75,6 +75,7 @@ pub struct SharedLog {
     open: Arc<Mutex<Option<OpenLog>>>,
     /// Of the log thread.
     pulse: Pulse,
+    limp: Arc<Limp>,
 }
 
 /// The log, and what is measured of it. Whoever has it may write.
@@ -86,6 +87,7 @@ struct OpenLog {
     counted: Usage,
     /// How long the last sync took.
     sync_took: Duration,
+    limp: Arc<Limp>,
     watch: Watch,
 }
 
@@ -104,7 +106,8 @@ impl SharedLog {
     /// From now on it takes records.
     pub fn open(&self, log: NodeLog, metrics: LogMetrics, clock: Arc<dyn Clock>) {
         let (counted, sync_took, watch) = (Usage::default(), Duration::ZERO, Watch::Asleep);
-        *self.lock() = Some(OpenLog { log, metrics, clock, counted, sync_took, watch });
+        let limp = Arc::clone(&self.limp);
+        *self.lock() = Some(OpenLog { log, metrics, clock, counted, sync_took, limp, watch });
     }
 
     /// Gives the log thread something to do.
@@ -114,6 +117,10 @@ impl SharedLog {
 
     pub(super) fn pulse(&self) -> &Pulse {
         &self.pulse
+    }
+
+    pub(super) fn limp(&self) -> &Limp {
+        &self.limp
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<OpenLog>> {
@@ -149,6 +156,7 @@ impl OpenLog {
         self.log.sync()?;
         self.sync_took = self.clock.monotonic().saturating_sub(begun);
         self.metrics.sync_seconds.observe(self.sync_took);
+        self.limp.synced(self.sync_took);
         if self.sync_took > SLOW {
             let milliseconds = u64::try_from(self.sync_took.as_millis()).unwrap_or(u64::MAX);
             tracing::warn!(

@@ -1,13 +1,20 @@
-//! Tells from outside that a thread or task stands still in one step, as it does when a disk does not answer.
+//! Tells from outside that a thread or task stands still in one step, as it does when a disk does not answer; and
+//! that a disk limps.
 //!
 //! Looks are counted, not seconds: a process that was paused as a whole has not stalled. Not here: who is watched, and
 //! what follows (`node::cluster::watchdog`).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::time::Duration;
 
 /// After so many looks that find the same step again, it has stalled.
 pub const LOOKS: u32 = 5;
+/// A disk is slow when so many syncs in a row take so long. Any disk has a few such, and one that hangs has one.
+const SLOW_SYNCS: u32 = 5;
+const SLOW_SYNC: Duration = Duration::from_millis(500);
+/// It counts as slow for so many looks after the last of them: leaders are not to go back and forth.
+const SLOW_FOR_LOOKS: u32 = 12 * LOOKS;
 
 /// Of somebody who does one step at a time. Clones are the same pulse. Invariant: odd during a step.
 #[derive(Debug, Clone, Default)]
@@ -51,9 +58,46 @@ impl Watched {
     }
 }
 
+/// Whether a disk answers, but slowly. One notes its syncs, and another looks.
+#[derive(Debug, Default)]
+pub struct Limp {
+    slow_syncs: AtomicU32,
+    looks_left: AtomicU32,
+}
+
+impl Limp {
+    /// A sync has ended.
+    pub fn synced(&self, took: Duration) {
+        if took < SLOW_SYNC {
+            self.slow_syncs.store(0, Ordering::Relaxed);
+        } else if self.slow_syncs.fetch_add(1, Ordering::Relaxed) >= SLOW_SYNCS - 1 {
+            self.looks_left.store(SLOW_FOR_LOOKS, Ordering::Relaxed);
+        }
+    }
+
+    /// Looks once more; whether it counts as slow.
+    pub fn look(&self) -> bool {
+        self.looks_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_disk_is_slow_after_several_slow_syncs_in_a_row_and_for_a_while() {
+        let limp = Limp::default();
+        for _ in 0..3 {
+            limp.synced(Duration::ZERO);
+            (1..SLOW_SYNCS).for_each(|_| limp.synced(100 * SLOW_SYNC));
+            assert!(!limp.look());
+        }
+        limp.synced(SLOW_SYNC);
+        limp.synced(Duration::ZERO);
+        assert!((0..SLOW_FOR_LOOKS).all(|_| limp.look()));
+        assert!(!limp.look());
+    }
 
     #[test]
     fn only_a_step_that_does_not_get_on_has_stalled_and_only_until_it_does() {

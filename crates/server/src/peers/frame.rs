@@ -389,6 +389,7 @@ pub struct CatalogMoved {
 }
 
 /// The nodes with which the sender has a session, and what it knows. Said whenever that changes.
+#[expect(clippy::struct_excessive_bools, reason = "the wire's fields")]
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Hears {
     /// Their numbers.
@@ -406,6 +407,9 @@ pub struct Hears {
     /// The sender's node log has failed, or it has stalled: none of its replicas takes part until it says otherwise.
     #[prost(bool, tag = "5")]
     pub has_failed: bool,
+    /// The sender's disk is slow: others had better lead. Older nodes do not say.
+    #[prost(bool, tag = "6")]
+    pub is_slow: bool,
 }
 
 /// A person wants a partition to be led by a node for a while.

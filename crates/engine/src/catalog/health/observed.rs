@@ -48,6 +48,9 @@ fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
             if has_failed { "its log has failed (OL-S001) or stalled (OL-S016)" } else { "no node hears it" };
         findings.push(Finding::own("silence", Health::Error, told.to_owned()));
     }
+    if cluster.absent.slow.contains(&node.id) {
+        findings.push(Finding::own("disk", Health::Warning, "its disk is slow (OL-S008)".to_owned()));
+    }
     if node.is_over_capacity(held) {
         let told = format!("it holds {held} replicas, more than it may");
         findings.push(Finding::own("capacity", Health::Warning, told));

@@ -1,8 +1,8 @@
 //! Who should lead each partition: one answer to all who want something of leaders.
 //!
-//! First where a person has put it, then at the site that owns the hub, then in the domain that it prefers, then on
-//! the node that leads least. The first three are done at once, the last a few partitions at a time. Each step
-//! makes the leaders more even, so they come to an end. Whoever leads a partition that should
+//! First where a person has put it, then at the site that owns the hub, then on a disk that is not slow, then in the
+//! domain that it prefers, then on the node that leads least. The last is done a few partitions at a time, the others
+//! at once. Each step makes the leaders more even, so they come to an end. Whoever leads a partition that should
 //! be led elsewhere hands it over (`server`). Not here: the catalog's own leader, which is as good anywhere.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +21,8 @@ pub struct Leadership {
     pub leaders: BTreeMap<Group, NodeId>,
     /// Nodes that may: they are heard, and not on their way out.
     pub fit: BTreeSet<NodeId>,
+    /// Nodes whose disk is slow: a leader answers nothing before its own disk has it.
+    pub slow: BTreeSet<NodeId>,
     /// The nodes at the site that owns a hub, where that matters.
     pub at_owner: BTreeMap<HubId, BTreeSet<NodeId>>,
     /// The nodes in the domain where a hub prefers its leaders.
@@ -128,9 +130,19 @@ impl Leadership {
         if let Some(held) = held.filter(|held| fit.contains(held)) {
             return [*held].into();
         }
-        let wishes =
-            [&self.at_owner, &self.preferred].into_iter().filter_map(|wish| wish.get(&placement.hub));
-        wishes.fold(fit, |fit, wanted| if fit.is_disjoint(wanted) { fit } else { &fit & wanted })
+        let quick = self.quick_majority(placement);
+        let wishes = [self.at_owner.get(&placement.hub), quick.as_ref(), self.preferred.get(&placement.hub)];
+        wishes
+            .into_iter()
+            .flatten()
+            .fold(fit, |fit, wanted| if fit.is_disjoint(wanted) { fit } else { &fit & wanted })
+    }
+
+    /// The nodes that can commit for a partition without the slow ones. Where they are too few, any leader would wait.
+    fn quick_majority(&self, placement: &PlacementView) -> Option<BTreeSet<NodeId>> {
+        let nodes = placement.replicas.iter().map(|replica| replica.node);
+        let quick: BTreeSet<NodeId> = nodes.filter(|node| !self.slow.contains(node)).collect();
+        (2 * quick.len() > placement.replicas.len()).then_some(quick)
     }
 
     /// To whom a partition could be handed over.
@@ -238,6 +250,25 @@ mod tests {
         };
         assert_eq!(settle(&placements, &mut leadership), 3);
         assert_eq!(leadership.leaders.values().filter(|leader| **leader == NodeId(3)).count(), 100);
+    }
+
+    #[test]
+    fn a_slow_disk_that_is_preferred_leads_only_where_most_are_slow_or_a_person_wants_it() {
+        let placed = placement(1, 0, &ids(&[1, 2, 3]));
+        let choices = |slow: &[u64], held: Option<u64>| {
+            let leadership = Leadership {
+                fit: ids(&[1, 2, 3]).into_iter().collect(),
+                slow: ids(slow).into_iter().collect(),
+                preferred: [(placed.hub, [NodeId(1)].into())].into(),
+                held: held.map(|node| ((placed.hub, placed.partition), NodeId(node))).into_iter().collect(),
+                ..Leadership::default()
+            };
+            Vec::from_iter(leadership.choices(&placed))
+        };
+        assert_eq!(choices(&[1], None), ids(&[2, 3]));
+        assert_eq!(choices(&[2], None), ids(&[1]));
+        assert_eq!(choices(&[1, 2], None), ids(&[1]));
+        assert_eq!(choices(&[1], Some(1)), ids(&[1]));
     }
 
     #[test]

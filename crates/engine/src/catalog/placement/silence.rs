@@ -68,6 +68,8 @@ pub struct Absent {
     pub failed: BTreeSet<NodeId>,
     /// Each that says that its disk is full, or too full for a copy. It keeps what it holds, however long that lasts.
     pub full: BTreeSet<NodeId>,
+    /// Each that says that its disk is slow. Only its leaders go elsewhere for that.
+    pub slow: BTreeSet<NodeId>,
 }
 
 /// A node that nobody hears.

@@ -1,4 +1,4 @@
-//! A disk that gives no answer and no error, while its node is heard as ever.
+//! A disk that gives no answer and no error, or answers slowly, while its node is heard as ever.
 //!
 //! Not here: one that fails or is full (`namespaces`), and a whole process that stands still.
 
@@ -11,18 +11,23 @@ use crate::scratch::Scratch;
 use crate::server::Server;
 
 const STALLED: &str = "OL-S016";
+const SLOW: &str = "OL-S008";
 const SILENT: &str = "OL-5033";
 
 /// While this runs, no read, write or sync of a server's files ends.
 fn hang_disk(server: &Server) -> Program {
-    let calls = "pread64,pwrite64,fdatasync,fsync";
+    delay(server, "pread64,pwrite64,fdatasync,fsync", "600s")
+}
+
+/// While this runs, these calls of a server to the system take so long.
+fn delay(server: &Server, calls: &str, by: &str) -> Program {
     let mut hangs = Command::new(given("OUTLAST_STRACE"));
     hangs.args([
         "-f",
         "-e",
         &format!("trace={calls}"),
         "-e",
-        &format!("inject={calls}:delay_enter=600s"),
+        &format!("inject={calls}:delay_enter={by}"),
         "-p",
     ]);
     let mut hangs = Program::start(hangs.arg(server.id().to_string()));
@@ -47,6 +52,20 @@ fn orders_go_on_even_through_a_leader_whose_disk_hangs() {
     // It makes a majority with one other again.
     cluster.kill(1);
     cluster.ask(2, &["instance", "start", "unhosted", "--id", "afterwards"]);
+}
+
+#[test]
+fn a_node_whose_disk_is_slow_lets_others_lead() {
+    let (_wires, cluster) = cluster(bad_weather());
+    let leads = |listed: &serde_json::Value| {
+        listed["partitions"].as_array().expect("a list").iter().any(|partition| partition["leader"] == 1)
+    };
+    cluster.ask_until(1, &["partition", "list", "default"], leads);
+    let _slow = delay(cluster.nodes[0].server(), "fdatasync", "600ms");
+    let shop = Shop::open(&cluster, (1, 0));
+    until_warned(&cluster, 1, SLOW);
+    shop.close();
+    cluster.ask_until(1, &["partition", "list", "default"], |listed| !leads(listed));
 }
 
 #[test]

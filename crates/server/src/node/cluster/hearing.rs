@@ -1,9 +1,8 @@
 //! Hears what other nodes say to the replicas of this one, that the catalog has changed, and who is there.
 //!
 //! Nodes tell each other whom they hear, so that one is silent only where nobody hears it: a link that is
-//! broken is no lost node. One that says that its log has failed or stalled counts as silent too. Not here:
-//! calls, work and
-//! waits (`peers::gateway`, which hands on what is for here), and what follows from silence
+//! broken is no lost node. One that says that its log has failed or stalled counts as silent too. Not here: calls, work
+//! and waits (`peers::gateway`, which hands on what is for here), and what follows from silence
 //! (`engine::catalog::placement`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,6 +81,8 @@ struct Heard {
     left: BTreeSet<NodeId>,
     /// Nodes that have said last in this session that their log has failed or stalled; this one too.
     failed: BTreeSet<NodeId>,
+    /// The same of those whose disk is slow.
+    slow: BTreeSet<NodeId>,
     silence: Silence,
     /// Where a person wants partitions to be led: until when, as soon as that was looked up.
     held: BTreeMap<(HubId, PartitionId), (frame::Hold, Option<Duration>)>,
@@ -91,11 +92,9 @@ struct Heard {
     told_queued: u32,
 }
 
-impl Heard {
-    /// Whether that is news.
-    fn note_failed(&mut self, node: NodeId, has_failed: bool) -> bool {
-        if has_failed { self.failed.insert(node) } else { self.failed.remove(&node) }
-    }
+/// Notes whether a node is among these; `true`: that is news.
+fn note(nodes: &mut BTreeSet<NodeId>, node: NodeId, is_among: bool) -> bool {
+    if is_among { nodes.insert(node) } else { nodes.remove(&node) }
 }
 
 impl Hearing {
@@ -174,7 +173,11 @@ impl Hearing {
         let others = heard.connected.iter().flat_map(|(node, hears)| hears.iter().chain([node]));
         let all = others.copied().chain([me]).filter(|node| !heard.failed.contains(node)).collect();
         heard.silence.look(nodes, &all, now);
-        Absent { failed: heard.failed.clone(), ..heard.silence.absent(replace_after) }
+        Absent {
+            failed: heard.failed.clone(),
+            slow: heard.slow.clone(),
+            ..heard.silence.absent(replace_after)
+        }
     }
 
     /// How many nodes count as silent, whether somebody asked or not.
@@ -241,17 +244,16 @@ impl Node {
         self.gateway().links().refuse(twins);
     }
 
-    /// Tells the others whom this node hears, how many writes it has queued and whether its log has failed or
-    /// stalled, if that has changed.
+    /// Tells the others whom this node hears, how many writes it has queued and how its disk is, if that has changed.
     pub(super) fn tell_heard(&self) {
         let _in_order = self.hearing.telling.lock().unwrap_or_else(PoisonError::into_inner);
         let (queued, log) = (self.queued.waiting(), &self.metrics.log);
         let has_failed = self.is_one_of_several() && (log.poisoned.get() != 0 || log.stalled.get() != 0);
+        let (me, is_slow) = (self.gateway().me(), log.disk_slow.get() != 0);
         let connected = {
             let mut heard = self.hearing.lock();
-            if heard.note_failed(self.gateway().me(), has_failed) {
-                heard.is_news = true;
-            }
+            heard.is_news |= note(&mut heard.failed, me, has_failed);
+            heard.is_news |= note(&mut heard.slow, me, is_slow);
             let is_more = std::mem::replace(&mut heard.told_queued, queued) != queued;
             if !std::mem::take(&mut heard.is_news) && !is_more {
                 return;
@@ -260,7 +262,7 @@ impl Node {
         };
         let (nodes, incarnations) =
             connected.iter().map(|(node, incarnation)| (node.0, *incarnation)).unzip();
-        let hears = frame::Hears { nodes, edition: EDITION, queued, incarnations, has_failed };
+        let hears = frame::Hears { nodes, edition: EDITION, queued, incarnations, has_failed, is_slow };
         for node in connected.into_keys() {
             self.gateway().send(node, Kind::Hears(hears.clone()));
         }
@@ -299,13 +301,14 @@ impl Hears for Hearing {
                 self.lock().left.insert(from);
                 self.leases_moved.notify_one();
             }
-            Some(Kind::Hears(frame::Hears { nodes, edition, queued, incarnations, has_failed })) => {
+            Some(Kind::Hears(frame::Hears { nodes, edition, queued, incarnations, has_failed, is_slow })) => {
                 let mut heard = self.lock();
                 heard.twins.said.insert(from, nodes.iter().copied().map(NodeId).zip(incarnations).collect());
                 heard.queued.insert(from, queued);
                 heard.editions.insert(from, edition);
                 let hears: BTreeSet<NodeId> = nodes.into_iter().map(NodeId).collect();
-                let is_news = heard.note_failed(from, has_failed);
+                let is_news = note(&mut heard.failed, from, has_failed);
+                note(&mut heard.slow, from, is_slow);
                 for node in &hears {
                     if !heard.failed.contains(node) {
                         heard.silence.ends(*node);
@@ -333,6 +336,7 @@ impl Hears for Hearing {
         heard.editions.remove(&peer.node);
         // It may be started again where only others hear it.
         heard.failed.remove(&peer.node);
+        heard.slow.remove(&peer.node);
         heard.is_news = true;
         drop(heard);
         self.heard_moved.notify_one();

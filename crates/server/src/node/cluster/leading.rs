@@ -98,6 +98,7 @@ impl Leaders {
                 .flat_map(|site| seen.at(site))
                 .filter(|node| !absent.failed.contains(node))
                 .collect(),
+            slow: absent.slow.clone(),
             at_owner: one_site
                 .map(|lease| (HubId(lease.hub), seen.at(lease.given().1.site).collect()))
                 .collect(),

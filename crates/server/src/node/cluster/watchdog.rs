@@ -1,4 +1,4 @@
-//! Notices that this node has stalled, and lets others lead meanwhile.
+//! Notices that this node has stalled or its disk is slow, and lets others lead meanwhile.
 //!
 //! A disk that hangs gives no error, and its node goes on answering others: nobody would miss it. So whoever may wait
 //! for the disk has a pulse, and this task, which never does, looks at them. Not here: what a replica does about it
@@ -33,6 +33,7 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
         }
         let stalled = watched.iter_mut().filter_map(|(who, pulse)| pulse.look().then_some(*who));
         node.tell_stalled(&stalled.collect::<Vec<_>>());
+        node.tell_slow(node.log.limp().look());
     }
 }
 
@@ -41,6 +42,18 @@ impl Node {
     pub async fn watch_following(&self, following: impl Future<Output = ()>) {
         let mut following = pin!(following);
         poll_fn(|context| self.hearing.following.step(|| following.as_mut().poll(context))).await;
+    }
+
+    fn tell_slow(&self, is_slow: bool) {
+        let was_slow = self.metrics.log.disk_slow.set(is_slow.into()) != 0;
+        match (was_slow, is_slow) {
+            (false, true) => {
+                tracing::warn!(code = codes::SYNC_SLOW.id, "the disk is slow with sync after sync")
+            }
+            (true, false) => tracing::info!("the disk has not been slow for a while"),
+            (false, false) | (true, true) => return,
+        }
+        self.tell_heard();
     }
 
     fn tell_stalled(&self, who: &[&str]) {

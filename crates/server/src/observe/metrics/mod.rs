@@ -77,6 +77,8 @@ pub struct LogMetrics {
     pub poisoned: Gauge,
     /// 1 while the node has stalled.
     pub stalled: Gauge,
+    /// 1 while the disk counts as slow.
+    pub disk_slow: Gauge,
     /// 1 while new work is refused for want of disk space.
     pub disk_full: Gauge,
     /// Checkpoints of partitions' tables.

@@ -257,6 +257,7 @@ impl Register {
             "1 while the node stands still, as for a disk that hangs",
             log.stalled.clone(),
         );
+        self.add("disk_slow", "", "1 while sync after sync is slow", log.disk_slow.clone());
         self.add("checkpoints", "", "Checkpoints of partitions' tables", log.checkpoints.clone());
         self.add("table_rows_written", "", "Rows written to tables", log.rows.clone());
         self.bytes("table_written", "", "Written to tables", log.row_bytes.clone());
