@@ -227,7 +227,7 @@ impl Store {
         self.writes.iter().map(|(number, write)| (*number, write.clone(), write.standing(now))).collect()
     }
 
-    /// How many stand so.
+    /// The numbers of those that stand so.
     pub(super) fn numbers(&self, so: impl Fn(Standing) -> bool) -> impl Iterator<Item = u64> {
         let now = self.now_ms();
         self.writes.iter().filter(move |(_, write)| so(write.standing(now))).map(|(number, _)| *number)

@@ -208,23 +208,24 @@ impl Keeper {
         self.know();
         loop {
             tokio::select! {
-                            biased;
-                            _ = stopping.wait_for(|stop| *stop) => break,
-                            Ok(()) = self.known.changed() => self.know(),
-                            Some(ended) = self.tasks.join_next(), if !self.tasks.is_empty() => {
-                                if ended.is_err_and(|error| error.is_panic()) {
-                                    // A dialler may be among those that a mistake of ours has ended.
-                                    self.diallers.retain(|_, dialler| !dialler.is_finished());
-                                    self.know();
-                                }
-                            }
-                            (stream, permit) = accept(&listener, &strangers, Callers::Peers) => {
-                                let Ok(from) = stream.peer_addr() else { continue };
-                                let Some(newcomer) = newcomers.admit(from.ip(), STRANGERS_OF_ONE_MAX) else { continue };
-            super::way::hurry(&stream);let known = self.known.clone();
-             self.tasks.spawn(hear(Arc::clone(&self.shared), known, stream, (permit, newcomer)));
-                            }
-                        }
+                biased;
+                _ = stopping.wait_for(|stop| *stop) => break,
+                Ok(()) = self.known.changed() => self.know(),
+                Some(ended) = self.tasks.join_next(), if !self.tasks.is_empty() => {
+                    if ended.is_err_and(|error| error.is_panic()) {
+                        // A dialler may be among those that a mistake of ours has ended.
+                        self.diallers.retain(|_, dialler| !dialler.is_finished());
+                        self.know();
+                    }
+                }
+                (stream, permit) = accept(&listener, &strangers, Callers::Peers) => {
+                    let Ok(from) = stream.peer_addr() else { continue };
+                    let Some(newcomer) = newcomers.admit(from.ip(), STRANGERS_OF_ONE_MAX) else { continue };
+                    super::way::hurry(&stream);
+                    let known = self.known.clone();
+                    self.tasks.spawn(hear(Arc::clone(&self.shared), known, stream, (permit, newcomer)));
+                }
+            }
         }
         drop(listener);
         self.shared.table.drain();
