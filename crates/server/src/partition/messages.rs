@@ -3,33 +3,22 @@
 //! The order duties are written at the fields of [`Outputs`]. Not here: what a command means
 //! (`engine`), and how the outside world is reached (`outside`).
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+pub use super::reads::questions::{Answer, Following, Question};
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use engine::event::{Action, ActionKind};
-use engine::id::{EntityId, Epoch, HubId, InstanceId, PartitionId};
+use engine::id::{EntityId, Epoch, InstanceId, PartitionId};
 use engine::partition::StatusName;
-use engine::partition::command::{ActivityKey, CompleteActivity, Parent, ReceiveMessages, StorePayload};
+use engine::partition::command::{ActivityKey, CompleteActivity, ReceiveMessages, StorePayload};
 use engine::partition::effect::{Durability, Growth, Reply};
-use engine::partition::feed::{DeadLetter, LifecycleEvent, Standing};
-use engine::partition::schedules::ScheduleView;
-use engine::partition::singletons::Singleton;
-use engine::partition::view::{
-    Child, Counts, EntitiesFilter, EntitiesPage, EntityView, Finished, HistoryPage, InstanceView,
-    InstancesFilter, InstancesPage, LockedEntity, Meta,
-};
 use engine::time::Timestamp;
 use engine::{catalog, partition};
 
-use super::{
-    core::Halt,
-    owner::Owner,
-    replica::{MembersWanted, freshness::AsOf},
-};
-use crate::dispatch::{Ended, Fitness, Work};
+use super::{core::Halt, owner::Owner, replica::MembersWanted};
+use crate::dispatch::{Ended, Work};
 
 /// Whom to answer; the shell that feeds the core knows what it stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,234 +94,6 @@ impl Request {
             Self::Partition(_) | Self::Catalog(_) => None,
         }
     }
-}
-
-/// A read. Answered from proposed state, but only once all it saw is committed.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Question {
-    /// This, of the replica that is asked, whether or not it leads.
-    Here(Box<Question>),
-    /// One instance.
-    Instance {
-        /// Which.
-        instance: InstanceId,
-        /// With input, output and custom status.
-        with_values: bool,
-    },
-    /// A page of instances, ordered by id.
-    Instances {
-        /// Which.
-        filter: InstancesFilter,
-        /// Beyond this id.
-        after: Option<InstanceId>,
-        /// At most so many.
-        limit: usize,
-    },
-    /// A page of an instance's history.
-    History {
-        /// Which.
-        instance: InstanceId,
-        /// Beyond this many events.
-        after: u64,
-        /// At most so many.
-        limit: usize,
-    },
-    /// A page of an instance's children. From edition 4 on.
-    Children {
-        /// Whose.
-        instance: InstanceId,
-        /// Beyond that of this step.
-        after: Option<Parent>,
-        /// At most so many.
-        limit: usize,
-    },
-    /// Instances that ended within a span of time, ordered by (time, id).
-    Finished {
-        /// From the first, before the second.
-        span: Range<Timestamp>,
-        /// Beyond this one.
-        after: Option<(Timestamp, InstanceId)>,
-        /// At most so many.
-        limit: usize,
-    },
-    /// One entity.
-    Entity {
-        /// Which.
-        entity: EntityId,
-        /// With its state.
-        with_state: bool,
-    },
-    /// A page of entities, ordered by id.
-    Entities {
-        /// Which.
-        filter: EntitiesFilter,
-        /// Beyond this id.
-        after: Option<EntityId>,
-        /// At most so many.
-        limit: usize,
-    },
-    /// Locked entities, ordered by id, with those who wait for them.
-    Locks {
-        /// Beyond this id.
-        after: Option<EntityId>,
-        /// At most so many.
-        limit: usize,
-    },
-    /// Instances by status.
-    Counts,
-    /// One schedule.
-    Schedule {
-        /// Its name.
-        name: String,
-    },
-    /// A page of schedules, ordered by name.
-    Schedules {
-        /// Beyond this name.
-        after: Option<String>,
-        /// At most so many.
-        limit: usize,
-    },
-    /// The schedules that are due first.
-    DueSchedules {
-        /// At most so many.
-        limit: usize,
-    },
-    /// How far the feed of lifecycle events is.
-    Feed,
-    /// A page of it.
-    FeedEvents {
-        /// Beyond this number.
-        after: u64,
-        /// At most so many.
-        limit: usize,
-    },
-    /// A page of what could not be delivered.
-    FeedLetters {
-        /// To whom.
-        subscription: String,
-        /// Beyond this number.
-        after: u64,
-        /// At most so many.
-        limit: usize,
-    },
-    /// Who takes part in the partition's group.
-    Members,
-    /// What the partition would find at another site.
-    Fitness(Fitness),
-    /// Who holds a singleton.
-    Singleton {
-        /// Its name.
-        name: String,
-    },
-    /// Epoch, digest and the like.
-    Meta,
-    /// The catalog's hubs.
-    Hubs,
-    /// The nodes of the cluster.
-    Nodes,
-    /// Where the replicas of a hub's partitions are to be.
-    Placements {
-        /// Whose; 0: the catalog's own.
-        hub: HubId,
-        /// Its name, where that is known: then it need not be looked for among all.
-        name: Option<String>,
-    },
-    /// Which site owns each of the catalog's hubs.
-    Leases,
-    /// Which site owns one hub. It is answered as [`Question::Leases`] is: by an older node with all of them.
-    Lease {
-        /// Which.
-        hub: HubId,
-    },
-    /// The newest changes of a hub's lease.
-    LeaseChanges {
-        /// Whose.
-        hub: HubId,
-    },
-    /// Deeds that wait for a second person. From edition 2 on.
-    Approvals,
-    /// The catalog: what is reported of health.
-    Reports,
-    /// Who may come in, of the catalog.
-    Credentials,
-    /// A page of the audit log, of the catalog.
-    Deeds {
-        /// Beyond this number.
-        after: u64,
-        /// At most so many.
-        limit: usize,
-    },
-}
-
-/// What a [`Question`] is answered with.
-#[derive(Debug, Clone)]
-pub enum Answer {
-    /// To [`Question::Here`], and how far the rows were.
-    Here(Box<Answer>, AsOf),
-    /// To [`Question::Instance`].
-    Instance(Option<Box<InstanceView>>),
-    /// To [`Question::Instances`].
-    Instances(InstancesPage),
-    /// To [`Question::History`]; `None`: no such instance.
-    History(Option<HistoryPage>),
-    /// To [`Question::Children`].
-    Children(Vec<Child>),
-    /// To [`Question::Finished`].
-    Finished(Vec<Finished>),
-    /// To [`Question::Entity`].
-    Entity(Option<Box<EntityView>>),
-    /// To [`Question::Entities`].
-    Entities(EntitiesPage),
-    /// To [`Question::Locks`].
-    Locks(Vec<LockedEntity>),
-    /// To [`Question::Counts`].
-    Counts(Counts),
-    /// To [`Question::Schedule`].
-    Schedule(Option<Box<ScheduleView>>),
-    /// To [`Question::Schedules`] and [`Question::DueSchedules`].
-    Schedules(Vec<ScheduleView>),
-    /// To [`Question::Feed`].
-    Feed(Standing),
-    /// To [`Question::FeedEvents`].
-    FeedEvents(Vec<LifecycleEvent>),
-    /// To [`Question::FeedLetters`].
-    FeedLetters(Vec<DeadLetter>),
-    /// To [`Question::Members`], as of the last change that counts on the leader, after a restart too.
-    Members(replication::Membership, Following),
-    /// To [`Question::Fitness`].
-    Fitness(Fitness),
-    /// To [`Question::Singleton`]; `None`: nobody.
-    Singleton(Option<Singleton>),
-    /// To [`Question::Meta`].
-    Meta(Meta),
-    /// To [`Question::Hubs`].
-    Hubs(Vec<catalog::HubView>),
-    /// To [`Question::Nodes`]: what holds for all of them, and each in order of their numbers; removed ones are
-    /// not among them.
-    Nodes(catalog::Charter, Vec<catalog::NodeView>),
-    /// To [`Question::Credentials`], in order of their names.
-    Credentials(Vec<catalog::CredentialView>),
-    /// To [`Question::Approvals`], in order of their numbers.
-    Approvals(Vec<catalog::Approval>),
-    /// To [`Question::Reports`].
-    Reports(Vec<catalog::health::Report>),
-    /// To [`Question::Deeds`].
-    Deeds(catalog::DeedsPage),
-    /// To [`Question::Placements`], one for each partition in order; none where there is no such hub.
-    Placements(Vec<catalog::PlacementView>),
-    /// To [`Question::Leases`], deleted hubs included, in order of the hubs' names.
-    Leases(Vec<catalog::Lease>),
-    /// To [`Question::LeaseChanges`], the oldest first.
-    LeaseChanges(Vec<catalog::LeaseChange>),
-}
-
-/// How the members of a group follow its leader.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Following {
-    /// How many entries of the leader's log each of them lacks.
-    pub lags: BTreeMap<u64, u64>,
-    /// Those that have not answered it lately; for a moment now and then also such as do.
-    pub unheard: BTreeSet<u64>,
 }
 
 /// Why there is no answer.

@@ -1,0 +1,162 @@
+//! From a worker's free slot to the bytes on its stream.
+//!
+//! Not here: whose slot it is (`board`), and how an item is encoded (`work_item`).
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use engine::id::Epoch;
+use engine::partition::command::Command;
+use tokio::sync::mpsc;
+
+use super::{Dispatch, Route};
+use crate::dispatch::board::Assignment;
+use crate::dispatch::lanes::StreamId;
+use crate::dispatch::offer::{Kind, PerKind, Work};
+use crate::dispatch::work_item::{self, Encoded, Item, Past};
+use crate::observe::codes::{self, Code};
+
+/// A worker's free slot, reserved for one item. Dropped without a word, the item waits for the next
+/// try.
+#[derive(Debug)]
+pub struct Grant {
+    pub(super) dispatch: Dispatch,
+    pub(super) assignment: Assignment,
+    /// `None`: the worker has gone, or dispatch is closed.
+    pub(super) route: Option<Route>,
+    pub(super) open: bool,
+}
+
+impl Grant {
+    /// What is to be built.
+    pub fn work(&self) -> Arc<Work> {
+        Arc::clone(&self.assignment.work)
+    }
+
+    /// Sends the work to the worker. `Some`: this item can be handed to nobody, because it is too
+    /// large or failed too often; it was not sent, and the partition proposes this instead.
+    #[must_use = "an item that is not handed out must be marked as stuck"]
+    #[expect(clippy::needless_pass_by_value, reason = "an item is delivered once, and is of no use after")]
+    pub fn deliver(mut self, item: Item) -> Option<Command> {
+        self.open = false;
+        let shell = &self.dispatch.0;
+        let attempt = self.assignment.attempt;
+        if attempt > shell.options.attempts_max {
+            let reason = work_item::failed_too_often(attempt - 1);
+            return Some(self.refuse(&item, &codes::REDELIVERED_TOO_OFTEN, reason));
+        }
+        let token = item.token(shell.hub, &self.assignment);
+        let past = match self.route.as_ref().map_or(Past::Inline, |route| route.past) {
+            // A short past may be that of an execution that has just begun.
+            Past::Kept if self.assignment.goes_on && item.is_kept(Past::Kept) => Past::Known,
+            past => past,
+        };
+        let bytes_max = shell.options.item_bytes_for(self.route.as_ref().and_then(|route| route.node));
+        let bytes = match item.encode(&token.sign(&shell.key), (past, bytes_max), &shell.counts) {
+            Encoded::Bytes(bytes) => bytes,
+            Encoded::TooLarge { bytes } => {
+                let reason = work_item::too_large(bytes, bytes_max);
+                return Some(self.refuse(&item, &codes::WORK_ITEM_TOO_LARGE, reason));
+            }
+        };
+        if let (true, Some(route)) = (self.hand_out(token.epoch, item.is_kept(past)), &self.route) {
+            // Gone: the stream's end takes the item back. Full: cannot be, see `connect`.
+            if let Err(mpsc::error::TrySendError::Full(_)) = route.sender.try_send(bytes) {
+                self.dispatch.abandoned(&token);
+            }
+        }
+        None
+    }
+
+    /// The item is on its way, and its worker may keep the code; `false`: nobody wants it any more.
+    fn hand_out(&self, epoch: Epoch, is_kept: bool) -> bool {
+        let Assignment { hand_out, work, attempt, .. } = &self.assignment;
+        let measure = &self.dispatch.0.measure;
+        let now = measure.clock.monotonic();
+        let (mut wanted, mut waited) = (false, None);
+        self.dispatch.change(|board| {
+            board.it_is(now);
+            (wanted, waited) = (board.deliver(*hand_out, epoch), board.waited(*hand_out));
+            if is_kept {
+                board.keeps(*hand_out);
+            }
+        });
+        // Later attempts waited for other reasons than want of workers.
+        if let (Kind::Activity, 1, Some(waited)) = (work.kind(), attempt, waited) {
+            measure.metrics.activity_wait_seconds.observe(waited.as_secs_f64());
+        }
+        wanted
+    }
+
+    /// There is no such work any more: the slot goes to the next item.
+    pub fn nothing(mut self) {
+        self.open = false;
+        self.dispatch.change(|board| board.nothing(self.assignment.hand_out));
+    }
+
+    fn refuse(&self, item: &Item, code: &Code, reason: String) -> Command {
+        let instance = item.token(self.dispatch.0.hub, &self.assignment).instance;
+        tracing::warn!(code = code.id, %instance, reason, "no worker can be given this work item");
+        self.dispatch.change(|board| board.nothing(self.assignment.hand_out));
+        item.mark_stuck(reason)
+    }
+}
+
+impl Drop for Grant {
+    fn drop(&mut self) {
+        if self.open {
+            self.dispatch.change(|board| board.give_up(self.assignment.hand_out));
+        }
+    }
+}
+
+/// The work items of one worker, encoded. Dropping it is the worker going away.
+#[derive(Debug)]
+pub struct WorkerStream {
+    pub(super) dispatch: Dispatch,
+    pub(super) id: StreamId,
+    pub(super) receiver: mpsc::Receiver<Bytes>,
+}
+
+impl WorkerStream {
+    /// The next encoded `WorkItem`; `None` once dispatch is closed.
+    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        self.receiver.poll_recv(context)
+    }
+
+    /// Whether its worker has answered all that it was handed.
+    pub fn is_answered(&self) -> bool {
+        !self.dispatch.lock().board.has_out(self.id)
+    }
+
+    /// Its worker's slots.
+    pub fn slots(&self) -> Slots {
+        Slots { dispatch: self.dispatch.clone(), id: self.id }
+    }
+}
+
+/// Changes how many items a connected worker may have at once.
+#[derive(Debug, Clone)]
+pub struct Slots {
+    dispatch: Dispatch,
+    id: StreamId,
+}
+
+impl Slots {
+    /// Whether their worker is handed work: not if dispatch was closed when it came, or has been since.
+    pub fn are_served(&self) -> bool {
+        self.dispatch.lock().routes.contains_key(&self.id)
+    }
+
+    /// It has so many from now on, at most as many as it was connected with, or is allowed.
+    pub fn set(&self, slots: PerKind<u32>) {
+        self.dispatch.change(|board| board.resize(self.id, slots));
+    }
+}
+
+impl Drop for WorkerStream {
+    fn drop(&mut self) {
+        self.dispatch.disconnect(self.id);
+    }
+}
