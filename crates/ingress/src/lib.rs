@@ -14,6 +14,7 @@ mod membership;
 pub mod serve;
 #[cfg(test)]
 mod suites;
+mod unread;
 
 /// By what a repeat of a request is known: the caller's key, for this call and what it is about. The same key with
 /// anything else is another request.

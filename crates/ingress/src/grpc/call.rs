@@ -26,6 +26,7 @@ use super::workers::Latest;
 use super::{check, status};
 use crate::door::Visitor;
 use crate::request_id;
+use crate::unread::Unread;
 
 /// Bytes in an idempotency key.
 const KEY_BYTES_MAX: usize = 256;
@@ -38,6 +39,7 @@ pub(super) struct Asker {
     /// `None`: nothing need be proved.
     pub(super) visitor: Option<Arc<Visitor>>,
     pub(super) latest: Arc<Latest>,
+    pub(super) unread: Arc<Unread>,
 }
 
 /// One call.
@@ -49,27 +51,36 @@ pub(super) struct Call {
     pub(super) principal: Principal,
     /// Of its connection.
     pub(super) latest: Arc<Latest>,
+    pub(super) unread: Arc<Unread>,
     visitor: Option<Arc<Visitor>>,
 }
 
 impl Call {
     /// A call whose caller is known and may make it. Nothing of its message has been read.
     pub(super) async fn begin(asker: Asker, metadata: MetadataMap) -> Result<Self, Status> {
-        let Asker { shared, rpc, visitor, latest } = asker;
+        let Asker { shared, rpc, visitor, latest, unread } = asker;
         let Some(visitor) = visitor else {
-            return Ok(Self { shared, rpc, metadata, principal: Principal::Local, latest, visitor: None });
+            return Ok(Self {
+                shared,
+                rpc,
+                metadata,
+                principal: Principal::Local,
+                latest,
+                unread,
+                visitor: None,
+            });
         };
         // In a box: who need not prove anything does not carry it around.
         let known = Box::pin(visitor.identify(metadata.as_ref())).await;
         let principal = Principal::Known(known.map_err(status::unproved)?);
-        let call = Self { shared, rpc, metadata, principal, latest, visitor: Some(visitor) };
+        let call = Self { shared, rpc, metadata, principal, latest, unread, visitor: Some(visitor) };
         call.authorize(Resource::Hub(call.hub_name()))?;
         Ok(call)
     }
 
     /// Its message. That may take as long as the caller likes, so he has to be known afterwards too.
     pub(super) async fn read<In: Message + Default>(&self, body: Incoming) -> Result<In, Status> {
-        let message = unary::read(body, &self.shared.options, self.rpc).await?;
+        let message = unary::read(body, &self.shared, self.rpc).await?;
         self.is_still_known().map(|()| message)
     }
 

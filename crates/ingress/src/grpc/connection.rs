@@ -57,7 +57,7 @@ pub(super) async fn serve(listener: TcpListener, service: TaskHubService, door: 
             () = &mut stop => break,
             Some(_ended) = connections.join_next() => {}
             (stream, permit) = accept(&listener, &permits, Callers::Grpc) => {
-                connections.spawn(admit(stream, permit, service.clone(), door.clone()));
+                connections.spawn(admit(stream, permit, service.of_connection(), door.clone()));
             }
         }
     }
@@ -67,7 +67,6 @@ pub(super) async fn serve(listener: TcpListener, service: TaskHubService, door: 
 
 /// Lets a connection in, if the door asks for something.
 async fn admit(stream: TcpStream, _permit: OwnedSemaphorePermit, mut service: TaskHubService, door: Door) {
-    service.latest = Arc::default();
     match door {
         Door::Open => connection(stream, service).await,
         // In a box: an open door has no room to give away.
@@ -105,6 +104,7 @@ impl Begun {
 
 async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHubService) {
     let shared = Arc::clone(&service.shared);
+    let unread = Arc::clone(&service.unread);
     let mut stop = pin!(shared.reached(Phase::Stopped));
     let (mut stopping, has_peers) = (false, shared.node.is_one_of_several());
     let begun = Begun::default();
@@ -114,7 +114,7 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
     // Dropped with the connection: nobody is left to hear of what they would answer.
     let mut calls = FuturesUnordered::new();
     let mut silence = Some(Box::pin(tokio::time::sleep(FIRST_CALL_WAIT)));
-    outlast_proto::in_rounds(|context| {
+    let rounds = outlast_proto::in_rounds(|context| {
         // Partitions hear together what all of these calls have to say.
         let mut gathering = if has_peers { Gathering::begin().hands_off() } else { Gathering::begin() };
         if !stopping && stop.as_mut().poll(context).is_ready() {
@@ -141,8 +141,8 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
                 return stream.uncork(context).map_or(Poll::Ready(()), |()| Poll::Pending);
             }
         }
-    })
-    .await;
+    });
+    unread.around(rounds).await;
 }
 
 fn builder(begun: Begun, options: &Options) -> http2::Builder<Begun> {

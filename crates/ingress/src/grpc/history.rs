@@ -3,26 +3,27 @@
 //! Events go out as they are stored. For a worker, what is for people only is left out, and an
 //! execution that is not the present one is not found.
 
-use std::collections::VecDeque;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use engine::id::InstanceId;
 use engine::partition::effect::Refusal;
 use engine::partition::view::{HistoryPage, RecordedEvent};
+use futures_util::StreamExt as _;
+use futures_util::stream::{iter, unfold};
+use http::HeaderMap;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use outlast_proto::durable_task as proto;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use server::node::Hub;
 use server::observe::codes;
-use tokio_stream::Stream;
+use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::call::Call;
-use super::status;
 use super::workers::dotnet;
+use super::{status, unary};
 
 /// Events in one chunk.
 const CHUNK_EVENTS_MAX: usize = 100;
@@ -32,28 +33,32 @@ const CHUNK_BYTES: usize = 256 << 10;
 const EVENTS: u32 = 1;
 
 /// Opens the stream; an unknown instance is told before it begins.
-pub(super) async fn stream(
-    call: Call,
-    request: proto::StreamInstanceHistoryRequest,
-) -> Result<Chunks, Status> {
+pub(super) async fn stream(call: Call, request: proto::StreamInstanceHistoryRequest) -> Result<Body, Status> {
     let instance = call.instance(&request.instance_id)?;
     let reader = Reader {
         hub: call.hub().await?,
         execution: request.execution_id.filter(|execution| !execution.is_empty()),
         for_worker: request.for_work_item_processing,
         instance,
+        call,
     };
-    let first = reader.clone().read(0).await?;
-    let reader = Reader { execution: Some(first.execution.clone()), ..reader };
-    let is_dotnet_worker = reader.for_worker && call.is_dotnet();
-    let read = if is_dotnet_worker { dotnet::chunk } else { std::convert::identity };
-    let mut chunks = Chunks { reader, read, ready: VecDeque::new(), reading: None };
-    chunks.take(first);
-    Ok(chunks)
+    let (first, execution, next) = reader.page(0).await?;
+    let reader = Reader { execution: Some(execution), ..reader };
+    let rest = unfold((reader, Some(next)), |(reader, next)| async move {
+        let (frame, next) = reader.frame(next?).await;
+        Some((frame, (reader, next)))
+    });
+    // Not through `tonic`, which would copy the pages out of their room.
+    Ok(Body::new(StreamBody::new(iter([Ok(Frame::data(first))]).chain(rest))))
 }
 
-#[derive(Debug, Clone)]
+/// Where the next page begins; `None`: there is none.
+#[derive(Debug, Clone, Copy)]
+struct Next(Option<u64>);
+
+#[derive(Debug)]
 struct Reader {
+    call: Call,
     hub: Arc<Hub>,
     instance: InstanceId,
     /// The execution that is meant; `None`: the present one.
@@ -62,13 +67,48 @@ struct Reader {
 }
 
 impl Reader {
-    async fn read(self, after: u64) -> Result<HistoryPage, Status> {
+    /// The frame that follows a page, and where to go on after it; `None`: it was the last.
+    async fn frame(&self, next: Next) -> (Result<Frame<Bytes>, Status>, Option<Next>) {
+        let Next(Some(after)) = next else { return (trailers(&Status::ok("")), None) };
+        match self.page(after).await {
+            Ok((chunks, _, next)) => (Ok(Frame::data(chunks)), Some(next)),
+            Err(status) => (trailers(&status), None),
+        }
+    }
+
+    /// A page's chunks as they are sent, once there is room for them; and of which execution they are.
+    async fn page(&self, after: u64) -> Result<(Bytes, String, Next), Status> {
+        let read = || async {
+            let HistoryPage { execution, events, next } = self.read(after).await?;
+            let chunks = chunks(events.into_iter().filter(|event| event.visible || !self.for_worker));
+            let stored_bytes = chunks.iter().map(Bytes::len).sum();
+            Ok::<_, Status>((self.framed(chunks), (execution, next, stored_bytes)))
+        };
+        let (chunks, (execution, next, stored_bytes)) = self.call.unread.answer(read).await?;
+        if self.for_worker {
+            self.hub.dispatch().counts().past_read(stored_bytes);
+        }
+        Ok((chunks, execution, Next(next)))
+    }
+
+    fn framed(&self, chunks: Vec<Bytes>) -> Bytes {
+        let is_dotnet_worker = self.for_worker && self.call.is_dotnet();
+        let mut framed = Vec::new();
+        for chunk in chunks {
+            let chunk = if is_dotnet_worker { dotnet::chunk(chunk) } else { chunk };
+            unary::put_prefix(chunk.len(), &mut framed);
+            framed.put_slice(&chunk);
+        }
+        framed.into()
+    }
+
+    async fn read(&self, after: u64) -> Result<HistoryPage, Status> {
         let id = self.instance.as_str();
         let page = self.hub.history(&self.instance, after, CHUNK_EVENTS_MAX).await;
         let page = page.map_err(|error| status::unavailable(&error))?;
         let page = page.ok_or_else(|| status::refusal(Refusal::InstanceNotFound, id))?;
-        match self.execution {
-            Some(execution) if execution != page.execution => {
+        match &self.execution {
+            Some(execution) if *execution != page.execution => {
                 let told = format!("execution {execution:?} of instance {id:?} was not found");
                 Err(status::coded(&codes::INSTANCE_NOT_FOUND, Code::NotFound, told))
             }
@@ -77,48 +117,11 @@ impl Reader {
     }
 }
 
-type Reading = Pin<Box<dyn Future<Output = Result<HistoryPage, Status>> + Send>>;
-
-/// Encoded `HistoryChunk`s.
-pub(super) struct Chunks {
-    reader: Reader,
-    /// A chunk as who asked reads it.
-    read: fn(Bytes) -> Bytes,
-    ready: VecDeque<Bytes>,
-    /// `None`: the end has been read.
-    reading: Option<Reading>,
-}
-
-impl Chunks {
-    fn take(&mut self, page: HistoryPage) {
-        let for_worker = self.reader.for_worker;
-        let shown = page.events.into_iter().filter(|event| event.visible || !for_worker);
-        let chunks = chunks(shown);
-        if for_worker {
-            self.reader.hub.dispatch().counts().past_read(chunks.iter().map(Bytes::len).sum());
-        }
-        self.ready.extend(chunks);
-        self.reading = page.next.map(|next| Box::pin(self.reader.clone().read(next)) as Reading);
-    }
-}
-
-impl Stream for Chunks {
-    type Item = Result<Bytes, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            if let Some(chunk) = self.ready.pop_front() {
-                return Poll::Ready(Some(Ok((self.read)(chunk))));
-            }
-            let Some(reading) = &mut self.reading else { return Poll::Ready(None) };
-            let page = ready!(reading.as_mut().poll(context));
-            self.reading = None;
-            match page {
-                Ok(page) => self.take(page),
-                Err(status) => return Poll::Ready(Some(Err(status))),
-            }
-        }
-    }
+/// How a stream has ended.
+fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
+    let mut trailers = HeaderMap::new();
+    status.add_header(&mut trailers)?;
+    Ok(Frame::trailers(trailers))
 }
 
 /// A page's events as messages of a bounded size.

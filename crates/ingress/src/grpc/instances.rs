@@ -3,6 +3,7 @@
 //! Not here: what these do to an instance (`engine`). What comes in is checked here, once; what comes
 //! back is a reply that every replica computes alike, told in the codes that SDKs act on.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::id::InstanceId;
@@ -134,7 +135,7 @@ fn reuse_unsaid(setting: IdReusePolicy) -> Option<ReusePolicy> {
 
 /// What is known about an instance.
 pub(super) async fn get(
-    call: Call,
+    call: Arc<Call>,
     request: proto::GetInstanceRequest,
 ) -> Result<proto::GetInstanceResponse, Failure> {
     let instance = call.instance(&request.instance_id)?;
@@ -150,7 +151,7 @@ fn shown(found: Option<InstanceView>) -> proto::GetInstanceResponse {
 
 /// Answers once the instance is no longer pending.
 pub(super) async fn wait_for_start(
-    call: Call,
+    call: Arc<Call>,
     request: proto::GetInstanceRequest,
 ) -> Result<proto::GetInstanceResponse, Failure> {
     wait(call, request, Until::Changed, |status| status != StatusName::Pending).await
@@ -158,7 +159,7 @@ pub(super) async fn wait_for_start(
 
 /// Answers once the instance has ended.
 pub(super) async fn wait_for_completion(
-    call: Call,
+    call: Arc<Call>,
     request: proto::GetInstanceRequest,
 ) -> Result<proto::GetInstanceResponse, Failure> {
     wait(call, request, Until::Ended, StatusName::is_terminal).await
@@ -167,7 +168,7 @@ pub(super) async fn wait_for_completion(
 /// Waits, for as long as the caller does: also for an instance that does not exist yet, and across a
 /// change of leader. Nothing is polled, and all is freed when the caller goes.
 async fn wait(
-    call: Call,
+    call: Arc<Call>,
     request: proto::GetInstanceRequest,
     until: Until,
     is_reached: fn(StatusName) -> bool,

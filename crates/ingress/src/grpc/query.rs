@@ -53,7 +53,7 @@ pub(super) fn page_size(asked: i32) -> usize {
 
 /// Instances that pass a filter, in order of partition and id.
 pub(super) async fn query(
-    call: Call,
+    call: Arc<Call>,
     request: proto::QueryInstancesRequest,
 ) -> Result<proto::QueryInstancesResponse, Status> {
     let query = request.query.unwrap_or_default();
@@ -133,7 +133,7 @@ impl Page {
 
 /// Instances that have ended, in order of (time, id).
 pub(super) async fn list_ids(
-    call: Call,
+    call: Arc<Call>,
     request: proto::ListInstanceIdsRequest,
 ) -> Result<proto::ListInstanceIdsResponse, Status> {
     let hub = call.hub().await?;

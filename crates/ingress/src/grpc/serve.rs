@@ -11,7 +11,7 @@ use outlast_proto::durable_task::FILE_DESCRIPTOR_SET;
 use server::node::Node;
 use server::observe::codes;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tonic::service::{Routes, RoutesBuilder};
 use tonic::{Code, Status};
 use tonic_health::server::HealthReporter;
@@ -20,8 +20,10 @@ use super::connection;
 use super::rpc::Handled;
 use super::service::TaskHubService;
 use super::status;
+use super::unary::{ARRIVING_BYTES_MAX, SHORT_BYTES_MAX};
 use super::workers::parts::Parts;
 use crate::door::Door;
+use crate::unread::Room;
 
 /// The service's name, for health checks.
 const SERVICE: &str = "TaskHubSidecarService";
@@ -67,6 +69,10 @@ pub(super) struct Shared {
     pub(super) handled: Handled,
     /// Turns' answers that arrive in parts.
     pub(super) parts: Parts,
+    /// For large answers until they are read.
+    pub(super) room: Room,
+    /// Bytes that clients' large messages may still take until they are whole.
+    pub(super) arriving: Semaphore,
 }
 
 impl Shared {
@@ -100,12 +106,14 @@ pub async fn serve(
         add_reflection(&mut others)?;
     }
     let handled = Handled::new(&node.metrics().requests);
-    let shared = Arc::new(Shared { node, options, phase, handled, parts: Parts::default() });
+    let (room, arriving) = (Room::new(SHORT_BYTES_MAX), Semaphore::new(ARRIVING_BYTES_MAX));
+    let shared = Arc::new(Shared { node, options, phase, handled, parts: Parts::default(), room, arriving });
     let service = TaskHubService {
         shared: Arc::clone(&shared),
         others: others.routes().prepare(),
         visitor: None,
         latest: Arc::default(),
+        unread: shared.room.share(),
     };
     tokio::join!(connection::serve(listener, service, door), report_draining(&shared, &reporter));
     Ok(())

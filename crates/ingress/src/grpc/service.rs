@@ -9,6 +9,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use http::{Request as HttpRequest, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
@@ -30,6 +31,7 @@ use super::unary::{self, AnswerBody};
 use super::workers::{FromWorker, Latest, answers, batch, batched, stream};
 use super::{again, deadline, entities, history, hubs, instances, looks, query, queued, status};
 use crate::door::Visitor;
+use crate::unread::Unread;
 
 /// All paths begin with this.
 const PREFIX: &str = "/TaskHubSidecarService/";
@@ -48,6 +50,7 @@ pub(super) struct TaskHubService {
     pub(super) visitor: Option<Arc<Visitor>>,
     /// Of this connection.
     pub(super) latest: Arc<Latest>,
+    pub(super) unread: Arc<Unread>,
 }
 
 impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
@@ -76,6 +79,11 @@ fn refuse(kind: &codes::Code, code: Code, told: &str) -> Answer {
 }
 
 impl TaskHubService {
+    /// The same for a new connection.
+    pub(super) fn of_connection(&self) -> Self {
+        Self { latest: Arc::default(), unread: self.shared.room.share(), ..self.clone() }
+    }
+
     /// Anybody may ask, so nobody may leave more than a name lying here, nor that for long.
     async fn health(self, request: HttpRequest<Incoming>) -> Result<http::Response<AnswerBody>, Infallible> {
         let (head, body) = request.into_parts();
@@ -100,7 +108,8 @@ impl TaskHubService {
 
     fn caller(&self, rpc: Rpc, request: HttpRequest<Incoming>) -> Caller {
         let (shared, latest) = (Arc::clone(&self.shared), Arc::clone(&self.latest));
-        let asker = Asker { shared, rpc, visitor: self.visitor.clone(), latest };
+        let asker =
+            Asker { shared, rpc, visitor: self.visitor.clone(), latest, unread: Arc::clone(&self.unread) };
         Caller { asker, request }
     }
 }
@@ -114,30 +123,30 @@ fn route(caller: Caller) -> Answer {
     match caller.asker.rpc {
         Rpc::Hello => caller.unary(hubs::hello),
         Rpc::StartInstance => caller.unary(instances::start),
-        Rpc::GetInstance => caller.unary(instances::get),
-        Rpc::WaitForInstanceStart => caller.unary(instances::wait_for_start),
-        Rpc::WaitForInstanceCompletion => caller.unary(instances::wait_for_completion),
+        Rpc::GetInstance => caller.reading(instances::get),
+        Rpc::WaitForInstanceStart => caller.reading(instances::wait_for_start),
+        Rpc::WaitForInstanceCompletion => caller.reading(instances::wait_for_completion),
         Rpc::RaiseEvent => caller.unary(instances::raise_event),
         Rpc::TerminateInstance => caller.unary(instances::terminate),
         Rpc::SuspendInstance => caller.unary(instances::suspend),
         Rpc::ResumeInstance => caller.unary(instances::resume),
         Rpc::SkipGracefulOrchestrationTerminations => caller.unary(instances::skip_graceful_terminations),
         Rpc::PurgeInstances => caller.unary(query::purge),
-        Rpc::QueryInstances => caller.unary(query::query),
-        Rpc::ListInstanceIds => caller.unary(query::list_ids),
+        Rpc::QueryInstances => caller.reading(query::query),
+        Rpc::ListInstanceIds => caller.reading(query::list_ids),
         Rpc::CompleteActivityTask => caller.unary(answers::complete_activity),
         Rpc::CompleteOrchestratorTask => caller.unary(answers::complete_turn),
         Rpc::AbandonTaskActivityWorkItem => caller.unary(answers::abandon_activity),
         Rpc::AbandonTaskOrchestratorWorkItem => caller.unary(answers::abandon_turn),
         Rpc::CreateTaskHub => caller.unary(hubs::create),
         Rpc::DeleteTaskHub => caller.unary(hubs::delete),
-        Rpc::GetWorkItems => caller.streaming(stream::get_work_items),
+        Rpc::GetWorkItems => caller.streaming(|call, asked| stream::get_work_items(call, asked).map_ok(body)),
         Rpc::StreamInstanceHistory => caller.streaming(history::stream),
         Rpc::RestartInstance => caller.unary(again::restart),
         Rpc::RewindInstance => caller.unary(again::rewind),
         Rpc::SignalEntity => caller.unary(entities::signal),
-        Rpc::GetEntity => caller.unary(entities::get),
-        Rpc::QueryEntities => caller.unary(entities::query),
+        Rpc::GetEntity => caller.reading(entities::get),
+        Rpc::QueryEntities => caller.reading(entities::query),
         Rpc::CleanEntityStorage => caller.unary(entities::clean_storage),
         Rpc::CompleteEntityTask => caller.unary(batch::complete),
         Rpc::AbandonTaskEntityWorkItem => caller.unary(batch::abandon),
@@ -150,6 +159,37 @@ impl Caller {
         In: Message + Default + 'static,
         Out: Message + 'static,
         Answering: Future<Output = Result<Out, Status>> + Send + 'static,
+    {
+        self.answered_by(move |call, message| handler(call, message).map_ok(|answer| unary::framed(&answer)))
+    }
+
+    /// A call that changes nothing, and whose answer may be large.
+    fn reading<In, Out, Answering>(self, handler: fn(Arc<Call>, In) -> Answering) -> Answer
+    where
+        In: Message + Default + Clone + 'static,
+        Out: Message + 'static,
+        Answering: Future<Output = Result<Out, Status>> + Send + 'static,
+    {
+        self.answered_by(move |call, message: In| {
+            let call = Arc::new(call);
+            async move {
+                let read = || {
+                    handler(Arc::clone(&call), message.clone()).map_ok(|answer| (unary::framed(&answer), ()))
+                };
+                let (answer, ()) = call.unread.answer(read).await?;
+                // Its turn may have been long in coming.
+                call.is_still_known().map(|()| answer)
+            }
+        })
+    }
+
+    fn answered_by<In, Answering>(
+        self,
+        handler: impl FnOnce(Call, In) -> Answering + Send + 'static,
+    ) -> Answer
+    where
+        In: Message + Default + 'static,
+        Answering: Future<Output = Result<Bytes, Status>> + Send + 'static,
     {
         let Self { asker, request } = self;
         let (shared, rpc) = (Arc::clone(&asker.shared), asker.rpc);
@@ -175,7 +215,7 @@ impl Caller {
             Ok(match deadline::keep(deadline, answered).await {
                 Ok((message, seen, number)) => {
                     shared.handled.of(rpc).inc();
-                    let mut answer = unary::answer(&message);
+                    let mut answer = unary::answer(message);
                     looks::tell(answer.headers_mut(), seen.as_ref());
                     queued::tell(answer.headers_mut(), number);
                     answer
@@ -188,11 +228,10 @@ impl Caller {
         })
     }
 
-    fn streaming<In, Items, Answering>(self, handler: fn(Call, In) -> Answering) -> Answer
+    fn streaming<In, Answering>(self, handler: fn(Call, In) -> Answering) -> Answer
     where
         In: Message + Default + 'static,
-        Items: Stream<Item = Result<Bytes, Status>> + Send + 'static,
-        Answering: Future<Output = Result<Items, Status>> + Send + 'static,
+        Answering: Future<Output = Result<Body, Status>> + Send + 'static,
     {
         let Self { asker, request } = self;
         let (counting, rpc) = (Arc::clone(&asker.shared), asker.rpc);
@@ -205,10 +244,8 @@ impl Caller {
                 let message = call.read(body).await?;
                 handler(call, message).await
             };
-            let answer = begun.await.map_or_else(Status::into_http, |items| {
-                let disabled = SingleMessageCompressionOverride::default();
-                let body = EncodeBody::new_server(Copy, items, None, disabled, None);
-                let mut answer = http::Response::new(Body::new(body));
+            let answer = begun.await.map_or_else(Status::into_http, |body| {
+                let mut answer = http::Response::new(body);
                 answer.headers_mut().insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
                 answer
             });
@@ -232,6 +269,11 @@ impl Caller {
             Ok(counted(&counting, rpc, answer).map(AnswerBody::Other))
         })
     }
+}
+
+/// Encoded messages, one after the other.
+fn body(messages: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Body {
+    Body::new(EncodeBody::new_server(Copy, messages, None, SingleMessageCompressionOverride::default(), None))
 }
 
 /// Counts an answer by what it begins with: a stream that fails later counts as begun.
@@ -275,7 +317,7 @@ mod tests {
     /// Each call's future is copied into its box.
     const FUTURE_BYTES_MAX: usize = 2_048;
 
-    fn future_bytes<In, Answering>(_handler: fn(Call, In) -> Answering) -> usize {
+    fn future_bytes<C, In, Answering>(_handler: fn(C, In) -> Answering) -> usize {
         size_of::<Answering>()
     }
 

@@ -13,25 +13,33 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, Incoming};
 use prost::Message;
+use server::auth::Action;
 use server::observe::codes;
+use server::partition::messages::Unavailable;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::metadata::GRPC_CONTENT_TYPE;
 use tonic::{Code, Status};
 
 use super::rpc::Rpc;
-use super::serve::Options;
+use super::serve::{Options, Shared};
 use super::status;
 use super::workers::crowding;
 
 /// Bytes before a message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;
+/// Messages up to this length are limited only by their number, in both directions.
+pub(super) const SHORT_BYTES_MAX: usize = 16 << 10;
+/// Bytes of clients' longer messages that have come in part, at one listener. Who sends more is refused: left waiting, he
+/// would fill the window of his connection, through which the rest of the others has to come.
+pub(super) const ARRIVING_BYTES_MAX: usize = 256 << 20;
 
 /// The one message of a request.
 pub(super) async fn read<In: Message + Default>(
     mut body: Incoming,
-    options: &Options,
+    Shared { options, arriving, .. }: &Shared,
     rpc: Rpc,
 ) -> Result<In, Status> {
-    let mut gathered = Gathered::default();
+    let (mut gathered, mut room) = (Gathered::default(), None);
     while !body.is_end_stream() {
         // Mostly it has come with its headers, and needs no timer.
         let frame = match body.frame().now_or_never() {
@@ -45,11 +53,28 @@ pub(super) async fn read<In: Message + Default>(
         if let Ok(data) = frame.into_data() {
             gathered.add(data);
             gathered.check(options.message_bytes_max)?;
+            // A worker does not answer twice, and unless its answer is read nobody knows what to hand out again.
+            if gathered.bytes().len() > SHORT_BYTES_MAX && rpc.action() != Action::Work {
+                room = Some(grown(room, gathered.bytes().len(), arriving)?);
+            }
         }
     }
     let message = gathered.message()?;
     crowding::check_call(&message, rpc)?;
     In::decode(message.as_ref()).map_err(|error| unreadable(&format!("decode the request: {error}")))
+}
+
+/// The room of a message of which so many bytes have come.
+fn grown<'a>(
+    room: Option<SemaphorePermit<'a>>,
+    bytes: usize,
+    of: &'a Semaphore,
+) -> Result<SemaphorePermit<'a>, Status> {
+    let lacking = bytes - room.as_ref().map_or(0, SemaphorePermit::num_permits);
+    let more = of.try_acquire_many(u32::try_from(lacking).unwrap_or(u32::MAX));
+    let mut more = more.map_err(|_| status::unavailable(&Unavailable::Overloaded))?;
+    room.into_iter().for_each(|room| more.merge(room));
+    Ok(more)
 }
 
 /// INTERNAL is what the protocol says for this.
@@ -139,14 +164,24 @@ pub(super) enum AnswerBody {
     Other(tonic::body::Body),
 }
 
-/// An answer of one message.
-pub(super) fn answer(message: &impl Message) -> Response<AnswerBody> {
-    let length = message.encoded_len();
-    let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
+/// What stands before a message of this length.
+pub(super) fn put_prefix(length: usize, bytes: &mut Vec<u8>) {
+    bytes.reserve(PREFIX_BYTES + length);
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+}
+
+/// A message as it is sent.
+pub(super) fn framed(message: &impl Message) -> Bytes {
+    let mut bytes = Vec::new();
+    put_prefix(message.encoded_len(), &mut bytes);
     message.encode_raw(&mut bytes);
-    let mut response = Response::new(AnswerBody::Message(bytes.into()));
+    bytes.into()
+}
+
+/// An answer of one [`framed`] message.
+pub(super) fn answer(message: Bytes) -> Response<AnswerBody> {
+    let mut response = Response::new(AnswerBody::Message(message));
     *response.headers_mut() = only(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
     response
 }
@@ -215,6 +250,15 @@ mod tests {
     }
 
     #[test]
+    fn a_message_that_finds_no_more_room_is_refused_and_leaves_its_own_to_others() {
+        let arriving = Semaphore::new(100);
+        let [first, second] = [60, 30].map(|bytes| grown(None, bytes, &arriving).ok());
+        let refusal = grown(second, 41, &arriving).unwrap_err();
+        assert_eq!(refusal.metadata().get(status::CODE).unwrap().to_str().unwrap(), "OL-4006");
+        assert_eq!(grown(first, 100, &arriving).unwrap().num_permits(), 100);
+    }
+
+    #[test]
     fn what_is_no_message_is_refused() {
         for (pieces, code) in [
             (&[b"".as_slice()] as &[&[u8]], Code::Internal),
@@ -246,12 +290,13 @@ mod tests {
     #[tokio::test]
     async fn an_answer_is_a_message_and_a_trailer() {
         let message = PurgeInstancesResponse { deleted_instance_count: 300, ..Default::default() };
-        let whole = answer(&message).into_body().collect().await.expect("it does not fail");
+        let whole = answer(framed(&message)).into_body().collect().await.expect("it does not fail");
         assert_eq!(whole.trailers().expect("trailers")["grpc-status"], "0");
         let bytes = whole.to_bytes();
         assert_eq!(bytes[..PREFIX_BYTES], [0, 0, 0, 0, 3]);
         assert_eq!(PurgeInstancesResponse::decode(&bytes[PREFIX_BYTES..]).unwrap(), message);
-        let nothing = answer(&CompleteTaskResponse {}).into_body().collect().await.expect("it does not fail");
+        let nothing =
+            answer(framed(&CompleteTaskResponse {})).into_body().collect().await.expect("it does not fail");
         assert_eq!(nothing.to_bytes(), [0_u8; PREFIX_BYTES].as_slice());
     }
 }

@@ -7,7 +7,9 @@
 //! carries a header that allows another origin to read it.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
+use axum::body::{Body, to_bytes};
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -16,6 +18,7 @@ use server::observe::codes;
 
 use super::problem::Problem;
 use super::{App, CALLER, openapi, permits};
+use crate::unread::Unread;
 
 const HEADERS: [(HeaderName, &str); 6] = [
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -61,6 +64,24 @@ pub(super) async fn query(request: Request, next: Next) -> Response {
         return Problem::new(&codes::PARAMETER_INVALID, "this operation takes no query").into_response();
     }
     next.run(request).await
+}
+
+/// Has the large answer of a read wait for room. Not `/metrics`, which is needed most when there is none.
+pub(super) async fn room(request: Request, next: Next) -> Result<Response, Problem> {
+    let waits = request.method() == http::Method::GET && request.uri().path() != "/metrics";
+    let Some(unread) = request.extensions().get::<Arc<Unread>>().filter(|_| waits).cloned() else {
+        return Ok(next.run(request).await);
+    };
+    let (asked, _) = request.into_parts();
+    let read = || async {
+        let (head, body) =
+            next.clone().run(Request::from_parts(asked.clone(), Body::empty())).await.into_parts();
+        // It lies in one piece already.
+        to_bytes(body, usize::MAX).await.map(|body| (body, head))
+    };
+    let (body, head) =
+        unread.answer(read).await.map_err(|error| Problem::new(&codes::INTERNAL, error.to_string()))?;
+    Ok(Response::from_parts(head, body.into()))
 }
 
 /// Methods are callers' text: others share one label, or labels would be unbounded.

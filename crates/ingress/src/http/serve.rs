@@ -23,6 +23,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::door::Door;
+use crate::unread::{Room, Unread};
 
 /// Connections at once; more wait in the system's queue.
 const CONNECTIONS_MAX: usize = 1_024;
@@ -30,11 +31,14 @@ const CONNECTIONS_MAX: usize = 1_024;
 const HEAD_WAIT: Duration = Duration::from_secs(30);
 /// Bytes of a request's head.
 const HEAD_BYTES_MAX: usize = 16 << 10;
+/// Answers up to this length are limited only by the number of connections.
+const SHORT_BYTES_MAX: usize = 256 << 10;
 
 /// Serves until `stop`, then until every request in flight is answered. The caller bounds the
 /// second part with its drain timeout.
 pub async fn serve(listener: TcpListener, router: Router, door: Door, stop: impl Future<Output = ()>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let room = Room::new(SHORT_BYTES_MAX);
     let (closing, closed) = watch::channel(false);
     let mut connections = JoinSet::new();
     let mut stop = std::pin::pin!(stop);
@@ -45,7 +49,7 @@ pub async fn serve(listener: TcpListener, router: Router, door: Door, stop: impl
             Some(_ended) = connections.join_next() => {}
             (stream, permit) = accept(&listener, &permits, Callers::Http) => {
                 let router = TowerToHyperService::new(router.clone());
-                connections.spawn(admit((stream, permit), router, door.clone(), closed.clone()));
+                connections.spawn(admit((stream, permit), room.share(), router, door.clone(), closed.clone()));
             }
         }
     }
@@ -57,19 +61,24 @@ pub async fn serve(listener: TcpListener, router: Router, door: Door, stop: impl
 /// Lets a connection in, if the door asks for something.
 async fn admit(
     (stream, _permit): (TcpStream, OwnedSemaphorePermit),
+    unread: Arc<Unread>,
     router: TowerToHyperService<Router>,
     door: Door,
     closed: watch::Receiver<bool>,
 ) {
+    let router = service_fn(|mut request: http::Request<Incoming>| {
+        request.extensions_mut().insert(Arc::clone(&unread));
+        router.call(request)
+    });
     match door {
-        Door::Open => connection(stream, router, closed).await,
+        Door::Open => unread.around(connection(stream, router, closed)).await,
         Door::Proof(porter) => {
             if let Some((stream, visitor)) = porter.receive(stream).await {
                 let router = service_fn(|mut request: http::Request<Incoming>| {
                     request.extensions_mut().insert(Arc::clone(&visitor));
                     router.call(request)
                 });
-                visitor.stay(connection(stream, router, closed)).await;
+                visitor.stay(unread.around(connection(stream, router, closed))).await;
             }
         }
     }

@@ -361,6 +361,14 @@ impl Cluster {
         self.ask(0, &["partition", "move-leader", "default", partition, "--to", to]);
     }
 
+    /// Has one node lead all partitions of `default`.
+    pub(crate) fn move_leaders(&self, to: &str) {
+        let listed = self.ask(0, &["partition", "list", "default"]);
+        for partition in 0..listed["partitions"].as_array().expect("a list").len() {
+            self.move_leader(&partition.to_string(), to);
+        }
+    }
+
     /// What was there before there was a cluster, as the last node sees it.
     fn has_kept(&self) {
         let kept = self.nodes[2].server().ask(&["--hub", ATTIC, "instance", "show", "keepsake"]);

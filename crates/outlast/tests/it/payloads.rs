@@ -5,6 +5,7 @@
 
 use serde_json::Value;
 
+use crate::cluster::Cluster;
 use crate::program::{Program, node, python};
 use crate::scratch::Scratch;
 use crate::server::Server;
@@ -24,6 +25,16 @@ fn values_of_three_mebibytes_go_wherever_values_go_in_javascript() {
     let scratch = Scratch::new();
     let server = Server::start_with(&scratch.join("data"), LARGE_ITEMS);
     Program::start(node("payloads.mjs").args([server.grpc().as_str()])).succeeded();
+}
+
+#[test]
+fn who_asks_for_hundreds_of_large_values_at_once_gets_them_in_turn_and_ends_no_session() {
+    let mut cluster = Cluster::of_three_with(&[]);
+    cluster.is_at_rest();
+    cluster.move_leaders("n2");
+    Program::start(python("greedy.py").args([cluster.grpc(0), cluster.nodes[1].server().http()])).succeeded();
+    let log = cluster.nodes[1].log();
+    assert!(!log.contains("OL-4006"), "{log}");
 }
 
 const ORDERS: usize = 12;

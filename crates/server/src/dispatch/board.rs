@@ -292,9 +292,7 @@ impl Board {
         let held: Vec<HandOutId> = held.collect();
         for hand_out in held.into_iter().rev() {
             let item = self.held(hand_out);
-            if let Some(out) = self.hand_outs.remove(&hand_out) {
-                *self.handed_out.of_mut(out.kind) -= 1;
-            }
+            self.free(hand_out);
             if let Some(item) = item {
                 self.again(item, None);
             }
@@ -472,6 +470,8 @@ impl Board {
         self.redelivered += 1;
         let Some(item) = self.items.get_mut(&id) else { return };
         item.avoid = avoid;
+        // What was never built has harmed nobody.
+        item.attempts -= u32::from(matches!(item.state, State::Building { .. }));
         if item.attempts >= self.options.attempts_at_once {
             return self.delay(id);
         }

@@ -4,7 +4,7 @@
 //! - `offer`: what is offered, and how it ends
 //! - `filter`, `lanes`: which worker takes what; the queues
 //! - `board`: the state machine over both
-//! - `shell`: the door: [`Dispatch`], [`Grant`], [`WorkerStream`]
+//! - `shell`: the door: [`Dispatch`] · `delivery`: [`Grant`], [`WorkerStream`]
 //! - `strangers`: workers of other apps than the owner's
 //! - `token`: what a worker sends back
 //! - `work_item`: the bytes a worker gets
@@ -25,7 +25,7 @@ pub use board::{Fitness, GivenBack, HandOutId, Load, NAME_UNSAID, Needed, Needed
 pub use filter::{Filter, Names, Trusted, Whose};
 pub use offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 pub use options::Options;
-pub use shell::{Claims, Dispatch, Grant, Measure, Slots, Worker, WorkerStream};
+pub use shell::{BACKLOG_BYTES_MAX, Claims, Dispatch, Grant, Measure, Reading, Slots, Worker, WorkerStream};
 pub use strangers::{Strangers, Welcome};
 pub use token::{Invalid, Task, Token, TokenKey};
 pub use work_item::{Counts, CountsView, Item, Past};

@@ -7,6 +7,7 @@
 #[path = "delivery/mod.rs"]
 mod delivery;
 
+pub use delivery::backlog::{BACKLOG_BYTES_MAX, Reading};
 pub use delivery::{Grant, Slots, WorkerStream};
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use engine::partition::command::ActivityKey;
 use platform::clock::Clock;
 use tokio::sync::{Notify, mpsc};
 
+use self::delivery::Unread;
 use super::board::{Action, Board, Fitness, GivenBack, Load, Standing};
 use super::filter::{Filter, Taker, Whose};
 use super::lanes::StreamId;
@@ -86,6 +88,7 @@ struct Inner {
 #[derive(Debug, Clone)]
 struct Route {
     sender: mpsc::Sender<Bytes>,
+    unread: Unread,
     past: Past,
     /// The node that the worker is connected to, if it is another.
     node: Option<NodeId>,
@@ -262,16 +265,17 @@ impl Dispatch {
     ) -> WorkerStream {
         let Worker { filter, past, site, app, at_once, slots: _ } = worker;
         let (sender, receiver) = mpsc::channel(usize::try_from(places).unwrap_or(1).max(1));
+        let unread = Unread::default();
         let mut inner = self.lock();
         let taker = Taker { filter, site, app, lacks: PerKind::default() };
         let id = inner.board.connect(taker, slots, at_once);
         if !inner.closed {
-            inner.routes.insert(id, Route { sender, past, node });
+            inner.routes.insert(id, Route { sender, unread: unread.clone(), past, node });
         }
         let grants = self.take_grants(&mut inner);
         drop(inner);
         self.perform(grants);
-        WorkerStream { dispatch: self.clone(), id, receiver }
+        WorkerStream { dispatch: self.clone(), id, receiver, unread }
     }
 
     /// A worker's answer has arrived: its slot is free for the next item. Until the partition has
@@ -339,7 +343,7 @@ impl Dispatch {
         inner.closed = true;
         let routes = std::mem::take(&mut inner.routes);
         drop(inner);
-        drop(routes);
+        routes.into_values().for_each(|route| route.unread.end());
     }
 
     /// Takes workers again.
@@ -425,10 +429,7 @@ impl Dispatch {
     fn perform(&self, todo: Vec<Do>) {
         for action in todo {
             match action {
-                Do::Claim(grant) => {
-                    let work = Work::clone(&grant.assignment.work);
-                    self.0.claims.claim(grant.assignment.partition, work, grant);
-                }
+                Do::Claim(grant) => grant.claim(),
                 Do::Refill(partition) => self.0.claims.refill(partition),
             }
         }

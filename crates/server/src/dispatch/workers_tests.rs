@@ -86,6 +86,19 @@ fn what_a_worker_gave_back_pauses_no_longer_when_it_has_gone() {
     assert_eq!(table.one().stream, other);
 }
 
+#[test]
+fn what_was_not_built_when_its_worker_went_has_had_no_attempt() {
+    let mut table = Table::new();
+    table.offer(&turn("a"));
+    for _ in 0..30 {
+        let worker = table.worker(1, 1);
+        assert_eq!(table.board.take_actions().len(), 1);
+        table.board.disconnect(worker);
+    }
+    table.worker(1, 1);
+    assert_eq!(table.one().attempt, 1);
+}
+
 impl Table {
     /// Hands out the turn and says that its worker keeps the code; whether it went on from there.
     fn keeps(&mut self) -> (Assignment, bool) {

@@ -365,11 +365,12 @@ impl Hub {
         question: Question,
     ) -> Result<Answer, Unavailable> {
         let member = self.member(partition)?;
+        let downloads = self.gateway.downloads();
         match Looking::now() {
-            None => member.route.ask(&self.admission, question, None).await,
+            None => downloads.ask(question, |asked| member.route.ask(&self.admission, asked, None)).await,
             Some(looking) => {
-                let here = || member.local();
-                Box::pin(looking.ask((partition, here), &self.admission, question)).await
+                let look = |asked| looking.ask((partition, || member.local()), &self.admission, asked);
+                Box::pin(downloads.ask(question, look)).await
             }
         }
     }

@@ -61,6 +61,7 @@ impl Partition {
     pub(super) fn answer(&mut self, question: &Question) -> Result<Answer, Halt> {
         Ok(match question {
             Question::Here(question) => Answer::Here(Box::new(self.answer(question)?), self.as_of()?),
+            Question::Within(_, question) => self.answer(question)?,
             Question::Instance { instance, with_values } => {
                 Answer::Instance(self.see(|rows| view::instance(rows, instance, *with_values))?.map(Box::new))
             }

@@ -310,6 +310,7 @@ impl Outside {
             // It waits again until the partition says that it leads no more.
             return drop(grant);
         }
+        let Some(grant) = grant.when_read() else { return };
         match partition.build(work, now) {
             Ok(Some(item)) => {
                 if let Some(stuck) = grant.deliver(item) {

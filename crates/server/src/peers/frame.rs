@@ -202,6 +202,9 @@ pub struct Worker {
     /// How many items of all kinds the receiver may have with it at once; 0: as many as it has slots.
     #[prost(uint32, tag = "11")]
     pub at_once: u32,
+    /// Enough waits for it at the sender: no more is to be built for now. An older node passes over it.
+    #[prost(bool, tag = "12")]
+    pub is_behind: bool,
 }
 
 /// See [`Worker::worker`].

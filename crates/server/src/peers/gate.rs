@@ -16,7 +16,7 @@ use bytes::Bytes;
 use engine::id::{Epoch, HubId, NodeId, PartitionId};
 
 use super::routing::Rank;
-use crate::dispatch::{HandOutId, Kind, PerKind, Task, Token};
+use crate::dispatch::{BACKLOG_BYTES_MAX, HandOutId, Kind, PerKind, Task, Token};
 use crate::partition::mutants;
 
 /// Which hand-out: unique for ever.
@@ -65,6 +65,8 @@ struct Inside {
     /// Who was heard last to lead a partition, and since when.
     leaders: BTreeMap<PartitionId, (Rank, NodeId)>,
     stream: Option<Waker>,
+    /// Too many bytes waited, and the worker has not taken all that it has slots for since.
+    is_behind: bool,
 }
 
 impl Gate {
@@ -77,6 +79,7 @@ impl Gate {
             waiting: VecDeque::new(),
             leaders: BTreeMap::new(),
             stream: None,
+            is_behind: false,
         }))
     }
 
@@ -143,6 +146,8 @@ impl Gate {
         }
         let done = out.map_or_else(Vec::new, |out| inside.clip(from, out.kind));
         inside.waiting.push_back(Item { from, out, bytes });
+        inside.is_behind |=
+            inside.waiting.iter().map(|item| item.bytes.len()).sum::<usize>() > BACKLOG_BYTES_MAX;
         inside.wake();
         (true, done)
     }
@@ -155,6 +160,11 @@ impl Gate {
         if had && !inside.waiting.is_empty() {
             inside.wake();
         }
+    }
+
+    /// Whether other nodes are to build nothing more for the worker until it has read what is here.
+    pub(super) fn is_behind(&self) -> bool {
+        self.lock().is_behind
     }
 
     /// Whether the worker has nothing, and nothing waits for it.
@@ -174,7 +184,7 @@ impl Gate {
             out.is_none_or(has_slot) || mutants::active("worker-has-more-than-its-slots")
         });
         let Some(item) = next.and_then(|index| inside.waiting.remove(index)) else {
-            inside.stream = Some(stream.clone());
+            (inside.stream, inside.is_behind) = (Some(stream.clone()), false);
             return None;
         };
         if let Some(out) = item.out {
@@ -243,6 +253,17 @@ mod tests {
     fn next(gate: &Gate) -> Option<u64> {
         let bytes = gate.next(Waker::noop())?;
         Some(u64::from_be_bytes(*bytes.first_chunk().expect("eight bytes")))
+    }
+
+    #[test]
+    fn a_worker_is_behind_with_what_it_does_not_read_and_not_with_what_it_has_no_slot_for() {
+        let gate = Gate::new(slots(1));
+        for hand_out in 1..=3 {
+            assert!(gate.arrived(THERE, Some(&token(hand_out, 0)), vec![0; BACKLOG_BYTES_MAX].into()).0);
+            assert_eq!(gate.is_behind(), hand_out > 1);
+        }
+        assert_eq!((next(&gate), gate.is_behind()), (Some(0), true));
+        assert_eq!((next(&gate), gate.is_behind()), (None, false));
     }
 
     #[test]

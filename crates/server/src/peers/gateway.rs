@@ -8,18 +8,17 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
-use bytes::Bytes;
 use engine::id::{HubId, InstanceId, NodeId, PartitionId};
-use engine::partition::effect::{Refusal, Reply};
 use platform::entropy::Entropy;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Notify;
 
 use super::asking::{Asking, Called};
+use super::caller::Caller;
 use super::calls::{self, Malformed};
-use super::frame::{Call, Frame, GivenBack, Kind, Leads, Told};
+use super::downloads::Downloads;
+use super::frame::{Call, Frame, GivenBack, Kind, Leads};
 use super::links::{Hears, Links, Peer};
-use super::net::wire::FRAME_BYTES_MAX;
 use super::numbering::Numbering;
 use super::post::Post;
 use super::route::Route;
@@ -30,14 +29,11 @@ use crate::dispatch::{Dispatch, Token, Worker};
 use crate::node::Hub;
 use crate::node::cluster::serving::Serving;
 use crate::observe::codes;
-use crate::partition::address::{Address, Tells, Waiting};
+use crate::partition::address::{Address, Waiting};
 use crate::partition::mailbox::Admission;
-use crate::partition::messages::{Answer, Event, Outcome, Unavailable};
+use crate::partition::messages::{Event, Unavailable};
 use crate::partition::watch::Until;
 use crate::peers::edition::Agreed;
-
-/// What may be told of one call, with room for what goes around it.
-const TOLD_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
 
 /// See the file's header.
 #[derive(Debug)]
@@ -50,6 +46,7 @@ pub struct Gateway {
     asking: Asking,
     numbering: Numbering,
     desk: Desk,
+    downloads: Downloads,
     served: RwLock<Served>,
     /// Whether this node may act for its partitions, and its disk is full, as soon as somebody has said so.
     able: OnceLock<(Serving, Gauge)>,
@@ -90,6 +87,7 @@ impl Gateway {
             asking,
             numbering,
             desk: Desk::default(),
+            downloads: Downloads::default(),
             served: RwLock::default(),
             able: OnceLock::new(),
             here: Mutex::default(),
@@ -130,6 +128,10 @@ impl Gateway {
 
     pub(crate) fn numbering(&self) -> &Numbering {
         &self.numbering
+    }
+
+    pub(crate) fn downloads(&self) -> &Downloads {
+        &self.downloads
     }
 
     /// Whether there can be no other nodes.
@@ -260,6 +262,11 @@ impl Gateway {
         }
     }
 
+    /// See [`Desk::pace`].
+    pub(super) fn pace(&self, worker: u64) {
+        self.desk.pace(worker, &self.post);
+    }
+
     /// Others lead than before, or nobody does.
     fn moved(&self, keys: &[Key]) {
         hubs_of(keys).into_iter().for_each(|hub| self.divide(hub));
@@ -337,7 +344,7 @@ impl Gateway {
                 true => calls::answer(&Err(why)),
                 false => calls::outcome(&Err(why)),
             };
-            self.caller(from, call, None).say(outcome);
+            Caller::new(&self.post, from, call, None).say(outcome);
         }
     }
 
@@ -355,7 +362,7 @@ impl Gateway {
         let enter = || target.admission.enter().ok_or(Unavailable::Overloaded);
         if call.request.is_empty() {
             let question = calls::read_question(call.question.clone()).map_err(senseless)?;
-            let caller = Box::new(self.caller(from, call, None));
+            let caller = Caller::new(&self.post, from, call, None).asking(&question);
             address.question(Box::new(question), Waiting::elsewhere(enter()?, caller));
             return Ok(());
         }
@@ -371,17 +378,9 @@ impl Gateway {
             dispatch.answered(&token);
             Some((dispatch.clone(), token))
         });
-        let waiting = Waiting::elsewhere(admitted, Box::new(self.caller(from, call, answers)));
+        let waiting = Waiting::elsewhere(admitted, Box::new(Caller::new(&self.post, from, call, answers)));
         address.ask(Box::new(request), waiting);
         Ok(())
-    }
-
-    fn caller(&self, node: NodeId, call: &Call, answers: Option<(Dispatch, Token)>) -> Caller {
-        let unknown = match call.request.is_empty() {
-            true => calls::answer(&Err(Unavailable::NotLeading)),
-            false => calls::outcome(&Err(Unavailable::Unknown)),
-        };
-        Caller { post: Arc::clone(&self.post), node, call: call.call, unknown: Some(unknown), answers }
     }
 
     /// A node is not heard any more.
@@ -508,69 +507,4 @@ impl Hears for Gateway {
 
 fn leads((hub, partition): Key, rank: Rank, ended: bool) -> Leads {
     Leads { hub: hub.0, partition: partition.0, lineage: rank.lineage, term: rank.term, ended }
-}
-
-/// Somebody on another node who waits for what comes of a call.
-#[derive(Debug)]
-struct Caller {
-    post: Arc<Post>,
-    node: NodeId,
-    call: u64,
-    /// What it is told where nobody knows; `None`: it was told already.
-    unknown: Option<Bytes>,
-    /// The hand-out that the call answers.
-    answers: Option<(Dispatch, Token)>,
-}
-
-impl Caller {
-    fn say(&mut self, outcome: Bytes) {
-        self.unknown = None;
-        if self.call > 0 {
-            self.post.send(self.node, Kind::Told(Told { call: self.call, outcome }));
-        }
-    }
-
-    fn unanswered(&mut self) {
-        if let Some((dispatch, token)) = self.answers.take() {
-            dispatch.unanswered(&token);
-        }
-    }
-}
-
-/// What fits into a frame: large values of many things at once do not.
-fn short(said: Bytes, or: impl Fn(Unavailable) -> Bytes) -> Bytes {
-    if said.len() <= TOLD_BYTES_MAX {
-        return said;
-    }
-    or(Unavailable::TooLarge { bytes: said.len(), bytes_max: TOLD_BYTES_MAX })
-}
-
-impl Tells<Outcome> for Caller {
-    fn tell(mut self: Box<Self>, outcome: Result<Outcome, Unavailable>) {
-        if outcome.is_err() {
-            self.unanswered();
-        } else if matches!(outcome, Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing))))
-            && let Some((dispatch, token)) = &self.answers
-        {
-            // Its large texts may be brought again, or its gateway may give up, and nobody would hear of that.
-            dispatch.spoilt(token);
-        }
-        self.say(short(calls::outcome(&outcome), |why| calls::outcome(&Err(why))));
-    }
-}
-
-impl Tells<Answer> for Caller {
-    fn tell(mut self: Box<Self>, answer: Result<Answer, Unavailable>) {
-        self.say(short(calls::answer(&answer), |why| calls::answer(&Err(why))));
-    }
-}
-
-/// A partition that goes without an answer: it may have happened or not.
-impl Drop for Caller {
-    fn drop(&mut self) {
-        if let Some(unknown) = self.unknown.take() {
-            self.unanswered();
-            self.say(unknown);
-        }
-    }
 }

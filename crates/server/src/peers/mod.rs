@@ -3,16 +3,18 @@
 //! - [`frame`]: what two nodes say to each other · [`calls`]: what calls among it hold
 //! - [`links`]: how the rest of the server sends and hears it · [`net`]: carries it over TCP
 //! - [`identity`]: how a node proves who it is
-//! - [`gateway`]: hears other nodes and makes what they say calls of local partitions
+//! - [`gateway`]: hears other nodes and makes what they say calls of local partitions · `caller`: answers them
 //! - [`route`]: the way to a partition wherever it is led, as [`routing`] knows · `hold`: for how long
-//! - [`edition`]: what all of them know
+//! - `downloads`: large answers take turns on that way · [`edition`]: what all nodes know
 //! - [`work`]: workers that take work of other nodes · `waits`: those who wait there
 //!
 //! A frame may be lost with its session, never doubled or reordered within one: whoever needs an answer
 //! learns from `Hears::lost` that none will come.
 
 mod asking;
+mod caller;
 pub mod calls;
+mod downloads;
 pub mod edition;
 pub mod frame;
 mod gate;

@@ -23,7 +23,7 @@ use super::gateway::Gateway;
 use super::net::wire::FRAME_BYTES_MAX;
 use super::post::Post;
 use super::routing::{Key, Leaders, Rank};
-use crate::dispatch::{Dispatch, Past, PerKind, Slots, Token, Worker, WorkerStream};
+use crate::dispatch::{Dispatch, Past, PerKind, Reading, Slots, Token, Worker, WorkerStream};
 use crate::node::Hub;
 use crate::observe::codes;
 
@@ -104,11 +104,14 @@ impl Near {
                 continue;
             }
             self.gate.share(*node, share);
-            let PerKind { turns, activities, batches } = share;
-            let worker = frame::Worker { turns, activities, batches, ..self.worker.clone() };
-            post.send(*node, Kind::Worker(worker));
+            post.send(*node, self.with(share));
         }
         dropped
+    }
+
+    /// What a node is told that has this share.
+    fn with(&self, PerKind { turns, activities, batches }: PerKind<u32>) -> Kind {
+        Kind::Worker(frame::Worker { turns, activities, batches, ..self.worker.clone() })
     }
 }
 
@@ -178,6 +181,16 @@ impl Desk {
         is_taken
     }
 
+    /// Tells those who lead if a worker has fallen behind or caught up. Under the lock: the last word is the true one.
+    pub(super) fn pace(&self, worker: u64, post: &Post) {
+        let mut near = self.near();
+        let Some(near) = near.get_mut(&worker) else { return };
+        let is_behind = near.gate.is_behind();
+        if std::mem::replace(&mut near.worker.is_behind, is_behind) != is_behind {
+            near.told.iter().for_each(|(node, share)| post.send(*node, near.with(*share)));
+        }
+    }
+
     /// An item for a worker that is connected here.
     pub(super) fn work(
         &self,
@@ -199,6 +212,7 @@ impl Desk {
             let token = hub.dispatch().sign(&token);
             post.send(from, Kind::GivenBack(GivenBack { hub: id.0, token, ..GivenBack::default() }));
         }
+        self.pace(work.worker, post);
     }
 
     /// A worker of another node, or its new share.
@@ -229,10 +243,12 @@ fn connect_far(
 ) {
     let key = (from, told.worker);
     let slots = PerKind { turns: told.turns, activities: told.activities, batches: told.batches };
+    let reading = if told.is_behind { Reading::Behind } else { Reading::KeepsUp };
     if let Some(known) =
         far.get_mut(&key).filter(|known| known.slots.are_served() && known.told.hub == told.hub)
     {
         known.told = told;
+        known.slots.is(reading);
         return known.slots.set(slots);
     }
     let filter = calls::read_filter(told.filter.clone());
@@ -260,6 +276,7 @@ fn connect_far(
     let (site, app) = (told.site.clone().unwrap_or_default(), told.app.clone());
     let stream = hub.dispatch().connect_far(Worker { filter, slots, at_once, past, site, app }, from);
     let slots = stream.slots();
+    slots.is(reading);
     let pump = tokio::spawn(pump(stream, Arc::clone(post), key)).abort_handle();
     far.insert(key, Far { told, slots, pump });
 }
@@ -380,6 +397,7 @@ impl Items {
             if let Some(item) = mirror.gate.next(context.waker()) {
                 return Poll::Ready(Some(item));
             }
+            mirror.gateway.pace(mirror.number);
             let item = match self.here.poll_next(context) {
                 Poll::Ready(Some(item)) => item,
                 Poll::Ready(None) => return Poll::Ready(None),

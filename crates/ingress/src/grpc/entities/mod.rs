@@ -70,7 +70,7 @@ fn repeat_of(entity: &EntityId, request: &str) -> Option<RequestId> {
 
 /// What is known about an entity.
 pub(super) async fn get(
-    call: Call,
+    call: Arc<Call>,
     request: proto::GetEntityRequest,
 ) -> Result<proto::GetEntityResponse, Status> {
     let entity = call.entity(&request.instance_id)?;
@@ -92,7 +92,7 @@ fn metadata(view: EntityView) -> proto::EntityMetadata {
 
 /// Entities that pass a filter, in order of partition and id.
 pub(super) async fn query(
-    call: Call,
+    call: Arc<Call>,
     request: proto::QueryEntitiesRequest,
 ) -> Result<proto::QueryEntitiesResponse, Status> {
     let query = request.query.unwrap_or_default();

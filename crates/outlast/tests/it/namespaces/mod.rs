@@ -85,13 +85,6 @@ fn warns(status: &serde_json::Value, code: &str) -> bool {
     status["warnings"].as_array().into_iter().flatten().any(|warning| warning["code"] == code)
 }
 
-fn move_leaders(cluster: &Cluster, to: &str) {
-    let listed = cluster.ask(0, &["partition", "list", "default"]);
-    for partition in 0..listed["partitions"].as_array().expect("a list").len() {
-        cluster.move_leader(&partition.to_string(), to);
-    }
-}
-
 #[test]
 fn a_node_whose_clock_is_an_hour_ahead_leads_by_the_time_of_the_others() {
     let (wires, mut cluster) = cluster(bad_weather());
@@ -102,7 +95,7 @@ fn a_node_whose_clock_is_an_hour_ahead_leads_by_the_time_of_the_others() {
     cluster.start_again(0);
     until_warned(&cluster, 0, "OL-1032");
     cluster.has_leaders();
-    move_leaders(&cluster, "n1");
+    cluster.move_leaders("n1");
     cluster.ask(1, &["instance", "start", "unhosted", "--id", "stamped"]);
     let stamped = cluster.ask(1, &["instance", "show", "stamped"])["created_at"].clone();
     let soon = Program::start(Command::new("date").args(["-u", "-d", "+5 minutes", "+%FT%T"])).succeeded();
@@ -122,7 +115,7 @@ fn a_node_whose_clock_is_behind_runs_schedules_by_the_time_of_the_others() {
     cluster.has_leaders();
     wires.set_clock(2, -300);
     until_warned(&cluster, 2, "OL-1032");
-    move_leaders(&cluster, "n3");
+    cluster.move_leaders("n3");
     cluster.ask(0, &["schedule", "create", "beat", "--orchestration", "tick", "--every", "1s"]);
     cluster.ask_until(0, &["instance", "list", "--prefix", "beat:"], |page| page["instances"][0].is_object());
 }

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use super::cluster;
 use super::wires::Weather;
-use super::{cluster, move_leaders};
 use crate::program::{Program, python};
 
 const LINK_BYTES_A_SECOND: u32 = 3_000_000;
@@ -15,7 +15,7 @@ fn a_burst_of_large_values_over_narrow_links_costs_another_hub_no_leader() {
     let delay = Duration::from_millis(2);
     let (wires, cluster) = cluster(Weather { delay: delay..delay, lost: 0, doubled: 0 });
     cluster.ask(0, &["hub", "create", "heavy", "--partitions", "16"]);
-    move_leaders(&cluster, "n1");
+    cluster.move_leaders("n1");
     let probes = ["a", "b", "c", "d", "e", "f", "g", "h"];
     probes.iter().for_each(|id| drop(cluster.ask(0, &["instance", "start", "unhosted", "--id", id])));
     let terms = || {

@@ -4,7 +4,7 @@
 
 use std::process::Command;
 
-use super::{bad_weather, cluster, move_leaders, until_warned, warns};
+use super::{bad_weather, cluster, until_warned, warns};
 use crate::cluster::{ORDERS, Shop};
 use crate::program::{Program, given, python};
 use crate::scratch::Scratch;
@@ -39,7 +39,7 @@ fn delay(server: &Server, calls: &str, by: &str) -> Program {
 fn orders_go_on_even_through_a_leader_whose_disk_hangs() {
     let (_wires, mut cluster) = cluster(bad_weather());
     cluster.has_leaders();
-    move_leaders(&cluster, "n1");
+    cluster.move_leaders("n1");
     let mut shop = Shop::open(&cluster, (1, 0));
     shop.client.wait_for_lines(ORDERS / 8, "acknowledged");
     let hangs = hang_disk(cluster.nodes[0].server());

@@ -2,20 +2,57 @@
 //!
 //! Not here: whose slot it is (`board`), and how an item is encoded (`work_item`).
 
-use std::sync::Arc;
-use std::task::{Context, Poll};
+pub(super) mod backlog;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use engine::id::Epoch;
 use engine::partition::command::Command;
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, error::TrySendError};
 
+use self::backlog::{Backlog, Reading};
 use super::{Dispatch, Route};
 use crate::dispatch::board::Assignment;
 use crate::dispatch::lanes::StreamId;
 use crate::dispatch::offer::{Kind, PerKind, Work};
 use crate::dispatch::work_item::{self, Encoded, Item, Past};
 use crate::observe::codes::{self, Code};
+
+/// The backlog of one worker. Clones are the same one. No grant is dropped or claimed under its lock.
+#[derive(Clone)]
+pub(super) struct Unread(Arc<Mutex<Backlog<Grant>>>);
+
+impl Default for Unread {
+    fn default() -> Self {
+        Self(Arc::new(Mutex::new(Backlog::new())))
+    }
+}
+
+impl std::fmt::Debug for Unread {
+    /// Without its grants, each of which names it again.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Unread").finish_non_exhaustive()
+    }
+}
+
+impl Unread {
+    fn lock(&self) -> MutexGuard<'_, Backlog<Grant>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn claim_after(&self, change: impl FnOnce(&mut Backlog<Grant>) -> Vec<Grant>) {
+        let released = change(&mut self.lock());
+        released.into_iter().for_each(Grant::claim);
+    }
+
+    /// The stream ends, which grants that wait would keep open.
+    pub(super) fn end(&self) {
+        let released = self.lock().is(Reading::Gone);
+        drop(released);
+    }
+}
 
 /// A worker's free slot, reserved for one item. Dropped without a word, the item waits for the next
 /// try.
@@ -32,6 +69,18 @@ impl Grant {
     /// What is to be built.
     pub fn work(&self) -> Arc<Work> {
         Arc::clone(&self.assignment.work)
+    }
+
+    /// Has its partition build the work.
+    pub(super) fn claim(self) {
+        let (dispatch, work) = (self.dispatch.clone(), Work::clone(&self.assignment.work));
+        dispatch.0.claims.claim(self.assignment.partition, work, self);
+    }
+
+    /// To be asked before the work is built. `None`: its worker has enough to read, and it is claimed again later.
+    pub fn when_read(self) -> Option<Self> {
+        let Some(unread) = self.route.as_ref().map(|route| route.unread.clone()) else { return Some(self) };
+        unread.lock().admit(self)
     }
 
     /// Sends the work to the worker. `Some`: this item can be handed to nobody, because it is too
@@ -62,8 +111,13 @@ impl Grant {
         };
         if let (true, Some(route)) = (self.hand_out(token.epoch, item.is_kept(past)), &self.route) {
             // Gone: the stream's end takes the item back. Full: cannot be, see `connect`.
-            if let Err(mpsc::error::TrySendError::Full(_)) = route.sender.try_send(bytes) {
-                self.dispatch.abandoned(&token);
+            match route.sender.try_reserve() {
+                Ok(place) => {
+                    route.unread.lock().sent(bytes.len());
+                    place.send(bytes);
+                }
+                Err(TrySendError::Full(())) => self.dispatch.abandoned(&token),
+                Err(TrySendError::Closed(())) => {}
             }
         }
         None
@@ -117,12 +171,14 @@ pub struct WorkerStream {
     pub(super) dispatch: Dispatch,
     pub(super) id: StreamId,
     pub(super) receiver: mpsc::Receiver<Bytes>,
+    pub(super) unread: Unread,
 }
 
 impl WorkerStream {
     /// The next encoded `WorkItem`; `None` once dispatch is closed.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        self.receiver.poll_recv(context)
+        let item = ready!(self.receiver.poll_recv(context));
+        Poll::Ready(item.inspect(|item| self.unread.claim_after(|backlog| backlog.read(item.len()))))
     }
 
     /// Whether its worker has answered all that it was handed.
@@ -132,7 +188,7 @@ impl WorkerStream {
 
     /// Its worker's slots.
     pub fn slots(&self) -> Slots {
-        Slots { dispatch: self.dispatch.clone(), id: self.id }
+        Slots { dispatch: self.dispatch.clone(), id: self.id, unread: self.unread.clone() }
     }
 }
 
@@ -141,12 +197,18 @@ impl WorkerStream {
 pub struct Slots {
     dispatch: Dispatch,
     id: StreamId,
+    unread: Unread,
 }
 
 impl Slots {
     /// Whether their worker is handed work: not if dispatch was closed when it came, or has been since.
     pub fn are_served(&self) -> bool {
         self.dispatch.lock().routes.contains_key(&self.id)
+    }
+
+    /// What the node that it is connected to says of it.
+    pub fn is(&self, reading: Reading) {
+        self.unread.claim_after(|backlog| backlog.is(reading));
     }
 
     /// It has so many from now on, at most as many as it was connected with, or is allowed.
@@ -158,5 +220,6 @@ impl Slots {
 impl Drop for WorkerStream {
     fn drop(&mut self) {
         self.dispatch.disconnect(self.id);
+        self.unread.end();
     }
 }

@@ -109,4 +109,9 @@ super::codes! { AVAILABILITY_CODES
         "It waits, and so do later queued writes for the same instance: sent again by itself, it might be done twice."
         "Look at the instance. Then `outlast node queued send NUMBER` if it was not carried out, or `outlast node queued drop NUMBER` if it was."
     }
+    Warning ANSWERS_UNREAD "OL-4033" "a connection that does not read its answers was closed" {
+        "Large answers that their callers had not read took all the 256 MiB that an address has for them. This connection left one unread for 30 seconds while others waited."
+        "Its open calls have failed, as when a cable is pulled. Nothing that was acknowledged is lost."
+        "Look for clients that stand still, or ask for many large values at once over a slow line. Ask without inputs and outputs where they are not needed."
+    }
 }

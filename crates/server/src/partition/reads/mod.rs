@@ -22,7 +22,7 @@ impl Partition {
         if self.leader.is_none() {
             let answer = match question {
                 Question::Here(_) if self.keeps_rows() => {
-                    Ok(self.answer_or_refuse(question, ticket, outputs)?)
+                    within(question, self.answer_or_refuse(question, ticket, outputs)?)
                 }
                 _ => Err(Unavailable::NotLeading),
             };
@@ -34,7 +34,14 @@ impl Partition {
             outputs.settled.push((ticket, Settled::Answer(Err(Unavailable::DiskFull))));
             return Ok(());
         }
-        let answer = self.answer_or_refuse(question, ticket, outputs)?;
+        let answer = match within(question, self.answer_or_refuse(question, ticket, outputs)?) {
+            Ok(answer) => answer,
+            Err(too_large) => {
+                // That waits for nothing: it only says how much room to come back with.
+                outputs.settled.push((ticket, Settled::Answer(Err(too_large))));
+                return Ok(());
+            }
+        };
         let alone = self.group.is_lone_voter() || mutants::active("read-without-quorum");
         let Some(leader) = &mut self.leader else { return Ok(()) };
         if alone {
@@ -67,5 +74,13 @@ impl Partition {
             // At least what the answer saw; more only where more is held already.
             leader.hold(self.applied.index, Held::Settle(Ticket(id), Settled::Answer(Ok(answer))));
         }
+    }
+}
+
+/// The answer, if whoever asks has room for it.
+fn within(question: &Question, answer: Answer) -> Result<Answer, Unavailable> {
+    match (answer.bytes(), question.bytes_max()) {
+        (bytes, Some(bytes_max)) if bytes > bytes_max => Err(Unavailable::TooLarge { bytes, bytes_max }),
+        _ => Ok(answer),
     }
 }

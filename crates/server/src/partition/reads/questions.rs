@@ -16,6 +16,7 @@ use engine::partition::view::{
     InstancesFilter, InstancesPage, LockedEntity, Meta,
 };
 use engine::time::Timestamp;
+use prost::Message;
 
 use crate::dispatch::Fitness;
 use crate::partition::replica::freshness::AsOf;
@@ -25,6 +26,8 @@ use crate::partition::replica::freshness::AsOf;
 pub enum Question {
     /// This, of the replica that is asked, whether or not it leads.
     Here(Box<Question>),
+    /// This, unless its answer has more than so many [bytes](Answer::bytes): then `Unavailable::TooLarge` says how many.
+    Within(usize, Box<Question>),
     /// One instance.
     Instance {
         /// Which.
@@ -177,6 +180,31 @@ pub enum Question {
     },
 }
 
+impl Question {
+    /// The same [within](Self::Within) so many bytes, if it is one whose answer can have any.
+    pub fn within(self, bytes_max: usize) -> Self {
+        match self {
+            Self::Instance { .. }
+            | Self::Instances { .. }
+            | Self::History { .. }
+            | Self::Entity { .. }
+            | Self::Schedule { .. }
+            | Self::Schedules { .. }
+            | Self::DueSchedules { .. } => Self::Within(bytes_max, Box::new(self)),
+            _ => self,
+        }
+    }
+
+    /// How many [bytes](Answer::bytes) whoever asks has room for, if that is said.
+    pub fn bytes_max(&self) -> Option<usize> {
+        match self {
+            Self::Here(question) => question.bytes_max(),
+            Self::Within(bytes_max, _) => Some(*bytes_max),
+            _ => None,
+        }
+    }
+}
+
 /// What a [`Question`] is answered with.
 #[derive(Debug, Clone)]
 pub enum Answer {
@@ -237,6 +265,29 @@ pub enum Answer {
     Leases(Vec<catalog::Lease>),
     /// To [`Question::LeaseChanges`], the oldest first.
     LeaseChanges(Vec<catalog::LeaseChange>),
+}
+
+impl Answer {
+    /// Bytes of what users have put into it: values, events, tags and failures. All else is short.
+    pub fn bytes(&self) -> usize {
+        let of_schedule = |schedule: &ScheduleView| schedule.spec.encoded_len();
+        match self {
+            Self::Here(answer, _) => answer.bytes(),
+            Self::Instance(Some(instance)) => bytes_of(instance),
+            Self::Instances(page) => page.instances.iter().map(bytes_of).sum(),
+            Self::History(Some(page)) => page.events.iter().map(|recorded| recorded.event.len()).sum(),
+            Self::Entity(Some(entity)) => entity.state.as_ref().map_or(0, String::len),
+            Self::Schedule(Some(schedule)) => of_schedule(schedule),
+            Self::Schedules(schedules) => schedules.iter().map(of_schedule).sum(),
+            _ => 0,
+        }
+    }
+}
+
+fn bytes_of(instance: &InstanceView) -> usize {
+    let InstanceView { input, output, custom_status, tags, failure, .. } = instance;
+    let texts = [input, output, custom_status].into_iter().flatten().chain(tags.keys()).chain(tags.values());
+    texts.map(String::len).sum::<usize>() + failure.as_ref().map_or(0, Message::encoded_len)
 }
 
 /// How the members of a group follow its leader.

@@ -31,6 +31,9 @@ struct WireQuestion {
     /// Of [`Kind::Leases`]: only this hub's. An older node passes over it, and answers with all.
     #[prost(uint32, optional, tag = "61")]
     lease_of: Option<u32>,
+    /// Of [`Question::Within`]. An older node passes over it, and answers at any length.
+    #[prost(uint64, optional, tag = "62")]
+    bytes_max: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -169,7 +172,8 @@ struct Entities {
 pub fn question(question: &Question) -> Bytes {
     let hub_name = if let Question::Placements { name, .. } = question { name.clone() } else { None };
     let lease_of = if let Question::Lease { hub } = question { Some(hub.0) } else { None };
-    WireQuestion { kind: Some(wire(question)), hub_name, lease_of }.encode_to_vec().into()
+    let bytes_max = question.bytes_max().map(number);
+    WireQuestion { kind: Some(wire(question)), hub_name, lease_of, bytes_max }.encode_to_vec().into()
 }
 
 fn wire(question: &Question) -> Kind {
@@ -181,7 +185,7 @@ fn wire(question: &Question) -> Kind {
     };
     match question {
         // What is here is read here; another node would be asked for what is there.
-        Question::Here(question) => wire(question),
+        Question::Here(question) | Question::Within(_, question) => wire(question),
         Question::Instance { instance, with_values } => Kind::Instance(one(instance.as_str(), *with_values)),
         Question::Instances { filter, after, limit } => Kind::Instances(Instances {
             page: Page { of: filter.prefix.clone(), ..page(after.as_ref().map(InstanceId::as_str), *limit) },
@@ -245,6 +249,13 @@ fn wire(question: &Question) -> Kind {
 /// See [`question`].
 pub fn read_question(bytes: Bytes) -> Read<Question> {
     let wire = WireQuestion::decode(bytes).map_err(|_| Malformed("a question that cannot be read"))?;
+    match wire.bytes_max.and_then(|bytes_max| usize::try_from(bytes_max).ok()) {
+        Some(bytes_max) => Ok(Question::Within(bytes_max, Box::new(asked(wire)?))),
+        None => asked(wire),
+    }
+}
+
+fn asked(wire: WireQuestion) -> Read<Question> {
     Ok(match wire.kind.ok_or(Malformed("a question of an unknown kind"))? {
         Kind::Instance(One { name, whole }) => {
             Question::Instance { instance: instance_id(&name)?, with_values: whole }

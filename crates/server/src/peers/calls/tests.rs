@@ -198,6 +198,7 @@ fn questions() -> Vec<Question> {
         entities(kind(EntitiesKind::Stuck)),
         Question::Locks { after: Some(entity("@c@d")), limit: 3 },
         Question::Counts,
+        Question::Within(9, Box::new(Question::Counts)),
         Question::Schedule { name: "nightly".to_owned() },
         Question::Schedules { after: Some(String::new()), limit: 3 },
         Question::DueSchedules { limit: 64 },
@@ -384,6 +385,7 @@ fn outcomes() -> Vec<Result<Outcome, Unavailable>> {
 fn variant_of_question(question: &Question) -> usize {
     match question {
         Question::Here(_) => unreachable!("no node asks another for it"),
+        Question::Within(_, question) => variant_of_question(question),
         Question::Instance { .. } => 0,
         Question::Instances { .. } => 1,
         Question::History { .. } => 2,

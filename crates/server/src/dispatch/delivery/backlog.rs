@@ -1,0 +1,106 @@
+//! Work is built no faster than its worker reads it.
+//!
+//! A worker may have ten thousand slots, and each item megabytes. Slots are reserved at once, as ever; while too much is
+//! built and unread, their grants wait here, and are claimed again in their order.
+//! Not here: what lies unread at another node, which says so (`peers::gate`).
+
+/// Bytes of items that wait for one worker, from which on no more are built.
+pub const BACKLOG_BYTES_MAX: usize = 8 << 20;
+
+/// Whether a worker reads what it is sent.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Reading {
+    /// As far as anybody has said.
+    #[default]
+    KeepsUp,
+    /// Its node has enough for it.
+    Behind,
+    /// Its stream has ended.
+    Gone,
+}
+
+/// What one worker has not read, and the grants that wait for that.
+///
+/// Invariant: grants wait only while something is unread, or the worker is [`Reading::Behind`].
+#[derive(Debug)]
+pub(super) struct Backlog<G> {
+    bytes: usize,
+    reading: Reading,
+    waiting: Vec<G>,
+}
+
+impl<G> Backlog<G> {
+    pub(super) fn new() -> Self {
+        Self { bytes: 0, reading: Reading::KeepsUp, waiting: Vec::new() }
+    }
+
+    /// The grant, if its item is to be built now.
+    pub(super) fn admit(&mut self, grant: G) -> Option<G> {
+        if self.waiting.is_empty() && self.is_below(BACKLOG_BYTES_MAX) {
+            return Some(grant);
+        }
+        self.waiting.push(grant);
+        None
+    }
+
+    /// An item is on its way.
+    pub(super) fn sent(&mut self, bytes: usize) {
+        self.bytes += bytes;
+    }
+
+    /// An item was taken. The grants that are to be claimed again.
+    pub(super) fn read(&mut self, bytes: usize) -> Vec<G> {
+        self.bytes -= bytes;
+        self.released()
+    }
+
+    /// The worker's state from now on, unless it is gone. The grants that are to be claimed again.
+    pub(super) fn is(&mut self, reading: Reading) -> Vec<G> {
+        if self.reading != Reading::Gone {
+            self.reading = reading;
+        }
+        self.released()
+    }
+
+    /// All of them, since any may turn out to be short, or nothing. Most come back, so not for each item that is read.
+    fn released(&mut self) -> Vec<G> {
+        if self.is_below(BACKLOG_BYTES_MAX / 2) { std::mem::take(&mut self.waiting) } else { Vec::new() }
+    }
+
+    fn is_below(&self, bytes: usize) -> bool {
+        match self.reading {
+            Reading::KeepsUp => self.bytes < bytes,
+            Reading::Behind => false,
+            Reading::Gone => true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn grants_wait_in_their_order_until_half_is_read() {
+        let mut backlog = Backlog::new();
+        backlog.sent(BACKLOG_BYTES_MAX - 1);
+        assert_eq!(backlog.admit('a'), Some('a'));
+        backlog.sent(1);
+        assert_eq!(backlog.admit('b'), None);
+        assert_eq!(backlog.read(BACKLOG_BYTES_MAX / 2), []);
+        assert_eq!(backlog.admit('c'), None, "it would overtake");
+        assert_eq!(backlog.read(1), ['b', 'c']);
+    }
+
+    #[test]
+    fn grants_wait_for_a_worker_that_is_behind_and_not_for_one_that_is_gone() {
+        let mut backlog = Backlog::new();
+        for end in [Reading::KeepsUp, Reading::Gone] {
+            assert_eq!(backlog.is(Reading::Behind), []);
+            assert_eq!(backlog.admit('a'), None);
+            assert_eq!(backlog.is(end), ['a']);
+        }
+        assert_eq!(backlog.is(Reading::Behind), []);
+        assert_eq!(backlog.admit('b'), Some('b'), "nobody would release it");
+    }
+}

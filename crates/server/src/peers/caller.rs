@@ -1,0 +1,158 @@
+//! What another node has asked of a partition here is answered once, whatever comes of it.
+//!
+//! Not here: how the call gets to its partition (`gateway`), and the side that asks (`asking`).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use engine::id::NodeId;
+use engine::partition::effect::{Refusal, Reply};
+
+use super::calls;
+use super::frame::{Call, Kind, Told};
+use super::net::wire::FRAME_BYTES_MAX;
+use super::post::Post;
+use crate::dispatch::{Dispatch, Token};
+use crate::partition::address::Tells;
+use crate::partition::messages::{Answer, Outcome, Question, Unavailable};
+
+/// What may be told of one call, with room for what goes around it.
+const TOLD_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
+/// An answer that waits for room in a full session: as many as may be asked for take a quarter of what `post` keeps.
+const KEPT_BYTES_MAX: usize = 256;
+
+/// Somebody on another node who waits for what comes of a call.
+#[derive(Debug)]
+pub(super) struct Caller {
+    post: Arc<Post>,
+    node: NodeId,
+    call: u64,
+    /// What it is told where nobody knows; `None`: it was told already.
+    unknown: Option<Bytes>,
+    /// The hand-out that the call answers.
+    answers: Option<(Dispatch, Token)>,
+}
+
+impl Caller {
+    pub(super) fn new(
+        post: &Arc<Post>,
+        node: NodeId,
+        call: &Call,
+        answers: Option<(Dispatch, Token)>,
+    ) -> Self {
+        let unknown = match call.request.is_empty() {
+            true => calls::answer(&Err(Unavailable::NotLeading)),
+            false => calls::outcome(&Err(Unavailable::Unknown)),
+        };
+        Self { post: Arc::clone(post), node, call: call.call, unknown: Some(unknown), answers }
+    }
+
+    /// Whom the answer to this question is told.
+    pub(super) fn asking(self, question: &Question) -> Box<dyn Tells<Answer>> {
+        if question.bytes_max().is_some() { Box::new(TakesTurns(self)) } else { Box::new(self) }
+    }
+
+    pub(super) fn say(&mut self, outcome: Bytes) {
+        self.unknown = None;
+        if self.call > 0 {
+            self.post.send(self.node, Kind::Told(Told { call: self.call, outcome }));
+        }
+    }
+
+    fn unanswered(&mut self) {
+        if let Some((dispatch, token)) = self.answers.take() {
+            dispatch.unanswered(&token);
+        }
+    }
+}
+
+/// What fits into a frame: large values of many things at once do not.
+fn short(said: Bytes, or: impl Fn(Unavailable) -> Bytes) -> Bytes {
+    if said.len() <= TOLD_BYTES_MAX {
+        return said;
+    }
+    or(Unavailable::TooLarge { bytes: said.len(), bytes_max: TOLD_BYTES_MAX })
+}
+
+impl Tells<Outcome> for Caller {
+    fn tell(mut self: Box<Self>, outcome: Result<Outcome, Unavailable>) {
+        if outcome.is_err() {
+            self.unanswered();
+        } else if matches!(outcome, Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing))))
+            && let Some((dispatch, token)) = &self.answers
+        {
+            // Its large texts may be brought again, or its gateway may give up, and nobody would hear of that.
+            dispatch.spoilt(token);
+        }
+        self.say(short(calls::outcome(&outcome), |why| calls::outcome(&Err(why))));
+    }
+}
+
+impl Tells<Answer> for Caller {
+    fn tell(mut self: Box<Self>, answer: Result<Answer, Unavailable>) {
+        self.say(short(calls::answer(&answer), |why| calls::answer(&Err(why))));
+    }
+}
+
+/// A caller who comes again in his turn if an answer is too large (`downloads`). For a full session nearly any is.
+#[derive(Debug)]
+struct TakesTurns(Caller);
+
+impl Tells<Answer> for TakesTurns {
+    fn tell(self: Box<Self>, answer: Result<Answer, Unavailable>) {
+        let (Self(mut caller), outcome) = (*self, calls::answer(&answer));
+        let bytes = outcome.len();
+        if bytes <= KEPT_BYTES_MAX {
+            caller.say(outcome);
+        } else if caller.post.send_now(caller.node, Kind::Told(Told { call: caller.call, outcome })) {
+            caller.unknown = None;
+        } else {
+            caller.say(calls::answer(&Err(Unavailable::TooLarge { bytes, bytes_max: KEPT_BYTES_MAX })));
+        }
+    }
+}
+
+/// A partition that goes without an answer: it may have happened or not.
+impl Drop for Caller {
+    fn drop(&mut self) {
+        if let Some(unknown) = self.unknown.take() {
+            self.unanswered();
+            self.say(unknown);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::partition::view::{HistoryPage, RecordedEvent};
+
+    use super::*;
+    use crate::peers::frame::Frame;
+    use crate::peers::links::{Carrier, Lane, Links};
+
+    /// A session that takes nothing.
+    #[derive(Debug)]
+    struct Full;
+
+    impl Carrier for Full {
+        fn send(&self, _to: NodeId, _lane: Lane, _frame: Frame) -> bool {
+            false
+        }
+    }
+
+    #[test]
+    fn thousands_of_answers_that_are_not_quite_large_do_not_end_a_full_session() {
+        let post = Arc::new(Post::new(Links::new(Arc::new(Full))));
+        post.connected(NodeId(2));
+        let events = vec![RecordedEvent { event: vec![0; 60_000].into(), visible: true }];
+        let answer = Answer::History(Some(HistoryPage { execution: String::new(), events, next: None }));
+        let within = Question::Within(64 << 10, Box::new(Question::Counts));
+        for (question, lasts) in [(within, true), (Question::Counts, false)] {
+            for call in 1..2_000 {
+                let caller = Caller::new(&post, NodeId(2), &Call { call, ..Call::default() }, None);
+                caller.asking(&question).tell(Ok(answer.clone()));
+            }
+            assert_eq!(post.has_sessions(), lasts, "{question:?}");
+        }
+    }
+}

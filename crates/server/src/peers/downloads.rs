@@ -1,0 +1,78 @@
+//! Large answers take turns on their way from partitions to this node.
+//!
+//! A question of a hundred bytes may be answered with ten million, and nobody knows beforehand. So it says how much it
+//! has room for; a partition with more to say says only how much, and is asked again when there is that room. What is
+//! short waits for nothing. Not here: answers that wait for their caller to read them (`ingress::unread`).
+
+use engine::limits::PAYLOAD_BYTES_MIN;
+use tokio::sync::Semaphore;
+
+use super::hold;
+use crate::partition::messages::{Answer, Question, Unavailable};
+
+/// Bytes of large answers on their way to one node. Half of what a leader's node keeps for a session before it ends it.
+const BYTES_MAX: u32 = 32 << 20;
+
+/// The room that a node has for large answers.
+#[derive(Debug)]
+pub(crate) struct Downloads(Semaphore);
+
+impl Default for Downloads {
+    fn default() -> Self {
+        Self(Semaphore::new(BYTES_MAX as usize))
+    }
+}
+
+impl Downloads {
+    /// Asks, and once more if the answer is large. `Overloaded`: its turn did not come while calls are held.
+    pub(crate) async fn ask<Asking: Future<Output = Result<Answer, Unavailable>>>(
+        &self,
+        question: Question,
+        ask: impl Fn(Question) -> Asking,
+    ) -> Result<Answer, Unavailable> {
+        let bytes = match ask(question.clone().within(PAYLOAD_BYTES_MIN)).await {
+            Err(Unavailable::TooLarge { bytes, .. }) => u32::try_from(bytes).unwrap_or(u32::MAX),
+            told => return told,
+        };
+        // In a box: most answers are short.
+        Box::pin(async {
+            let room = tokio::time::timeout_at(hold::until(), self.0.acquire_many(bytes.min(BYTES_MAX)));
+            let _room = room.await.map_err(|_| Unavailable::Overloaded)?;
+            // At any length: a history that keeps growing would never fit.
+            hold::briefly(ask(question)).await
+        })
+        .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::future::{pending, ready};
+
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    const ASKED: Question = Question::DueSchedules { limit: 1 };
+
+    #[tokio::test]
+    async fn large_answers_wait_for_room_and_short_ones_for_nothing() {
+        let (downloads, coming) = (Downloads::default(), &Cell::new(0));
+        let large = |question: Question| async move {
+            if let Some(bytes_max) = question.bytes_max() {
+                return Err(Unavailable::TooLarge { bytes: 10 << 20, bytes_max });
+            }
+            coming.set(coming.get() + 1);
+            pending().await
+        };
+        let mut reads: Vec<_> = (0..9).map(|_| Box::pin(downloads.ask(ASKED, large))).collect();
+        for expected in [3, 4, 5] {
+            assert!(reads.iter_mut().all(|read| read.now_or_never().is_none()));
+            assert_eq!(coming.get(), expected, "three at once, and another for each that is given up");
+            drop(reads.remove(0));
+        }
+        let short = downloads.ask(ASKED, |_| ready(Ok(Answer::Instance(None))));
+        assert!(matches!(short.now_or_never(), Some(Ok(_))));
+    }
+}
