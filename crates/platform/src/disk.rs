@@ -47,6 +47,11 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Reserves disk space for `offset..offset + len` and extends the file to it, so that writes
     /// there neither run out of space nor change the file's length. Existing bytes stay.
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()>;
+    /// Whether it has lost its last name since it was opened: writes and syncs succeed, and nobody will find them.
+    /// `false` where nobody else can remove files.
+    fn is_removed(&self) -> io::Result<bool> {
+        Ok(false)
+    }
     /// Whether the file holds no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
@@ -102,6 +107,6 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn exists(&self, path: &Path) -> io::Result<bool>;
     /// Bytes that may still be written in the file system of `dir`.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
-    /// Takes the lock `path`, creating the file. Does not wait.
+    /// Takes the lock `path`, creating the file; a directory has one. Does not wait.
     fn lock(&self, path: &Path) -> Result<Box<dyn Lock>, LockError>;
 }

@@ -124,6 +124,8 @@ pub trait Backend: Send + Sync + 'static {
     fn is_ready(&self) -> bool;
     /// Whether the node may act for its partitions.
     fn serves(&self) -> bool;
+    /// Whether its log has failed, and there are no other nodes to pass calls on to.
+    fn has_halted(&self) -> bool;
     /// Time since some fixed point, never going back.
     fn monotonic(&self) -> Duration {
         self.clock().monotonic()

@@ -204,6 +204,12 @@ impl Backend for NodeApi {
         !*self.draining.borrow() && self.node.get().is_some_and(|node| node.is_ready())
     }
 
+    fn has_halted(&self) -> bool {
+        self.node
+            .get()
+            .is_some_and(|node| !node.is_one_of_several() && node.metrics().log.poisoned.get() != 0)
+    }
+
     fn serves(&self) -> bool {
         self.node.get().is_none_or(|node| node.serves())
     }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
-use crate::server::{NOT_PASSED, Server, dev, outlast};
+use crate::server::{NOT_PASSED, Server, UNAVAILABLE, dev, outlast};
 use crate::until::until_it_is;
 
 pub(crate) const ANY_PORT: &str = "127.0.0.1:0";
@@ -61,6 +61,20 @@ fn a_flipped_bit_in_the_log_is_refused_with_file_and_position() {
     // Looking changes nothing: the bit flipped back, all is well.
     flip(&segment, used / 2);
     Server::start(&data).ask(&["status"]);
+}
+
+#[test]
+fn a_node_whose_log_was_removed_acknowledges_nothing_more_and_says_why() {
+    let scratch = Scratch::new();
+    let data = scratch.join("data");
+    let server = Server::start_with(&data, &[("OUTLAST_HUBS__PARTITIONS", "1")]);
+    server.ask(&["instance", "start", "order"]);
+    std::fs::remove_dir_all(data.join("log")).expect("somebody cleans up");
+    let start = || server.outlast(&["instance", "start", "order"]);
+    assert!(!start().ended().success());
+    until_it_is(|| server.get("/readyz"), |said| said.contains(" 503 ") && said.contains("OL-S001"));
+    let said = start().failed_with(UNAVAILABLE);
+    assert!(said.contains("OL-4005") && said.contains("removed the file"), "{said}");
 }
 
 #[test]

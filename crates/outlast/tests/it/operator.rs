@@ -31,6 +31,9 @@ fn two_servers_on_one_directory_are_refused() {
     let first = Server::start(&data);
     let said = Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(FAILURE);
     contains(&said, &[&data.to_string_lossy(), &first.id().to_string()]);
+    std::fs::remove_file(data.join("log/lock")).expect("somebody takes it for stale");
+    let said = Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(FAILURE);
+    contains(&said, &[&data.to_string_lossy(), "another process"]);
     // The first one is not disturbed.
     first.ask(&["status"]);
 }

@@ -106,11 +106,18 @@ impl Server {
 
     /// What it says to whoever collects metrics, line by line.
     pub(crate) fn metrics(&self) -> Vec<String> {
+        self.get("/metrics").lines().map(str::to_owned).collect()
+    }
+
+    /// Its whole answer, with the head.
+    pub(crate) fn get(&self, path: &str) -> String {
         let mut stream = TcpStream::connect(self.http).expect("it listens");
-        stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").expect("it reads");
+        stream
+            .write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())
+            .expect("it reads");
         let mut said = String::new();
         stream.read_to_string(&mut said).expect("it answers");
-        said.lines().map(str::to_owned).collect()
+        said
     }
 
     /// Where it listens for other nodes of its cluster.

@@ -16,55 +16,90 @@ use crate::{Disk, File, Lock, LockError, Mode};
 /// What a mode lets its owner do, and everybody who is neither that nor of its group.
 const OWNER: u32 = 0o700;
 const EVERYBODY: u32 = 0o007;
+/// The holder of a lock whose file does not say who it is.
+const UNNAMED: &str = "another process";
 
 /// The file system of the operating system.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealDisk;
 
 #[derive(Debug)]
-struct RealFile(fs::File);
+struct RealFile {
+    file: fs::File,
+    /// Some network file systems say of every file that it has no name.
+    has_names: bool,
+}
 
-/// Keeps the locked file open; closing it gives the lock back.
+/// Keeps what is locked open; closing it gives the lock back.
 #[derive(Debug)]
-struct RealLock(#[expect(dead_code, reason = "held for its lock, never read")] fs::File);
+struct RealLock {
+    _directory: Option<fs::File>,
+    _file: fs::File,
+}
 
 impl Lock for RealLock {}
 
 impl File for RealFile {
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
-        self.0.read_exact_at(bytes, offset)
+        self.file.read_exact_at(bytes, offset)
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        self.file.write_all_at(bytes, offset)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.0.sync_all()
+        self.file.sync_all()
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
+    }
+
+    fn is_removed(&self) -> io::Result<bool> {
+        Ok(self.has_names && names(&self.file)? == 0)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
-        match rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::empty(), offset, len) {
+        match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), offset, len) {
             Ok(()) => Ok(()),
             // Some network and overlay file systems cannot reserve; a longer file is the next best.
             Err(rustix::io::Errno::OPNOTSUPP) => {
                 let end = offset.checked_add(len).ok_or(io::ErrorKind::InvalidInput)?;
-                if self.len()? < end { self.0.set_len(end) } else { Ok(()) }
+                if self.len()? < end { self.file.set_len(end) } else { Ok(()) }
             }
             Err(errno) => Err(errno.into()),
         }
+    }
+}
+
+/// How many names a file has.
+fn names(file: &fs::File) -> io::Result<u64> {
+    // Whoever asks Linux for the times too has it write new ones with the next write.
+    #[cfg(target_os = "linux")]
+    if let Ok(found) =
+        rustix::fs::statx(file, "", rustix::fs::AtFlags::EMPTY_PATH, rustix::fs::StatxFlags::NLINK)
+    {
+        return Ok(found.stx_nlink.into());
+    }
+    Ok(file.metadata()?.nlink())
+}
+
+/// People remove a lock's file that they take for stale, so its directory is locked too, where that can be done.
+fn lock_directory_of(path: &Path) -> Result<Option<fs::File>, LockError> {
+    let Some(Ok(directory)) = path.parent().map(fs::File::open) else { return Ok(None) };
+    match directory.try_lock() {
+        Ok(()) => Ok(Some(directory)),
+        Err(TryLockError::WouldBlock) => Err(LockError::Busy { holder: UNNAMED.to_owned() }),
+        Err(TryLockError::Error(_)) => Ok(None),
     }
 }
 
@@ -79,7 +114,8 @@ impl Disk for RealDisk {
             Mode::CreatePrivate => options.write(true).create(true).truncate(false).mode(0o600),
             Mode::CreateNew => options.write(true).create_new(true),
         };
-        Ok(Arc::new(RealFile(options.open(path)?)))
+        let file = options.open(path)?;
+        Ok(Arc::new(RealFile { has_names: names(&file)? > 0, file }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {
@@ -138,13 +174,14 @@ impl Disk for RealDisk {
                 let mut holder = String::new();
                 // The holder may be between locking and writing: then it stays unnamed.
                 let named = (&file).take(128).read_to_string(&mut holder).is_ok_and(|_| !holder.is_empty());
-                let holder = if named { holder.trim().to_owned() } else { "another process".to_owned() };
+                let holder = if named { holder.trim().to_owned() } else { UNNAMED.to_owned() };
                 return Err(LockError::Busy { holder });
             }
             Err(TryLockError::Error(error)) => return Err(LockError::Io(error)),
         }
+        let directory = lock_directory_of(path)?;
         let line = format!("process {}\n", std::process::id());
         file.set_len(0).and_then(|()| file.write_all(line.as_bytes())).map_err(LockError::Io)?;
-        Ok(Box::new(RealLock(file)))
+        Ok(Box::new(RealLock { _directory: directory, _file: file }))
     }
 }

@@ -548,7 +548,7 @@ impl Node {
                 // The others of this node have all that is theirs, and go on.
                 Err(why) if why.is_damage() => {
                     stays_closed(view.id, id, &why);
-                    member.stays_closed(why.to_string());
+                    member.route.halted_here(&why);
                 }
                 Err(why) => return Err(HubError::Open(format!("partition {id} of {:?}", view.name), why)),
             }

@@ -2,7 +2,7 @@
 //!
 //! Not here: the way there (`peers::route`), and the replica itself (`partition`).
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::oneshot;
 
@@ -20,19 +20,12 @@ pub(super) struct Member {
     pub(super) uploads: Arc<uploads::Uploads>,
     /// Where the replica on this node is reached, if there is one.
     local: Arc<Mutex<Option<Address>>>,
-    /// Why nobody has it: the replica here did not open, and there is no other.
-    closed: Arc<OnceLock<String>>,
 }
 
 impl Member {
     /// Without a replica here, for now.
     pub(super) fn new(route: Route, room: uploads::Room) -> Self {
-        Self {
-            route,
-            uploads: Arc::new(uploads::Uploads::new(room)),
-            local: Arc::default(),
-            closed: Arc::default(),
-        }
+        Self { route, uploads: Arc::new(uploads::Uploads::new(room)), local: Arc::default() }
     }
 
     /// There is a replica here.
@@ -40,15 +33,9 @@ impl Member {
         *self.local.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
     }
 
-    /// Nobody has it until the next start.
-    pub(super) fn stays_closed(&self, why: String) {
-        // The first reason is the one that counts.
-        drop(self.closed.set(why));
-    }
-
     /// Whether it can be asked.
     pub(super) fn check(&self) -> Result<&Self, Unavailable> {
-        self.closed.get().map_or(Ok(self), |why| Err(Unavailable::Halted(why.clone())))
+        self.route.check().map(|()| self)
     }
 
     /// Where the replica here is reached.

@@ -384,6 +384,9 @@ impl Outside {
             %why,
             "a partition has halted"
         );
+        if let Some(route) = self.hub.as_ref().and_then(|hub| hub.routes.get(self.partition.0 as usize)) {
+            route.halted_here(why);
+        }
         self.seat.halted();
         self.metrics.partitions.halted.inc();
     }

@@ -6,7 +6,7 @@
 //! what came of it. Not here: who leads (`routing`), and what the other node does with a call (`gateway`).
 
 use std::cell::Cell;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +23,7 @@ use crate::dispatch::{Dispatch, Token};
 use crate::node::LEADER_WAIT;
 use crate::observe::codes;
 use crate::partition::address::{Address, Waiting};
+use crate::partition::core::Halt;
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Answer, Event, Outcome, Question, Request, Unavailable};
 
@@ -43,6 +44,8 @@ pub struct Route {
     key: Key,
     leading: watch::Receiver<Leading>,
     gateway: Arc<Gateway>,
+    /// Why nobody will lead until the next start.
+    halted: Arc<OnceLock<String>>,
 }
 
 /// What can be asked of a partition: a command or a question.
@@ -162,7 +165,19 @@ impl<A> Going<'_, A> {
 
 impl Route {
     pub(super) fn new(key: Key, leading: watch::Receiver<Leading>, gateway: Arc<Gateway>) -> Self {
-        Self { key, leading, gateway }
+        Self { key, leading, gateway, halted: Arc::default() }
+    }
+
+    /// The replica here has halted, or does not open. Where there can be no other, nobody is to wait for an election.
+    pub(crate) fn halted_here(&self, why: &Halt) {
+        if self.gateway.is_alone() {
+            self.halted.get_or_init(|| why.to_string());
+        }
+    }
+
+    /// Whether it is of any use to ask.
+    pub(crate) fn check(&self) -> Result<(), Unavailable> {
+        self.halted.get().map_or(Ok(()), |why| Err(Unavailable::Halted(why.clone())))
     }
 
     /// Waits until this node leads, or does not. Without an end where that can never be.

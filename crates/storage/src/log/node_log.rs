@@ -129,7 +129,9 @@ impl NodeLog {
             if outcome.is_err() && mutants::active("fsync-retried-after-error") {
                 outcome = file.sync_data();
             }
-            outcome.map_err(|error| self.poison("sync", &error))?;
+            if outcome.and_then(|()| file.is_removed()).map_err(|error| self.poison("sync", &error))? {
+                return Err(self.poison("sync", &"somebody has removed the file that the log is written to"));
+            }
         }
         self.unsynced = false;
         self.durable = self.sequence;

@@ -9,6 +9,10 @@ impl Backend for Fake {
         self.lacks != "data"
     }
 
+    fn has_halted(&self) -> bool {
+        self.lacks == "log"
+    }
+
     fn serves(&self) -> bool {
         self.lacks != "seeds"
     }

@@ -25,6 +25,9 @@ pub(in super::super) async fn healthz() -> &'static str {
 #[utoipa::path(get, path = "/readyz", tag = "node", operation_id = "ready", responses((status = 200, body = String, content_type = "text/plain")))]
 pub(in super::super) async fn readyz(State(app): State<App>) -> Result<&'static str, Problem> {
     match (app.backend.is_ready(), app.backend.serves()) {
+        (true, true) if app.backend.has_halted() => {
+            Err(Problem::new(&codes::LOG_POISONED, "the node's log has failed"))
+        }
         (true, true) => Ok("ready\n"),
         (true, false) => Err(Problem::new(&codes::NOT_SERVING, "the node hears no majority of the seeds")),
         (false, _) => Err(Problem::new(&codes::NOT_READY, "the node is starting or stopping")),
@@ -106,7 +109,7 @@ mod tests {
 
     #[tokio::test]
     async fn readiness_is_the_node_s_and_health_is_the_process_s() {
-        for (lacks, code) in [("data", "OL-4004"), ("seeds", "OL-4009")] {
+        for (lacks, code) in [("data", "OL-4004"), ("seeds", "OL-4009"), ("log", "OL-S001")] {
             let api = Api::new(Fake::without(lacks));
             assert_eq!(api.get("/healthz").await.status, StatusCode::OK);
             let reached = api.get("/readyz").await;

@@ -4,8 +4,8 @@
 
 super::codes! { STORAGE_CODES
     Error LOG_POISONED "OL-S001" "the log stopped after a failed sync" {
-        "The disk reported an error while making the node's log durable. After that nobody can know what is on disk, so a sync is never tried twice."
-        "The node takes no more work and stops. What was acknowledged before is on disk; requests that were open have an unknown outcome. In a cluster it counts as silent (OL-5033): after `placement.replace_after` others get its replicas."
+        "The disk reported an error while making the node's log durable, or somebody has removed its file. After that nobody can know what is on disk, so a sync is never tried twice."
+        "The node takes no more work and stops. What was acknowledged before is on disk, unless it was removed; requests that were open have an unknown outcome. In a cluster it counts as silent (OL-5033): after `placement.replace_after` others get its replicas."
         "Check the disk (`dmesg`, SMART). If it is healthy, start the node again: it reads back what is there. If not, move the data to another disk first."
     }
     Error LOG_CORRUPT "OL-S002" "the log is corrupt" {
