@@ -64,7 +64,7 @@ pub(super) fn hub(error: &HubError) -> Status {
         HubError::NotDeleted(_) => (&codes::HUB_NOT_DELETED, Code::FailedPrecondition),
         HubError::InvalidName(_) => (&codes::HUB_NAME_INVALID, Code::InvalidArgument),
         HubError::InvalidPartitions(_) => (&codes::PARAMETER_INVALID, Code::InvalidArgument),
-        HubError::NotPlaced(..) | HubError::Unplaceable(..) => {
+        HubError::NotPlaced(..) | HubError::Unplaceable(..) | HubError::Descriptors(..) => {
             (&codes::HUB_NOT_PLACEABLE, Code::FailedPrecondition)
         }
         HubError::Barred(refusal) => (barred(*refusal), Code::FailedPrecondition),

@@ -33,7 +33,9 @@ pub(super) fn from_hub(error: &HubError) -> Problem {
         HubError::NotDeleted(_) => &codes::HUB_NOT_DELETED,
         HubError::InvalidName(_) => &codes::HUB_NAME_INVALID,
         HubError::InvalidPartitions(_) => &codes::BODY_INVALID,
-        HubError::NotPlaced(..) | HubError::Unplaceable(..) => &codes::HUB_NOT_PLACEABLE,
+        HubError::NotPlaced(..) | HubError::Unplaceable(..) | HubError::Descriptors(..) => {
+            &codes::HUB_NOT_PLACEABLE
+        }
         HubError::Barred(refusal) => barred(*refusal),
         HubError::Unavailable(inner) => return unavailable(inner.clone()),
         HubError::Open(..) => &codes::PARTITION_HALTED,

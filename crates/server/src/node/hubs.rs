@@ -8,7 +8,7 @@ use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
 use engine::catalog::placement::NotPlaced;
-use engine::catalog::{self, HubView, Lease, LeasePolicy, Lock, Mode, NodeView};
+use engine::catalog::{self, HubView, LeasePolicy, Lock, Mode, NodeView};
 use engine::id::{HubId, NodeId, PartitionId};
 use storage::tables::copy;
 use storage::{GroupKey, Record};
@@ -18,7 +18,7 @@ use super::access::audited;
 use super::cluster::leases::steps::BY;
 use super::cluster::leases::unsettled::Unsettled;
 use super::hub::{Hub, mismatch};
-use super::layout::{Layout, ReplicasWanted};
+use super::layout::{Layout, ReplicasWanted, drained};
 use super::opening::{CATALOG, Seated, place_of, stays_closed};
 use super::{ADMITTED_MAX, Member, Node, StartError, log_writer};
 use crate::dispatch::{self, Dispatch, Strangers, TokenKey};
@@ -66,6 +66,9 @@ pub enum HubError {
     /// There are no nodes for its replicas.
     #[error("task hub {0:?} cannot be placed: {1}")]
     Unplaceable(String, NotPlaced),
+    /// This node could not open a file for each of its replicas.
+    #[error("this node would hold {0} replicas, and has descriptors for {1}")]
+    Descriptors(u64, u64),
     /// It has nothing to do with the hub.
     #[error("{0}")]
     Barred(catalog::Refusal),
@@ -170,6 +173,7 @@ impl Node {
         self.platform.entropy.fill(&mut key);
         let placements = layout.first_placements(partitions, &wanted);
         let placements = placements.map_err(|why| HubError::Unplaceable(name.to_owned(), why))?;
+        self.has_descriptors_for(partitions, &placements)?;
         // A deleted hub heard nothing of it.
         let mut leases = self.leases().await?;
         leases.retain(|lease| layout.hubs.iter().any(|hub| hub.id.0 == lease.hub && hub.deleted.is_none()));
@@ -590,11 +594,4 @@ fn watched(partitions: u32) -> Vec<watch::Sender<u64>> {
 
 fn validate(name: &str) -> Result<(), HubError> {
     if catalog::is_hub_name(name) { Ok(()) } else { Err(HubError::InvalidName(name.to_owned())) }
-}
-
-/// The sites that no hub is to go to: a new one is kept from them, too.
-fn drained(leases: &[Lease]) -> Vec<String> {
-    let Some((first, others)) = leases.split_first() else { return Vec::new() };
-    let is_everywhere = |site: &&String| others.iter().all(|lease| lease.policy.drained.contains(site));
-    first.policy.drained.iter().filter(is_everywhere).cloned().collect()
 }

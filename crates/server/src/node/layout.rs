@@ -393,6 +393,13 @@ impl Node {
     }
 }
 
+/// The sites that no hub is to go to: a new one is kept from them, too.
+pub(super) fn drained(leases: &[catalog::Lease]) -> Vec<String> {
+    let Some((first, others)) = leases.split_first() else { return Vec::new() };
+    let is_everywhere = |site: &&String| others.iter().all(|lease| lease.policy.drained.contains(site));
+    first.policy.drained.iter().filter(is_everywhere).cloned().collect()
+}
+
 #[cfg(test)]
 pub(super) mod tests {
     use std::sync::Arc;

@@ -9,14 +9,14 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 pub(in crate::node) use engine::catalog::CATALOG;
-use engine::catalog::Mode;
+use engine::catalog::{Mode, Placed};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use engine::partition::effect::Durability;
 use replication::{Group, ReplicaId};
 use storage::GroupKey;
 
 use super::cluster::Broken;
-use super::{Member, Node, StartError, store_writer};
+use super::{HubError, Member, Node, StartError, store_writer};
 use crate::node::cluster::serving::Serving;
 use crate::observe::codes;
 use crate::partition::address::Address;
@@ -188,6 +188,16 @@ impl Node {
         };
         address.adopt(core, outside);
         Ok(address)
+    }
+
+    /// Whether this node can open its replicas of these too, now and at each start. Half of its descriptors are left to
+    /// the log and to connections.
+    pub(super) fn has_descriptors_for(&self, partitions: u32, placements: &[Placed]) -> Result<(), HubError> {
+        // A node alone names no places.
+        let is_elsewhere = |placed: &&Placed| !placed.nodes.contains(&self.gateway().me().0);
+        let new = partitions as usize - placements.iter().filter(is_elsewhere).count();
+        let (held, most) = ((self.seats.all().len() + new) as u64, platform::real::descriptors_max() / 2);
+        if held > most { Err(HubError::Descriptors(held, most)) } else { Ok(()) }
     }
 
     /// The file with a partition's committed rows.

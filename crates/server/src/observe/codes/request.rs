@@ -221,7 +221,7 @@ super::codes! { REQUEST_CODES
     Error HUB_NOT_PLACEABLE "OL-2063" "the task hub cannot be placed" {
         "There are not the nodes that the task hub's replicas need. The message counts those that are left and says why others are not."
         "Nothing was changed; no such hub was created."
-        "Add nodes, or ask for less: a smaller loss to survive (`--survive`), or fewer replicas (`--replicas`). If one domain is enough, say so with `--accept-one-domain`."
+        "Add nodes, or ask for less: a smaller loss to survive (`--survive`), or fewer replicas (`--replicas`). If one domain is enough, say so with `--accept-one-domain`. Where descriptors are lacking, ask for fewer partitions or raise `ulimit -Hn`."
     }
     Error PARTITION_NOT_FOUND "OL-2064" "there is no such partition" {
         "The task hub has no partition of this number. They are counted from 0."
