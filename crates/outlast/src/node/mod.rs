@@ -39,6 +39,9 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
     let system = |error| Failed::local(format!("listen to signals: {error}"));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(system)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(system)?;
+    // Tools that rotate logs or renew certificates send this. Only at a terminal does it mean that the owner has gone.
+    let is_at_terminal = std::io::stdin().is_terminal() || std::io::stderr().is_terminal();
+    let _unheeded = (!is_at_terminal).then(|| signal(SignalKind::hangup())).transpose().map_err(system)?;
     let mut server = tokio::select! {
         biased;
         started = Server::start(loaded.config, Platform { calm: Allocator::give_back, ..Platform::real() }) => started.map_err(|error| trouble::tell(&error, data))?,

@@ -39,6 +39,15 @@ fn two_servers_on_one_directory_are_refused() {
 }
 
 #[test]
+fn a_hang_up_does_not_end_a_server_that_has_no_terminal() {
+    let scratch = Scratch::new();
+    let mut server = Server::start(&scratch.join("data"));
+    server.signal("HUP");
+    server.ask(&["status"]);
+    assert!(server.stop().success());
+}
+
+#[test]
 fn a_batch_that_fails_half_way_says_what_was_done() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
