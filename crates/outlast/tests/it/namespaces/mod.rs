@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use crate::cluster::{Cluster, ORDERS, Reached, Shop};
 use crate::program::{Program, given};
+use crate::server::Server;
 use wires::{Weather, Wires};
 
 /// The port at which a node is reached by others.
@@ -122,9 +123,16 @@ fn a_node_whose_clock_is_behind_runs_schedules_by_the_time_of_the_others() {
 
 /// While this runs, the next sync of each thread of a node fails.
 fn fail_a_sync(cluster: &Cluster, node: usize) -> Program {
-    let mut fails = Command::new(given("OUTLAST_STRACE"));
-    fails.args(["-f", "-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO:when=1", "-p"]);
-    Program::start(fails.arg(cluster.nodes[node].server().id().to_string()))
+    inject(cluster.nodes[node].server(), "fdatasync", "error=EIO:when=1")
+}
+
+/// While this runs, these calls of a server to the system meet a fault, as `strace` names it.
+fn inject(server: &Server, calls: &str, fault: &str) -> Program {
+    let mut strace = Command::new(given("OUTLAST_STRACE"));
+    strace.args(["-f", "-e", &format!("trace={calls}"), "-e", &format!("inject={calls}:{fault}"), "-p"]);
+    let mut strace = Program::start(strace.arg(server.id().to_string()));
+    strace.wait_for("it is attached", |line| line.contains("attached").then_some(()));
+    strace
 }
 
 #[test]
@@ -133,7 +141,6 @@ fn orders_go_on_when_the_disk_of_one_node_fails_to_sync() {
     let mut shop = Shop::open(&cluster, (1, 2));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     let mut fails = fail_a_sync(&cluster, 0);
-    fails.wait_for("it is attached", |line| line.contains("attached").then_some(()));
     // There is something to sync however far the orders are by now. What comes of it does not matter.
     let write = cluster.nodes[1].server().outlast(&["instance", "start", "unhosted", "--id", "synced"]);
     fails.wait_for("a sync has failed", |line| line.contains("INJECTED").then_some(()));

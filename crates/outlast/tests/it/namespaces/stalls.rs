@@ -2,11 +2,9 @@
 //!
 //! Not here: one that fails or is full (`namespaces`), and a whole process that stands still.
 
-use std::process::Command;
-
-use super::{bad_weather, cluster, until_warned, warns};
+use super::{bad_weather, cluster, inject, until_warned, warns};
 use crate::cluster::{ORDERS, Shop};
-use crate::program::{Program, given, python};
+use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::Server;
 
@@ -16,23 +14,7 @@ const SILENT: &str = "OL-5033";
 
 /// While this runs, no read, write or sync of a server's files ends.
 fn hang_disk(server: &Server) -> Program {
-    delay(server, "pread64,pwrite64,fdatasync,fsync", "600s")
-}
-
-/// While this runs, these calls of a server to the system take so long.
-fn delay(server: &Server, calls: &str, by: &str) -> Program {
-    let mut hangs = Command::new(given("OUTLAST_STRACE"));
-    hangs.args([
-        "-f",
-        "-e",
-        &format!("trace={calls}"),
-        "-e",
-        &format!("inject={calls}:delay_enter={by}"),
-        "-p",
-    ]);
-    let mut hangs = Program::start(hangs.arg(server.id().to_string()));
-    hangs.wait_for("it is attached", |line| line.contains("attached").then_some(()));
-    hangs
+    inject(server, "pread64,pwrite64,fdatasync,fsync", "delay_enter=600s")
 }
 
 #[test]
@@ -61,7 +43,7 @@ fn a_node_whose_disk_is_slow_lets_others_lead() {
         listed["partitions"].as_array().expect("a list").iter().any(|partition| partition["leader"] == 1)
     };
     cluster.ask_until(1, &["partition", "list", "default"], leads);
-    let _slow = delay(cluster.nodes[0].server(), "fdatasync", "600ms");
+    let _slow = inject(cluster.nodes[0].server(), "fdatasync", "delay_enter=600ms");
     let shop = Shop::open(&cluster, (1, 0));
     until_warned(&cluster, 1, SLOW);
     shop.close();

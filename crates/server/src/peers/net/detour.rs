@@ -16,7 +16,6 @@ use tokio_rustls::{client, server};
 use super::greeting::Trouble;
 use super::sessions::{Addresses, Shared};
 use super::tls;
-use super::way;
 use super::wire::{Detour, GREETING_BYTES_MAX, Incoming, Verdict, say};
 use crate::observe::codes;
 use crate::peers::Refusal;
@@ -52,7 +51,6 @@ pub(super) async fn find(
 
 async fn ask(shared: &Shared, address: &str, node: NodeId) -> Result<client::TlsStream<TcpStream>, Trouble> {
     let stream = shared.way.connect(address).await.map_err(Trouble::Broken)?;
-    way::hurry(&stream);
     let connector = tokio_rustls::TlsConnector::from(shared.detours.clone());
     let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
     say(&mut stream, &Detour { node: node.0 }).await.map_err(tls::trouble)?;
@@ -95,7 +93,6 @@ pub(super) async fn carry(
     let told = timeout(patience, say(&mut stream, &verdict)).await;
     told.map_err(|_| Trouble::Late)?.map_err(tls::trouble)?;
     let Ok(far) = connected else { return Ok(()) };
-    way::hurry(&far);
     let (near_reads, near_writes) = tokio::io::split(stream);
     let (far_reads, far_writes) = far.into_split();
     let there = pass(near_reads, far_writes, patience);

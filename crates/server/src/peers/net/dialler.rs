@@ -22,7 +22,6 @@ use super::greeting::{Dialled, Greeted, Trouble};
 use super::session;
 use super::sessions::{Addresses, Shared};
 use super::tls;
-use super::way;
 use crate::observe::codes;
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -96,9 +95,7 @@ where
 
 async fn connect(shared: &Shared, address: &str) -> Result<TcpStream, Trouble> {
     let connecting = timeout(shared.settings.silence_max, shared.way.connect(address));
-    let stream = connecting.await.map_err(|_| Trouble::Late)?.map_err(Trouble::Broken)?;
-    way::hurry(&stream);
-    Ok(stream)
+    connecting.await.map_err(|_| Trouble::Late)?.map_err(Trouble::Broken)
 }
 
 async fn greet<S: AsyncRead + AsyncWrite + Unpin>(

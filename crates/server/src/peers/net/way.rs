@@ -24,6 +24,10 @@ pub struct Way {
 impl Way {
     /// Connects to `HOST:PORT`. Whoever calls sets the limit of time.
     pub(in crate::peers) async fn connect(&self, address: &str) -> io::Result<TcpStream> {
+        self.reach(address).await.inspect(hurry)
+    }
+
+    async fn reach(&self, address: &str) -> io::Result<TcpStream> {
         let Some(proxy) = &self.proxy else { return TcpStream::connect(address).await };
         let broken = |error: io::Error| io::Error::new(error.kind(), format!("proxy {proxy}: {error}"));
         let mut stream = TcpStream::connect(proxy).await.map_err(broken)?;
