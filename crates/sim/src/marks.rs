@@ -19,6 +19,7 @@ pub const PARTITIONS: &[&str] = &[
     "disk full and room again",
     "checkpoint stored",
     "a table file rested",
+    "replica too far ahead of its tables",
     "checkpoint survived a restart",
     "clock jumped",
     "work keeps coming in peace",

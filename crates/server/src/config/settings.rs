@@ -329,7 +329,7 @@ pub const SETTINGS: &[Setting] = &[
         "storage.checkpoint_bytes",
         Kind::Bytes { min: MIB, max: 16 * GIB },
         "8MiB",
-        "Memory for changed rows of all partitions of the node together that are not in the tables yet: when it is used up, checkpoints come early. Their log entries are read again by a restart.",
+        "Memory for changed rows of all partitions of the node together that are not in the tables yet: when it is used up, checkpoints come early. At 16 times as much busy partitions let commands wait for them, and at 48 times entries of other nodes. Their log entries are read again by a restart.",
     ),
     setting(
         "storage.segment_bytes",

@@ -1,8 +1,8 @@
 //! Memory and disk that the partitions of a node share: one bound for all, no fixed part for each.
 //!
 //! A busy partition may hold memory that quiet ones do not need. Once all together hold too much, those
-//! above an even share give up what they have beyond it, each in its own step; nobody waits for
-//! anybody. New work is refused while there is still disk for what ends work and frees room: a disk that is quite
+//! above an even share give up what they have beyond it, each in its own step.
+//! New work is refused while there is still disk for what ends work and frees room: a disk that is quite
 //! full takes no command at all. Not here: what is held, and how it is given up (`core`, `storing`).
 
 use std::path::PathBuf;
@@ -62,6 +62,15 @@ impl Budget {
 }
 
 impl Share {
+    /// Whether all together would hold more than so many `times` their bound if this member held `bytes`, and it more
+    /// than an even part of that.
+    pub fn is_beyond(&self, times: usize, bytes: usize) -> bool {
+        let Pool { bytes_max, held, members } = &*self.pool;
+        let (all, bound) =
+            (held.load(Ordering::Relaxed) - self.held + bytes, bytes_max.saturating_mul(times));
+        all > bound && bytes > bound / members.load(Ordering::Relaxed).max(1)
+    }
+
     /// This member holds so much now. `Some`: all together hold too much, and this one more than an
     /// even part; so much of it may stay.
     pub fn hold(&mut self, bytes: usize) -> Option<usize> {
@@ -83,6 +92,11 @@ impl Drop for Share {
 }
 
 impl Node {
+    /// Whether the tables lack more than this node's own leaders would let them: other nodes' disks are faster.
+    pub(super) fn tables_lag(&self) -> bool {
+        self.changes.held() / self.config.storage.checkpoint_bytes > 2 * self.backpressure.leaders_at
+    }
+
     /// Sets the gauges of memory and disk.
     pub fn measure(&self) {
         let gauge = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);

@@ -27,7 +27,7 @@ mod threads;
 mod uploads;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -53,8 +53,9 @@ pub(crate) use self::opening::tables_file;
 pub use self::start::{Platform, StartError, meet_damage, take_replaced};
 use crate::config::Config;
 use crate::observe::metrics::Metrics;
-use crate::partition::address::{Address, Delivery};
+use crate::partition::address::Delivery;
 use crate::partition::mailbox::{Admission, Mailbox};
+use crate::partition::replica::backpressure::Backpressure;
 use crate::partition::runner::tray::Tray;
 use crate::peers::gateway::Gateway;
 use crate::peers::links::Hears;
@@ -87,6 +88,7 @@ pub struct Node {
     /// Memory of all partitions together: for rows, and for changes that are not in the tables yet.
     working_set: Budget,
     changes: Budget,
+    backpressure: Backpressure,
     disk_room: Arc<DiskRoom>,
     /// Memory of large texts on their way to partitions.
     uploads: uploads::Room,
@@ -256,6 +258,7 @@ impl Node {
             slots: AtomicU64::new(0),
             working_set: Budget::new(cache_bytes - cache_bytes / opening::PAGES_PART),
             changes: Budget::new(config.storage.checkpoint_bytes),
+            backpressure: Backpressure::default(),
             disk_room: Arc::new(disk_room),
             recovered: Mutex::new(recovered.groups),
             catalog: Member::new(place.gateway.route((opening::CATALOG, PartitionId(0))), uploads.clone()),
@@ -286,13 +289,5 @@ impl Node {
         node.catalog = node.open_catalog()?;
         node.gateway().serve_catalog(node.catalog.route.clone(), node.catalog_admission.clone());
         Ok(node)
-    }
-
-    /// The runner and slot for another partition.
-    fn next_address(&self) -> Address {
-        let slot = self.slots.fetch_add(1, Ordering::Relaxed) + 1;
-        let runners = u64::try_from(self.runners.len()).unwrap_or(1).max(1);
-        let runner = usize::try_from(slot % runners).unwrap_or(0);
-        Address::new(self.runners[runner].clone(), slot)
     }
 }

@@ -241,6 +241,7 @@ impl Node {
             agreed: self.gateway().agreed().clone(),
             working_set: self.working_set.clone(),
             changes: self.changes.clone(),
+            backpressure: self.backpressure.clone(),
             checkpoint_age: self.config.storage.checkpoint_interval,
             termination_wait: self.config.work.termination_wait,
             activities: match mode {

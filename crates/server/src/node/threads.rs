@@ -2,6 +2,7 @@
 //!
 //! Not here: what they do, and how they end (`Node::stop`).
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
@@ -10,6 +11,7 @@ use storage::log::NodeLog;
 use super::cluster::copies::Copies;
 use super::cluster::scrubber::Scrubber;
 use super::{Node, log_writer, store_writer};
+use crate::partition::address::Address;
 use crate::partition::runner::Runner;
 use crate::partition::runner::tray::{Tray, or_abort};
 
@@ -47,6 +49,14 @@ impl Node {
         }
         self.threads = Mutex::new(threads);
         Ok(())
+    }
+
+    /// The runner and slot for another partition.
+    pub(super) fn next_address(&self) -> Address {
+        let slot = self.slots.fetch_add(1, Ordering::Relaxed) + 1;
+        let runners = u64::try_from(self.runners.len()).unwrap_or(1).max(1);
+        let runner = usize::try_from(slot % runners).unwrap_or(0);
+        Address::new(self.runners[runner].clone(), slot)
     }
 
     /// As many as were asked for; else one for every two cores, since logging, tables and the

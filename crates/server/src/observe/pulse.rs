@@ -71,8 +71,13 @@ impl Limp {
         if took < SLOW_SYNC {
             self.slow_syncs.store(0, Ordering::Relaxed);
         } else if self.slow_syncs.fetch_add(1, Ordering::Relaxed) >= SLOW_SYNCS - 1 {
-            self.looks_left.store(SLOW_FOR_LOOKS, Ordering::Relaxed);
+            self.shows();
         }
+    }
+
+    /// It is slow now, by whatever sign.
+    pub fn shows(&self) {
+        self.looks_left.store(SLOW_FOR_LOOKS, Ordering::Relaxed);
     }
 
     /// Looks once more; whether it counts as slow.

@@ -25,6 +25,7 @@ use super::mutants;
 use super::overlay::Overlay;
 use super::owner::Owner;
 use super::proposing::joins;
+use super::replica::backpressure::Waiting;
 pub use super::replica::tuning::Tuning;
 use super::replica::{MembersWanted, freshness::Freshness};
 use crate::node::budget::Share;
@@ -42,6 +43,8 @@ pub struct Partition {
     /// What `rows` and `overlay` hold of the node's memory.
     pub(super) row_share: Share,
     pub(super) change_share: Share,
+    /// Commands and entries that wait for the tables.
+    pub(super) waiting: Waiting,
     pub(super) lineage: Lineage,
     /// The last entry in `rows` and `overlay`; beyond `committed` only while leading.
     pub(super) applied: LogId,
@@ -194,6 +197,7 @@ impl Partition {
             leader: None,
             row_share: tuning.working_set.share(),
             change_share: tuning.changes.share(),
+            waiting: Waiting::new(&tuning.backpressure),
             tuning,
             lineage,
             applied,
@@ -235,7 +239,7 @@ impl Partition {
         }
         let now = self.look_at_time(now);
         let office = self.keep_office(Some(&event), now, outputs);
-        if let Err(halt) = office.and_then(|()| self.on_event(event, now, outputs)) {
+        if let Err(halt) = office.and_then(|()| self.in_its_turn(event, now, outputs)) {
             self.halt(halt, outputs);
         }
     }
@@ -290,7 +294,12 @@ impl Partition {
         &self.group
     }
 
-    fn on_event(&mut self, event: Event, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+    pub(super) fn on_event(
+        &mut self,
+        event: Event,
+        now: Timestamp,
+        outputs: &mut Outputs,
+    ) -> Result<(), Halt> {
         if !matches!(&event, Event::Asked { request, .. } if joins(request)) {
             self.propose_joined(now, outputs)?;
         }
@@ -463,6 +472,7 @@ impl Partition {
     }
 
     fn on_settle(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+        self.take_waiting(now, outputs)?;
         self.propose_joined(now, outputs)?;
         self.advance_asked(now, outputs)?;
         self.go_on(now, outputs)?;
@@ -475,11 +485,11 @@ impl Partition {
             self.rows.evict(bytes_max);
             self.row_share.hold(self.rows.bytes());
         }
-        outputs.wake_at = self.next_wake();
+        outputs.wake_at = self.next_wake(now);
         Ok(())
     }
 
-    fn next_wake(&self) -> Option<Timestamp> {
+    fn next_wake(&self, now: Timestamp) -> Option<Timestamp> {
         let checkpoint = self
             .dirty_since
             .filter(|_| self.storing != Storing::Busy && self.is_dirty())
@@ -487,7 +497,7 @@ impl Partition {
         let leader = self.leader.as_ref();
         let leading = leader.and_then(Leader::next_wake);
         let busy = leader.filter(|leader| leader.has_more()).map(|_| Timestamp::ZERO);
-        [checkpoint, leading, self.ride_until, busy].into_iter().flatten().min()
+        [checkpoint, leading, self.ride_until, busy, self.waiting.next_wake(now)].into_iter().flatten().min()
     }
 
     fn halt(&mut self, halt: Halt, outputs: &mut Outputs) {
@@ -497,6 +507,11 @@ impl Partition {
         }
         self.halted = Some(halt.to_string());
         outputs.halted = Some(halt);
+        while let Some(event) = self.waiting.pop() {
+            self.refuse(&event, outputs);
+        }
+        // No checkpoint will take them, and others are not to wait for one.
+        self.change_share.hold(0);
     }
 
     /// Where the group has others, one of them leads soon, and whoever asks is sent there.

@@ -38,6 +38,8 @@ pub const ALL: &[&str] = &[
     "seeds-wait-for-the-catalog",
     "full-disk-keeps-the-lead",
     "stalled-node-keeps-the-lead",
+    "leader-outruns-its-tables",
+    "follower-outruns-its-tables",
     "time-of-one-clock",
     "node-lease-by-the-wall-clock",
     "joined-before-all-know-it",

@@ -208,7 +208,7 @@ impl Partition {
     }
 
     /// The log takes nothing now. Who waits is told; what nobody waits for is looked for again.
-    fn put_off(
+    pub(super) fn put_off(
         &mut self,
         tickets: &[Option<Ticket>],
         why: &Unavailable,

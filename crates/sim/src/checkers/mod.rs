@@ -14,6 +14,7 @@
 //! | OneChangeAhead           | `records`      |
 //! | WitnessKeepsItsLimit     | `records`      |
 //! | LogReachesCarriedRows    | `records`      |
+//! | TablesSetThePace         | `unstored`     |
 //! | LeaderDozesLast          | `dozing`       |
 //! | StateIsFunctionOfLog     | `digests`      |
 //! | CatalogIsSound           | `catalog`      |
@@ -85,6 +86,7 @@ pub mod results;
 pub mod rot;
 pub mod serving;
 pub mod steps;
+pub(crate) mod unstored;
 
 /// All of them.
 #[derive(Debug, Default)]

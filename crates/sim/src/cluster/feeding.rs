@@ -22,6 +22,7 @@ use super::node::{EPOCH_SECONDS, Node};
 use super::process::{CATALOG, Process, StartError};
 use super::queue::{Happening, Life, MS};
 use crate::checkers::members::Members;
+use crate::checkers::unstored;
 use crate::violation::{self, Violation, require};
 
 /// Clocks jump by less, unless one is an hour off.
@@ -216,7 +217,12 @@ impl World {
             // The same rows come from the tables now.
             resident.compared = None;
         }
+        let fixed_end = unstored::fixed_end(self.setup.seed, &resident.core, &event);
         resident.core.step(event, stamp, &mut resident.outputs);
+        if let Some(end) = fixed_end {
+            self.marks.reach("replica too far ahead of its tables");
+            unstored::on_step(&resident.core, end)?;
+        }
         self.checkers.dozing.on_step(partition, resident.core.group())?;
         let settles = !std::mem::replace(&mut resident.settling, true);
         let has_answered = !resident.outputs.settled.is_empty();
@@ -295,7 +301,8 @@ impl World {
         if let Some(store) = outputs.store
             && let Some(tables) = self.resident(life, partition).map(|resident| resident.core.tables())
         {
-            let at = self.soon(50, 3 * MS);
+            let at =
+                self.soon(50, if unstored::has_slow_checkpoints(self.setup.seed) { 60 * MS } else { 3 * MS });
             self.queue.push(at, Happening::Store(life, partition, Box::new((tables, store))));
         }
         self.carry(life, partition, &outputs.behind)?;

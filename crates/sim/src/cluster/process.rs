@@ -24,6 +24,7 @@ use server::partition::clock::{AgreedTime, StampClock};
 use server::partition::core::{Halt, Partition, Parts, Tuning};
 use server::partition::machine::Machine;
 use server::partition::messages::{LogOutput, Outputs, Ticket};
+use server::partition::replica::backpressure::Backpressure;
 use server::peers::edition::Agreed;
 use storage::log::{NodeLog, Options};
 use storage::tables::copy;
@@ -34,6 +35,7 @@ use super::payloads;
 use super::queue::{Asker, Life, Micros};
 use super::tickers::Ticker;
 use crate::checkers::records::Records;
+use crate::checkers::unstored;
 use crate::control::Control;
 
 /// The hub of the simulation.
@@ -555,7 +557,11 @@ pub(super) fn tables_options() -> storage::tables::Options {
 /// Tiny, so that eviction and checkpoints happen in the middle of everything; on some seeds there
 /// are hardly any checkpoints, so that all is replayed from the log.
 fn tuning(setup: &Setup) -> Tuning {
+    let is_slow = unstored::has_slow_checkpoints(setup.seed);
+    let (waiting, patience) = (Budget::new(16 << 10), Duration::from_millis(50));
+    let tight = Backpressure { leaders_at: 1, followers_at: 2, waiting, patience };
     let (checkpoint_bytes, age_ms) = match setup.seed % 4 {
+        _ if is_slow => (unstored::AHEAD_BYTES_MAX, 50),
         0 => (4 << 10, 50),
         1 | 2 => (16 << 10, 150),
         _ => (1 << 20, 20_000),
@@ -563,6 +569,7 @@ fn tuning(setup: &Setup) -> Tuning {
     Tuning {
         working_set: Budget::new(4 << 10),
         changes: Budget::new(checkpoint_bytes),
+        backpressure: if is_slow { tight } else { Backpressure::default() },
         checkpoint_age: Duration::from_millis(age_ms),
         termination_wait: Duration::from_millis(300),
         resend_after: Duration::from_millis(200),

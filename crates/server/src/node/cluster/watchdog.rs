@@ -33,6 +33,9 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
         }
         let stalled = watched.iter_mut().filter_map(|(who, pulse)| pulse.look().then_some(*who));
         node.tell_stalled(&stalled.collect::<Vec<_>>());
+        if node.tables_lag() {
+            node.log.limp().shows();
+        }
         node.tell_slow(node.log.limp().look());
     }
 }
@@ -48,7 +51,10 @@ impl Node {
         let was_slow = self.metrics.log.disk_slow.set(is_slow.into()) != 0;
         match (was_slow, is_slow) {
             (false, true) => {
-                tracing::warn!(code = codes::SYNC_SLOW.id, "the disk is slow with sync after sync")
+                tracing::warn!(
+                    code = codes::SYNC_SLOW.id,
+                    "the disk is slow with sync after sync, or with checkpoints"
+                )
             }
             (true, false) => tracing::info!("the disk has not been slow for a while"),
             (false, false) | (true, true) => return,

@@ -39,9 +39,9 @@ super::codes! { STORAGE_CODES
         "Put the file back, or restore the whole directory from one backup. Never mix files of two backups."
     }
     Warning SYNC_SLOW "OL-S008" "the disk is slow" {
-        "Making the log durable took longer than a second, or half a second five times in a row."
-        "Nothing is lost; every acknowledgement of this node waited that long. After five in a row others lead where they can, until a minute after the last. A hub is not moved to another site for it."
-        "Look for other load on the disk, and at `outlast_log_sync_duration_seconds` in /metrics. If it stays so, `outlast node drain`."
+        "Making the log durable took longer than a second, or half a second five times in a row. Or checkpoints are behind by more than 32 times `storage.checkpoint_bytes`."
+        "Nothing is lost; every acknowledgement of this node waited that long. After five in a row, and while checkpoints are behind, others lead where they can, until a minute after the last. A hub is not moved to another site for it."
+        "Look for other load on the disk, and at `outlast_log_sync_duration_seconds` and `outlast_rows_unstored_bytes` in /metrics. If it stays so, `outlast node drain`."
     }
     Error STORAGE_REFUSED "OL-S009" "the log was asked for something impossible" {
         "A partition wanted to write records that contradict its own log."

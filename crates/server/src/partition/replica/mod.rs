@@ -6,6 +6,7 @@
 mod agreement;
 #[cfg(test)]
 mod agreement_tests;
+pub mod backpressure;
 pub mod freshness;
 pub mod looking;
 mod members;

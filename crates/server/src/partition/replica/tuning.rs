@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use engine::partition::effect::Durability;
 
+use super::backpressure::Backpressure;
 use crate::node::budget::Budget;
 use crate::node::cluster::serving::Serving;
 use crate::node::payloads::Apart;
@@ -18,6 +19,8 @@ pub struct Tuning {
     pub working_set: Budget,
     /// For row changes that are not in the tables; a checkpoint is begun when it is used up.
     pub changes: Budget,
+    /// What follows where checkpoints do not keep up with that.
+    pub backpressure: Backpressure,
     /// Age of the oldest such change before a checkpoint is begun.
     pub checkpoint_age: Duration,
     /// How long a record that has to be durable may wait for company, where nobody waits for it.
@@ -54,6 +57,7 @@ impl Default for Tuning {
         Self {
             working_set: Budget::new(8 << 20),
             changes: Budget::new(4 << 20),
+            backpressure: Backpressure::default(),
             checkpoint_age: Duration::from_secs(5),
             ride_along: Duration::from_millis(2),
             termination_wait: Duration::from_secs(5),

@@ -1,0 +1,165 @@
+//! A replica goes no faster than its tables.
+//!
+//! The log is written in a row and tables all over, so a disk may take entries faster than checkpoints; the difference
+//! would grow in memory, and in what a restart reads again. A replica that is too far ahead lets commands and its
+//! leader's entries wait, in order. To everybody else they are late or lost, which is always allowed.
+//! Reads, votes and heartbeats pass. Not here: when a checkpoint begins (`storing`).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use engine::time::Timestamp;
+
+use crate::node::budget::{Budget, Share};
+use crate::partition::core::{Halt, Partition, Storing};
+use crate::partition::messages::{Event, Outputs, Request, Unavailable};
+use crate::partition::mutants;
+
+/// Checkpoints of other partitions make room too, and nobody tells.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// How far replicas may be ahead of their tables, and what may wait meanwhile.
+#[derive(Debug, Clone)]
+pub struct Backpressure {
+    /// Leaders take no commands beyond so many times the budget of changes.
+    pub leaders_at: usize,
+    /// Followers take no entries. More: on disks that are alike leaders hold back first, and nobody needs a copy.
+    pub followers_at: usize,
+    /// For what waits; what finds no room is refused.
+    pub waiting: Budget,
+    /// So is what has waited so long. Less than calls are held, so their callers know that nothing was changed.
+    pub patience: Duration,
+}
+
+impl Default for Backpressure {
+    fn default() -> Self {
+        Self {
+            leaders_at: 16,
+            followers_at: 48,
+            waiting: Budget::new(256 << 20),
+            patience: Duration::from_secs(10),
+        }
+    }
+}
+
+/// What waits at one replica, the oldest first.
+#[derive(Debug)]
+pub(in crate::partition) struct Waiting {
+    events: VecDeque<(Timestamp, Event)>,
+    bytes: usize,
+    share: Share,
+}
+
+impl Waiting {
+    pub(in crate::partition) fn new(limits: &Backpressure) -> Self {
+        Self { events: VecDeque::new(), bytes: 0, share: limits.waiting.share() }
+    }
+
+    /// Gives back an event that there is no room for.
+    fn push(&mut self, now: Timestamp, event: Event) -> Option<Event> {
+        let bytes = self.bytes + bytes_of(&event);
+        if self.share.is_beyond(1, bytes) {
+            return Some(event);
+        }
+        self.events.push_back((now, event));
+        self.bytes = bytes;
+        self.share.hold(bytes);
+        None
+    }
+
+    pub(in crate::partition) fn pop(&mut self) -> Option<Event> {
+        let (_, event) = self.events.pop_front()?;
+        self.bytes -= bytes_of(&event);
+        self.share.hold(self.bytes);
+        if self.events.is_empty() {
+            self.events.shrink_to_fit();
+        }
+        Some(event)
+    }
+
+    pub(in crate::partition) fn next_wake(&self, now: Timestamp) -> Option<Timestamp> {
+        (!self.events.is_empty()).then(|| now.plus(LOOK_EVERY))
+    }
+}
+
+fn bytes_of(event: &Event) -> usize {
+    let within = match event {
+        Event::Asked { request, .. } => match &**request {
+            Request::Partition(command) => command.encoded_len(),
+            Request::Catalog(command) => command.encoded_len(),
+        },
+        Event::Received { bytes, .. } => bytes.len(),
+        _ => 0,
+    };
+    size_of::<(Event, Request)>() + within
+}
+
+impl Partition {
+    /// Bytes of changes that checkpoints are to take. None while the disk has no room for one: only a purge helps then.
+    pub fn bytes_ahead(&self) -> usize {
+        if self.storing == Storing::Deferred { 0 } else { self.overlay.bytes() }
+    }
+
+    fn is_too_far_ahead(&self) -> bool {
+        let limits = &self.tuning.backpressure;
+        let (times, outruns) = match self.leader {
+            Some(_) => (limits.leaders_at, mutants::active("leader-outruns-its-tables")),
+            None => (limits.followers_at, mutants::active("follower-outruns-its-tables")),
+        };
+        self.change_share.is_beyond(times, self.bytes_ahead()) && !outruns
+    }
+
+    /// Whether an event may wait for the tables. The fence of a new owner may not.
+    fn can_wait(&self, event: &Event) -> bool {
+        match event {
+            Event::Asked { request, .. } => self.leader.is_some() && request.raises().is_none(),
+            Event::Received { bytes, .. } => self.leader.is_none() && !replication::may_overtake(bytes),
+            _ => false,
+        }
+    }
+
+    /// Takes an event now, later or never.
+    pub(in crate::partition) fn in_its_turn(
+        &mut self,
+        event: Event,
+        now: Timestamp,
+        outputs: &mut Outputs,
+    ) -> Result<(), Halt> {
+        let is_free = self.waiting.events.is_empty() && !self.is_too_far_ahead();
+        if is_free || !self.can_wait(&event) {
+            return self.on_event(event, now, outputs);
+        }
+        if let Some(event) = self.waiting.push(now, event) {
+            self.turn_away(&event, now, outputs);
+        }
+        Ok(())
+    }
+
+    /// Takes what has waited, as far as there is room.
+    pub(in crate::partition) fn take_waiting(
+        &mut self,
+        now: Timestamp,
+        outputs: &mut Outputs,
+    ) -> Result<(), Halt> {
+        while let Some((since, event)) = self.waiting.events.front() {
+            // The time may have been set back.
+            let is_overdue = !(*since..since.plus(self.tuning.backpressure.patience)).contains(&now);
+            if !is_overdue && self.is_too_far_ahead() && self.can_wait(event) {
+                break;
+            }
+            match self.waiting.pop() {
+                Some(event) if is_overdue => self.turn_away(&event, now, outputs),
+                Some(event) => self.on_event(event, now, outputs)?,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Entries are sent again by themselves.
+    fn turn_away(&mut self, event: &Event, now: Timestamp, outputs: &mut Outputs) {
+        if let Event::Asked { ticket, .. } = event {
+            self.put_off(&[*ticket], &Unavailable::Overloaded, now, outputs);
+        }
+    }
+}

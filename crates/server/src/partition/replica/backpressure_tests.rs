@@ -1,0 +1,67 @@
+//! Commands that wait for a checkpoint are all answered, whatever becomes of it.
+//!
+//! Not here: followers, and faults meanwhile (`sim`).
+
+use super::*;
+
+const STARTS: usize = 60;
+
+/// A replica whose checkpoint does not end, and the event that would end it. Most of the starts wait.
+fn ahead() -> (Solo, Event) {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(1)));
+    let start = |number| {
+        let (instance, input) = (format!("order-{number}"), Some("x".repeat(CHANGES_MAX)));
+        let start = StartOrchestration {
+            instance,
+            execution: "e".repeat(32),
+            name: "order".to_owned(),
+            input,
+            ..Default::default()
+        };
+        Event::asked(Request::Partition(Command::StartOrchestration(start)), Some(Ticket(number)))
+    };
+    let written = solo.round((0..).take(STARTS).map(start).collect());
+    let (mut stored, others): (Vec<_>, _) =
+        solo.round(written).into_iter().partition(|it| matches!(it, Event::Stored { .. }));
+    others.into_iter().for_each(|event| solo.feed(event));
+    assert!((16..=18).contains(&(solo.partition.bytes_ahead() / CHANGES_MAX)));
+    assert!((1..=16).contains(&solo.settled.len()));
+    (solo, stored.pop().expect("a checkpoint was begun"))
+}
+
+fn count(solo: &Solo, why_not: Option<&Unavailable>) -> usize {
+    let is_so = |told: &&Settled| matches!(told, Settled::Reply(reply) if reply.as_ref().err() == why_not);
+    solo.settled.iter().filter(is_so).count()
+}
+
+#[test]
+fn commands_wait_for_a_checkpoint_that_is_far_behind_and_reads_do_not() {
+    let (mut solo, stored) = ahead();
+    solo.feed(Event::Questioned { question: Question::Counts, ticket: Ticket(99) });
+    assert!(matches!(solo.settled.pop(), Some(Settled::Answer(Ok(_)))));
+    solo.feed(stored);
+    assert_eq!(count(&solo, None), STARTS);
+}
+
+#[test]
+fn who_has_waited_too_long_is_refused_and_nothing_comes_of_it_later() {
+    let (mut solo, stored) = ahead();
+    let (started, applied) = (count(&solo, None), solo.partition.applied());
+    solo.now = solo.now.plus(solo.partition.tuning.backpressure.patience);
+    solo.feed(Event::Woke);
+    solo.feed(stored);
+    assert_eq!(count(&solo, Some(&Unavailable::Overloaded)), STARTS - started);
+    assert_eq!(solo.partition.applied(), applied);
+}
+
+#[test]
+fn nobody_waits_for_a_checkpoint_that_has_no_room_or_has_failed() {
+    let (mut solo, _) = ahead();
+    solo.feed(Event::StoreDeferred);
+    assert_eq!(count(&solo, None), STARTS, "a purge may be among them");
+
+    let ((mut solo, _), mut outputs) = (ahead(), Outputs::default());
+    solo.partition.step(Event::Failed { why: "the disk".to_owned() }, solo.now, &mut outputs);
+    assert_eq!(solo.settled.len() + outputs.settled.len(), STARTS);
+    assert_eq!(solo.partition.tuning.backpressure.waiting.held(), 0);
+}

@@ -1,0 +1,37 @@
+//! TablesSetThePace: a replica whose tables lack more than they may adds nothing to its log for a client or its leader.
+//!
+//! Not here: that what has waited is carried out or refused in the end (`outcomes`).
+
+use engine::partition::command::Command;
+use replication::Role;
+use server::partition::core::Partition;
+use server::partition::messages::{Event, Request};
+
+use crate::violation::{Violation, require};
+
+/// On seeds with slow checkpoints: by how many bytes a leader may be ahead of its tables. A follower: twice as many.
+pub(crate) const AHEAD_BYTES_MAX: usize = 2 << 10;
+
+/// Whether checkpoints take their time on a seed.
+pub(crate) fn has_slow_checkpoints(seed: u64) -> bool {
+    seed % 16 == 8
+}
+
+/// The end of a replica's log, if this event must not move it.
+pub(crate) fn fixed_end(seed: u64, core: &Partition, event: &Event) -> Option<u64> {
+    let is_fence = |request: &Request| matches!(request, Request::Partition(Command::RaiseEpoch(_)));
+    let bytes_max = match event {
+        Event::Asked { request, .. } if core.leads().is_some() && !is_fence(request) => AHEAD_BYTES_MAX,
+        Event::Received { .. } if core.group().role() == Role::Follower => 2 * AHEAD_BYTES_MAX,
+        _ => return None,
+    };
+    (has_slow_checkpoints(seed) && core.bytes_ahead() > bytes_max).then(|| core.group().last().index)
+}
+
+/// The replica has had the event.
+pub(crate) fn on_step(core: &Partition, fixed_end: u64) -> Result<(), Violation> {
+    let (group, ahead) = (core.group(), core.bytes_ahead());
+    require(group.last().index == fixed_end, "TablesSetThePace", || {
+        format!("{:?} takes entries after {fixed_end}, {ahead} bytes ahead of its tables", group.replica())
+    })
+}
