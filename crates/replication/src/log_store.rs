@@ -161,6 +161,12 @@ impl LogStore {
         self.bytes
     }
 
+    /// Bytes of the entries after one index, up to and including another; `None`: the first is not in memory.
+    pub(crate) fn bytes_between(&self, after: u64, upto: u64) -> Option<u64> {
+        let later = self.entries.range(self.offset(after + 1)?..);
+        Some(later.take_while(|entry| entry.index <= upto).map(size).sum())
+    }
+
     /// How many entries are in memory.
     pub(crate) fn held(&self) -> usize {
         self.entries.len()

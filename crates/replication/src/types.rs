@@ -94,7 +94,8 @@ pub struct Limits {
     /// Bytes of entries in one [`Event::Committed`].
     pub committed_bytes_max: u64,
     /// Bytes of entries that are held for members which are behind. Beyond it they are let go, and
-    /// such a member needs a snapshot. A witness never lets them go: it takes no more.
+    /// such a member needs a snapshot; a leader holds four times as much for one that answers. A witness never lets them
+    /// go: it takes no more.
     pub behind_bytes_max: u64,
     /// The same while a state is on its way to a member, and until that has caught up: see [`Input::Carrying`].
     pub catch_up_bytes_max: u64,

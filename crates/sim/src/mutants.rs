@@ -63,6 +63,8 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("vote-forgotten", 84),
     ("read-without-quorum", 77),
     ("lost-entries-go-unnoticed", 80),
+    ("lease-looked-at-when-asked", 73),
+    ("decided-before-it-stood-still", 73),
     ("vote-leaves-unvouched", 65),
     ("joined-before-all-know-it", 56),
     ("half-replaced", 354),

@@ -14,6 +14,9 @@ use crate::types::{LogId, ReplicaId, Role};
 use crate::validate::{self, Verdict};
 use crate::wire::{self, Extra, Heard, Incoming, Kind};
 
+/// So many times `behind_bytes_max` are held for a member that answers.
+const FOLLOWING_TIMES: u64 = 4;
+
 impl Driver {
     pub(crate) fn propose(&mut self, data: Bytes) -> Result<LogId, ProposeError> {
         if self.role() != Role::Established || self.node.raft.lead_transferee.is_some() {
@@ -72,10 +75,15 @@ impl Driver {
             self.told_vouched.insert(peer, extra.vouched);
             self.full.heard_of_room(from, extra);
         }
+        let held_back = self.holds_back(peer);
         for message in counts {
             self.step_paced(message).map_err(|_| Refusal::Field("kind"))?;
         }
         self.check_progress(peer);
+        // The burst may be over, and with it the caller's compactions.
+        if held_back && !self.holds_back(peer) {
+            self.compact();
+        }
         self.heard_in_full(said.in_full);
         if said.all_matched > self.all_matched {
             self.all_matched = said.all_matched;
@@ -177,10 +185,9 @@ impl Driver {
     /// Drops entries that the caller does not need and that every member has; what members lack who
     /// are too far behind goes too.
     pub(super) fn compact(&mut self) {
-        let is_too_much = self.node.store().bytes() > self.config.limits.behind_bytes_max;
-        let reach = match is_too_much {
+        let reach = match self.holds_too_much() {
             _ if self.keeps_for_others() => self.in_full_now(),
-            true => u64::MAX,
+            true => self.needed_by_those_who_follow(),
             false => self.all_matched_now(),
         };
         let reach = reach.min(self.needed_after_states());
@@ -192,6 +199,31 @@ impl Driver {
         let group = self.config.group;
         self.records.push(self.state_record());
         self.records.push(Record::Compacted { group, upto });
+    }
+
+    fn holds_too_much(&self) -> bool {
+        self.node.store().bytes() > self.config.limits.behind_bytes_max
+    }
+
+    /// Whether a member lacks entries that its leader has too many of, and needs no more itself.
+    fn holds_back(&self, member: u64) -> bool {
+        let lacks = || self.node.raft.prs().get(member).is_some_and(|it| it.matched < self.compact_wanted);
+        self.holds_too_much() && self.is_leader() && lacks()
+    }
+
+    /// After which index members need entries that answer and are not far behind. In a burst one always is a little,
+    /// and a state for it may have gigabytes.
+    fn needed_by_those_who_follow(&self) -> u64 {
+        let bytes_max = self.config.limits.behind_bytes_max.saturating_mul(FOLLOWING_TIMES);
+        let is_near = |matched: &u64| {
+            self.node
+                .store()
+                .bytes_between(*matched, self.compact_wanted)
+                .is_some_and(|bytes| bytes <= bytes_max)
+        };
+        let members = self.node.raft.prs().iter().filter(|_| self.is_leader());
+        let heard = members.filter(|(id, it)| it.recent_active || self.pacing.is_awaited(**id));
+        heard.map(|(_, progress)| progress.matched).filter(is_near).min().unwrap_or(u64::MAX)
     }
 
     /// After which index members need entries that were sent a state; forgets those that have caught up or left.

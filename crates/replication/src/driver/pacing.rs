@@ -23,6 +23,11 @@ impl Pacing {
         }
     }
 
+    /// Whether a member may not have had the time to answer.
+    pub(super) fn is_awaited(&self, member: u64) -> bool {
+        self.0.contains_key(&member)
+    }
+
     pub(super) fn tick(&mut self) {
         self.0.retain(|_, ticks| {
             *ticks -= 1;
@@ -37,7 +42,7 @@ impl Driver {
         let from = message.from;
         let is_early = message.get_msg_type() == MessageType::MsgHeartbeatResponse
             && message.term == self.node.raft.term
-            && self.pacing.0.contains_key(&from);
+            && self.pacing.is_awaited(from);
         let waits =
             self.node.raft.mut_prs().get_mut(from).filter(|progress| is_early && progress.is_paused());
         // The one state in which the library sends nothing, whatever it hears.

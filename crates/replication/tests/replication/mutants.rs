@@ -161,6 +161,32 @@ fn a_leader_keeps_the_log_for_a_state_on_its_way_and_no_more_than_it_may() {
     assert!((100..150).contains(&held), "{held} entries of 46 bytes, where 6,000 bytes may be held");
 }
 
+/// A member misses a burst of so many entries, and the leader's checkpoint comes so many ticks later. How many states
+/// that has taken, and how many entries the leader holds in the end.
+fn burst(entries: usize, ticks: usize) -> Result<(usize, usize), Violation> {
+    let mut cluster = Cluster::new(1, 3, Faults { members: 1, ..Faults::NONE })?;
+    cluster.converge()?;
+    let leader = cluster.leader().unwrap_or_default();
+    cluster.isolate(leader % 3 + 1);
+    // 600 bytes are held for any member.
+    let long = &*"x".repeat(400).leak();
+    for _ in 0..entries {
+        assert!(cluster.propose_at(leader, long)?);
+    }
+    cluster.rest(ticks)?;
+    cluster.checkpoint(leader)?;
+    cluster.mend();
+    cluster.rest(100)?;
+    Ok((cluster.installed(), cluster.group(leader).map_or(0, |group| group.held())))
+}
+
+#[test]
+fn a_member_that_is_a_little_behind_in_a_burst_needs_no_state() {
+    assert_eq!(burst(4, 7), Ok((0, 0)));
+    assert_eq!(burst(8, 7), Ok((1, 0)), "it is far behind");
+    assert_eq!(burst(4, 60), Ok((1, 0)), "it does not answer");
+}
+
 #[test]
 fn every_seeded_bug_is_found() {
     let mut missed = Vec::new();
