@@ -166,15 +166,16 @@ pub(super) enum AnswerBody {
 
 /// What stands before a message of this length.
 pub(super) fn put_prefix(length: usize, bytes: &mut Vec<u8>) {
-    bytes.reserve(PREFIX_BYTES + length);
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
 }
 
 /// A message as it is sent.
 pub(super) fn framed(message: &impl Message) -> Bytes {
-    let mut bytes = Vec::new();
-    put_prefix(message.encoded_len(), &mut bytes);
+    let length = message.encoded_len();
+    // Exactly: with room to spare, becoming `Bytes` takes another allocation.
+    let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
+    put_prefix(length, &mut bytes);
     message.encode_raw(&mut bytes);
     bytes.into()
 }

@@ -62,6 +62,11 @@ impl Budget {
 }
 
 impl Share {
+    /// Bytes that this member holds.
+    pub fn held(&self) -> usize {
+        self.held
+    }
+
     /// Whether all together would hold more than so many `times` their bound if this member held `bytes`, and it more
     /// than an even part of that.
     pub fn is_beyond(&self, times: usize, bytes: usize) -> bool {

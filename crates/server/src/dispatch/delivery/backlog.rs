@@ -8,10 +8,9 @@
 pub const BACKLOG_BYTES_MAX: usize = 8 << 20;
 
 /// Whether a worker reads what it is sent.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reading {
     /// As far as anybody has said.
-    #[default]
     KeepsUp,
     /// Its node has enough for it.
     Behind,

@@ -46,31 +46,28 @@ impl Default for Backpressure {
 #[derive(Debug)]
 pub(in crate::partition) struct Waiting {
     events: VecDeque<(Timestamp, Event)>,
-    bytes: usize,
     share: Share,
 }
 
 impl Waiting {
     pub(in crate::partition) fn new(limits: &Backpressure) -> Self {
-        Self { events: VecDeque::new(), bytes: 0, share: limits.waiting.share() }
+        Self { events: VecDeque::new(), share: limits.waiting.share() }
     }
 
     /// Gives back an event that there is no room for.
     fn push(&mut self, now: Timestamp, event: Event) -> Option<Event> {
-        let bytes = self.bytes + bytes_of(&event);
+        let bytes = self.share.held() + bytes_of(&event);
         if self.share.is_beyond(1, bytes) {
             return Some(event);
         }
         self.events.push_back((now, event));
-        self.bytes = bytes;
         self.share.hold(bytes);
         None
     }
 
     pub(in crate::partition) fn pop(&mut self) -> Option<Event> {
         let (_, event) = self.events.pop_front()?;
-        self.bytes -= bytes_of(&event);
-        self.share.hold(self.bytes);
+        self.share.hold(self.share.held() - bytes_of(&event));
         if self.events.is_empty() {
             self.events.shrink_to_fit();
         }
