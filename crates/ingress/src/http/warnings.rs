@@ -2,6 +2,7 @@
 //!
 //! Not here: finding out what is wrong (`node`).
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use engine::catalog::placement::{Absence, Absent, all_in_one};
@@ -17,6 +18,8 @@ use super::model::{self, Degraded, Warning};
 const ENDS_SOON: Duration = Duration::from_secs(14 * 24 * 3_600);
 /// So often given back, work is worth a warning: once or twice is a worker that stops.
 const GIVEN_BACK_OFTEN: u32 = 3;
+/// Names of work that are warned of, for one hub and one reason. Callers make them up, and other warnings are to be seen.
+const NAMES_MAX: usize = 10;
 
 pub(super) fn warning(code: &codes::Code, detail: String) -> Warning {
     Warning { code: code.id.to_owned(), detail, next: code.next.to_owned() }
@@ -51,8 +54,10 @@ pub(super) fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
 /// What waits although it could be done: nobody takes it, or workers keep giving it back; and who came in vain.
 pub(super) fn of_work(hub: &Hub, now: Duration) -> Vec<Warning> {
     let queues = hub.dispatch().queues().into_iter().filter(|queue| !queue.taken);
+    let untaken = largest(queues.map(|queue| (queue.waiting, no_worker(hub.name(), &queue))));
     let returned = hub.dispatch().given_back(GIVEN_BACK_OFTEN);
-    let returned = returned.iter().map(|returned| given_back(hub.name(), returned));
+    let returned =
+        largest(returned.iter().map(|returned| (returned.items, given_back(hub.name(), returned))));
     let owner = hub.lease().borrow().as_ref().map_or_else(String::new, |lease| lease.party().to_string());
     let refused = hub.strangers().lately(now).into_iter().map(|((site, app), ago)| {
         let who =
@@ -64,7 +69,19 @@ pub(super) fn of_work(hub: &Hub, now: Duration) -> Vec<Warning> {
         );
         warning(&codes::WORKER_OF_ANOTHER_APP, detail)
     });
-    queues.map(|queue| no_worker(hub.name(), &queue)).chain(returned).chain(refused).collect()
+    untaken.into_iter().chain(returned).chain(refused).collect()
+}
+
+/// The warnings that are about most items. The last one counts the rest.
+fn largest(warnings: impl Iterator<Item = (usize, Warning)>) -> Vec<Warning> {
+    let mut all: Vec<_> = warnings.collect();
+    all.sort_by_key(|(items, _)| Reverse(*items));
+    let rest: usize = all.iter().skip(NAMES_MAX).map(|(items, _)| items).sum();
+    let mut shown: Vec<_> = all.into_iter().take(NAMES_MAX).map(|(_, warning)| warning).collect();
+    if let Some(last) = shown.last_mut().filter(|_| rest > 0) {
+        last.detail = format!("{}; the same goes for {rest} more of other names or versions", last.detail);
+    }
+    shown
 }
 
 fn no_worker(hub: &str, queue: &Queue) -> Warning {
@@ -213,6 +230,16 @@ mod tests {
 
     use super::super::cluster::tests::layout;
     use super::*;
+
+    #[test]
+    fn of_many_names_those_with_most_work_are_told_and_the_rest_is_counted() {
+        let told =
+            |names| largest((1..=names).map(|items| (items, warning(&codes::NO_WORKER, items.to_string()))));
+        assert_eq!(told(NAMES_MAX)[NAMES_MAX - 1].detail, "1");
+        let many = told(NAMES_MAX + 3);
+        assert_eq!(many.len(), NAMES_MAX);
+        assert_eq!(many[NAMES_MAX - 1].detail, "4; the same goes for 6 more of other names or versions");
+    }
 
     #[test]
     fn what_stops_is_told_with_what_goes_on() {
