@@ -169,6 +169,13 @@ impl Server {
         std::future::pending().await
     }
 
+    /// How long [`Self::stop`] is worth waiting for: it has no end while the disk does not answer. Twice the time to
+    /// drain, for work and for connections, and some steps of a disk that nearly stalls.
+    pub fn stops_within(&self) -> Duration {
+        let config = self.node.config();
+        2 * config.node.drain_timeout + 6 * config.storage.stall_after
+    }
+
     /// Drains and stops: workers are sent away, what is in flight is answered, everything
     /// acknowledged is on disk.
     pub async fn stop(mut self) -> Result<(), storage::Error> {

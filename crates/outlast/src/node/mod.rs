@@ -73,10 +73,12 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
         said = server.broken() => Some(said),
     };
     endpoints.remove(data);
+    let patience = server.stops_within();
     tokio::select! {
         biased;
         stopped = server.stop() => stopped.map_err(|error| trouble::at_the_end(&error.to_string()))?,
         () = told(&mut interrupt, &mut terminate) => note("told twice, stopping at once"),
+        () = tokio::time::sleep(patience) => return Err(trouble::stands_still(patience)),
     }
     bug.map_or(Ok(Exit::Done), |said| Err(trouble::broken(&said)))
 }

@@ -3,6 +3,7 @@
 //! The server's errors say what happened; here they get their code, what did not happen, and what to do.
 
 use std::path::Path;
+use std::time::Duration;
 
 use ingress::serve::Error;
 use server::node::StartError;
@@ -71,4 +72,13 @@ pub(super) fn at_the_end(said: &str) -> Failed {
     Failed::new(Exit::Failure, &codes::LOG_POISONED, format!("stop: {said}"))
         .not_happened("nothing acknowledged was lost")
         .next("start it again: it recovers what is on disk, and says if that does not work")
+}
+
+/// A server that was told to stop, and has not in so long.
+pub(super) fn stands_still(waited: Duration) -> Failed {
+    let said =
+        format!("stop: its files were not closed within {} s, so it ends as if killed", waited.as_secs());
+    Failed::new(Exit::Failure, &codes::STALLED, said)
+        .not_happened("nothing acknowledged was lost")
+        .next("see whether the disk answers, then start it again: it goes on where its log ends")
 }

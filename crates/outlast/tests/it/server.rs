@@ -125,6 +125,11 @@ impl Server {
         endpoints(&self.data)?["peers"].as_str()?.parse().ok()
     }
 
+    /// Waits for a line of its log.
+    pub(crate) fn says(&mut self, words: &str) {
+        self.program.wait_for(words, |line| line.contains(words).then_some(()));
+    }
+
     /// What it has logged since it was started.
     pub(crate) fn log(&mut self) -> String {
         self.program.so_far()

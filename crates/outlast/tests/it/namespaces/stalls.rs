@@ -62,3 +62,19 @@ fn a_node_alone_says_that_its_disk_hangs_and_goes_on_afterwards() {
     sequence.succeeded();
     server.ask_until(&["status"], |status| !warns(status, STALLED));
 }
+
+#[test]
+fn a_node_whose_disk_hangs_ends_when_it_is_told_to_and_has_lost_nothing() {
+    let scratch = Scratch::new();
+    let hasty = &[("OUTLAST_NODE__DRAIN_TIMEOUT", "1s"), ("OUTLAST_STORAGE__STALL_AFTER", "1s")];
+    let mut server = Server::start_with(&scratch.join("data"), hasty);
+    server.ask(&["instance", "start", "unhosted", "--id", "before"]);
+    let hangs = hang_disk(&server);
+    server.signal("TERM");
+    server.says("it ends as if killed");
+    // No process is gone before its tracer lets go.
+    drop(hangs);
+    assert_eq!(server.stop().code(), Some(1));
+    server.restart();
+    assert_eq!(server.ask(&["instance", "show", "before"])["status"], "pending");
+}
