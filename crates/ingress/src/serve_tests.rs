@@ -527,6 +527,19 @@ async fn a_damaged_table_file_closes_its_partition_alone() {
     let refused = hub.instance(&lost[0], false).await.expect_err("it has no rows");
     assert!(matches!(&refused, Unavailable::Halted(why) if why.contains(&file)), "{refused}");
     Bench::connect(&server).await.start(others[0].as_str(), "1".to_owned()).await;
+    let both = proto::InstanceBatch { instance_ids: vec![others[0].to_string(), lost[0].to_string()] };
+    let mut client = Bench::connect(&server).await.client;
+    let end = proto::SkipGracefulOrchestrationTerminationsRequest {
+        instance_batch: Some(both.clone()),
+        reason: None,
+    };
+    let ended = client.skip_graceful_orchestration_terminations(end).await.map(drop);
+    let request = Some(proto::purge_instances_request::Request::InstanceBatch(both));
+    let purged = client.purge_instances(proto::PurgeInstancesRequest { request, ..Default::default() }).await;
+    for broke_off in [ended, purged.map(drop)] {
+        let told = broke_off.expect_err("one has no rows").message().to_owned();
+        assert!(told.contains("in part") && !told.contains("nothing was changed"), "{told}");
+    }
     drop(hub);
     server.stop().await.expect("it stops");
 }

@@ -298,7 +298,7 @@ pub(super) async fn skip_graceful_terminations(
     let mut unterminated = Vec::new();
     for id in ids {
         let ended = match call.instance(&id) {
-            Ok(instance) => end_at_once(&call, &instance, reason.clone()).await?,
+            Ok(instance) => end_at_once(&call, &instance, reason.clone()).await.map_err(status::in_part)?,
             Err(_) => false,
         };
         if !ended {

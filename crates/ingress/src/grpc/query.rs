@@ -13,6 +13,7 @@ use engine::partition::command::{Command, Purge, PurgeFilter};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{Finished, InstanceView, InstancesFilter};
 use engine::time::Timestamp;
+use futures_util::TryFutureExt as _;
 use futures_util::future::try_join_all;
 use outlast_proto::durable_task as proto;
 use prost::Message;
@@ -70,15 +71,28 @@ pub(super) async fn query(
         created_to: query.created_time_to.map(check::time),
         prefix: query.instance_id_prefix.unwrap_or_default(),
     };
-    let mut listing = Listing::new(&hub, filter, cursor);
-    let mut page = Page::new(page_size(query.max_instance_count));
+    let (listing, page) =
+        (Listing::new(&hub, filter, cursor), Page::new(page_size(query.max_instance_count)));
+    in_bulk(&hub, fill(page, listing, query.fetch_inputs_and_outputs)).await
+}
+
+/// Does in its turn what asks partitions many things.
+async fn in_bulk<T>(hub: &Hub, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    hub.bulk().run(Box::pin(work)).await.map_err(|error| status::unavailable(&error))?
+}
+
+async fn fill(
+    mut page: Page,
+    mut listing: Listing<'_>,
+    with_values: bool,
+) -> Result<proto::QueryInstancesResponse, Status> {
     'pages: loop {
-        let at_once = if query.fetch_inputs_and_outputs { WITH_VALUES_AT_ONCE } else { AT_ONCE };
+        let at_once = if with_values { WITH_VALUES_AT_ONCE } else { AT_ONCE };
         let some = listing.some(at_once.min(page.left())).await?;
         if some.is_empty() {
             break;
         }
-        let found = read_all(&hub, some, query.fetch_inputs_and_outputs).await?;
+        let found = read_all(listing.hub, some, with_values).await?;
         for view in found {
             // Purged or changed since it was listed: not there, and no reason to stop.
             let view = view.filter(|view| listing.filter.accepts(view));
@@ -94,7 +108,7 @@ pub(super) async fn query(
 
 /// Instances as they stand, in the order in which they are asked for.
 async fn read_all(
-    hub: &Arc<Hub>,
+    hub: &Hub,
     ids: Vec<InstanceId>,
     with_values: bool,
 ) -> Result<Vec<Option<InstanceView>>, Status> {
@@ -147,11 +161,15 @@ pub(super) async fn list_ids(
         after: ByCompletion::parse(request.last_instance_key.as_deref())?,
         statuses,
     };
+    in_bulk(&hub, ended_within(&hub, &span, size)).await
+}
+
+async fn ended_within(hub: &Hub, span: &Span, size: usize) -> Result<proto::ListInstanceIdsResponse, Status> {
     let mut found = Vec::new();
     // Everything up to here has been looked at, in every partition.
     let mut seen: Option<ByCompletion> = None;
     for partition in (0..hub.partitions()).map(PartitionId) {
-        let (some, upto) = span.read(&hub, partition, size + 1).await?;
+        let (some, upto) = span.read(hub, partition, size + 1).await?;
         found.extend(some);
         seen = [seen, upto].into_iter().flatten().min();
     }
@@ -237,7 +255,8 @@ pub(super) async fn purge(
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
         Some(Request::InstanceBatch(batch)) => {
-            (purge_all(&call, &hub, &batch.instance_ids, &like).await?, true)
+            let purged = purge_all(&call, &hub, &batch.instance_ids, &like);
+            (if is_one { purged.await? } else { in_bulk(&hub, purged.map_err(status::in_part)).await? }, true)
         }
         Some(Request::PurgeInstanceFilter(mut filter)) => {
             filter.runtime_status.sort_unstable();
@@ -247,13 +266,15 @@ pub(super) async fn purge(
             note(&call, "purge", format!("begun: {filter:?}{with}")).await?;
             match purge_filtered(&call, &hub, filter, recursive).await {
                 Ok(purged) => {
-                    note(&call, "purged", format!("{} instances are gone", purged.0)).await?;
+                    note(&call, "purged", format!("{} instances are gone", purged.0))
+                        .await
+                        .map_err(status::in_part)?;
                     purged
                 }
                 Err(why) => {
                     // The caller is told why it broke off, also where the audit log does not answer either.
                     drop(note(&call, "purge-broke-off", why.message().to_owned()).await);
-                    return Err(why);
+                    return Err(status::in_part(why));
                 }
             }
         }
@@ -342,12 +363,12 @@ async fn purge_filtered(
     let mut listing = Listing::new(hub, filter, None);
     let mut count = 0;
     loop {
-        let some = listing.some(AT_ONCE).await?;
+        let some = in_bulk(hub, listing.some(AT_ONCE)).await?;
         for _ in &some {
             listing.settle();
         }
         let ids: Vec<String> = some.iter().map(|instance| instance.as_str().to_owned()).collect();
-        count += purge_all(call, hub, &ids, &like).await?;
+        count += in_bulk(hub, purge_all(call, hub, &ids, &like)).await?;
         if some.is_empty() && listing.cursor().is_none() {
             return Ok((count, true));
         }

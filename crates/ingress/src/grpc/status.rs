@@ -55,6 +55,16 @@ pub(super) fn unavailable(error: &Unavailable) -> Status {
     coded(kind, code, error.to_string())
 }
 
+/// The same failure of one step among several: "nothing was changed" is true only of that step.
+pub(super) fn in_part(failure: Status) -> Status {
+    if failure.code() != Code::Unavailable {
+        return failure;
+    }
+    let why = failure.message().trim_end_matches("; nothing was changed");
+    let told = format!("it broke off, and may be done in part; the same call does the rest: {why}");
+    coded(&codes::OUTCOME_UNKNOWN, Code::Unavailable, told)
+}
+
 /// A hub cannot be used.
 pub(super) fn hub(error: &HubError) -> Status {
     let (kind, code) = match error {

@@ -23,6 +23,7 @@ use server::node::cluster::leases::prospect::Prospect;
 use server::node::cluster::leases::sight::Sight;
 use server::node::layout::{Layout, VotersOf};
 use server::partition::clock::timestamp;
+use server::peers::bulk::Bulk;
 use server::queued::Queued;
 
 use super::entities::{Entity, EntityFilter, EntityPage, HubLocks};
@@ -255,6 +256,8 @@ pub trait Backend: Send + Sync + 'static {
     ) -> Answer<'_, (Vec<Letter>, Option<String>)>;
     /// Sends events again; whether there was any to send.
     fn resend(&self, hub: String, resend: Resend) -> Answer<'_, bool>;
+    /// Where a request waits that asks many things. Lists of instances and entities do so by themselves.
+    fn bulk(&self, hub: String) -> Answer<'_, Bulk>;
     /// A page of an instance's history after a place that an earlier page named in its `next`.
     fn history(
         &self,

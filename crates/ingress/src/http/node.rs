@@ -28,6 +28,7 @@ use server::observe::codes;
 use server::observe::metrics::Metrics;
 use server::partition::messages::Unavailable;
 use server::partition::watch::Until;
+use server::peers::bulk::Bulk;
 use server::queued::Queued;
 use tokio::sync::watch;
 
@@ -442,7 +443,7 @@ impl Backend for NodeApi {
     ) -> Answer<'_, Page> {
         Box::pin(async move {
             let hub = self.hub(&hub).await?;
-            self.list(&hub, filter, after, limit).await
+            hub.bulk().run(self.list(&hub, filter, after, limit)).await.map_err(unavailable)?
         })
     }
 
@@ -510,6 +511,10 @@ impl Backend for NodeApi {
 
     fn resend(&self, hub: String, resend: Resend) -> Answer<'_, bool> {
         Box::pin(async move { feed::resend(&*self.hub(&hub).await?, resend).await })
+    }
+
+    fn bulk(&self, hub: String) -> Answer<'_, Bulk> {
+        Box::pin(async move { Ok(self.hub(&hub).await?.bulk().clone()) })
     }
 
     fn history(

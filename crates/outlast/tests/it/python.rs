@@ -3,6 +3,8 @@
 //! Not here: the scenarios, which are `tests/sdk/python/scenarios.py`, `lives.py`, `versions.py`,
 //! `tokens.py` and `dotnet.py`.
 
+use crate::cluster::Cluster;
+use crate::program::{Program, python};
 use crate::scenarios::scenarios;
 
 scenarios!(with_kills python "scenarios.py", every_scenario_has_a_test:
@@ -88,3 +90,11 @@ scenarios!(python "dotnet.py", every_exchange_with_dotnet_has_a_test:
     each_signal_has_an_id_whoever_sends_it,
     a_filter_names_entities_as_they_were_registered,
 );
+
+#[test]
+fn thousands_of_lists_at_once_are_all_answered_through_a_gateway() {
+    let cluster = Cluster::of_three_with(&[]);
+    cluster.is_at_rest();
+    cluster.move_leaders("n2");
+    Program::start(python("lists.py").arg(cluster.grpc(0))).succeeded();
+}

@@ -50,7 +50,17 @@ impl Hub {
         size: usize,
         states: States,
     ) -> Result<(Vec<EntityView>, Option<EntityPlace>), Unavailable> {
-        let mut place = from.unwrap_or_else(|| EntityPlace::start_of(0));
+        let place = from.unwrap_or_else(|| EntityPlace::start_of(0));
+        self.bulk.run(self.entities_from(filter, place, size, states)).await?
+    }
+
+    async fn entities_from(
+        &self,
+        filter: &EntitiesFilter,
+        mut place: EntityPlace,
+        size: usize,
+        states: States,
+    ) -> Result<(Vec<EntityView>, Option<EntityPlace>), Unavailable> {
         let (mut found, mut bytes) = (Vec::new(), 0);
         for _ in 0..READS_MAX {
             if place.partition.0 >= self.partitions() || found.len() >= size {

@@ -31,6 +31,7 @@ use crate::partition::messages::{Answer, Outcome, Question, Request, Unavailable
 use crate::partition::outside::HubLinks;
 use crate::partition::replica::looking::Looking;
 use crate::partition::watch::{Until, Watch, Watchers};
+use crate::peers::bulk::Bulk;
 use crate::peers::gateway::Gateway;
 use crate::peers::hold;
 use crate::peers::route::{Answered, Route};
@@ -46,6 +47,7 @@ pub struct Hub {
     pub(super) partitions: Vec<Member>,
     pub(super) links: Arc<HubLinks>,
     pub(super) admission: Admission,
+    pub(super) bulk: Bulk,
     pub(super) gateway: Arc<Gateway>,
     pub(super) disk_room: Arc<DiskRoom>,
 }
@@ -98,9 +100,9 @@ impl Hub {
         metrics.workers.set(gauge(load.workers));
         metrics.turns_waiting.set(gauge(load.waiting.turns));
         metrics.activities_waiting.set(gauge(load.waiting.activities));
+        let queues = self.dispatch().queues();
         let untaken = |kind: Kind| -> usize {
-            let queues = self.dispatch().queues().into_iter();
-            queues.filter(|queue| !queue.taken && queue.kind == kind).map(|queue| queue.waiting).sum()
+            queues.iter().filter(|queue| !queue.taken && queue.kind == kind).map(|queue| queue.waiting).sum()
         };
         metrics.turns_without_worker.set(gauge(untaken(Kind::Turn)));
         metrics.activities_without_worker.set(gauge(untaken(Kind::Activity)));
@@ -394,6 +396,11 @@ impl Hub {
     /// The way to a partition; `None`: there is no such partition.
     pub fn route(&self, partition: PartitionId) -> Option<Route> {
         self.member(partition).ok().map(|member| member.route.clone())
+    }
+
+    /// Bounds the calls that ask its partitions many things.
+    pub fn bulk(&self) -> &Bulk {
+        &self.bulk
     }
 
     /// Bounds those who wait inside.

@@ -28,6 +28,7 @@ use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Answer, Question, Unavailable};
 use crate::partition::outside::{Claimed, HubLinks};
 use crate::partition::watch::Watchers;
+use crate::peers::bulk::Bulk;
 use crate::peers::frame::{CatalogMoved, Kind};
 use crate::peers::links::Lane;
 use crate::peers::route::Route;
@@ -529,6 +530,7 @@ impl Node {
             name: view.name.clone(),
             key,
             partitions: links.routes.iter().map(member).collect(),
+            bulk: Bulk::new(Arc::clone(&links.routes)),
             links,
             admission: Admission::new(ADMITTED_MAX),
             gateway: Arc::clone(self.gateway()),

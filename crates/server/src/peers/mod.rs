@@ -5,13 +5,14 @@
 //! - [`identity`]: how a node proves who it is
 //! - [`gateway`]: hears other nodes and makes what they say calls of local partitions · `caller`: answers them
 //! - [`route`]: the way to a partition wherever it is led, as [`routing`] knows · `hold`: for how long
-//! - `downloads`: large answers take turns on that way · [`edition`]: what all nodes know
+//! - `downloads`, [`bulk`]: large answers and long lists take turns on that way · [`edition`]: what all nodes know
 //! - [`work`]: workers that take work of other nodes · `waits`: those who wait there
 //!
 //! A frame may be lost with its session, never doubled or reordered within one: whoever needs an answer
 //! learns from `Hears::lost` that none will come.
 
 mod asking;
+pub mod bulk;
 mod caller;
 pub mod calls;
 mod downloads;

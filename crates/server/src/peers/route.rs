@@ -217,6 +217,11 @@ impl Route {
         !matches!(&*self.leading.borrow(), Leading::Nobody)
     }
 
+    /// Whether what is asked now is held until somebody leads.
+    pub(super) fn awaits_a_leader(&self) -> bool {
+        !self.is_led() && self.check().is_ok()
+    }
+
     /// The other node that leads, if one does.
     pub fn is_at(&self) -> Option<NodeId> {
         match &*self.leading.borrow() {

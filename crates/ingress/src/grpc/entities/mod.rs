@@ -139,9 +139,9 @@ pub(super) async fn clean_storage(
         }
         let after = place.after.as_ref().and_then(|id| EntityId::parse(id.as_str()).ok());
         let locks = hub.locks(place.partition, after, LOCKS_AT_ONCE).await;
-        let locks = locks.map_err(|error| status::unavailable(&error))?;
+        let locks = locks.map_err(|error| status::in_part(status::unavailable(&error)))?;
         for lock in &locks {
-            released += i32::from(release_if_orphaned(&call, &hub, lock).await?);
+            released += i32::from(release_if_orphaned(&call, &hub, lock).await.map_err(status::in_part)?);
         }
         match locks.last().filter(|_| locks.len() >= LOCKS_AT_ONCE) {
             Some(last) => place.after = Some(last.entity.as_instance().clone()),

@@ -20,6 +20,8 @@ use super::payload::{quoted, runtime_status};
 
 /// Events that are told in one answer.
 pub(super) const EVENTS_MAX: usize = 10_000;
+/// Bytes of their results and reasons: three of the largest values.
+pub(super) const BYTES_MAX: usize = 32 << 20;
 const PAGE: usize = 1_000;
 
 /// One event.
@@ -27,6 +29,8 @@ const PAGE: usize = 1_000;
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct HistoryItem {
     event_type: &'static str,
+    #[serde(skip)]
+    task: Option<i32>,
     /// The activity or orchestration whose outcome or start it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     function_name: Option<String>,
@@ -53,6 +57,14 @@ pub(crate) struct HistoryItem {
     details: Option<String>,
 }
 
+impl HistoryItem {
+    fn text_bytes(&self) -> usize {
+        let texts =
+            [self.result.as_deref().map(RawValue::get), self.reason.as_deref(), self.details.as_deref()];
+        texts.into_iter().flatten().map(str::len).sum()
+    }
+}
+
 /// The history of an instance as it was when that was `found`; results where they are wanted. `None`: it has begun
 /// anew since.
 pub(super) async fn read(
@@ -69,29 +81,34 @@ pub(super) async fn read(
         if page.execution != found.execution {
             return Ok(None);
         }
-        events.extend(page.events);
+        events.extend(page.events.into_iter().map(|event| plain(event, results)));
         events.truncate(count);
         if events.len() > EVENTS_MAX {
-            let detail =
-                format!("the history has more than {EVENTS_MAX} events; read it in pages under /api/v1/hubs");
-            return Err(Problem::new(&codes::PAYLOAD_TOO_LARGE, detail).into());
+            return Err(too_large(&format!("{EVENTS_MAX} events")));
+        }
+        if events.iter().map(HistoryItem::text_bytes).sum::<usize>() > BYTES_MAX {
+            return Err(too_large(&format!("{BYTES_MAX} bytes of results and reasons")));
         }
         match page.next {
             Some(next) if events.len() < count => after = Some(next),
-            Some(_) | None => return Ok(Some(told(events, found.status, results))),
+            Some(_) | None => return Ok(Some(told(events, found.status))),
         }
     }
+}
+
+fn too_large(limit: &str) -> Refused {
+    let detail = format!("the history has more than {limit}; read it in pages under /api/v1/hubs");
+    Problem::new(&codes::PAYLOAD_TOO_LARGE, detail).into()
 }
 
 /// A task by kind of its scheduling event and number.
 type Tasks = HashMap<(&'static str, Option<i32>), usize>;
 
-pub(super) fn told(events: Vec<HistoryEvent>, status: Status, results: bool) -> Vec<HistoryItem> {
+fn told(events: Vec<HistoryItem>, status: Status) -> Vec<HistoryItem> {
     let mut items: Vec<Option<HistoryItem>> = Vec::with_capacity(events.len());
     let mut open = Tasks::new();
-    for event in events {
-        let (kind, task) = (event.kind, event.task);
-        let mut item = plain(event, results);
+    for mut item in events {
+        let (kind, task) = (item.event_type, item.task);
         match kind {
             "OrchestratorStarted" | "OrchestratorCompleted" => continue,
             "TaskScheduled" | "SubOrchestrationInstanceCreated" => {
@@ -133,6 +150,7 @@ fn plain(event: HistoryEvent, results: bool) -> HistoryItem {
     let failed = reason.as_deref().map(|message| stored_json(&quoted(message)));
     HistoryItem {
         event_type: event.kind,
+        task: event.task,
         name: event.name,
         timestamp: event.at,
         fire_at: event.fire_at,

@@ -14,6 +14,7 @@ use server::observe::codes;
 use super::super::backend::{Filter, Wanted};
 use super::super::model::Status;
 use super::super::problem::Problem;
+use super::super::refused::unavailable;
 use super::super::routes::instances::not_found;
 use super::super::{App, cursor};
 use super::Refused;
@@ -43,7 +44,9 @@ pub(super) async fn show(State(app): State<App>, call: Call) -> Result<Response,
     for _ in 0..READS_MAX {
         let found = app.backend.instance(hub.clone(), id.clone()).await?.ok_or_else(|| not_found(&id))?;
         let history = if wants_history && found.status != Status::Pending {
-            let Some(items) = history::read(&app, (&hub, &id), &found, results).await? else { continue };
+            let (bulk, read) =
+                (app.backend.bulk(hub.clone()).await?, history::read(&app, (&hub, &id), &found, results));
+            let Some(items) = bulk.run(read).await.map_err(unavailable)?? else { continue };
             Some(items)
         } else {
             None

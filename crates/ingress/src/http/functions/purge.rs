@@ -18,8 +18,9 @@ use tokio::task::JoinSet;
 use super::super::App;
 use super::super::backend::Wanted;
 use super::super::extract::parse_id;
-use super::super::model::Status;
+use super::super::model::{Instance, Status};
 use super::super::problem::Problem;
+use super::super::refused::unavailable;
 use super::super::routes::actions::refused;
 use super::super::routes::instances::not_found;
 use super::Refused;
@@ -105,25 +106,30 @@ async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> 
     }
     let only = PurgeFilter::from(&filter.of_partitions());
     let (mut count, mut after) = (0, None);
+    let bulk = app.backend.bulk(hub.clone()).await?;
     let begun = app.backend.monotonic();
     loop {
         let page = app.backend.instances(hub.clone(), filter.clone(), after, AT_ONCE).await?;
-        let mut purges = JoinSet::new();
-        for instance in page.instances {
-            let (app, hub, id, only) = (app.clone(), hub.clone(), parse_id(&instance.id)?, only.clone());
-            purges.spawn(async move { purge(&app, hub, id, Some(only)).await });
-        }
-        while let Some(purged) = purges.join_next().await {
-            let panicked =
-                |error| Problem::new(&codes::OUTCOME_UNKNOWN, format!("a purge broke off: {error}"));
-            count += purged.map_err(panicked)??;
-        }
+        count += bulk.run(purge_page(app, &hub, &page.instances, &only)).await.map_err(unavailable)??;
         let is_over = app.backend.monotonic().saturating_sub(begun) >= TIME_MAX;
         match page.next {
             Some(next) if count == 0 || !is_over => after = Some(next),
             Some(_) | None => return Ok(count),
         }
     }
+}
+
+async fn purge_page(app: &App, hub: &str, page: &[Instance], only: &PurgeFilter) -> Result<u32, Problem> {
+    let (mut purges, mut count) = (JoinSet::new(), 0);
+    for instance in page {
+        let (app, hub, id, only) = (app.clone(), hub.to_owned(), parse_id(&instance.id)?, only.clone());
+        purges.spawn(async move { purge(&app, hub, id, Some(only)).await });
+    }
+    while let Some(purged) = purges.join_next().await {
+        let panicked = |error| Problem::new(&codes::OUTCOME_UNKNOWN, format!("a purge broke off: {error}"));
+        count += purged.map_err(panicked)??;
+    }
+    Ok(count)
 }
 
 async fn purge(app: &App, hub: String, id: InstanceId, only: Option<PurgeFilter>) -> Result<u32, Problem> {

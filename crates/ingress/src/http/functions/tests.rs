@@ -212,6 +212,19 @@ async fn a_history_is_shown_whole_up_to_its_limit() {
 }
 
 #[tokio::test]
+async fn results_in_a_history_count_towards_its_limit_only_where_they_are_shown() {
+    let half = Some(stored_json(&format!("{:?}", "x".repeat(history::BYTES_MAX / 2 - 2))));
+    let event = HistoryEvent { kind: "TaskCompleted", value: half, ..history().swap_remove(0) };
+    for (count, shows, status) in [(2, true, 200), (3, true, 413), (3, false, 200)] {
+        let instances = [("a".to_owned(), with_events("a", Status::Completed, count))].into();
+        let api = Api::new(Fake::natural(instances, vec![event.clone(); count]));
+        let path =
+            format!("/runtime/webhooks/durabletask/instances/a?showHistory=true&showHistoryOutput={shows}");
+        assert_eq!(api.get(&path).await.status, status, "{count} results");
+    }
+}
+
+#[tokio::test]
 async fn beside_a_status_is_the_history_that_led_to_it() {
     // When their history is read, one has ended and the other has begun anew.
     let ends = with_events("a", Status::Running, 3);

@@ -2,6 +2,8 @@
 //!
 //! Not here: what it holds, and the tests (`tests`).
 
+use server::peers::bulk::Bulk;
+
 use super::*;
 
 impl Backend for Fake {
@@ -245,6 +247,10 @@ impl Backend for Fake {
 
     fn resend(&self, _hub: String, _resend: Resend) -> Answer<'_, bool> {
         answer(true)
+    }
+
+    fn bulk(&self, _hub: String) -> Answer<'_, Bulk> {
+        answer(Bulk::new(Arc::default()))
     }
 
     fn history(

@@ -30,7 +30,7 @@ super::codes! { AVAILABILITY_CODES
         "Keep the data directory as it is, run `outlast doctor`, and report the defect with the log lines around this one."
     }
     Error OVERLOADED "OL-4006" "the node has too much to do" {
-        "More requests wait than the node may hold, or this one has waited too long for its turn: behind large values, or for checkpoints that the disk does not keep up with."
+        "More requests wait than the node may hold, or this one has waited too long for its turn: behind large values, lists or purges of many, or for checkpoints that the disk does not keep up with."
         "This request was refused before anything happened."
         "Retry with a growing pause; look at `outlast status`, and at the fsync times and `outlast_rows_unstored_bytes` in /metrics."
     }

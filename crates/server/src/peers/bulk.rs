@@ -1,0 +1,86 @@
+//! Calls that ask partitions many things go a few at a time: lists, whole histories, purges of many.
+//!
+//! Each is worth a thousand others, and holds its page while it grows. All at once they would take every place that a
+//! hub admits, that of workers' answers too, and none would end. Not here: a runner's time (`partition::runner`).
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+use tokio::time::{timeout, timeout_at};
+
+use super::hold;
+use super::route::Route;
+use crate::partition::messages::Unavailable;
+
+/// For one hub on one node. More than keep the runners busy, since far leaders make a call mostly wait.
+const AT_ONCE: usize = 16;
+/// How often a call that has a place looks whether it may be waiting for an election.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// The places that one hub has for such calls. Clones share them.
+#[derive(Debug, Clone)]
+pub struct Bulk {
+    places: Arc<Semaphore>,
+    routes: Arc<[Route]>,
+}
+
+impl Bulk {
+    /// For a hub with these partitions.
+    pub fn new(routes: Arc<[Route]>) -> Self {
+        Self { places: Arc::new(Semaphore::new(AT_ONCE)), routes }
+    }
+
+    /// Does `work` in its turn; that must not wait for another place.
+    /// `Overloaded`: its turn did not come while calls are held, and nothing of it was begun.
+    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Unavailable> {
+        let place = timeout_at(hold::until(), self.places.acquire()).await;
+        let place = place.map_err(|_| Unavailable::Overloaded)?;
+        let mut work = pin!(work);
+        loop {
+            match timeout(LOOK_EVERY, &mut work).await {
+                Ok(done) => return Ok(done),
+                Err(_) if self.routes.iter().any(Route::awaits_a_leader) => break,
+                Err(_) => {}
+            }
+        }
+        // Others may need only partitions that are led, or look at what is here.
+        drop(place);
+        Ok(work.await)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use engine::id::{HubId, PartitionId};
+    use futures_util::FutureExt as _;
+    use futures_util::future::join_all;
+
+    use super::*;
+    use crate::peers::gateway::Gateway;
+
+    #[tokio::test(start_paused = true)]
+    async fn one_call_too_many_waits_for_a_place_and_is_refused_in_the_end() {
+        let bulk = Bulk::new(Arc::default());
+        let mut running: Vec<_> = (0..AT_ONCE).map(|_| bulk.run(pending::<()>()).boxed()).collect();
+        assert!(running.iter_mut().all(|call| call.now_or_never().is_none()));
+        assert_eq!(bulk.run(ready(())).await, Err(Unavailable::Overloaded));
+        let mut next = bulk.run(ready(())).boxed();
+        assert_eq!((&mut next).now_or_never(), None);
+        running.pop();
+        assert_eq!(next.await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_that_may_wait_for_an_election_leave_their_places_to_others() {
+        let bulk = Bulk::new([Gateway::alone("").route((HubId(1), PartitionId(0)))].into());
+        tokio::select! {
+            biased;
+            _ = join_all((0..AT_ONCE).map(|_| bulk.run(pending::<()>()))) => panic!("they are given up"),
+            other = bulk.run(ready(())) => assert_eq!(other, Ok(())),
+        }
+    }
+}
