@@ -72,8 +72,8 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("given-up-beside-a-halted-replica", 45),
     ("seed-forgets-what-it-granted", 42),
     ("event-dropped-on-continue-as-new", 37),
-    ("lease-told-again", 36),
-    ("time-of-one-clock", 31),
+    ("lease-told-again", 47),
+    ("time-of-one-clock", 41),
     ("recursion-stops-at-children", 29),
     ("blank-replica-votes-below-its-floor", 24),
 ];

@@ -78,6 +78,32 @@ pub enum Delivery {
     Stop,
 }
 
+/// Mail for one slot that keeps its order where it has to wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Flow {
+    /// Commands, a leader's entries, and work to be handed out.
+    Work(u64),
+    /// Questions. An answer that is made later is no less true.
+    Reads(u64),
+}
+
+impl Delivery {
+    /// `None`: it waits for nothing, as votes, heartbeats and the fence of a new owner.
+    pub(super) fn flow(&self) -> Option<Flow> {
+        match self {
+            Self::Ask { slot, request, .. } | Self::Event { slot, event: Event::Asked { request, .. } } => {
+                request.raises().is_none().then_some(Flow::Work(*slot))
+            }
+            Self::Event { slot, event: Event::Received { bytes, .. } } => {
+                (!replication::may_overtake(bytes)).then_some(Flow::Work(*slot))
+            }
+            Self::Claim { slot, .. } => Some(Flow::Work(*slot)),
+            Self::Question { slot, .. } => Some(Flow::Reads(*slot)),
+            Self::Event { .. } | Self::Adopt { .. } | Self::Release { .. } | Self::Stop => None,
+        }
+    }
+}
+
 /// Someone who waits outside.
 #[derive(Debug)]
 pub struct Waiting<T> {

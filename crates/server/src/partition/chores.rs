@@ -27,10 +27,15 @@ const FOLLOW_UPS_MAX: usize = 8;
 impl Partition {
     pub(super) fn go_on(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         self.look_again(now, outputs)?;
-        self.fire_timers(now, outputs)?;
+        let has_room = self.chores_wait_until(now).is_none();
+        if has_room {
+            self.fire_timers(now, outputs)?;
+        }
         self.force_terminations(now, outputs)?;
         self.send_again(now, outputs)?;
-        self.follow_up(now, outputs)?;
+        if has_room {
+            self.follow_up(now, outputs)?;
+        }
         self.hand_out_outstanding(outputs)
     }
 

@@ -9,7 +9,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use engine::id::{Epoch, Lineage, LogId};
 use engine::partition::command::CompleteActivity;
 use engine::rows::WorkingSet;
@@ -21,11 +20,11 @@ use super::clock::LogTime;
 use super::leader::Leader;
 use super::machine::Machine;
 use super::messages::{Event, LogOutput, Outputs, Perform, Settled, Ticket, Unavailable};
-use super::mutants;
 use super::overlay::Overlay;
 use super::owner::Owner;
 use super::proposing::joins;
 use super::replica::backpressure::Waiting;
+use super::replica::committing::Committing;
 pub use super::replica::tuning::Tuning;
 use super::replica::{MembersWanted, freshness::Freshness};
 use crate::node::budget::Share;
@@ -45,6 +44,7 @@ pub struct Partition {
     pub(super) change_share: Share,
     /// Commands and entries that wait for the tables.
     pub(super) waiting: Waiting,
+    pub(super) committing: Committing,
     pub(super) lineage: Lineage,
     /// The last entry in `rows` and `overlay`; beyond `committed` only while leading.
     pub(super) applied: LogId,
@@ -202,6 +202,7 @@ impl Partition {
             lineage,
             applied,
             committed: applied,
+            committing: Committing::default(),
             stored: stored.index,
             storing: Storing::Idle,
             wanted: 0,
@@ -429,15 +430,12 @@ impl Partition {
     ) -> Result<(), Halt> {
         match event {
             replication::Event::Committed(entries) => {
-                for entry in entries {
-                    self.on_committed(LogId { term: entry.id.term, index: entry.id.index }, &entry.data)?;
-                }
-                self.overlay.commit(self.committed.index);
-                self.tell_sums()?;
+                self.committing.add(entries);
+                self.commit_portion()?;
             }
             replication::Event::Differs { upto } => return Err(Halt::Differs { upto }),
             replication::Event::Established { term } => self.on_established(term, now, outputs)?,
-            replication::Event::Deposed => self.leave_office(outputs),
+            replication::Event::Deposed => self.on_deposed(outputs)?,
             replication::Event::ReadReady { id, index } => self.on_quorum_answered(id, index),
             replication::Event::Installed { id } => {
                 self.on_installed(LogId { term: id.term, index: id.index }, outputs)?;
@@ -448,30 +446,11 @@ impl Partition {
         Ok(())
     }
 
-    fn on_committed(&mut self, id: LogId, data: &Bytes) -> Result<(), Halt> {
-        // A leader applied its own entries when it proposed them.
-        if id.index > self.applied.index || mutants::active("own-entry-applied-again") {
-            self.apply_committed(id, data)?;
-        }
-        self.committed = id;
-        Ok(())
-    }
-
-    /// A follower's apply, and a new leader's of the tail it inherited. Effects are dropped.
-    fn apply_committed(&mut self, id: LogId, data: &Bytes) -> Result<(), Halt> {
-        if !data.is_empty() && self.keeps_rows() {
-            let entry =
-                self.machine.decode(data).map_err(|error| Halt::Entry { id, why: error.to_string() })?;
-            self.apply_at(id, &entry)?;
-            self.last_at = self.last_at.max(entry.at());
-            self.overlay.push(id, self.rows.take_writes());
-            self.sum_up(id)?;
-        }
-        self.applied = id;
-        Ok(())
-    }
-
     fn on_settle(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+        if !self.committing.is_empty() {
+            self.commit_portion()?;
+            self.keep_office(None, now, outputs)?;
+        }
         self.take_waiting(now, outputs)?;
         self.propose_joined(now, outputs)?;
         self.advance_asked(now, outputs)?;
@@ -485,6 +464,7 @@ impl Partition {
             self.rows.evict(bytes_max);
             self.row_share.hold(self.rows.bytes());
         }
+        self.committing.end_round();
         outputs.wake_at = self.next_wake(now);
         Ok(())
     }
@@ -497,7 +477,9 @@ impl Partition {
         let leader = self.leader.as_ref();
         let leading = leader.and_then(Leader::next_wake);
         let busy = leader.filter(|leader| leader.has_more()).map(|_| Timestamp::ZERO);
-        [checkpoint, leading, self.ride_until, busy, self.waiting.next_wake(now)].into_iter().flatten().min()
+        let chores = busy.or(leading).map(|at| self.chores_wait_until(now).map_or(at, |until| at.max(until)));
+        let portion = (!self.committing.is_empty()).then_some(Timestamp::ZERO);
+        [checkpoint, chores, portion, self.ride_until, self.takes_waiting_at(now)].into_iter().flatten().min()
     }
 
     fn halt(&mut self, halt: Halt, outputs: &mut Outputs) {

@@ -40,6 +40,8 @@ pub const ALL: &[&str] = &[
     "stalled-node-keeps-the-lead",
     "leader-outruns-its-tables",
     "follower-outruns-its-tables",
+    "timers-outrun-the-tables",
+    "office-taken-between-portions",
     "time-of-one-clock",
     "node-lease-by-the-wall-clock",
     "joined-before-all-know-it",

@@ -59,10 +59,13 @@ impl Overlay {
         self.tail.push_back((id, replaced));
     }
 
-    /// Entries up to and including `upto` are committed: what they replaced is gone for good.
-    pub fn commit(&mut self, upto: u64) {
+    /// Entries up to and including `upto` are committed: what they replaced is gone for good. How many rows
+    /// they have changed.
+    pub fn commit(&mut self, upto: u64) -> usize {
+        let mut rows = 0;
         while self.tail.front().is_some_and(|(id, _)| id.index <= upto) {
             let Some((_, replaced)) = self.tail.pop_front() else { break };
+            rows += replaced.len();
             for (key, before) in replaced {
                 match before {
                     Some(before) => self.bytes -= weight(&key, before.value.as_ref()),
@@ -70,6 +73,7 @@ impl Overlay {
                 }
             }
         }
+        rows
     }
 
     /// The newest version of one row.

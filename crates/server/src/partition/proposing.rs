@@ -173,7 +173,9 @@ impl Partition {
         }
         self.last_at = at;
         self.applied = place;
-        self.overlay.push(place, self.rows.take_writes());
+        let writes = self.rows.take_writes();
+        self.committing.on_proposed(writes.len());
+        self.overlay.push(place, writes);
         self.sum_up(place)?;
         self.dirty_since.get_or_insert(now);
         let replies = applied.effects.iter().filter_map(|effect| match effect {

@@ -18,6 +18,7 @@ use super::core::{Halt, Partition, Storing};
 use super::messages::{Event, Outputs, StoreOutput};
 use super::mutants;
 use super::overlay::Overlay;
+use super::replica::committing::Committing;
 
 impl Partition {
     pub(super) fn on_stored(&mut self, upto: u64) -> Result<(), Halt> {
@@ -142,6 +143,7 @@ impl Partition {
         }
         (self.applied, self.committed, self.stored) = (id, id, id.index);
         self.dirty_since = None;
+        self.committing = Committing::default();
         self.sums.clear();
         if self.keeps_rows() {
             self.last_at = self.load_meta()?.at;

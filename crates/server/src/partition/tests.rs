@@ -288,7 +288,7 @@ fn an_orchestration_with_an_activity_completes_across_two_restarts() {
 fn timers_due_at_once_fire_over_rounds_none_early_and_who_asks_is_heard_between() {
     const TIMERS: i32 = 5_000;
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
-    solo.partition.tuning.backpressure.leaders_at = (128 << 20) / CHANGES_MAX; // As on a server.
+    backpressure::as_on_a_server(&mut solo);
     solo.start_order();
     let due = solo.now.plus(Duration::from_secs(60));
     let timer = |id| action(id, ActionKind::CreateTimer(CreateTimer { fire_at: Some(due.into()) }));

@@ -1,11 +1,12 @@
-//! TablesSetThePace: a replica whose tables lack more than they may adds nothing to its log for a client or its leader.
+//! TablesSetThePace: a replica whose tables lack more than they may adds nothing to its log for a client or its leader,
+//! and fires no timers.
 //!
 //! Not here: that what has waited is carried out or refused in the end (`outcomes`).
 
 use engine::partition::command::Command;
 use replication::Role;
 use server::partition::core::Partition;
-use server::partition::messages::{Event, Request};
+use server::partition::messages::{Event, Perform, Request};
 
 use crate::violation::{Violation, require};
 
@@ -33,5 +34,19 @@ pub(crate) fn on_step(core: &Partition, fixed_end: u64) -> Result<(), Violation>
     let (group, ahead) = (core.group(), core.bytes_ahead());
     require(group.last().index == fixed_end, "TablesSetThePace", || {
         format!("{:?} takes entries after {fixed_end}, {ahead} bytes ahead of its tables", group.replica())
+    })
+}
+
+/// Whether a replica is too far ahead, and stays so in this round: an entry that takes effect frees what it has replaced.
+pub(crate) fn timers_have_to_wait(seed: u64, core: &Partition) -> bool {
+    let stays = core.committed().index == core.group().commit();
+    has_slow_checkpoints(seed) && stays && core.bytes_ahead() > AHEAD_BYTES_MAX
+}
+
+/// The replica has ended that round.
+pub(crate) fn on_settled(has_to_wait: bool, performed: &[Perform]) -> Result<(), Violation> {
+    let fires = || performed.iter().any(|perform| matches!(perform, Perform::TimersFired { .. }));
+    require(!(has_to_wait && fires()), "TablesSetThePace", || {
+        "a leader fires timers while it is too far ahead of its tables".to_owned()
     })
 }

@@ -256,7 +256,9 @@ impl World {
         let stamp = process.stamp();
         let Some(resident) = process.residents.get_mut(&partition) else { return Ok(()) };
         resident.settling = false;
+        let has_to_wait = unstored::timers_have_to_wait(self.setup.seed, &resident.core);
         resident.core.settle(stamp, &mut resident.outputs);
+        unstored::on_settled(has_to_wait, &resident.outputs.perform)?;
         let outputs = std::mem::take(&mut resident.outputs);
         let records = outputs.log.iter().flat_map(|output| &output.records);
         process.records.on_records(partition, resident.core.group(), records)?;

@@ -559,7 +559,7 @@ pub(super) fn tables_options() -> storage::tables::Options {
 fn tuning(setup: &Setup) -> Tuning {
     let is_slow = unstored::has_slow_checkpoints(setup.seed);
     let (waiting, patience) = (Budget::new(16 << 10), Duration::from_millis(50));
-    let tight = Backpressure { leaders_at: 1, followers_at: 2, waiting, patience };
+    let tight = Backpressure { leaders_at: 1, chores_at: 1, followers_at: 2, waiting, patience };
     let (checkpoint_bytes, age_ms) = match setup.seed % 4 {
         _ if is_slow => (unstored::AHEAD_BYTES_MAX, 50),
         0 => (4 << 10, 50),
@@ -574,6 +574,7 @@ fn tuning(setup: &Setup) -> Tuning {
         termination_wait: Duration::from_millis(300),
         resend_after: Duration::from_millis(200),
         messages_max: 3,
+        portion_rows: if setup.seed % 5 == 1 { 3 } else { Tuning::default().portion_rows },
         activities: setup.activities(),
         provided_max: 64,
         apart: payloads::apart(setup.seed),

@@ -17,12 +17,16 @@ use crate::partition::mutants;
 
 /// Checkpoints of other partitions make room too, and nobody tells.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// Bytes of changes that commands which have waited make in one round: other partitions wait for its end.
+const ROUND_BYTES: usize = 512 << 10;
 
 /// How far replicas may be ahead of their tables, and what may wait meanwhile.
 #[derive(Debug, Clone)]
 pub struct Backpressure {
     /// Leaders take no commands beyond so many times the budget of changes.
     pub leaders_at: usize,
+    /// Nor do they fire timers or go on with cascades. More: what is begun goes before what is new.
+    pub chores_at: usize,
     /// Followers take no entries. More: on disks that are alike leaders hold back first, and nobody needs a copy.
     pub followers_at: usize,
     /// For what waits; what finds no room is refused.
@@ -35,6 +39,7 @@ impl Default for Backpressure {
     fn default() -> Self {
         Self {
             leaders_at: 16,
+            chores_at: 24,
             followers_at: 48,
             waiting: Budget::new(256 << 20),
             patience: Duration::from_secs(10),
@@ -73,10 +78,6 @@ impl Waiting {
         }
         Some(event)
     }
-
-    pub(in crate::partition) fn next_wake(&self, now: Timestamp) -> Option<Timestamp> {
-        (!self.events.is_empty()).then(|| now.plus(LOOK_EVERY))
-    }
 }
 
 fn bytes_of(event: &Event) -> usize {
@@ -103,7 +104,21 @@ impl Partition {
             Some(_) => (limits.leaders_at, mutants::active("leader-outruns-its-tables")),
             None => (limits.followers_at, mutants::active("follower-outruns-its-tables")),
         };
-        self.change_share.is_beyond(times, self.bytes_ahead()) && !outruns
+        // Or its log would outrun its rows, in memory.
+        let has_more_to_apply = self.leader.is_none() && !self.committing.is_empty();
+        has_more_to_apply || (self.change_share.is_beyond(times, self.bytes_ahead()) && !outruns)
+    }
+
+    /// When to look again at what waits.
+    pub(in crate::partition) fn takes_waiting_at(&self, now: Timestamp) -> Option<Timestamp> {
+        let at = || if self.is_too_far_ahead() { now.plus(LOOK_EVERY) } else { Timestamp::ZERO };
+        (!self.waiting.events.is_empty()).then(at)
+    }
+
+    /// When to look again, if timers and follow-ups have to wait for the tables.
+    pub(in crate::partition) fn chores_wait_until(&self, now: Timestamp) -> Option<Timestamp> {
+        let is_beyond = self.change_share.is_beyond(self.tuning.backpressure.chores_at, self.bytes_ahead());
+        (is_beyond && !mutants::active("timers-outrun-the-tables")).then(|| now.plus(LOOK_EVERY))
     }
 
     /// Whether an event may wait for the tables. The fence of a new owner may not.
@@ -138,7 +153,10 @@ impl Partition {
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        while let Some((since, event)) = self.waiting.events.front() {
+        let enough = self.overlay.bytes() + ROUND_BYTES;
+        while self.overlay.bytes() < enough
+            && let Some((since, event)) = self.waiting.events.front()
+        {
             // The time may have been set back.
             let is_overdue = !(*since..since.plus(self.tuning.backpressure.patience)).contains(&now);
             if !is_overdue && self.is_too_far_ahead() && self.can_wait(event) {

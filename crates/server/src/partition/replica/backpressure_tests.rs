@@ -6,20 +6,28 @@ use super::*;
 
 const STARTS: usize = 60;
 
+/// The limits in bytes that a server has, whose budget of changes is larger.
+pub(super) fn as_on_a_server(solo: &mut Solo) {
+    let (limits, larger) = (&mut solo.partition.tuning.backpressure, (8 << 20) / CHANGES_MAX);
+    limits.leaders_at *= larger;
+    limits.chores_at *= larger;
+}
+
+fn start(number: u64) -> Event {
+    let (instance, input) = (format!("order-{number}"), Some("x".repeat(CHANGES_MAX)));
+    let start = StartOrchestration {
+        instance,
+        execution: "e".repeat(32),
+        name: "order".to_owned(),
+        input,
+        ..Default::default()
+    };
+    Event::asked(Request::Partition(Command::StartOrchestration(start)), Some(Ticket(number)))
+}
+
 /// A replica whose checkpoint does not end, and the event that would end it. Most of the starts wait.
 fn ahead() -> (Solo, Event) {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(1)));
-    let start = |number| {
-        let (instance, input) = (format!("order-{number}"), Some("x".repeat(CHANGES_MAX)));
-        let start = StartOrchestration {
-            instance,
-            execution: "e".repeat(32),
-            name: "order".to_owned(),
-            input,
-            ..Default::default()
-        };
-        Event::asked(Request::Partition(Command::StartOrchestration(start)), Some(Ticket(number)))
-    };
     let written = solo.round((0..).take(STARTS).map(start).collect());
     let (mut stored, others): (Vec<_>, _) =
         solo.round(written).into_iter().partition(|it| matches!(it, Event::Stored { .. }));
@@ -64,4 +72,42 @@ fn nobody_waits_for_a_checkpoint_that_has_no_room_or_has_failed() {
     solo.partition.step(Event::Failed { why: "the disk".to_owned() }, solo.now, &mut outputs);
     assert_eq!(solo.settled.len() + outputs.settled.len(), STARTS);
     assert_eq!(solo.partition.tuning.backpressure.waiting.held(), 0);
+}
+
+#[test]
+fn timers_wait_for_a_checkpoint_without_spinning_and_all_fire_after_it() {
+    const TIMERS: u16 = 10_000;
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(1)));
+    solo.start_order();
+    let due = solo.now.plus(Duration::from_secs(60));
+    let timer = |id| action(id, ActionKind::CreateTimer(CreateTimer { fire_at: Some(due.into()) }));
+    assert_eq!(solo.complete_turn((1..=TIMERS.into()).map(timer).collect()), Reply::Done);
+    solo.now = due;
+    let (mut follow, mut stored) = (vec![Event::Woke], Vec::new());
+    for _ in 0..20 {
+        follow = solo.round(follow);
+        stored.extend(follow.extract_if(.., |event| matches!(event, Event::Stored { .. })));
+    }
+    assert!(solo.inbox() < u32::from(TIMERS) / 2, "{} have fired", solo.inbox());
+    let mut outputs = Outputs::default();
+    solo.partition.settle(due, &mut outputs);
+    assert!(outputs.wake_at > Some(due));
+    stored.into_iter().for_each(|event| solo.feed(event));
+    assert_eq!(solo.inbox(), u32::from(TIMERS));
+}
+
+#[test]
+fn much_that_is_committed_at_once_is_answered_over_rounds_or_when_the_leader_is_deposed() {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(1)));
+    solo.partition.tuning.portion_rows = 1;
+    let mut follow = solo.round((0..5).map(start).collect());
+    follow.extend(solo.round(Vec::new()));
+    for answered in 1..=3 {
+        follow = solo.round(follow);
+        assert_eq!(count(&solo, None), answered);
+    }
+    let mut outputs = Outputs::default();
+    solo.partition.on_deposed(&mut outputs).expect("it does not halt");
+    solo.settled.extend(outputs.settled.into_iter().map(|(_, told)| told));
+    assert_eq!(count(&solo, None), 5);
 }

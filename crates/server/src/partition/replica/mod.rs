@@ -7,6 +7,7 @@ mod agreement;
 #[cfg(test)]
 mod agreement_tests;
 pub mod backpressure;
+pub(super) mod committing;
 pub mod freshness;
 pub mod looking;
 mod members;

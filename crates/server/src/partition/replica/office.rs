@@ -81,7 +81,18 @@ impl Partition {
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        if self.may_act() { self.take_office(term, now, outputs) } else { Ok(()) }
+        let is_whole = self.committing.is_empty() || mutants::active("office-taken-between-portions");
+        if is_whole && self.may_act() { self.take_office(term, now, outputs) } else { Ok(()) }
+    }
+
+    /// Whoever waits for an entry that is committed still hears what came of it.
+    pub(in crate::partition) fn on_deposed(&mut self, outputs: &mut Outputs) -> Result<(), Halt> {
+        if self.leader.is_some() && !self.committing.is_empty() {
+            self.commit_until(usize::MAX)?;
+            self.release(outputs)?;
+        }
+        self.leave_office(outputs);
+        Ok(())
     }
 
     fn may_act(&self) -> bool {

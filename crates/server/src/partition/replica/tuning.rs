@@ -21,6 +21,8 @@ pub struct Tuning {
     pub changes: Budget,
     /// What follows where checkpoints do not keep up with that.
     pub backpressure: Backpressure,
+    /// Rows of committed entries after which the rest waits for the next round: some milliseconds of work.
+    pub portion_rows: usize,
     /// Age of the oldest such change before a checkpoint is begun.
     pub checkpoint_age: Duration,
     /// How long a record that has to be durable may wait for company, where nobody waits for it.
@@ -58,6 +60,7 @@ impl Default for Tuning {
             working_set: Budget::new(8 << 20),
             changes: Budget::new(4 << 20),
             backpressure: Backpressure::default(),
+            portion_rows: 2_048,
             checkpoint_age: Duration::from_secs(5),
             ride_along: Duration::from_millis(2),
             termination_wait: Duration::from_secs(5),

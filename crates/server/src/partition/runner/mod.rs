@@ -1,9 +1,10 @@
-//! Feeds partitions: takes everything that waits, lets each touched partition step and settle, performs its
+//! Feeds partitions: takes what waits (`fair`), lets each touched partition step and settle, performs its
 //! effects, and gives the records of all of them to the log together.
 //!
 //! Nothing is decided here. A runner holds several partitions, in slots; they share nothing but whoever
 //! does its work: one thread at a time (`tray`). Not here: one partition and who waits for it (`resident`).
 
+mod fair;
 mod resident;
 pub mod tray;
 
@@ -13,8 +14,9 @@ use std::time::Duration;
 
 use engine::time::Timestamp;
 
+use self::fair::Fair;
 use self::resident::{Company, Resident, Rows, Waiter, Waits};
-use super::address::Delivery;
+use super::address::{Delivery, Flow};
 use super::clock::{AgreedTime, StampClock};
 use super::mailbox::Mailbox;
 use super::messages::{Event, Question, Unavailable};
@@ -43,6 +45,8 @@ pub struct Runner {
     slow_tick_at: Option<Timestamp>,
     /// Room for what is taken from the tray.
     deliveries: Vec<Delivery>,
+    /// What earlier rounds had no time for.
+    left_over: Fair<Flow, Delivery>,
     has_stopped: bool,
 }
 
@@ -57,6 +61,7 @@ impl Runner {
             tick_at: None,
             slow_tick_at: None,
             deliveries: Vec::new(),
+            left_over: Fair::default(),
             has_stopped: false,
         }
     }
@@ -72,7 +77,8 @@ impl Runner {
     }
 
     fn next_at(&self) -> Option<Timestamp> {
-        [self.wake_at, self.tick_at, self.slow_tick_at].into_iter().flatten().min()
+        let at_once = (!self.left_over.is_empty()).then_some(Timestamp::ZERO);
+        [at_once, self.wake_at, self.tick_at, self.slow_tick_at].into_iter().flatten().min()
     }
 
     /// Whether it was told to: nothing is done any more.
@@ -80,27 +86,28 @@ impl Runner {
         self.has_stopped
     }
 
-    /// Deals with all the mail there is, and with what is due.
+    /// Deals with the mail, as far as there is time, and with what is due.
     pub(super) fn work(&mut self, mail: &Mailbox<Delivery>) {
         if self.has_stopped {
             return;
         }
-        let mut deliveries = std::mem::take(&mut self.deliveries);
-        mail.take(&mut deliveries);
+        mail.take(&mut self.deliveries);
         let is_corrected = self.clock.correct();
         let now = self.clock.now();
         let mut touched = BTreeSet::new();
         if is_corrected {
             touched.extend(self.time_is_set(now));
         }
-        for delivery in deliveries.drain(..) {
-            if let Delivery::Stop = delivery {
-                self.has_stopped = true;
-                return;
-            }
-            touched.extend(self.deliver(delivery, now));
+        let deliveries = self.deliveries.drain(..).take_while(|delivery| {
+            self.has_stopped = matches!(delivery, Delivery::Stop);
+            !self.has_stopped
+        });
+        let serve =
+            |delivery| touched.extend(Self::deliver((&mut self.residents, &mut self.waits), delivery, now));
+        self.left_over.round(deliveries, Delivery::flow, || self.clock.monotonic(), serve);
+        if self.has_stopped {
+            return;
         }
-        self.deliveries = deliveries;
         if self.wake_at.is_some_and(|at| at <= now) {
             touched.extend(self.woken(now));
         }
@@ -110,7 +117,7 @@ impl Runner {
             }
         }
         let company = match touched.len() {
-            1 if mail.is_empty() => Company::Idle,
+            1 if mail.is_empty() && self.left_over.is_empty() => Company::Idle,
             1 => Company::Alone,
             ..MANY => Company::Few,
             _ => Company::Many,
@@ -170,18 +177,22 @@ impl Runner {
     }
 
     /// Gives one delivery to its partition; the slot, if it is to be settled.
-    fn deliver(&mut self, delivery: Delivery, now: Timestamp) -> Option<u64> {
+    fn deliver(
+        (residents, waits): (&mut BTreeMap<u64, Box<Resident>>, &mut BTreeMap<u64, Waits>),
+        delivery: Delivery,
+        now: Timestamp,
+    ) -> Option<u64> {
         match delivery {
             Delivery::Adopt { slot, resident } => {
                 let (partition, outside) = *resident;
-                self.residents.insert(slot, Box::new(Resident::new(partition, outside)));
-                let resident = self.residents.get_mut(&slot)?;
+                residents.insert(slot, Box::new(Resident::new(partition, outside)));
+                let resident = residents.get_mut(&slot)?;
                 resident.partition.step(Event::Woke, now, &mut resident.outputs);
                 Some(slot)
             }
             Delivery::Release { slot, done } => {
-                self.waits.remove(&slot);
-                if let Some(resident) = self.residents.remove(&slot) {
+                waits.remove(&slot);
+                if let Some(resident) = residents.remove(&slot) {
                     resident.leave();
                 }
                 // Whoever asked may have stopped waiting.
@@ -189,7 +200,7 @@ impl Runner {
                 None
             }
             Delivery::Event { slot, event } => {
-                let resident = self.residents.get_mut(&slot)?;
+                let resident = residents.get_mut(&slot)?;
                 if let Event::Brought { .. } = event {
                     resident.rows = Rows::Brought;
                 } else if let Event::Wanted(wanted) = &event {
@@ -198,7 +209,7 @@ impl Runner {
                 resident.partition.step(event, now, &mut resident.outputs);
                 Some(slot)
             }
-            Delivery::Ask { slot, request, waiting } => match self.residents.get_mut(&slot) {
+            Delivery::Ask { slot, request, waiting } => match residents.get_mut(&slot) {
                 None => {
                     waiting.tell(Err(Unavailable::NotLeading));
                     None
@@ -210,7 +221,7 @@ impl Runner {
                     Some(slot)
                 }
             },
-            Delivery::Question { slot, mut question, waiting } => match self.residents.get_mut(&slot) {
+            Delivery::Question { slot, mut question, waiting } => match residents.get_mut(&slot) {
                 None => {
                     waiting.tell(Err(Unavailable::NotLeading));
                     None
@@ -225,7 +236,7 @@ impl Runner {
                     Some(slot)
                 }
             },
-            Delivery::Claim { slot, work, grant } => match self.residents.get_mut(&slot) {
+            Delivery::Claim { slot, work, grant } => match residents.get_mut(&slot) {
                 None => {
                     grant.nothing();
                     None

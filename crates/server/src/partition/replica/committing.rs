@@ -1,0 +1,97 @@
+//! Committed entries take effect a portion in each round.
+//!
+//! One message can commit what took its leader seconds. A follower that applied all of it in one step, or a leader that
+//! released all its effects, would keep every other partition of its runner silent for as long. To the rest of the core
+//! an entry that waits here is not committed yet. Not here: that no more are taken meanwhile (`backpressure`).
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use engine::id::LogId;
+use replication::CommittedEntry;
+
+use crate::partition::core::{Halt, Partition};
+use crate::partition::machine::Machine;
+use crate::partition::mutants;
+
+/// Entries that the log says are committed, and that no round has had time for.
+#[derive(Debug, Default)]
+pub(in crate::partition) struct Committing {
+    entries: VecDeque<CommittedEntry>,
+    /// Changed by those that this round has taken.
+    rows: usize,
+    /// Rows that a leader has proposed in this round, and in the one before. Its portion is larger by the latter, or
+    /// answers would fall further behind with each round of a cascade.
+    proposed: usize,
+    proposed_before: usize,
+}
+
+impl Committing {
+    pub(in crate::partition) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(in crate::partition) fn add(&mut self, entries: Vec<CommittedEntry>) {
+        match self.is_empty() {
+            true => self.entries = entries.into(),
+            false => self.entries.extend(entries),
+        }
+    }
+
+    pub(in crate::partition) fn on_proposed(&mut self, rows: usize) {
+        self.proposed += rows;
+    }
+
+    pub(in crate::partition) fn end_round(&mut self) {
+        self.rows = 0;
+        self.proposed_before = std::mem::take(&mut self.proposed);
+        if self.is_empty() {
+            self.entries.shrink_to_fit();
+        }
+    }
+}
+
+impl Partition {
+    /// Goes on with committed entries, as far as this round may.
+    pub(in crate::partition) fn commit_portion(&mut self) -> Result<(), Halt> {
+        self.commit_until(match self.machine {
+            // A node that starts opens and removes replicas by what its own catalog says.
+            Machine::Catalog => usize::MAX,
+            Machine::Partition { .. } => self.tuning.portion_rows + self.committing.proposed_before,
+        })
+    }
+
+    /// The same, until the round has had so many rows.
+    pub(in crate::partition) fn commit_until(&mut self, rows: usize) -> Result<(), Halt> {
+        while self.committing.rows < rows
+            && let Some(CommittedEntry { id, data, .. }) = self.committing.entries.pop_front()
+        {
+            self.on_committed(LogId { term: id.term, index: id.index }, &data)?;
+            self.committing.rows += self.overlay.commit(id.index);
+        }
+        self.tell_sums()
+    }
+
+    fn on_committed(&mut self, id: LogId, data: &Bytes) -> Result<(), Halt> {
+        // A leader applied its own entries when it proposed them.
+        if id.index > self.applied.index || mutants::active("own-entry-applied-again") {
+            self.apply_committed(id, data)?;
+        }
+        self.committed = id;
+        Ok(())
+    }
+
+    /// A follower's apply, and a new leader's of the tail it inherited. Effects are dropped.
+    fn apply_committed(&mut self, id: LogId, data: &Bytes) -> Result<(), Halt> {
+        if !data.is_empty() && self.keeps_rows() {
+            let entry =
+                self.machine.decode(data).map_err(|error| Halt::Entry { id, why: error.to_string() })?;
+            self.apply_at(id, &entry)?;
+            self.last_at = self.last_at.max(entry.at());
+            self.overlay.push(id, self.rows.take_writes());
+            self.sum_up(id)?;
+        }
+        self.applied = id;
+        Ok(())
+    }
+}

@@ -1,0 +1,171 @@
+//! A round of a runner is short, however much mail there is, and who asks little does not wait for who asks much.
+//!
+//! A list or a fan-out is asked for in microseconds and takes milliseconds; a few thousand in a row would keep heartbeats
+//! waiting until others elect. So mail is dealt with as it comes for one slice of time. The rest waits here, and each
+//! flow gets as much time as any other (start-time fair queueing: Goyal, Vin and Cheng, 1996).
+//! Not here: which mail is of which flow (`Delivery::flow`), and how much one call may ask (`peers::bulk`).
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+/// What waits gets as much time as the runner has spent on other things meanwhile, within these bounds: enough for
+/// hundreds of usual commands to share a commit, and a quarter of the time between two heartbeats.
+const SLICE_MIN: Duration = Duration::from_millis(5);
+const SLICE_MAX: Duration = Duration::from_millis(50);
+
+/// Mail `M` that waits at one runner, in its order within each flow `F`. Times are those of the monotonic clock.
+///
+/// Invariant: a flow is in `waiting` exactly if it is in `next`, and then has mail.
+#[derive(Debug)]
+pub(super) struct Fair<F, M> {
+    waiting: BTreeMap<F, VecDeque<M>>,
+    /// By the time that each has had.
+    next: BTreeSet<(Duration, F)>,
+    /// Where a new flow begins: level with the one that was served last.
+    had: Duration,
+    /// When the last slice ended, if it left something over.
+    paused_at: Option<Duration>,
+}
+
+impl<F, M> Default for Fair<F, M> {
+    fn default() -> Self {
+        Self { waiting: BTreeMap::new(), next: BTreeSet::new(), had: Duration::ZERO, paused_at: None }
+    }
+}
+
+impl<F: Ord + Copy, M> Fair<F, M> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Serves all `mail` that is of no flow, and as much of the rest and of what waits as there is time for.
+    pub(super) fn round(
+        &mut self,
+        mail: impl Iterator<Item = M>,
+        flow_of: impl Fn(&M) -> Option<F>,
+        now: impl Fn() -> Duration,
+        mut serve: impl FnMut(M),
+    ) {
+        let until = now() + SLICE_MIN;
+        for mail in mail {
+            let has_time = self.is_empty() && now() < until;
+            match if has_time { None } else { flow_of(&mail) } {
+                None => serve(mail),
+                Some(flow) => self.push(flow, mail),
+            }
+        }
+        if !self.is_empty() {
+            self.slice(now, serve);
+        }
+    }
+
+    fn push(&mut self, flow: F, mail: M) {
+        let waiting = self.waiting.entry(flow).or_default();
+        if waiting.is_empty() {
+            self.next.insert((self.had, flow));
+        }
+        waiting.push_back(mail);
+    }
+
+    fn slice(&mut self, now: impl Fn() -> Duration, mut serve: impl FnMut(M)) {
+        let mut at = now();
+        let until = at + at.saturating_sub(self.paused_at.unwrap_or(at)).clamp(SLICE_MIN, SLICE_MAX);
+        while at < until
+            && let Some((had, flow)) = self.next.pop_first()
+            && let Entry::Occupied(mut waiting) = self.waiting.entry(flow)
+        {
+            waiting.get_mut().pop_front().into_iter().for_each(&mut serve);
+            let began = std::mem::replace(&mut at, now());
+            // The process may have stood still, and that is no flow's debt.
+            let took = at.saturating_sub(began).min(SLICE_MAX);
+            self.had = had;
+            if waiting.get().is_empty() {
+                waiting.remove();
+                // Else flows that come anew for each round would be the first for ever.
+                self.had += took;
+            } else {
+                self.next.insert((had + took, flow));
+            }
+        }
+        self.paused_at = (!self.is_empty()).then_some(at);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use platform::fault::SimEntropy;
+
+    use super::*;
+
+    /// Its flow, or `!` for none, and how many microseconds it takes.
+    type Mail = (char, u64);
+
+    #[derive(Default)]
+    struct Bench {
+        fair: Fair<char, Mail>,
+        now: Cell<Duration>,
+    }
+
+    impl Bench {
+        fn round(&mut self, mail: &[Mail]) -> Vec<Mail> {
+            let mut served = Vec::new();
+            let serve = |mail: Mail| {
+                self.now.update(|now| now + Duration::from_micros(mail.1));
+                served.push(mail);
+            };
+            let flow_of = |(flow, _): &Mail| (*flow != '!').then_some(*flow);
+            self.fair.round(mail.iter().copied(), flow_of, || self.now.get(), serve);
+            served
+        }
+    }
+
+    #[test]
+    fn mail_for_which_there_is_time_keeps_its_order() {
+        let mail = [('b', 1_000), ('a', 1_000), ('b', 1_000), ('!', 1_000)];
+        assert_eq!(Bench::default().round(&mail), mail);
+    }
+
+    #[test]
+    fn a_heartbeat_and_many_cheap_commands_pass_a_thousand_dear_ones() {
+        let mail = [vec![('a', 3_000); 1_000], vec![('b', 20); 100], vec![('!', 0)]].concat();
+        let served = Bench::default().round(&mail);
+        let count = |flow| served.iter().filter(|mail| mail.0 == flow).count();
+        assert_eq!(['a', 'b', '!'].map(count), [3, 100, 1]);
+    }
+
+    #[test]
+    fn a_slice_is_as_long_as_other_work_took_within_its_bounds() {
+        let mut bench = Bench::default();
+        bench.round(&[('a', 1_000); 1_000]);
+        for (other_ms, served) in [(0, 5), (20, 20), (9_000, 50), (0, 5)] {
+            assert_eq!(bench.round(&[('!', other_ms * 1_000)]).len() - 1, served, "after {other_ms} ms");
+        }
+    }
+
+    #[test]
+    fn who_comes_anew_for_each_round_and_fills_it_starves_nobody() {
+        let mut bench = Bench::default();
+        bench.round(&[('z', 1_000); 100]);
+        let mut served = bench.round(&[('a', 6_000)]);
+        for _ in 0..50 {
+            served.retain(|mail| mail.0 == 'a');
+            served = bench.round(&served);
+        }
+        assert!(!bench.fair.waiting.contains_key(&'z'));
+    }
+
+    #[test]
+    fn all_mail_of_a_flow_is_served_once_and_in_order() {
+        let (random, mut bench) = (SimEntropy::new(1), Bench::default());
+        let any = |_| (['!', 'a', 'b', 'c'][usize::try_from(random.below(4)).unwrap()], random.below(2_000));
+        let mut mail: Vec<Mail> = (0..5_000).map(any).collect();
+        let rounds = mail.chunks(8).chain([&[][..]; 1_000]);
+        let mut served: Vec<Mail> = rounds.flat_map(|some| bench.round(some)).collect();
+        assert_ne!(served, mail, "some has waited");
+        [&mut mail, &mut served].into_iter().for_each(|all| all.sort_by_key(|mail| mail.0));
+        assert_eq!(served, mail);
+    }
+}
