@@ -6,7 +6,7 @@ import grpc
 from durabletask.internal import orchestrator_service_pb2 as pb
 from durabletask.internal.orchestrator_service_pb2_grpc import TaskHubSidecarServiceStub
 
-PAGE = 64
+PAGE = 192
 client = TaskHubSidecarServiceStub(grpc.insecure_channel(sys.argv[1]))
 
 
