@@ -21,7 +21,7 @@ use engine::partition::command::ActivityKey;
 use platform::clock::Clock;
 use tokio::sync::{Notify, mpsc};
 
-use self::delivery::Unread;
+use self::delivery::SharedBacklog;
 use super::board::{Action, Board, Fitness, GivenBack, Load, Standing};
 use super::filter::{Filter, Taker, Whose};
 use super::lanes::StreamId;
@@ -88,7 +88,7 @@ struct Inner {
 #[derive(Debug, Clone)]
 struct Route {
     sender: mpsc::Sender<Bytes>,
-    unread: Unread,
+    backlog: SharedBacklog,
     past: Past,
     /// The node that the worker is connected to, if it is another.
     node: Option<NodeId>,
@@ -265,17 +265,17 @@ impl Dispatch {
     ) -> WorkerStream {
         let Worker { filter, past, site, app, at_once, slots: _ } = worker;
         let (sender, receiver) = mpsc::channel(usize::try_from(places).unwrap_or(1).max(1));
-        let unread = Unread::default();
+        let backlog = SharedBacklog::default();
         let mut inner = self.lock();
         let taker = Taker { filter, site, app, lacks: PerKind::default() };
         let id = inner.board.connect(taker, slots, at_once);
         if !inner.closed {
-            inner.routes.insert(id, Route { sender, unread: unread.clone(), past, node });
+            inner.routes.insert(id, Route { sender, backlog: backlog.clone(), past, node });
         }
         let grants = self.take_grants(&mut inner);
         drop(inner);
         self.perform(grants);
-        WorkerStream { dispatch: self.clone(), id, receiver, unread }
+        WorkerStream { dispatch: self.clone(), id, receiver, backlog }
     }
 
     /// A worker's answer has arrived: its slot is free for the next item. Until the partition has
@@ -343,7 +343,7 @@ impl Dispatch {
         inner.closed = true;
         let routes = std::mem::take(&mut inner.routes);
         drop(inner);
-        routes.into_values().for_each(|route| route.unread.end());
+        routes.into_values().for_each(|route| route.backlog.end());
     }
 
     /// Takes workers again.

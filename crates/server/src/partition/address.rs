@@ -80,7 +80,7 @@ pub enum Delivery {
 
 /// Mail for one slot that keeps its order where it has to wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Flow {
+pub(super) enum MailFlow {
     /// Commands, a leader's entries, and work to be handed out.
     Work(u64),
     /// Questions. An answer that is made later is no less true.
@@ -89,16 +89,16 @@ pub(super) enum Flow {
 
 impl Delivery {
     /// `None`: it waits for nothing, as votes, heartbeats and the fence of a new owner.
-    pub(super) fn flow(&self) -> Option<Flow> {
+    pub(super) fn flow(&self) -> Option<MailFlow> {
         match self {
             Self::Ask { slot, request, .. } | Self::Event { slot, event: Event::Asked { request, .. } } => {
-                request.raises().is_none().then_some(Flow::Work(*slot))
+                request.raises().is_none().then_some(MailFlow::Work(*slot))
             }
             Self::Event { slot, event: Event::Received { bytes, .. } } => {
-                (!replication::may_overtake(bytes)).then_some(Flow::Work(*slot))
+                (!replication::may_overtake(bytes)).then_some(MailFlow::Work(*slot))
             }
-            Self::Claim { slot, .. } => Some(Flow::Work(*slot)),
-            Self::Question { slot, .. } => Some(Flow::Reads(*slot)),
+            Self::Claim { slot, .. } => Some(MailFlow::Work(*slot)),
+            Self::Question { slot, .. } => Some(MailFlow::Reads(*slot)),
             Self::Event { .. } | Self::Adopt { .. } | Self::Release { .. } | Self::Stop => None,
         }
     }

@@ -22,22 +22,22 @@ use crate::observe::codes::{self, Code};
 
 /// The backlog of one worker. Clones are the same one. No grant is dropped or claimed under its lock.
 #[derive(Clone)]
-pub(super) struct Unread(Arc<Mutex<Backlog<Grant>>>);
+pub(super) struct SharedBacklog(Arc<Mutex<Backlog<Grant>>>);
 
-impl Default for Unread {
+impl Default for SharedBacklog {
     fn default() -> Self {
         Self(Arc::new(Mutex::new(Backlog::new())))
     }
 }
 
-impl std::fmt::Debug for Unread {
+impl std::fmt::Debug for SharedBacklog {
     /// Without its grants, each of which names it again.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Unread").finish_non_exhaustive()
+        f.debug_struct("SharedBacklog").finish_non_exhaustive()
     }
 }
 
-impl Unread {
+impl SharedBacklog {
     fn lock(&self) -> MutexGuard<'_, Backlog<Grant>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -79,8 +79,8 @@ impl Grant {
 
     /// To be asked before the work is built. `None`: its worker has enough to read, and it is claimed again later.
     pub fn when_read(self) -> Option<Self> {
-        let Some(unread) = self.route.as_ref().map(|route| route.unread.clone()) else { return Some(self) };
-        unread.lock().admit(self)
+        let Some(backlog) = self.route.as_ref().map(|route| route.backlog.clone()) else { return Some(self) };
+        backlog.lock().admit(self)
     }
 
     /// Sends the work to the worker. `Some`: this item can be handed to nobody, because it is too
@@ -113,7 +113,7 @@ impl Grant {
             // Gone: the stream's end takes the item back. Full: cannot be, see `connect`.
             match route.sender.try_reserve() {
                 Ok(place) => {
-                    route.unread.lock().sent(bytes.len());
+                    route.backlog.lock().sent(bytes.len());
                     place.send(bytes);
                 }
                 Err(TrySendError::Full(())) => self.dispatch.abandoned(&token),
@@ -171,14 +171,14 @@ pub struct WorkerStream {
     pub(super) dispatch: Dispatch,
     pub(super) id: StreamId,
     pub(super) receiver: mpsc::Receiver<Bytes>,
-    pub(super) unread: Unread,
+    pub(super) backlog: SharedBacklog,
 }
 
 impl WorkerStream {
     /// The next encoded `WorkItem`; `None` once dispatch is closed.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let item = ready!(self.receiver.poll_recv(context));
-        Poll::Ready(item.inspect(|item| self.unread.claim_after(|backlog| backlog.read(item.len()))))
+        Poll::Ready(item.inspect(|item| self.backlog.claim_after(|backlog| backlog.read(item.len()))))
     }
 
     /// Whether its worker has answered all that it was handed.
@@ -188,7 +188,7 @@ impl WorkerStream {
 
     /// Its worker's slots.
     pub fn slots(&self) -> Slots {
-        Slots { dispatch: self.dispatch.clone(), id: self.id, unread: self.unread.clone() }
+        Slots { dispatch: self.dispatch.clone(), id: self.id, backlog: self.backlog.clone() }
     }
 }
 
@@ -197,7 +197,7 @@ impl WorkerStream {
 pub struct Slots {
     dispatch: Dispatch,
     id: StreamId,
-    unread: Unread,
+    backlog: SharedBacklog,
 }
 
 impl Slots {
@@ -208,7 +208,7 @@ impl Slots {
 
     /// What the node that it is connected to says of it.
     pub fn is(&self, reading: Reading) {
-        self.unread.claim_after(|backlog| backlog.is(reading));
+        self.backlog.claim_after(|backlog| backlog.is(reading));
     }
 
     /// It has so many from now on, at most as many as it was connected with, or is allowed.
@@ -220,6 +220,6 @@ impl Slots {
 impl Drop for WorkerStream {
     fn drop(&mut self) {
         self.dispatch.disconnect(self.id);
-        self.unread.end();
+        self.backlog.end();
     }
 }

@@ -1,11 +1,11 @@
-//! Feeds partitions: takes what waits (`fair`), lets each touched partition step and settle, performs its
+//! Feeds partitions: takes what waits (`slices`), lets each touched partition step and settle, performs its
 //! effects, and gives the records of all of them to the log together.
 //!
 //! Nothing is decided here. A runner holds several partitions, in slots; they share nothing but whoever
 //! does its work: one thread at a time (`tray`). Not here: one partition and who waits for it (`resident`).
 
-mod fair;
 mod resident;
+mod slices;
 pub mod tray;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use engine::time::Timestamp;
 
-use self::fair::Fair;
 use self::resident::{Company, Resident, Rows, Waiter, Waits};
-use super::address::{Delivery, Flow};
+use self::slices::Slices;
+use super::address::{Delivery, MailFlow};
 use super::clock::{AgreedTime, StampClock};
 use super::mailbox::Mailbox;
 use super::messages::{Event, Question, Unavailable};
@@ -46,7 +46,7 @@ pub struct Runner {
     /// Room for what is taken from the tray.
     deliveries: Vec<Delivery>,
     /// What earlier rounds had no time for.
-    left_over: Fair<Flow, Delivery>,
+    left_over: Slices<MailFlow, Delivery>,
     has_stopped: bool,
 }
 
@@ -61,7 +61,7 @@ impl Runner {
             tick_at: None,
             slow_tick_at: None,
             deliveries: Vec::new(),
-            left_over: Fair::default(),
+            left_over: Slices::default(),
             has_stopped: false,
         }
     }

@@ -18,7 +18,7 @@ const SLICE_MAX: Duration = Duration::from_millis(50);
 ///
 /// Invariant: a flow is in `waiting` exactly if it is in `next`, and then has mail.
 #[derive(Debug)]
-pub(super) struct Fair<F, M> {
+pub(super) struct Slices<F, M> {
     waiting: BTreeMap<F, VecDeque<M>>,
     /// By the time that each has had.
     next: BTreeSet<(Duration, F)>,
@@ -28,13 +28,13 @@ pub(super) struct Fair<F, M> {
     paused_at: Option<Duration>,
 }
 
-impl<F, M> Default for Fair<F, M> {
+impl<F, M> Default for Slices<F, M> {
     fn default() -> Self {
         Self { waiting: BTreeMap::new(), next: BTreeSet::new(), had: Duration::ZERO, paused_at: None }
     }
 }
 
-impl<F: Ord + Copy, M> Fair<F, M> {
+impl<F: Ord + Copy, M> Slices<F, M> {
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
@@ -105,7 +105,7 @@ mod tests {
 
     #[derive(Default)]
     struct Bench {
-        fair: Fair<char, Mail>,
+        slices: Slices<char, Mail>,
         now: Cell<Duration>,
     }
 
@@ -117,7 +117,7 @@ mod tests {
                 served.push(mail);
             };
             let flow_of = |(flow, _): &Mail| (*flow != '!').then_some(*flow);
-            self.fair.round(mail.iter().copied(), flow_of, || self.now.get(), serve);
+            self.slices.round(mail.iter().copied(), flow_of, || self.now.get(), serve);
             served
         }
     }
@@ -154,7 +154,7 @@ mod tests {
             served.retain(|mail| mail.0 == 'a');
             served = bench.round(&served);
         }
-        assert!(!bench.fair.waiting.contains_key(&'z'));
+        assert!(!bench.slices.waiting.contains_key(&'z'));
     }
 
     #[test]
