@@ -60,7 +60,7 @@ pub(super) fn in_part(failure: Status) -> Status {
     if failure.code() != Code::Unavailable {
         return failure;
     }
-    let why = failure.message().trim_end_matches("; nothing was changed");
+    let why = Unavailable::cause_in(failure.message());
     let told = format!("it broke off, and may be done in part; the same call does the rest: {why}");
     coded(&codes::OUTCOME_UNKNOWN, Code::Unavailable, told)
 }

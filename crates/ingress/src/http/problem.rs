@@ -10,6 +10,7 @@ use http::{HeaderValue, StatusCode, header};
 use serde::Serialize;
 use server::auth::Denied;
 use server::observe::codes::{self, Code};
+use server::partition::messages::Unavailable;
 use utoipa::ToSchema;
 
 /// An error answer.
@@ -39,7 +40,7 @@ impl Problem {
         }
         Self::new(
             &codes::OUTCOME_UNKNOWN,
-            format!("it was done, in whole or in part, and then: {}", self.detail),
+            format!("it was done, in whole or in part, and then: {}", Unavailable::cause_in(&self.detail)),
         )
     }
 

@@ -54,10 +54,9 @@ pub(super) fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
 /// What waits although it could be done: nobody takes it, or workers keep giving it back; and who came in vain.
 pub(super) fn of_work(hub: &Hub, now: Duration) -> Vec<Warning> {
     let queues = hub.dispatch().queues().into_iter().filter(|queue| !queue.taken);
-    let untaken = largest(queues.map(|queue| (queue.waiting, no_worker(hub.name(), &queue))));
+    let untaken = largest(queues.collect(), |queue| queue.waiting, |queue| no_worker(hub.name(), queue));
     let returned = hub.dispatch().given_back(GIVEN_BACK_OFTEN);
-    let returned =
-        largest(returned.iter().map(|returned| (returned.items, given_back(hub.name(), returned))));
+    let returned = largest(returned, |work| work.items, |work| given_back(hub.name(), work));
     let owner = hub.lease().borrow().as_ref().map_or_else(String::new, |lease| lease.party().to_string());
     let refused = hub.strangers().lately(now).into_iter().map(|((site, app), ago)| {
         let who =
@@ -73,11 +72,10 @@ pub(super) fn of_work(hub: &Hub, now: Duration) -> Vec<Warning> {
 }
 
 /// The warnings that are about most items. The last one counts the rest.
-fn largest(warnings: impl Iterator<Item = (usize, Warning)>) -> Vec<Warning> {
-    let mut all: Vec<_> = warnings.collect();
-    all.sort_by_key(|(items, _)| Reverse(*items));
-    let rest: usize = all.iter().skip(NAMES_MAX).map(|(items, _)| items).sum();
-    let mut shown: Vec<_> = all.into_iter().take(NAMES_MAX).map(|(_, warning)| warning).collect();
+fn largest<T>(mut all: Vec<T>, items: impl Fn(&T) -> usize, warn: impl Fn(&T) -> Warning) -> Vec<Warning> {
+    all.sort_by_key(|work| Reverse(items(work)));
+    let rest: usize = all.iter().skip(NAMES_MAX).map(items).sum();
+    let mut shown: Vec<_> = all.iter().take(NAMES_MAX).map(warn).collect();
     if let Some(last) = shown.last_mut().filter(|_| rest > 0) {
         last.detail = format!("{}; the same goes for {rest} more of other names or versions", last.detail);
     }
@@ -233,8 +231,13 @@ mod tests {
 
     #[test]
     fn of_many_names_those_with_most_work_are_told_and_the_rest_is_counted() {
-        let told =
-            |names| largest((1..=names).map(|items| (items, warning(&codes::NO_WORKER, items.to_string()))));
+        let told = |names| {
+            largest(
+                (1..=names).collect(),
+                |items| *items,
+                |items| warning(&codes::NO_WORKER, items.to_string()),
+            )
+        };
         assert_eq!(told(NAMES_MAX)[NAMES_MAX - 1].detail, "1");
         let many = told(NAMES_MAX + 3);
         assert_eq!(many.len(), NAMES_MAX);

@@ -91,15 +91,11 @@ impl Delivery {
     /// `None`: it waits for nothing, as votes, heartbeats and the fence of a new owner.
     pub(super) fn flow(&self) -> Option<MailFlow> {
         match self {
-            Self::Ask { slot, request, .. } | Self::Event { slot, event: Event::Asked { request, .. } } => {
-                request.raises().is_none().then_some(MailFlow::Work(*slot))
-            }
-            Self::Event { slot, event: Event::Received { bytes, .. } } => {
-                (!replication::may_overtake(bytes)).then_some(MailFlow::Work(*slot))
-            }
+            Self::Ask { slot, request, .. } => request.raises().is_none().then_some(MailFlow::Work(*slot)),
+            Self::Event { slot, event } => event.can_wait().then_some(MailFlow::Work(*slot)),
             Self::Claim { slot, .. } => Some(MailFlow::Work(*slot)),
             Self::Question { slot, .. } => Some(MailFlow::Reads(*slot)),
-            Self::Event { .. } | Self::Adopt { .. } | Self::Release { .. } | Self::Stop => None,
+            Self::Adopt { .. } | Self::Release { .. } | Self::Stop => None,
         }
     }
 }

@@ -124,12 +124,18 @@ pub enum Unavailable {
         /// What fits.
         bytes_max: usize,
     },
-    /// It may have happened or not: leadership ended, or the disk filled up, before the outcome was
-    /// known.
+    /// It may have happened or not: the wait was over, leadership ended, or the disk filled up.
     #[error(
-        "leadership ended or the disk filled up before the outcome was known; it may have happened or not"
+        "time ran out, leadership ended or the disk filled up before the outcome was known; it may have happened or not"
     )]
     Unknown,
+}
+
+impl Unavailable {
+    /// The text of one without its promise that nothing was changed: for a step that followed others.
+    pub fn cause_in(told: &str) -> &str {
+        told.trim_end_matches("; nothing was changed")
+    }
 }
 
 /// What a command's author is told.
@@ -232,6 +238,16 @@ pub enum Event {
 }
 
 impl Event {
+    /// Whether it brings work that others may pass: commands and a leader's entries. Votes, heartbeats and the fence
+    /// of a new owner wait for nothing.
+    pub(super) fn can_wait(&self) -> bool {
+        match self {
+            Self::Asked { request, .. } => request.raises().is_none(),
+            Self::Received { bytes, .. } => !replication::may_overtake(bytes),
+            _ => false,
+        }
+    }
+
     /// [`Self::Asked`], whose request is in a box: it is twice as large as any other event.
     pub fn asked(request: Request, ticket: Option<Ticket>) -> Self {
         Self::Asked { request: Box::new(request), ticket }

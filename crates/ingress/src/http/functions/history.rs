@@ -74,19 +74,19 @@ pub(super) async fn read(
     results: bool,
 ) -> Result<Option<Vec<HistoryItem>>, Refused> {
     let count = usize::try_from(found.history_events).unwrap_or(usize::MAX);
-    let (mut events, mut after) = (Vec::new(), None);
+    let (mut events, mut bytes, mut after) = (Vec::new(), 0, None);
     loop {
         let page = app.backend.history(hub.to_owned(), id.clone(), after, PAGE).await?;
         let page = page.ok_or_else(|| not_found(id))?;
         if page.execution != found.execution {
             return Ok(None);
         }
-        events.extend(page.events.into_iter().map(|event| plain(event, results)));
-        events.truncate(count);
+        let items = page.events.into_iter().take(count - events.len()).map(|event| plain(event, results));
+        events.extend(items.inspect(|item| bytes += item.text_bytes()));
         if events.len() > EVENTS_MAX {
             return Err(too_large(&format!("{EVENTS_MAX} events")));
         }
-        if events.iter().map(HistoryItem::text_bytes).sum::<usize>() > BYTES_MAX {
+        if bytes > BYTES_MAX {
             return Err(too_large(&format!("{BYTES_MAX} bytes of results and reasons")));
         }
         match page.next {

@@ -121,13 +121,9 @@ impl Partition {
         (is_beyond && !mutants::active("timers-outrun-the-tables")).then(|| now.plus(LOOK_EVERY))
     }
 
-    /// Whether an event may wait for the tables. The fence of a new owner may not.
+    /// Whether an event may wait for the tables: commands at a leader, entries at a follower.
     fn can_wait(&self, event: &Event) -> bool {
-        match event {
-            Event::Asked { request, .. } => self.leader.is_some() && request.raises().is_none(),
-            Event::Received { bytes, .. } => self.leader.is_none() && !replication::may_overtake(bytes),
-            _ => false,
-        }
+        event.can_wait() && matches!(event, Event::Asked { .. }) == self.leader.is_some()
     }
 
     /// Takes an event now, later or never.
