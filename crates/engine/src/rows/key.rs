@@ -263,6 +263,15 @@ impl Needs {
         self.ranges.append(&mut more.ranges);
     }
 
+    /// Without repeats: many often miss the same row.
+    pub(crate) fn distinct(mut self) -> Self {
+        self.keys.sort_unstable();
+        self.keys.dedup();
+        self.ranges.sort_unstable_by(|one, other| one.from.cmp(&other.from));
+        self.ranges.dedup();
+        self
+    }
+
     /// Nothing is missing.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.ranges.is_empty()

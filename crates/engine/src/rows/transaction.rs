@@ -26,6 +26,11 @@ impl<'a> Transaction<'a> {
         Self { rows, changes: BTreeMap::new() }
     }
 
+    /// The rows without its changes.
+    pub(crate) fn before(&self) -> &'a WorkingSet {
+        self.rows
+    }
+
     fn value(&self, key: &Key) -> Loaded<Option<&Value>> {
         if let Some(changed) = self.changes.get(key) {
             return Ok(changed.as_ref());

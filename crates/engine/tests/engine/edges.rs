@@ -133,6 +133,21 @@ fn a_page_of_new_children_is_not_begun_again_for_each() {
 }
 
 #[test]
+fn a_page_for_instances_that_are_not_in_memory_takes_as_many_attempts_as_one_message() {
+    let mut machine = Machine::led(Memory::Keeps);
+    (0..256).for_each(|number| drop(machine.apply(start(&format!("c{number}"), "1"))));
+    let end = |number| TerminateInstance { instance: format!("c{number}"), ..Default::default() };
+    let [one, all] = [1, 256].map(|count| {
+        let messages = (0..count).map(|it| Message { body: Some(MessageBody::TerminateInstance(end(it))) });
+        let messages = messages.collect();
+        let page =
+            ReceiveMessages { from: 0, from_lineage: LINEAGE, to_lineage: LINEAGE, first: 1, messages };
+        machine.rounds_of(&Command::ReceiveMessages(page))
+    });
+    assert_eq!(one, all);
+}
+
+#[test]
 fn a_turn_after_a_past_that_is_read_apart_has_all_that_waits() {
     let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
     machine.apply(start("a", &"x".repeat(5 << 20)));

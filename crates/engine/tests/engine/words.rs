@@ -282,6 +282,7 @@ fn answer(reply: &Reply) -> String {
 pub(crate) fn command(command: &Command) -> String {
     match command {
         Command::Sweep(sweep) => format!("sweep {}", sweep.instance),
+        Command::ForceTerminate(force) => format!("force {}", force.instance),
         Command::FireTimers(_) => "fire".to_owned(),
         Command::AdvanceEntity(advance) => format!("advance {}", advance.entity),
         Command::AcknowledgeMessages(acknowledged) => format!("acknowledge {}", acknowledged.upto),

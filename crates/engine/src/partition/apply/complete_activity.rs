@@ -33,7 +33,7 @@ pub(super) fn apply_all(state: &mut State, command: &CompleteActivities) -> Load
         }
     }
     if !missing.is_empty() {
-        return Err(missing);
+        return Err(missing.distinct());
     }
     write(state, recorded)
 }

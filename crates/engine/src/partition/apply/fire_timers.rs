@@ -25,6 +25,9 @@ pub(super) fn apply(state: &mut State) -> Loaded<()> {
     let page = state.tx.range(&timers::due_before(after_now, limits::CASCADE_ROWS_MAX))?;
     let due: Vec<DueRow> = page.iter().map(|(_, bytes)| decode(bytes)).collect();
     want_all(state, &due)?;
+    // What is read afterwards is asked for first: each row that is missed would have all timers fired again.
+    state.due_operations(after_now, limits::CASCADE_ROWS_MAX)?;
+    next_due(state, after_now)?;
     for row in &due {
         state.remove_timer(row.number, row.due.into(), row.task())?;
         let instance = state.instance_named(&row.instance)?;
@@ -38,14 +41,17 @@ pub(super) fn apply(state: &mut State) -> Loaded<()> {
         state.effect(Effect::follow_up(Command::FireTimers(FireTimers {})));
         return Ok(());
     }
-    let timer = state.tx.range(&timers::due_from(after_now, 1))?;
-    let timer = timer.first().map(|(_, next)| Timestamp::from(decode::<DueRow>(next).due));
-    let others = [state.next_due_operation(after_now)?, state.next_idle(after_now)?];
-    let next = others.into_iter().chain([timer]).flatten().min();
-    if let Some(next) = next {
+    if let Some(next) = next_due(state, after_now)? {
         state.effect(Effect::WakeAt(next));
     }
     Ok(())
+}
+
+fn next_due(state: &State, after_now: Timestamp) -> Loaded<Option<Timestamp>> {
+    let timer = state.tx.range(&timers::due_from(after_now, 1))?;
+    let timer = timer.first().map(|(_, next)| Timestamp::from(decode::<DueRow>(next).due));
+    let others = [state.next_due_operation(after_now)?, state.next_idle(after_now)?];
+    Ok(others.into_iter().chain([timer]).flatten().min())
 }
 
 /// Asks for all instances and inboxes at once.

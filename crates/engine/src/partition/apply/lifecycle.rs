@@ -203,7 +203,7 @@ fn sweep_of_children(instance: &Instance) -> Option<SweepRow> {
     let row = &instance.row;
     let mut sweep = SweepRow { execution: row.number, family: row.family, ..SweepRow::default() };
     sweep.set_children(ChildrenFate::Terminated);
-    (row.children > 0 || row.family != 0).then_some(sweep)
+    instance.has_children().then_some(sweep)
 }
 
 /// Whether a removal reaches the children.
@@ -235,7 +235,7 @@ pub(super) fn remove_for_parent(state: &mut State, instance: &Instance, reach: R
     let row = &instance.row;
     let (execution, values, family) = (row.number, row.life, row.family);
     let mut sweep = SweepRow { execution, history: true, values, family, ..SweepRow::default() };
-    if reach == Reach::Children && (row.children > 0 || family != 0) {
+    if reach == Reach::Children && instance.has_children() {
         sweep.set_children(ChildrenFate::Purged);
     }
     state.leave_to_sweep(instance, sweep);

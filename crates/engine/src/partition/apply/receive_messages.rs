@@ -20,7 +20,7 @@ use crate::partition::state::State;
 use crate::partition::state::dedup::{OrphanRow, ReceivedRow};
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::{Birth, Instance};
-use crate::partition::state::keys::{self, TaskKey};
+use crate::partition::state::keys::TaskKey;
 use crate::rows::Loaded;
 
 const EXISTS: &str = "SubOrchestrationExists";
@@ -31,29 +31,25 @@ pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> 
     let other_sender = known.is_some_and(|known| known.lineage != command.from_lineage);
     let strange = other_sender || command.to_lineage != state.meta.lineage;
     let mut cursor = known.unwrap_or(ReceivedRow { lineage: command.from_lineage, last: 0 });
-    let mut upto = cursor.last;
-    // A new instance is never in memory, and each that is missed would begin the whole page again.
-    state.tx.want(command.messages.iter().filter_map(started).map(|id| keys::instance(&id)))?;
-    for (offset, message) in (0_u64..).zip(&command.messages) {
-        let sequence = command.first.saturating_add(offset);
+    let numbered = (0..).map(|offset| command.first.saturating_add(offset)).zip(&command.messages);
+    let (mut new, mut upto) = (Vec::new(), cursor.last);
+    for (sequence, message) in numbered {
         if !other_sender && sequence <= cursor.last {
             continue;
         }
-        if strange {
-            park(state, command, sequence, message)?;
-            upto = upto.max(sequence);
-            continue;
+        if !strange {
+            if sequence > cursor.last.saturating_add(1) {
+                break;
+            }
+            cursor.last = sequence;
         }
-        if sequence > cursor.last.saturating_add(1) {
-            break;
-        }
-        if message.body.is_none() {
-            park(state, command, sequence, message)?;
-        }
-        receive(state, message)?;
-        cursor.last = sequence;
-        upto = sequence;
+        upto = upto.max(sequence);
+        new.push((sequence, message));
     }
+    state.each(new, |state, (sequence, message)| match &message.body {
+        Some(body) if !strange => receive(state, body),
+        Some(_) | None => park(state, command, sequence, message),
+    })?;
     if known != Some(cursor) && !strange {
         state.set_received(from, &cursor)?;
     }
@@ -61,40 +57,30 @@ pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> 
     Ok(())
 }
 
-/// The instance that a message starts.
-fn started(message: &Message) -> Option<InstanceId> {
-    if let Some(MessageBody::StartChild(start)) = &message.body {
-        return InstanceId::parse(&start.instance).ok();
-    }
-    let Some(MessageBody::StartDetached(start)) = &message.body else { return None };
-    InstanceId::parse(&start.instance).ok()
-}
-
 fn park(state: &mut State, command: &ReceiveMessages, sequence: u64, message: &Message) -> Loaded<()> {
     let row = OrphanRow { message: message.clone(), to_lineage: command.to_lineage, at: state.at.into() };
     state.park(PartitionId(command.from), command.from_lineage, sequence, &row)
 }
 
-fn receive(state: &mut State, message: &Message) -> Loaded<()> {
-    match &message.body {
-        Some(MessageBody::StartChild(message)) => start_child(state, message),
-        Some(MessageBody::ChildEnded(message)) => child_ended(state, message),
-        Some(MessageBody::SendEvent(message)) => receive_event(state, message),
-        Some(MessageBody::TerminateInstance(message)) => terminate_instance(state, message),
-        Some(MessageBody::PurgeInstance(message)) => purge_instance(state, message),
-        Some(MessageBody::ForgetChild(message)) => match state.instance_named(&message.parent.instance)? {
+fn receive(state: &mut State, body: &MessageBody) -> Loaded<()> {
+    match body {
+        MessageBody::StartChild(message) => start_child(state, message),
+        MessageBody::ChildEnded(message) => child_ended(state, message),
+        MessageBody::SendEvent(message) => receive_event(state, message),
+        MessageBody::TerminateInstance(message) => terminate_instance(state, message),
+        MessageBody::PurgeInstance(message) => purge_instance(state, message),
+        MessageBody::ForgetChild(message) => match state.instance_named(&message.parent.instance)? {
             Some(parent) => state.forget_child(&parent, &message.parent),
             None => Ok(()),
         },
-        Some(MessageBody::RewindChild(message)) => rewind::receive(state, message),
-        Some(MessageBody::EntityOperation(message)) => entities::receive(state, message),
-        Some(MessageBody::EntityReplied(message)) => asking::receive_reply(state, message),
-        Some(MessageBody::LockEntities(message)) => locking::receive_request(state, message),
-        Some(MessageBody::LocksGranted(message)) => asking::receive_grant(state, message),
-        Some(MessageBody::UnlockEntity(message)) => locking::receive_unlock(state, message),
-        Some(MessageBody::CancelLocks(message)) => locking::receive_cancellation(state, message),
-        Some(MessageBody::StartDetached(message)) => entities::start_detached(state, message),
-        None => Ok(()),
+        MessageBody::RewindChild(message) => rewind::receive(state, message),
+        MessageBody::EntityOperation(message) => entities::receive(state, message),
+        MessageBody::EntityReplied(message) => asking::receive_reply(state, message),
+        MessageBody::LockEntities(message) => locking::receive_request(state, message),
+        MessageBody::LocksGranted(message) => asking::receive_grant(state, message),
+        MessageBody::UnlockEntity(message) => locking::receive_unlock(state, message),
+        MessageBody::CancelLocks(message) => locking::receive_cancellation(state, message),
+        MessageBody::StartDetached(message) => entities::start_detached(state, message),
     }
 }
 
@@ -178,7 +164,11 @@ fn terminate_instance(state: &mut State, message: &TerminateInstance) -> Loaded<
     if instance.is_ended() && message.recursive {
         lifecycle::terminate_children(state, &mut instance)?;
     }
-    terminate::terminate(state, &mut instance, message.output.clone(), message.recursive).map(|_| ())
+    terminate::terminate(state, &mut instance, message.output.clone(), message.recursive)?;
+    if message.parent.is_some() {
+        terminate::hasten_for_descendants(state, &instance);
+    }
+    Ok(())
 }
 
 fn purge_instance(state: &mut State, message: &PurgeInstance) -> Loaded<()> {

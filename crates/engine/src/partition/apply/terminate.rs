@@ -7,7 +7,7 @@
 use crate::event::{EventKind, ExecutionTerminated};
 use crate::partition::apply::event;
 use crate::partition::apply::lifecycle::{self, End};
-use crate::partition::command::{ForceTerminate, Terminate};
+use crate::partition::command::{Command, ForceTerminate, Terminate};
 use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::state::State;
 use crate::partition::state::inbox::Addressee;
@@ -72,6 +72,15 @@ fn ask(state: &mut State, instance: &mut Instance, output: Option<String>, recur
     }
     state.offer_turn(instance);
     Ok(Reply::Done)
+}
+
+/// A child that has children does not wait for its worker. They hear of a termination only when it has ended, so each
+/// generation would wait in turn, while the last one goes on making more.
+pub(super) fn hasten_for_descendants(state: &mut State, instance: &Instance) {
+    if matches!(instance.status(), Status::Terminating(asked) if asked.recursive) && instance.has_children() {
+        let (instance, execution) = (instance.id.as_str().to_owned(), instance.row.execution.clone());
+        state.effect(Effect::follow_up(Command::ForceTerminate(ForceTerminate { instance, execution })));
+    }
 }
 
 /// The leader's patience is over.

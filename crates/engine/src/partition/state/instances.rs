@@ -187,6 +187,11 @@ impl Instance {
         self.row.status.as_mut().expect("an instance row without a status is refused when loaded")
     }
 
+    /// Whether this execution or an earlier one has started any, ended or not.
+    pub(crate) fn has_children(&self) -> bool {
+        self.row.children > 0 || self.row.family != 0
+    }
+
     pub(crate) fn is_ended(&self) -> bool {
         self.status().ended_at().is_some()
     }

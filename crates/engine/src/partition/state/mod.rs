@@ -64,6 +64,22 @@ impl<'a> State<'a> {
         })
     }
 
+    /// Does the same with many items, in order. Where one misses a row, each of the rest is tried as if it were alone in
+    /// the entry, only to ask for their rows too: else the entry would begin again for each row of each item.
+    pub(crate) fn each<T>(
+        &mut self,
+        items: impl IntoIterator<Item = T>,
+        act: impl Fn(&mut Self, T) -> Loaded<()>,
+    ) -> Loaded<()> {
+        let mut rest = items.into_iter();
+        let Err(mut missing) = rest.try_for_each(|item| act(self, item)) else { return Ok(()) };
+        for item in rest {
+            let mut alone = Self::begin(self.tx.before(), self.id, self.at)?;
+            missing.and(act(&mut alone, item).err().unwrap_or_default());
+        }
+        Err(missing.distinct())
+    }
+
     pub(crate) fn effect(&mut self, effect: Effect) {
         self.effects.push(effect);
     }

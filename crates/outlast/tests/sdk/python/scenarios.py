@@ -514,6 +514,24 @@ def children_of_earlier_executions_end_with_their_parent_and_go_with_it(server):
 
 
 @scenario
+def terminating_goes_through_generations_without_waiting_for_each(server):
+    generations = 200  # Five seconds for each would be far beyond the deadline.
+
+    def link(ctx: task.OrchestrationContext, depth: int):
+        if depth == generations:
+            yield ctx.wait_for_external_event("never")
+        root = ctx.instance_id.split("~")[0]
+        yield ctx.call_sub_orchestrator(link, input=depth + 1, instance_id=f"{root}~{depth + 1}")
+
+    with server.worker(link):
+        instance = server.start(link, input=0)
+        last = f"{instance}~{generations}"
+        server.client.wait_for_orchestration_start(last, timeout=DEADLINE)
+    server.client.terminate_orchestration(instance, recursive=True)
+    assert server.finished(last).runtime_status == OrchestrationStatus.TERMINATED
+
+
+@scenario
 def terminating_alone_leaves_the_children(server):
     born = threading.Event()
 

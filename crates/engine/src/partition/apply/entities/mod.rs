@@ -23,9 +23,9 @@ use crate::partition::apply::lifecycle;
 use crate::partition::command::{
     EntityOperation, EntityReplied, MessageBody, OperationResult, StartDetached,
 };
+use crate::partition::state::State;
 use crate::partition::state::entities::mailbox::{Caller, MailKind, caller_of};
 use crate::partition::state::instances::Birth;
-use crate::partition::state::{State, keys};
 use crate::rows::Loaded;
 use crate::time::Timestamp;
 
@@ -90,12 +90,10 @@ fn due(event: &HistoryEvent) -> Option<Timestamp> {
 /// Delivers a page of the operations whose time has come. True: there are more.
 pub(super) fn deliver_due(state: &mut State, after_now: Timestamp) -> Loaded<bool> {
     let due = state.due_operations(after_now, limits::CASCADE_ROWS_MAX)?;
-    let entities = due.iter().filter_map(|(_, row)| EntityId::parse(&row.operation.entity).ok());
-    state.tx.want(entities.map(|id| keys::entity(&id)))?;
-    for (key, row) in &due {
+    state.each(&due, |state, (key, row)| {
         state.tx.remove(key.clone())?;
-        receive(state, &row.operation)?;
-    }
+        receive(state, &row.operation)
+    })?;
     Ok(due.len() >= limits::CASCADE_ROWS_MAX)
 }
 
