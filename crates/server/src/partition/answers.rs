@@ -175,9 +175,8 @@ impl Partition {
     pub fn whole(&self) -> Result<WorkingSet, Halt> {
         let (from, to) = (Bytes::new(), Bytes::from_static(&[u8::MAX; 64]));
         let range = Range { from: Key::from_bytes(from), to: Key::from_bytes(to), limit: usize::MAX };
-        let needs = Needs { keys: Vec::new(), ranges: vec![range] };
         let mut rows = WorkingSet::new();
-        loading::load(&needs, &self.overlay, &self.tables, &mut rows)?;
+        rows.load_range(&range, loading::scan(&range, &self.overlay, &self.tables, &mut 0)?)?;
         Ok(rows)
     }
 
@@ -206,7 +205,7 @@ impl Partition {
     }
 
     pub(super) fn load_now(&mut self, needs: &Needs) -> Result<(), Halt> {
-        self.rows_read += loading::load(needs, &self.overlay, &self.tables, &mut self.rows)?;
+        self.rows_read += loading::load(needs, &mut self.overlay, &self.tables, &mut self.rows)?;
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use engine::time::Timestamp;
 use prost::Message as _;
 
 use super::core::{Halt, Partition};
+use super::leader::Held;
 use super::messages::{Outputs, Perform, Request};
 use super::mutants;
 use super::owner::Owner;
@@ -23,6 +24,9 @@ const REWINDS_MAX: usize = 8;
 /// Follow-ups proposed in one round. Of timers that are due together each fires a page
 /// ([`engine::limits::CASCADE_ROWS_MAX`]); those of one round have one time.
 const FOLLOW_UPS_MAX: usize = 8;
+
+/// Terminations looked at in one round: after a change of leaders all are due together.
+const FORCED_MAX: usize = 128;
 
 impl Partition {
     pub(super) fn go_on(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
@@ -64,22 +68,35 @@ impl Partition {
     }
 
     fn force_terminations(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
-        let Some(leader) = &mut self.leader else { return Ok(()) };
-        let later = leader.terminations.split_off(&now);
-        let due = std::mem::replace(&mut leader.terminations, later);
-        for (instance, execution) in due.into_values().flatten() {
-            let command =
-                Command::ForceTerminate(ForceTerminate { instance: instance.as_str().to_owned(), execution });
-            self.propose(Request::Partition(command), None, now, outputs)?;
+        for _ in 0..FORCED_MAX {
+            let leader =
+                self.leader.as_mut().filter(|it| it.terminations.front().is_some_and(|due| due.0 < now));
+            let Some((_, id, execution)) = leader.and_then(|it| it.terminations.pop_front()) else { break };
+            // Most have ended when their time is over.
+            let found = self.see(|rows| view::instance(rows, &id, false))?;
+            if found.is_none_or(|found| found.execution != execution || found.completed.is_some()) {
+                continue;
+            }
+            let (instance, before) = (id.as_str().to_owned(), self.applied);
+            let force = ForceTerminate { instance: instance.clone(), execution };
+            self.propose(Request::Partition(Command::ForceTerminate(force)), None, now, outputs)?;
+            if let Some(leader) = self.leader.as_mut().filter(|_| self.applied != before) {
+                leader.hold(self.applied.index, Held::Perform(Perform::TerminationForced(instance)));
+            }
         }
         Ok(())
     }
 
     fn follow_up(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         for _ in 0..FOLLOW_UPS_MAX {
-            let next = self.leader.as_mut().and_then(|leader| leader.follow_ups.pop_front());
-            let Some(request) = next else { break };
-            self.propose(request, None, now, outputs)?;
+            let next = self.leader.as_mut().and_then(|leader| leader.follow_ups.next(self.committed.index));
+            let Some(step) = next else { break };
+            let before = self.committing.proposed();
+            self.propose(Request::Partition(*step), None, now, outputs)?;
+            if let Some(leader) = &mut self.leader {
+                let rows = self.committing.proposed() - before;
+                leader.follow_ups.on_proposed(self.applied.index, rows, self.tuning.portion_rows);
+            }
         }
         Ok(())
     }
@@ -99,18 +116,19 @@ impl Partition {
         Ok(())
     }
 
-    /// The causes of these messages are committed.
+    /// The causes of these messages are committed. Beyond a page that is under way they wait in the outbox, and not
+    /// before the other partition's clients.
     pub(super) fn send_upto(
         &mut self,
         to: PartitionId,
         upto: u64,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        if let Some(leader) = &mut self.leader {
-            let sent = leader.sent.entry(to).or_default();
-            sent.released = sent.released.max(upto);
-        }
-        self.send(to, outputs)
+        let Some(leader) = &mut self.leader else { return Ok(()) };
+        let sent = leader.sent.entry(to).or_default();
+        sent.released = sent.released.max(upto);
+        let under_way = usize::try_from(sent.upto.saturating_sub(sent.acknowledged)).unwrap_or(usize::MAX);
+        if under_way < self.tuning.messages_max { self.send(to, outputs) } else { Ok(()) }
     }
 
     /// Hands the outbox's next released messages for one partition over, from the last one sent.

@@ -476,7 +476,7 @@ impl Partition {
             .map(|since| since.plus(self.tuning.checkpoint_age));
         let leader = self.leader.as_ref();
         let leading = leader.and_then(Leader::next_wake);
-        let busy = leader.filter(|leader| leader.has_more()).map(|_| Timestamp::ZERO);
+        let busy = leader.filter(|leader| leader.has_more(self.committed.index)).map(|_| Timestamp::ZERO);
         let chores = busy.or(leading).map(|at| self.chores_wait_until(now).map_or(at, |until| at.max(until)));
         let portion = (!self.committing.is_empty()).then_some(Timestamp::ZERO);
         [checkpoint, chores, portion, self.ride_until, self.takes_waiting_at(now)].into_iter().flatten().min()

@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use engine::id::{Epoch, InstanceId, PartitionId};
 use engine::partition::Cursor;
+use engine::partition::command::Command;
 use engine::time::Timestamp;
 
-use super::messages::{Answer, Perform, Request, Settled, Ticket, Unavailable};
+use super::messages::{Answer, Perform, Settled, Ticket, Unavailable};
 use super::mutants;
 
 /// Held until an index is committed.
@@ -36,6 +37,44 @@ pub(super) struct Sent {
     pub again_at: Option<Timestamp>,
 }
 
+/// Next steps of cascades. They run at most two portions ahead of what is committed: every answer waits for all that was
+/// proposed before it, and a leader can propose faster than its followers apply.
+#[derive(Debug, Default)]
+pub(super) struct FollowUps {
+    waiting: VecDeque<Box<Command>>,
+    /// Rows changed by the portion that is being proposed.
+    rows: usize,
+    /// The index at which the last full portion ends, and the one before it.
+    last: u64,
+    before_last: u64,
+}
+
+impl FollowUps {
+    /// Timers go first: they are late already.
+    pub(super) fn push(&mut self, step: Box<Command>) {
+        match matches!(*step, Command::FireTimers(_)) {
+            true => self.waiting.push_front(step),
+            false => self.waiting.push_back(step),
+        }
+    }
+
+    fn go_on_at(&self, committed: u64) -> bool {
+        !self.waiting.is_empty() && self.before_last <= committed
+    }
+
+    pub(super) fn next(&mut self, committed: u64) -> Option<Box<Command>> {
+        if self.go_on_at(committed) { self.waiting.pop_front() } else { None }
+    }
+
+    /// The step at `index` has changed so many rows.
+    pub(super) fn on_proposed(&mut self, index: u64, rows: usize, portion_rows: usize) {
+        self.rows += rows;
+        if self.rows >= portion_rows {
+            (self.rows, self.last, self.before_last) = (0, index, self.last);
+        }
+    }
+}
+
 impl Settled {
     /// What is told in its place: an entry's fate is not known; a read was not answered because of `why`.
     pub(super) fn given_up(&self, why: &Unavailable) -> Self {
@@ -58,14 +97,13 @@ pub(super) struct Leader {
     pub due_at: Option<Timestamp>,
     /// What other partitions were given.
     pub sent: BTreeMap<PartitionId, Sent>,
-    /// Terminations no worker has confirmed, by when to force them.
-    pub terminations: BTreeMap<Timestamp, Vec<(InstanceId, String)>>,
+    /// Terminations no worker has confirmed, with when to force them. Invariant: times never descend.
+    pub terminations: VecDeque<(Timestamp, InstanceId, String)>,
     /// Where handing out what was left by earlier leaders goes on.
     pub outstanding: Option<Cursor>,
     /// Offers found no room since that began.
     missed: bool,
-    /// Next steps of cascades, to be proposed a few at a time.
-    pub follow_ups: VecDeque<Request>,
+    pub follow_ups: FollowUps,
     /// When to look again for all of this in state, because the log has refused some of it.
     again_at: Option<Timestamp>,
 }
@@ -78,10 +116,10 @@ impl Leader {
             reads: BTreeMap::new(),
             due_at: None,
             sent: BTreeMap::new(),
-            terminations: BTreeMap::new(),
+            terminations: VecDeque::new(),
             outstanding: (!mutants::active("outstanding-forgotten")).then(Cursor::default),
             missed: false,
-            follow_ups: VecDeque::new(),
+            follow_ups: FollowUps::default(),
             again_at: None,
         }
     }
@@ -115,6 +153,8 @@ impl Leader {
     /// Gives back room for effects that are not held any more.
     pub(super) fn shrink(&mut self) {
         self.held.shrink_to_fit();
+        self.terminations.shrink_to_fit();
+        self.follow_ups.waiting.shrink_to_fit();
         if self.reads.is_empty() {
             // An emptied map keeps room for eleven answers.
             self.reads = BTreeMap::new();
@@ -173,13 +213,13 @@ impl Leader {
     }
 
     /// Whether there is work to go on with as soon as the core is fed again.
-    pub(super) fn has_more(&self) -> bool {
-        self.outstanding.is_some() || !self.follow_ups.is_empty()
+    pub(super) fn has_more(&self, committed: u64) -> bool {
+        self.outstanding.is_some() || self.follow_ups.go_on_at(committed)
     }
 
     /// The earliest time at which something must be done without being asked.
     pub(super) fn next_wake(&self) -> Option<Timestamp> {
-        let terminations = self.terminations.keys().next().copied();
+        let terminations = self.terminations.front().map(|(at, ..)| *at);
         let resend = self.sent.values().filter_map(|sent| sent.again_at).min();
         [self.due_at, terminations, resend, self.again_at].into_iter().flatten().min()
     }

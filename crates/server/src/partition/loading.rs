@@ -13,7 +13,7 @@ use super::overlay::{Found, Overlay};
 /// Loads everything that `needs` names; how many rows were looked up in the tables.
 pub(super) fn load(
     needs: &Needs,
-    overlay: &Overlay,
+    overlay: &mut Overlay,
     tables: &Tables,
     rows: &mut WorkingSet,
 ) -> Result<u64, Halt> {
@@ -30,23 +30,38 @@ pub(super) fn load(
         rows.load(key.clone(), value)?;
     }
     for range in &needs.ranges {
-        let found = scan(range, overlay, tables, &mut read)?;
+        let found = scan_once(range, overlay, tables, &mut read)?;
         rows.load_range(range, found)?;
     }
     Ok(read)
 }
 
+/// [`scan`], after which nobody has to pass the same deleted rows again.
+fn scan_once(
+    range: &Range,
+    overlay: &mut Overlay,
+    tables: &Tables,
+    read: &mut u64,
+) -> Result<Vec<(Key, Bytes)>, Halt> {
+    let found = scan(range, overlay, tables, read)?;
+    if range.limit > 0 {
+        overlay.note_gap(&range.from, found.first().map_or(&range.to, |(first, _)| first));
+    }
+    Ok(found)
+}
+
 /// The first `range.limit` rows of a range, overlay over tables.
-fn scan(
+pub(super) fn scan(
     range: &Range,
     overlay: &Overlay,
     tables: &Tables,
     read: &mut u64,
 ) -> Result<Vec<(Key, Bytes)>, Halt> {
     let mut found = Vec::new();
-    let mut newer = overlay.range(&range.from, &range.to).peekable();
-    let mut from = range.from.as_bytes().to_vec();
-    let page = range.limit.clamp(1, PAGE_ROWS);
+    let first = overlay.skip_gap(&range.from);
+    let mut newer = overlay.range(first, &range.to).peekable();
+    let mut from = first.as_bytes().to_vec();
+    let mut page = range.limit.clamp(1, PAGE_ROWS);
     loop {
         let stored = tables.scan(&from, range.to.as_bytes(), page)?;
         *read += u64::try_from(stored.len()).unwrap_or(0);
@@ -71,6 +86,8 @@ fn scan(
             Some(next) if !last_page => from = next,
             Some(_) | None => break,
         }
+        // Some were deleted, and many more may be.
+        page = (2 * page).min(PAGE_ROWS);
     }
     while newer.peek().is_some() && found.len() < range.limit {
         push_newer(&mut newer, &mut found);
@@ -96,4 +113,60 @@ fn successor(key: &[u8]) -> Vec<u8> {
     let mut next = key.to_vec();
     next.push(0);
     next
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use engine::id::LogId;
+    use platform::fault::{SimDisk, SimEntropy};
+    use storage::tables::{Batch, Durability, Options};
+
+    use super::*;
+
+    fn key(number: u64) -> Key {
+        Key::from_bytes(Bytes::copy_from_slice(&number.to_be_bytes()))
+    }
+
+    fn checkpoint(overlay: &mut Overlay, tables: &Tables, upto: u64) {
+        let writes = overlay.upto(upto).into_iter().map(|(key, value)| (key.into_bytes(), value)).collect();
+        tables.store(Batch { writes, applied: tables.applied().unwrap() }, Durability::Checkpoint).unwrap();
+        overlay.stored(upto);
+    }
+
+    #[test]
+    fn a_scan_finds_what_a_map_has_whatever_was_written_dropped_stored_and_scanned_before() {
+        let tables = Tables::open(Arc::new(SimDisk::new(1)), Path::new("/t"), Options::default()).unwrap();
+        let (random, mut overlay) = (SimEntropy::new(1), Overlay::default());
+        let (mut rows, mut committed, mut skips) = (BTreeMap::new(), (0, BTreeMap::new()), 0);
+        for index in 1..20_000 {
+            let (row, value) =
+                (key(random.below(32)), (random.below(4) == 0).then(|| key(index).into_bytes()));
+            rows.insert(row.clone(), value.clone());
+            overlay.push(LogId { term: 1, index }, vec![(row, value)]);
+            match random.below(100) {
+                0 => checkpoint(&mut overlay, &tables, committed.0),
+                1 => {
+                    overlay.drop_tail();
+                    rows.clone_from(&committed.1);
+                }
+                2..10 => {
+                    overlay.commit(index);
+                    committed = (index, rows.clone());
+                }
+                _ => {}
+            }
+            let limit = usize::try_from(random.below(4)).unwrap();
+            let range = Range { from: key(random.below(32)), to: key(random.below(40)), limit };
+            let within = rows.range(&range.from..).take_while(|(key, _)| **key < range.to);
+            let there = within.filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
+            skips += usize::from(*overlay.skip_gap(&range.from) != range.from);
+            let found = scan_once(&range, &mut overlay, &tables, &mut 0).unwrap();
+            assert_eq!(found, there.take(limit).collect::<Vec<_>>(), "at {index}");
+        }
+        assert!(skips > 1_000, "{skips}");
+    }
 }

@@ -4,7 +4,7 @@
 //! Not here: that each arrives once, whatever gets lost (`sim`).
 
 use engine::event::{OrchestrationInstance, SendEvent};
-use engine::partition::command::{ForceTerminate, Rewind};
+use engine::partition::command::{AcknowledgeMessages, ForceTerminate, Rewind};
 
 use super::*;
 
@@ -57,6 +57,27 @@ fn a_message_that_is_lost_is_sent_again_although_others_keep_following_it() {
 }
 
 #[test]
+fn messages_that_are_committed_together_share_a_page_and_those_behind_a_full_one_wait() {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    solo.partition.tuning.messages_max = 4;
+    solo.start_order();
+    let raise = Command::RaiseEvent(RaiseEvent { instance: "order-1".to_owned(), ..Default::default() });
+    for together in [1..4, 4..6, 6..7, 7..9] {
+        let mut durable = Vec::new();
+        for id in together {
+            let asked = [solo.answer_to_turn(vec![ping(id, 1)]), raise.clone()];
+            durable =
+                solo.round(asked.map(|it| Event::asked(Request::Partition(it), Some(Ticket(1)))).into());
+        }
+        durable.into_iter().for_each(|event| solo.feed(event));
+    }
+    assert_eq!(pages(&solo), [3, 2]);
+    let arrived = Command::AcknowledgeMessages(AcknowledgeMessages { from: 0, from_lineage: 1, upto: 5 });
+    solo.feed(Event::asked(Request::Partition(arrived), None));
+    assert_eq!(pages(&solo), [3, 2, 3]);
+}
+
+#[test]
 fn a_page_rewinds_only_a_few_children() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.start_order();
@@ -83,7 +104,9 @@ fn a_termination_is_told_of_as_forced_only_where_the_leader_has_ended_the_instan
             assert_eq!(solo.ask(Command::ForceTerminate(force)), Reply::Done);
         }
         solo.now = solo.now.plus(solo.partition.tuning.termination_wait + Duration::from_secs(1));
+        let before = solo.partition.applied().index;
         solo.feed(Event::Woke);
+        assert_eq!(solo.partition.applied().index == before, is_ended_in_time, "no entry is in vain");
         let forced = Perform::TerminationForced("order-1".to_owned());
         assert_eq!(solo.performed.iter().filter(|it| **it == forced).count(), told, "{:?}", solo.performed);
     }

@@ -2,6 +2,8 @@
 //!
 //! Not here: what the leader does without being asked (`chores`), and the log's own events (`core`).
 
+use std::collections::BTreeMap;
+
 use engine::event::{EventKind, HistoryEvent};
 use engine::id::LogId;
 use engine::limits;
@@ -146,7 +148,6 @@ impl Partition {
             self.put_off(tickets, &Unavailable::NotLeading, now, outputs);
             return Ok(());
         }
-        let forced = forced(&request, tickets);
         let at = self.last_at.max(now);
         let entry = self.machine.entry(at, request);
         let data = entry.encode();
@@ -188,7 +189,6 @@ impl Partition {
         if let Some(owner) = raised {
             self.on_raised(owner, &applied.effects, outputs);
         }
-        self.hold_forced(forced, &applied.effects, place.index);
         self.hold(applied.effects, place.index, tickets, outputs);
         let first = tickets.first().copied().flatten();
         if let (Some(reply), Some(ticket), Some(leader)) = (applied.catalog, first, &mut self.leader) {
@@ -198,14 +198,6 @@ impl Partition {
         match acknowledged {
             Some((from, upto)) => self.on_acknowledged(from, upto, outputs),
             None => Ok(()),
-        }
-    }
-
-    /// Most instances have ended when their time is over: only one that was ended here is told of.
-    fn hold_forced(&mut self, instance: Option<String>, effects: &Effects, index: u64) {
-        let (Some(instance), Some(leader)) = (instance, &mut self.leader) else { return };
-        if effects.iter().any(|effect| matches!(effect, Effect::Reply(Reply::Done))) {
-            leader.hold(index, Held::Perform(Perform::TerminationForced(instance)));
         }
     }
 
@@ -297,9 +289,9 @@ impl Partition {
                 Effect::WakeAt(at) => leader.wake_at(at),
                 Effect::AwaitTermination { instance, execution } => {
                     let by = self.last_at.plus(self.tuning.termination_wait);
-                    leader.terminations.entry(by).or_default().push((instance, execution));
+                    leader.terminations.push_back((by, instance, execution));
                 }
-                Effect::FollowUp(command) => leader.follow_ups.push_back(Request::Partition(*command)),
+                Effect::FollowUp(command) => leader.follow_ups.push(command),
             }
         }
     }
@@ -316,14 +308,19 @@ impl Partition {
 
     pub(super) fn release(&mut self, outputs: &mut Outputs) -> Result<(), Halt> {
         let committed = self.committed.index;
+        // What is committed together travels together: each page costs both partitions an entry.
+        let mut sends = BTreeMap::new();
         while let Some(held) = self.leader.as_mut().and_then(|leader| leader.release(committed)) {
             match held {
                 Held::Perform(perform) => outputs.perform.push(perform),
                 Held::Settle(ticket, settled) => outputs.settled.push((ticket, settled)),
-                Held::Send { to, upto } => self.send_upto(to, upto, outputs)?,
+                Held::Send { to, upto } => {
+                    let most = sends.entry(to).or_insert(upto);
+                    *most = upto.max(*most);
+                }
             }
         }
-        Ok(())
+        sends.into_iter().try_for_each(|(to, upto)| self.send_upto(to, upto, outputs))
     }
 }
 
@@ -344,12 +341,6 @@ fn drop_signal_traces(request: &mut Request) {
             }
         }
     }
-}
-
-/// The instance that the leader ends by itself. A client that asks for it waits, and knows.
-fn forced(request: &Request, tickets: &[Option<Ticket>]) -> Option<String> {
-    let Request::Partition(Command::ForceTerminate(force)) = request else { return None };
-    tickets.contains(&None).then(|| force.instance.clone())
 }
 
 /// Nothing was changed, and those who wait hear why.

@@ -3,8 +3,10 @@
 //! Not here: followers, and faults meanwhile (`sim`).
 
 use super::*;
+use crate::partition::core::Storing;
 
 const STARTS: usize = 60;
+const TIMERS: u16 = 10_000;
 
 /// The limits in bytes that a server has, whose budget of changes is larger.
 pub(super) fn as_on_a_server(solo: &mut Solo) {
@@ -74,15 +76,20 @@ fn nobody_waits_for_a_checkpoint_that_has_no_room_or_has_failed() {
     assert_eq!(solo.partition.tuning.backpressure.waiting.held(), 0);
 }
 
-#[test]
-fn timers_wait_for_a_checkpoint_without_spinning_and_all_fire_after_it() {
-    const TIMERS: u16 = 10_000;
+/// They are in the tables, and none has fired.
+fn with_timers_due() -> Solo {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(1)));
     solo.start_order();
     let due = solo.now.plus(Duration::from_secs(60));
     let timer = |id| action(id, ActionKind::CreateTimer(CreateTimer { fire_at: Some(due.into()) }));
     assert_eq!(solo.complete_turn((1..=TIMERS.into()).map(timer).collect()), Reply::Done);
     solo.now = due;
+    solo
+}
+
+#[test]
+fn timers_wait_for_a_checkpoint_without_spinning_and_all_fire_after_it() {
+    let mut solo = with_timers_due();
     let (mut follow, mut stored) = (vec![Event::Woke], Vec::new());
     for _ in 0..20 {
         follow = solo.round(follow);
@@ -90,8 +97,8 @@ fn timers_wait_for_a_checkpoint_without_spinning_and_all_fire_after_it() {
     }
     assert!(solo.inbox() < u32::from(TIMERS) / 2, "{} have fired", solo.inbox());
     let mut outputs = Outputs::default();
-    solo.partition.settle(due, &mut outputs);
-    assert!(outputs.wake_at > Some(due));
+    solo.partition.settle(solo.now, &mut outputs);
+    assert!(outputs.wake_at > Some(solo.now));
     stored.into_iter().for_each(|event| solo.feed(event));
     assert_eq!(solo.inbox(), u32::from(TIMERS));
 }
@@ -110,4 +117,28 @@ fn much_that_is_committed_at_once_is_answered_over_rounds_or_when_the_leader_is_
     solo.partition.on_deposed(&mut outputs).expect("it does not halt");
     solo.settled.extend(outputs.settled.into_iter().map(|(_, told)| told));
     assert_eq!(count(&solo, None), 5);
+}
+
+#[test]
+fn timers_that_have_fired_are_not_read_again_while_they_are_still_in_the_tables() {
+    let mut solo = with_timers_due();
+    solo.partition.take_rows_read();
+    // No checkpoint begins.
+    solo.partition.storing = Storing::Busy;
+    as_on_a_server(&mut solo);
+    solo.feed(Event::Woke);
+    assert_eq!(solo.inbox(), u32::from(TIMERS));
+    let read = solo.partition.take_rows_read();
+    assert!((2..6).contains(&(read / u64::from(TIMERS))), "{read} rows");
+}
+
+#[test]
+fn a_cascade_waits_without_spinning_until_its_earlier_steps_are_committed() {
+    let mut solo = with_timers_due();
+    as_on_a_server(&mut solo);
+    let durable: Vec<_> = (0..20).flat_map(|_| solo.round(Vec::new())).collect();
+    assert!(solo.inbox() < u32::from(TIMERS) / 4, "{} have fired", solo.inbox());
+    assert!(solo.round(Vec::new()).is_empty());
+    durable.into_iter().for_each(|event| solo.feed(event));
+    assert_eq!(solo.inbox(), u32::from(TIMERS));
 }

@@ -38,6 +38,11 @@ impl Committing {
         }
     }
 
+    /// Rows that this round has proposed so far.
+    pub(in crate::partition) fn proposed(&self) -> usize {
+        self.proposed
+    }
+
     pub(in crate::partition) fn on_proposed(&mut self, rows: usize) {
         self.proposed += rows;
     }

@@ -5,11 +5,16 @@
 //! that is not committed has replaced is kept beside that entry, in case it never happened. Not here:
 //! which changes are committed (the core says so) and writing them (the store thread does).
 
+mod gaps;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use engine::id::LogId;
 use engine::rows::{Key, WriteSet};
+
+use self::gaps::Gaps;
+use super::mutants;
 
 /// A value of a row and the entry that wrote it; `None` is a deletion.
 #[derive(Debug, Clone)]
@@ -30,6 +35,7 @@ pub struct Overlay {
     /// How many rows have a committed version here.
     committed: usize,
     bytes: usize,
+    gaps: Gaps,
 }
 
 /// What a row is, as far as the overlay knows.
@@ -52,6 +58,9 @@ impl Overlay {
         }
         let replaced = writes.into_iter().map(|(key, value)| {
             self.bytes += weight(&key, value.as_ref());
+            if value.is_some() && !mutants::active("gap-hides-a-new-row") {
+                self.gaps.fill(&key);
+            }
             let before = self.newest.insert(key.clone(), Version { index: id.index, value });
             (key, before)
         });
@@ -95,6 +104,18 @@ impl Overlay {
         run.into_iter().flatten().map(|(key, version)| (key, version.value.as_ref()))
     }
 
+    /// The first key from this one on that may have a row, here or in the tables.
+    pub fn skip_gap<'a>(&'a self, key: &'a Key) -> &'a Key {
+        self.gaps.skip(key)
+    }
+
+    /// A scan has found no row in `[from, to)`. That is remembered where it had to pass deleted ones.
+    pub fn note_gap(&mut self, from: &Key, to: &Key) {
+        if self.range(self.skip_gap(from), to).next().is_some() {
+            self.gaps.add(from.clone(), to);
+        }
+    }
+
     /// The newest version, of entries up to and including `upto`, of each row they changed, for the
     /// tables, in key order. `upto` is what is committed, or beyond. They stay here until
     /// [`Overlay::stored`].
@@ -110,6 +131,7 @@ impl Overlay {
 
     /// The tables hold everything up to and including `upto` durably.
     pub fn stored(&mut self, upto: u64) {
+        self.gaps = Gaps::default();
         let (bytes, committed) = (&mut self.bytes, &mut self.committed);
         let mut stays = |key: &Key, version: &Version| {
             let stays = version.index > upto;
@@ -129,6 +151,7 @@ impl Overlay {
 
     /// Forgets what is not committed: those entries may never have happened.
     pub fn drop_tail(&mut self) {
+        self.gaps = Gaps::default();
         while let Some((_, replaced)) = self.tail.pop_back() {
             for (key, before) in replaced {
                 let dropped = match before {

@@ -1,0 +1,38 @@
+//! Runs of keys whose rows are all deleted, so that a scan need not pass them twice.
+//!
+//! Timers, request ids and what is swept are taken from the front of their room, and stay in the tables until the next
+//! checkpoint. Without this each look at that front would go through all that were taken since the last one.
+//! It is only a cache: to forget a gap is always right. Not here: finding them (`loading`).
+
+use std::collections::BTreeMap;
+
+use engine::rows::Key;
+
+/// Runs `[from, to)`, by `from`. Invariant: none has a row, and no two touch.
+#[derive(Debug, Default)]
+pub(super) struct Gaps(BTreeMap<Key, Key>);
+
+impl Gaps {
+    /// The first key from this one on that may have a row.
+    pub(super) fn skip<'a>(&'a self, key: &'a Key) -> &'a Key {
+        self.0.range(..=key).next_back().map_or(key, |(_, to)| to.max(key))
+    }
+
+    /// There is no row in `[from, to)`.
+    pub(super) fn add(&mut self, mut from: Key, to: &Key) {
+        let to = self.skip(to).clone();
+        while let Some((touched, _)) = self.0.range(..=&to).next_back().filter(|(_, end)| **end >= from) {
+            let touched = touched.clone();
+            self.0.remove(&touched);
+            from = from.min(touched);
+        }
+        self.0.insert(from, to);
+    }
+
+    /// There is a row now: a gap around it ends before it.
+    pub(super) fn fill(&mut self, key: &Key) {
+        if let Some((_, to)) = self.0.range_mut(..=key).next_back().filter(|(_, to)| **to > *key) {
+            to.clone_from(key);
+        }
+    }
+}
