@@ -110,7 +110,8 @@ impl Driver {
             own_words: Vec::new(),
             reads_wait: Haste::None,
             told_vouched: BTreeMap::new(),
-            compact_wanted: 0,
+            // A full witness takes nothing that a further checkpoint could follow, so the last one still counts.
+            compact_wanted: if replica.is_witness() { applied.index } else { 0 },
             installing: None,
             settled: node.store().members().clone(),
             settling: None,

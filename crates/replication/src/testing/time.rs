@@ -58,7 +58,8 @@ impl Cluster {
             happens(self, id.0)?;
             self.sync(id.0)?;
             self.answer(id.0)?;
-            if id.is_witness() {
+            // As on a server: there is no checkpoint without something new.
+            if id.is_witness() && self.replicas.get(&id.0).is_some_and(|it| it.checkpoint != it.emitted) {
                 self.checkpoint(id.0)?;
             }
         }

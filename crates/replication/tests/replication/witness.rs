@@ -79,6 +79,24 @@ fn a_full_witness_acknowledges_nothing_more_until_the_voter_that_lags_is_back() 
 }
 
 #[test]
+fn a_witness_that_is_restarted_while_it_is_full_has_room_again_once_the_voter_is_back() {
+    let (mut cluster, leader, lags) = settled();
+    cluster.isolate(lags);
+    committed(&mut cluster, leader, 60);
+    // Its last: nothing new reaches it while it is full.
+    cluster.checkpoint(WITNESS.0).expect("no violation");
+    cluster.crash(WITNESS.0).expect("no violation");
+    cluster.start_only(&[WITNESS.0]).expect("it opens");
+    assert!(cluster.group(WITNESS.0).is_some_and(|group| !group.takes_commands()));
+    let held = cluster.group(WITNESS.0).map_or(0, |group| group.last().index);
+    cluster.mend();
+    cluster.rest(200).expect("no violation");
+    let leader = cluster.leader().expect("all are there");
+    committed(&mut cluster, leader, 10);
+    assert!(cluster.group(WITNESS.0).is_some_and(|group| group.last().index > held));
+}
+
+#[test]
 fn a_voter_lost_while_the_other_lags_all_that_the_witness_holds_costs_nothing_acknowledged() {
     let (mut cluster, lost, lags) = settled();
     cluster.isolate(lags);
