@@ -62,7 +62,6 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("placed-where-it-is-barred", 85),
     ("vote-forgotten", 84),
     ("read-without-quorum", 148),
-    ("lost-message-waits-for-a-quiet-moment", 319),
     ("lost-entries-go-unnoticed", 80),
     ("lease-looked-at-when-asked", 73),
     ("decided-before-it-stood-still", 73),

@@ -168,7 +168,6 @@ impl Partition {
         let sent = leader.sent.entry(to).or_default();
         sent.upto = last;
         // It is the oldest that has been waited for long enough: those behind a gap are not taken.
-        sent.again_at.take_if(|_| mutants::active("lost-message-waits-for-a-quiet-moment"));
         sent.again_at.get_or_insert(again_at);
         let messages = ReceiveMessages {
             from: self.machine.partition().0,

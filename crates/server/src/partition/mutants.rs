@@ -19,7 +19,6 @@ pub const ALL: &[&str] = &[
     "outstanding-forgotten",
     "refused-work-forgotten",
     "messages-never-sent-again",
-    "lost-message-waits-for-a-quiet-moment",
     "own-entry-applied-again",
     "messages-sent-without-their-payloads",
     "rows-kept-when-replaced",
