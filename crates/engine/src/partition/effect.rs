@@ -95,8 +95,8 @@ pub enum Effect {
     },
     /// The feed has events or letters to deliver: [`Durability::Committed`].
     FeedGrew(Growth),
-    /// Schedules are due at other times than before: [`Durability::Committed`].
-    ScheduleMoved,
+    /// The schedule of this name has changed, and this is its next tick: [`Durability::Committed`].
+    ScheduleMoved(String, Option<Timestamp>),
     /// The next bounded step of a cascade, for the leader to propose: [`Durability::Proposed`].
     FollowUp(Box<Command>),
 }
@@ -132,7 +132,7 @@ impl Effect {
             | Self::Acknowledge { .. }
             | Self::InstanceChanged { .. }
             | Self::FeedGrew(_)
-            | Self::ScheduleMoved => Durability::Committed,
+            | Self::ScheduleMoved(..) => Durability::Committed,
         }
     }
 }

@@ -99,7 +99,7 @@ impl World {
                 | Effect::InstanceChanged { .. }
                 | Effect::WakeAt(_)
                 | Effect::FeedGrew(_)
-                | Effect::ScheduleMoved
+                | Effect::ScheduleMoved(..)
                 | Effect::AwaitTermination { .. } => {}
             }
         }
@@ -485,7 +485,7 @@ impl World {
             | Effect::Reply(_)
             | Effect::Acknowledge { .. }
             | Effect::FeedGrew(_)
-            | Effect::ScheduleMoved
+            | Effect::ScheduleMoved(..)
             | Effect::InstanceChanged { .. } => {}
         }
     }

@@ -81,9 +81,9 @@ impl Script {
             "schedules" => schedules::schedules(
                 &self.machine.ask(|rows| engine::partition::schedules::schedules(rows, None, 100)),
             ),
-            "due" => {
-                schedules::schedules(&self.machine.ask(|rows| engine::partition::schedules::due(rows, 100)))
-            }
+            "due" => schedules::schedules(
+                &self.machine.ask(|rows| engine::partition::schedules::due(rows, None, 100)),
+            ),
             "events" | "letters" | "standing" => self.feed(&words),
             "singleton" => {
                 let now = self.machine.at;
@@ -139,7 +139,7 @@ impl Script {
             | Effect::Acknowledge { .. }
             | Effect::InstanceChanged { .. }
             | Effect::FeedGrew(_)
-            | Effect::ScheduleMoved
+            | Effect::ScheduleMoved(..)
             | Effect::WakeAt(_)
             | Effect::AwaitTermination { .. } => {}
         }

@@ -256,7 +256,8 @@ pub(crate) fn effect(effect: &Effect) -> String {
         Effect::InstanceChanged { instance, status: Some(status) } => {
             format!("changed {instance} to {}", format!("{status:?}").to_lowercase())
         }
-        Effect::ScheduleMoved => "schedules moved".to_owned(),
+        Effect::ScheduleMoved(name, Some(next)) => format!("schedule {name} moved to {next}"),
+        Effect::ScheduleMoved(name, None) => format!("schedule {name} has no tick"),
         Effect::FeedGrew(Growth::Events) => "the feed grew".to_owned(),
         Effect::FeedGrew(Growth::Letters) => "letters are wanted".to_owned(),
         Effect::WakeAt(at) => format!("wake at {at}"),

@@ -518,8 +518,8 @@ impl Node {
             watchers: Watchers::new(elsewhere),
             metrics,
             feed: self.config.events.feed_of(&view.name),
-            feeds: watched(view.partitions),
-            schedules: watched(view.partitions),
+            feeds: one_for_each(view.partitions),
+            schedules: one_for_each(view.partitions),
             lease: watch::Sender::default(),
             strangers: Strangers::default(),
             unsettled: Unsettled::new(self.gateway().me(), self.clock()),
@@ -590,8 +590,8 @@ async fn to_its_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 's
 }
 
 /// One for each partition.
-fn watched(partitions: u32) -> Vec<watch::Sender<u64>> {
-    (0..partitions).map(|_| watch::channel(0).0).collect()
+fn one_for_each<T: Default>(partitions: u32) -> Vec<T> {
+    (0..partitions).map(|_| T::default()).collect()
 }
 
 fn validate(name: &str) -> Result<(), HubError> {

@@ -5,9 +5,10 @@
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
-use tokio::sync::watch;
+use engine::time::Timestamp;
 
 use super::hub::{Hub, mismatch};
+use crate::partition::ScheduleMoves;
 use crate::partition::messages::{Answer, Question, Unavailable};
 
 impl Hub {
@@ -36,13 +37,14 @@ impl Hub {
         }
     }
 
-    /// The schedules of a partition that are due first.
+    /// Schedules of a partition beyond this tick and name, in order of their next ticks.
     pub async fn due_schedules(
         &self,
         partition: PartitionId,
+        after: Option<(Timestamp, String)>,
         limit: usize,
     ) -> Result<Vec<ScheduleView>, Unavailable> {
-        match self.question(partition, Question::DueSchedules { limit }).await? {
+        match self.question(partition, Question::DueSchedules { after, limit }).await? {
             Answer::Schedules(found) => Ok(found),
             _ => Err(mismatch()),
         }
@@ -57,9 +59,8 @@ impl Hub {
         }
     }
 
-    /// Changes whenever schedules of a partition are due at other times than before.
-    pub fn schedule_moves(&self, partition: PartitionId) -> Option<watch::Receiver<u64>> {
-        let index = usize::try_from(partition.0).ok()?;
-        self.links.schedules.get(index).map(watch::Sender::subscribe)
+    /// Which schedules of a partition have changed while it is led here.
+    pub(crate) fn schedule_moves(&self, partition: PartitionId) -> Option<&ScheduleMoves> {
+        self.links.schedule_moves(partition)
     }
 }

@@ -94,8 +94,9 @@ impl Partition {
             Question::Schedules { after, limit } => {
                 Answer::Schedules(self.see(|rows| schedules::schedules(rows, after.as_deref(), *limit))?)
             }
-            Question::DueSchedules { limit } => {
-                Answer::Schedules(self.see(|rows| schedules::due(rows, *limit))?)
+            Question::DueSchedules { after, limit } => {
+                let after = after.as_ref().map(|(tick, name)| (*tick, name.as_str()));
+                Answer::Schedules(self.see(|rows| schedules::due(rows, after, *limit))?)
             }
             Question::Feed => Answer::Feed(self.see(feed::standing)?),
             Question::FeedEvents { after, limit } => {

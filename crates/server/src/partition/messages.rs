@@ -330,8 +330,8 @@ pub enum Perform {
     InstanceChanged(InstanceId, Option<StatusName>),
     /// The leader has ended this instance, since no worker confirmed its termination in time.
     TerminationForced(String),
-    /// Schedules are due at other times than before.
-    ScheduleMoved,
+    /// The schedule of this name has changed, and this is its next tick.
+    ScheduleMoved(String, Option<Timestamp>),
     /// The feed has something new to deliver.
     FeedGrew(Growth),
     /// Timers are being fired.

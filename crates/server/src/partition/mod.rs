@@ -32,3 +32,4 @@ mod tests;
 pub mod watch;
 
 pub(crate) use proposing::PURGE_FILTER_SINCE;
+pub(crate) use reads::moves::ScheduleMoves;

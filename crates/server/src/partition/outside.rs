@@ -14,6 +14,7 @@ use engine::partition::feed::command::ConfigureFeed;
 use engine::time::Timestamp;
 use tokio::sync::{Notify, watch};
 
+use super::ScheduleMoves;
 use super::address::Address;
 use super::core::{Halt, Partition, Room};
 use super::mailbox::Mailbox;
@@ -71,7 +72,7 @@ pub struct HubLinks {
     /// Those who deliver lifecycle events, by partition. The number rises where letters may be wanted.
     pub feeds: Vec<watch::Sender<u64>>,
     /// Those who wait for the ticks of schedules, by partition.
-    pub schedules: Vec<watch::Sender<u64>>,
+    pub schedules: Vec<ScheduleMoves>,
     /// Which site owns the hub, as the catalog last said to this node.
     pub lease: watch::Sender<Option<Lease>>,
     /// Workers that were sent away.
@@ -80,9 +81,10 @@ pub struct HubLinks {
     pub unsettled: Unsettled,
 }
 
-/// Something of a partition is not as it was, or may not be.
-fn changed(watched: &[watch::Sender<u64>], partition: PartitionId) {
-    wake(watched, partition, 1);
+impl HubLinks {
+    pub(crate) fn schedule_moves(&self, partition: PartitionId) -> Option<&ScheduleMoves> {
+        self.schedules.get(usize::try_from(partition.0).ok()?)
+    }
 }
 
 fn wake(watched: &[watch::Sender<u64>], partition: PartitionId, counts: u64) {
@@ -234,8 +236,8 @@ impl Outside {
                 self.follow.notify_one();
                 if let Some(hub) = hub {
                     hub.watchers.changed_all();
-                    changed(&hub.feeds, self.partition);
-                    changed(&hub.schedules, self.partition);
+                    wake(&hub.feeds, self.partition, 1);
+                    hub.schedule_moves(self.partition).into_iter().for_each(ScheduleMoves::of_any);
                 }
             }
             (Perform::LeadingEnded, hub) => {
@@ -289,7 +291,11 @@ impl Outside {
             (Perform::FeedGrew(by), Some(hub)) => {
                 wake(&hub.feeds, self.partition, (by == Growth::Letters).into())
             }
-            (Perform::ScheduleMoved, Some(hub)) => changed(&hub.schedules, self.partition),
+            (Perform::ScheduleMoved(name, next), Some(hub)) => {
+                if let Some(moves) = hub.schedule_moves(self.partition) {
+                    moves.of_one(name, next);
+                }
+            }
             (Perform::TimersFired { late }, Some(hub)) => {
                 hub.metrics.timer_lateness_seconds.observe(late.as_secs_f64());
             }

@@ -284,7 +284,9 @@ impl Partition {
                 Effect::InstanceChanged { instance, status } => {
                     leader.hold(index, Held::Perform(Perform::InstanceChanged(instance, status)));
                 }
-                Effect::ScheduleMoved => leader.hold(index, Held::Perform(Perform::ScheduleMoved)),
+                Effect::ScheduleMoved(name, next) => {
+                    leader.hold(index, Held::Perform(Perform::ScheduleMoved(name, next)))
+                }
                 Effect::FeedGrew(by) => leader.hold(index, Held::Perform(Perform::FeedGrew(by))),
                 Effect::WakeAt(at) => leader.wake_at(at),
                 Effect::AwaitTermination { instance, execution } => {

@@ -54,7 +54,7 @@ mod tests {
 
     use super::*;
 
-    const ASKED: Question = Question::DueSchedules { limit: 1 };
+    const ASKED: Question = Question::DueSchedules { after: None, limit: 1 };
 
     #[tokio::test]
     async fn large_answers_wait_for_room_and_short_ones_for_nothing() {

@@ -16,7 +16,7 @@ use crate::node::Platform;
 use crate::node::cluster::Place;
 use crate::observe::metrics::Metrics;
 use crate::partition::messages::{Answer, Question};
-use crate::testing::cluster::{PATIENCE, begin, instance};
+use crate::testing::cluster::{begin, instance, until};
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
@@ -52,16 +52,6 @@ async fn start(disk: &SimDisk, clock: Arc<Ahead>) -> Purger {
     let node = Node::start(config, platform, metrics, Place::alone("")).await.expect("the node starts");
     let hub = node.hub("orders").await.expect("the hub opens");
     Purger { node, hub, partition: PartitionId(0), keep: HOUR }
-}
-
-async fn until(mut is_so: impl AsyncFnMut() -> bool) {
-    let comes = async {
-        let mut often = tokio::time::interval(Duration::from_millis(10));
-        while !is_so().await {
-            often.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, comes).await.expect("it comes to that");
 }
 
 async fn is_there(hub: &Hub, id: &str) -> bool {

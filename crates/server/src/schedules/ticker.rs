@@ -1,36 +1,26 @@
-//! Waits for the ticks of a hub's schedules and proposes them.
+//! Waits for the ticks of a hub's schedules.
 //!
-//! One task a partition that is led here, which sleeps until the first tick or until a schedule moves. What it
-//! proposes too early, twice or too late the partition refuses, so nothing depends on it but that
-//! ticks come in time.
+//! One task a partition that is led here. It goes through the schedules by their next tick, only forwards, and gives each
+//! tick that has come a task of its own: those that wait for a run are never passed again. What is proposed too early,
+//! twice or too late the partition refuses, so nothing depends on it but that ticks come in time.
+//!
+//! Not here: what becomes of one tick (`tick`).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use engine::id::{InstanceId, PartitionId};
-use engine::partition::command::Command;
-use engine::partition::effect::Reply;
-use engine::partition::schedules::ScheduleView;
-use engine::partition::schedules::command::Overlap;
+use engine::id::PartitionId;
 use engine::time::Timestamp;
-use futures_util::future::join_all;
-use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
 
-use super::plan::{self, Previous};
+use super::tick::{AGAIN, Ticks};
 use crate::node::{Hub, Node, for_each_led_partition, for_each_open_hub};
-use crate::observe::codes;
-use crate::partition::clock::timestamp;
 use crate::partition::messages::Unavailable;
 
-/// Schedules that are looked at together.
-const PAGE: usize = 64;
-/// The longest sleep: clocks may be set meanwhile.
-const SLEEP_MAX: Duration = Duration::from_secs(30);
-/// After a tick that nothing came of.
-const AGAIN: Duration = Duration::from_secs(1);
-/// For so long the instance of a run that cannot be seen may still be on its way.
-const ON_ITS_WAY: Duration = Duration::from_secs(30);
+/// Schedules that are read at first: mostly one is due, and the second says when to look again.
+const PAGE_MIN: usize = 2;
+/// The most that are read together.
+const PAGE_MAX: usize = 64;
 
 /// Ticks until `stop`.
 pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
@@ -38,104 +28,95 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
 }
 
 async fn tick_hub(node: Arc<Node>, hub: Arc<Hub>) {
+    let ticks = Arc::new(Ticks::new(node, Arc::clone(&hub)));
     for_each_led_partition(&hub, |partition| {
-        let moves = hub.schedule_moves(partition)?;
-        let ticker = Ticker { node: Arc::clone(&node), hub: Arc::clone(&hub), partition, moves };
-        Some(move || ticker.clone().go())
+        let ticks = Arc::clone(&ticks);
+        Some(move || tick_partition(Arc::clone(&ticks), partition))
     })
     .await;
 }
 
-#[derive(Debug, Clone)]
-struct Ticker {
-    node: Arc<Node>,
-    hub: Arc<Hub>,
-    partition: PartitionId,
-    moves: watch::Receiver<u64>,
+async fn tick_partition(ticks: Arc<Ticks>, partition: PartitionId) {
+    let Some(moves) = ticks.hub.schedule_moves(partition) else { return };
+    let mut ticker = Ticker::new(&ticks, partition);
+    loop {
+        match moves.take() {
+            Some(moved) => moved.into_iter().for_each(|(name, next)| ticker.on_moved(name, next)),
+            None => ticker = Ticker::new(&ticks, partition),
+        }
+        if ticker.look().await.is_err() {
+            tokio::time::sleep(AGAIN).await;
+        }
+        tokio::select! {
+            biased;
+            () = moves.until_some() => {}
+            () = ticks.until(ticker.look_at) => {}
+            () = forget_ended(&mut ticker.tasks) => {}
+        }
+    }
 }
 
-impl Ticker {
-    async fn go(mut self) {
-        loop {
-            self.moves.mark_unchanged();
-            let nap = self.fire_due().await.unwrap_or(Some(AGAIN));
-            let napping = async {
-                match nap {
-                    Some(nap) => tokio::time::sleep(nap.min(SLEEP_MAX)).await,
-                    None => std::future::pending().await,
+/// Never returns.
+async fn forget_ended(tasks: &mut JoinSet<()>) {
+    while tasks.join_next().await.is_some() {}
+    std::future::pending().await
+}
+
+/// Invariant: a schedule whose next tick is not beyond `passed` has a task, or its move is yet to be taken.
+#[derive(Debug)]
+struct Ticker<'a> {
+    ticks: &'a Arc<Ticks>,
+    partition: PartitionId,
+    /// Tick and name of the last schedule that was found due.
+    passed: Option<(Timestamp, String)>,
+    /// No tick beyond that one is earlier; `None`: there is none.
+    look_at: Option<Timestamp>,
+    tasks: JoinSet<()>,
+    by_name: BTreeMap<String, AbortHandle>,
+}
+
+impl<'a> Ticker<'a> {
+    fn new(ticks: &'a Arc<Ticks>, partition: PartitionId) -> Self {
+        let look_at = Some(Timestamp::ZERO);
+        Self { ticks, partition, passed: None, look_at, tasks: JoinSet::new(), by_name: BTreeMap::new() }
+    }
+
+    fn on_moved(&mut self, name: String, next: Option<Timestamp>) {
+        if let Some(task) = self.by_name.remove(&name) {
+            task.abort();
+        }
+        let Some(next) = next else { return };
+        if self.passed.as_ref().is_some_and(|(passed, _)| next <= *passed) {
+            self.begin(name);
+        } else {
+            self.look_at = Some(self.look_at.map_or(next, |at| at.min(next)));
+        }
+    }
+
+    /// Passes all ticks that have come.
+    async fn look(&mut self) -> Result<(), Unavailable> {
+        let (now, mut limit) = (self.ticks.now(), PAGE_MIN);
+        while self.look_at.is_some_and(|at| at <= now) {
+            let page = self.ticks.hub.due_schedules(self.partition, self.passed.clone(), limit).await?;
+            self.look_at.take_if(|_| page.len() < limit);
+            for (tick, name) in page.into_iter().filter_map(|view| Some((view.next?, view.name))) {
+                if tick > now {
+                    self.look_at = Some(tick);
+                    break;
                 }
-            };
-            tokio::select! {
-                biased;
-                moved = self.moves.changed() => if moved.is_err() { return },
-                () = napping => {}
+                self.begin(name.clone());
+                self.passed = Some((tick, name));
             }
+            limit = PAGE_MAX.min(2 * limit);
         }
+        Ok(())
     }
 
-    fn now(&self) -> Timestamp {
-        timestamp(self.node.clock().wall())
-    }
-
-    /// Proposes what is due; how long to sleep then, if anything is to come. Schedules that wait for their last
-    /// run stay the first in the list, so each look goes further than the one before.
-    async fn fire_due(&self) -> Result<Option<Duration>, Unavailable> {
-        let (mut looked_at, mut nap) = (BTreeSet::new(), Duration::MAX);
-        for limit in std::iter::successors(Some(PAGE), |limit| limit.checked_mul(2)) {
-            let page = self.hub.due_schedules(self.partition, limit).await?;
-            let is_last = page.len() < limit;
-            let now = self.now();
-            let (due, later): (Vec<_>, Vec<_>) = page.into_iter().partition(|view| view.next <= Some(now));
-            let due = due.iter().filter(|view| looked_at.insert(view.name.clone()));
-            // All together: one whose last run cannot be seen holds up nobody.
-            let waits = join_all(due.map(|view| self.fire(view, now))).await;
-            let next = later.iter().filter_map(|view| view.next).min();
-            let waits = waits.into_iter().chain(next.map(|next| next.since(now)));
-            nap = waits.fold(nap, Duration::min);
-            if is_last || next.is_some() {
-                break;
-            }
-        }
-        Ok(Some(nap).filter(|nap| *nap < Duration::MAX))
-    }
-
-    /// How long until it is worth looking again.
-    async fn fire(&self, view: &ScheduleView, now: Timestamp) -> Duration {
-        let Ok(Ok(previous)) = tokio::time::timeout(AGAIN, self.previous(view, now)).await else {
-            return AGAIN;
-        };
-        let Some(command) = plan::fire(view, previous, now) else { return AGAIN };
-        if plan::gives_up(&view.spec, &command) {
-            let (hub, schedule, ticks) = (self.hub.name(), &view.name, command.skipped);
-            tracing::warn!(
-                code = codes::TICKS_GIVEN_UP.id,
-                hub,
-                schedule,
-                ticks,
-                "missed ticks are not made up for"
-            );
-        }
-        let reply = self.hub.ask_partition(self.partition, Command::FireSchedule(command)).await;
-        // Refused as too early by the log's clock, or somebody changed it: look again a little later.
-        if reply == Ok(Reply::Done) { Duration::ZERO } else { AGAIN }
-    }
-
-    /// How the run of the last tick stands, and one that was started by hand since.
-    async fn previous(&self, view: &ScheduleView, now: Timestamp) -> Result<Previous, Unavailable> {
-        let mut ended = Timestamp::ZERO;
-        if view.spec.overlap == i32::from(Overlap::Allow) {
-            return Ok(Previous::Ended(ended));
-        }
-        let of_tick = view.last.map(|tick| plan::instance_id(&view.name, tick));
-        let runs: BTreeSet<&String> = of_tick.iter().chain([&view.last_instance]).collect();
-        for name in runs {
-            let Ok(id) = InstanceId::parse(name) else { continue };
-            match self.hub.instance(&id, false).await? {
-                Some(run) if run.status.is_terminal() => ended = ended.max(run.completed.unwrap_or(ended)),
-                None if plan::sent_at(view, name).is_none_or(|sent| now.since(sent) > ON_ITS_WAY) => {}
-                Some(_) | None => return Ok(Previous::Open),
-            }
-        }
-        Ok(Previous::Ended(ended))
+    fn begin(&mut self, name: String) {
+        let (ticks, partition) = (Arc::clone(self.ticks), self.partition);
+        // One that has a task has moved since, and gets another when that is taken.
+        self.by_name
+            .entry(name)
+            .or_insert_with_key(|name| self.tasks.spawn(ticks.fire(partition, name.clone())));
     }
 }

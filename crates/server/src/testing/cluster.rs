@@ -162,13 +162,7 @@ impl Member {
 
     /// Waits until it serves, or does not.
     pub async fn serves(&self, serves: bool) {
-        let comes = async {
-            let mut often = tokio::time::interval(Duration::from_millis(10));
-            while self.node.serves() != serves {
-                often.tick().await;
-            }
-        };
-        tokio::time::timeout(PATIENCE, comes).await.expect("it comes to that");
+        until(async || self.node.serves() == serves).await;
     }
 
     /// Ends without a word to anybody.
@@ -206,6 +200,17 @@ impl Member {
         };
         tokio::time::timeout(PATIENCE, settled).await.expect("members come to what is wanted");
     }
+}
+
+/// Waits for a state.
+pub async fn until(mut is_so: impl AsyncFnMut() -> bool) {
+    let comes = async {
+        let mut often = tokio::time::interval(Duration::from_millis(10));
+        while !is_so().await {
+            often.tick().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, comes).await.expect("it comes to that");
 }
 
 pub async fn begin(hub: &Hub, id: &str) -> Reply {

@@ -68,7 +68,7 @@ impl World {
                 self.begin_ticker(life, partition);
             }
             Perform::OwnedBy(owner) => return self.owned_by(life, partition, &owner),
-            Perform::ScheduleMoved => self.schedule_moved(life, partition),
+            Perform::ScheduleMoved(..) => self.schedule_moved(life, partition),
             Perform::FeedGrew(by) => self.feed_grew(life, partition, by),
             Perform::InstanceChanged(..) | Perform::TerminationForced(_) | Perform::TimersFired { .. } => {}
         }

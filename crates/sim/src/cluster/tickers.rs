@@ -96,7 +96,7 @@ impl World {
         self.feed(
             life,
             partition,
-            Event::Questioned { question: Question::DueSchedules { limit: 4 }, ticket },
+            Event::Questioned { question: Question::DueSchedules { after: None, limit: 4 }, ticket },
         )
     }
 

@@ -158,6 +158,6 @@ fn store(state: &mut State, name: &str, before: Option<Moment>, row: Option<&Sch
         Some(row) => state.tx.put(key, row)?,
         None => state.tx.remove(key)?,
     }
-    state.effect(Effect::ScheduleMoved);
+    state.effect(Effect::ScheduleMoved(name.to_owned(), next.map(Timestamp::from)));
     Ok(())
 }

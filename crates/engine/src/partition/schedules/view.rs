@@ -44,8 +44,12 @@ pub struct ScheduleView {
 
 fn shown(tx: &Transaction, name: &str, mut row: ScheduleRow) -> Loaded<ScheduleView> {
     row.spec.input.as_mut().map_or(Ok(()), |input| put_in_place(tx, input))?;
+    Ok(as_stored(name, row))
+}
+
+fn as_stored(name: &str, row: ScheduleRow) -> ScheduleView {
     let time = |moment: Option<Moment>| moment.map(Timestamp::from);
-    Ok(ScheduleView {
+    ScheduleView {
         name: name.to_owned(),
         generation: row.generation,
         paused: row.paused,
@@ -60,7 +64,7 @@ fn shown(tx: &Transaction, name: &str, mut row: ScheduleRow) -> Loaded<ScheduleV
         created: time(row.created).unwrap_or_default(),
         updated: time(row.updated).unwrap_or_default(),
         spec: row.spec,
-    })
+    }
 }
 
 /// One schedule.
@@ -80,21 +84,35 @@ pub fn schedules(rows: &WorkingSet, after: Option<&str>, limit: usize) -> Result
     named.map(|(name, bytes)| shown(&tx, name, decode(bytes))).collect()
 }
 
-/// The schedules whose next tick comes first.
-pub fn due(rows: &WorkingSet, limit: usize) -> Result<Vec<ScheduleView>, Needs> {
+/// Schedules in order of (next tick, name), after the one given, [without their texts](ScheduleView::without_texts).
+pub fn due(
+    rows: &WorkingSet,
+    after: Option<(Timestamp, &str)>,
+    limit: usize,
+) -> Result<Vec<ScheduleView>, Needs> {
+    let all = Range::all(KeyBuilder::room(DUE), limit);
+    let from = after.map_or(all.from.clone(), |(tick, name)| rows::due(tick.into(), name).next());
     let tx = Transaction::new(rows);
-    let page = tx.range(&Range::all(KeyBuilder::room(DUE), limit))?;
+    let page = tx.range(&Range { from, ..all })?;
     let names: Vec<String> = page.iter().map(|(_, bytes)| decode::<DueRow>(bytes).name).collect();
     tx.want(names.iter().map(|name| rows::schedule(name)))?;
     let mut found = Vec::with_capacity(names.len());
     for name in names {
         let row = tx.get::<ScheduleRow>(&rows::schedule(&name))?;
-        found.extend(row.map(|row| shown(&tx, &name, row)).transpose()?);
+        found.extend(row.map(|row| as_stored(&name, row).without_texts()));
     }
     Ok(found)
 }
 
 impl ScheduleView {
+    /// Without input and tags: they may be large, and no tick depends on them.
+    #[must_use]
+    pub fn without_texts(mut self) -> Self {
+        self.spec.input = None;
+        self.spec.tags.clear();
+        self
+    }
+
     /// Whether `next` is no tick, but the first moment after the last: a change came as that was run. Whoever proposes
     /// ticks finds the next one.
     pub fn is_next_unknown(&self) -> bool {

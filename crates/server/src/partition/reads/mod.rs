@@ -5,6 +5,7 @@
 //! Not here: the answers (`answers`). A leader that was cut off believes for a while that it leads;
 //! what it knows is committed, and yet others may have gone on without it. A lone voter asks nobody.
 
+pub(super) mod moves;
 pub(super) mod questions;
 
 use super::core::{Halt, Partition, Room};

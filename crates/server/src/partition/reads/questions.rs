@@ -108,8 +108,10 @@ pub enum Question {
         /// At most so many.
         limit: usize,
     },
-    /// The schedules that are due first.
+    /// Schedules in order of their next ticks, without their texts.
     DueSchedules {
+        /// Beyond this tick and name.
+        after: Option<(Timestamp, String)>,
         /// At most so many.
         limit: usize,
     },

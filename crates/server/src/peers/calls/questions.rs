@@ -122,6 +122,9 @@ struct Page {
     beyond: u64,
     #[prost(uint64, tag = "4")]
     limit: u64,
+    /// The tick of `after`, in a list of schedules by their ticks.
+    #[prost(message, optional, tag = "5")]
+    after_tick: Option<Moment>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -222,7 +225,10 @@ fn wire(question: &Question) -> Kind {
         Question::Counts => Kind::Counts(()),
         Question::Schedule { name } => Kind::Schedule(one(name, false)),
         Question::Schedules { after, limit } => Kind::Schedules(page(after.as_deref(), *limit)),
-        Question::DueSchedules { limit } => Kind::DueSchedules(page(None, *limit)),
+        Question::DueSchedules { after, limit } => Kind::DueSchedules(Page {
+            after_tick: moment(after.as_ref().map(|(tick, _)| *tick)),
+            ..page(after.as_ref().map(|(_, name)| name.as_str()), *limit)
+        }),
         Question::Feed => Kind::Feed(()),
         Question::FeedEvents { after, limit } => {
             Kind::FeedEvents(Page { beyond: *after, ..page(None, *limit) })
@@ -278,7 +284,9 @@ fn asked(wire: WireQuestion) -> Read<Question> {
         Kind::Counts(()) => Question::Counts,
         Kind::Schedule(One { name, .. }) => Question::Schedule { name },
         Kind::Schedules(page) => Question::Schedules { limit: page.limit()?, after: page.after },
-        Kind::DueSchedules(page) => Question::DueSchedules { limit: page.limit()? },
+        Kind::DueSchedules(page) => {
+            Question::DueSchedules { limit: page.limit()?, after: time(page.after_tick).zip(page.after) }
+        }
         Kind::Feed(()) => Question::Feed,
         Kind::FeedEvents(page) => Question::FeedEvents { after: page.beyond, limit: page.limit()? },
         Kind::FeedLetters(page) => {

@@ -201,7 +201,7 @@ fn questions() -> Vec<Question> {
         Question::Within(9, Box::new(Question::Counts)),
         Question::Schedule { name: "nightly".to_owned() },
         Question::Schedules { after: Some(String::new()), limit: 3 },
-        Question::DueSchedules { limit: 64 },
+        Question::DueSchedules { after: Some((Timestamp::new(7, 1), "nightly".to_owned())), limit: 64 },
         Question::Feed,
         Question::FeedEvents { after: 3, limit: 4 },
         Question::FeedLetters { subscription: "mail".to_owned(), after: 3, limit: 4 },
@@ -533,7 +533,7 @@ fn what_is_twisted_is_refused_or_something_else_and_never_a_panic() {
             && read_outcome(bytes).is_err()
     };
     assert!(refused(b"") && refused(b"\xff\xff\xff\xff\xff\xff") && refused(b"\x82\x01\x7f"));
-    let page = Question::DueSchedules { limit: 65_537 };
+    let page = Question::DueSchedules { after: None, limit: 65_537 };
     assert!(read_question(question(&page)).is_err(), "nobody asks for that many");
     let mut texts: Vec<Bytes> = questions().iter().map(question).collect();
     texts.extend(answers().into_iter().map(|given| answer(&Ok(given))));

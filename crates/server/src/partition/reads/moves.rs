@@ -1,0 +1,50 @@
+//! Which schedules of a partition have changed since its ticker last asked.
+//!
+//! Not here: what follows from it (`schedules::ticker`).
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use engine::time::Timestamp;
+use tokio::sync::Notify;
+
+/// The next tick of each schedule that has changed, by its name.
+type Moved = BTreeMap<String, Option<Timestamp>>;
+
+/// Written by a partition's leader, taken by one ticker.
+#[derive(Debug, Default)]
+pub struct ScheduleMoves {
+    /// `None`: any may have changed.
+    moved: Mutex<Option<Moved>>,
+    news: Notify,
+}
+
+impl ScheduleMoves {
+    fn lock(&self) -> MutexGuard<'_, Option<Moved>> {
+        self.moved.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A change of this schedule is committed.
+    pub(crate) fn of_one(&self, name: String, next: Option<Timestamp>) {
+        if let Some(moved) = &mut *self.lock() {
+            moved.insert(name, next);
+        }
+        self.news.notify_one();
+    }
+
+    /// Others may have led meanwhile.
+    pub(crate) fn of_any(&self) {
+        *self.lock() = None;
+        self.news.notify_one();
+    }
+
+    /// What has moved since the last call; `None`: that is not known.
+    pub(crate) fn take(&self) -> Option<Moved> {
+        self.lock().replace(Moved::new())
+    }
+
+    /// Returns when there may be something to take.
+    pub(crate) async fn until_some(&self) {
+        self.news.notified().await;
+    }
+}

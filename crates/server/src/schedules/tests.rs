@@ -1,0 +1,102 @@
+//! Ticks that wait for their runs, in a cluster of three without workers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::id::PartitionId;
+use engine::partition::command::{Command, Terminate};
+use engine::partition::effect::Reply;
+use engine::partition::schedules::ScheduleView;
+use engine::partition::schedules::command::{CatchUp, Change, ChangeSchedule, Overlap, PutSchedule, Spec};
+use engine::time::Timestamp;
+use futures_util::future::join_all;
+use tokio::task::JoinSet;
+
+use crate::node::Hub;
+use crate::testing::cluster::{Member, Net, instance, three, until};
+
+const PARTITION: PartitionId = PartitionId(0);
+/// Of each schedule, all long ago.
+const TICKS: u64 = 3;
+
+fn tickers(members: &[Member]) -> JoinSet<()> {
+    members.iter().map(|member| super::run(Arc::clone(&member.node), std::future::pending())).collect()
+}
+
+async fn put(hub: &Hub, name: &str, overlap: Overlap) {
+    let spec = Spec {
+        orchestration: "report".to_owned(),
+        every: Some(1),
+        end_at: Some(Timestamp::ZERO.plus(Duration::from_secs(TICKS + 1)).into()),
+        catch_up: CatchUp::All.into(),
+        overlap: overlap.into(),
+        ..Spec::default()
+    };
+    let create = shown(hub, name).await.is_none();
+    let next = Some(Timestamp::new(if create { 1 } else { 3 }, 0).into());
+    let put = PutSchedule { name: name.to_owned(), request: None, spec: Some(Box::new(spec)), next, create };
+    assert_eq!(hub.ask_partition(PARTITION, Command::PutSchedule(put)).await, Ok(Reply::Done));
+}
+
+async fn shown(hub: &Hub, name: &str) -> Option<ScheduleView> {
+    hub.schedule(PARTITION, name.to_owned()).await.expect("it is led")
+}
+
+async fn has_started(hub: &Hub, name: &str, runs: u64) {
+    until(async || shown(hub, name).await.is_some_and(|view| view.started == runs)).await;
+}
+
+async fn end_last_run(hub: &Hub, name: &str) {
+    let run = shown(hub, name).await.expect("it is there").last_instance;
+    let end = Command::Terminate(Terminate { instance: run.clone(), ..Terminate::default() });
+    // Its start may be on its way.
+    until(async || matches!(hub.instance(&instance(&run), false).await, Ok(Some(_)))).await;
+    assert_eq!(hub.ask(&instance(&run), end).await, Ok(Reply::Done));
+}
+
+/// How many wait for an instance, on all nodes together.
+async fn watchers(members: &[Member]) -> usize {
+    join_all(members.iter().map(Member::hub)).await.iter().map(|hub| hub.watchers().count()).sum()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ticks_that_wait_hear_of_the_end_of_their_runs_also_under_another_leader() {
+    let net = Net::new();
+    let mut members = three(&net).await;
+    let hub = members[1].hub().await;
+    let names: Vec<String> = (0..150).map(|number| format!("report-{number}")).collect();
+    join_all(names.iter().map(|name| put(&hub, name, Overlap::Wait))).await;
+    let _tickers = tickers(&members);
+    until(async || watchers(&members).await >= names.len()).await;
+    for runs in 1..TICKS {
+        join_all(names.iter().map(|name| has_started(&hub, name, runs))).await;
+        join_all(names.iter().map(|name| end_last_run(&hub, name))).await;
+        if runs == 1 {
+            let leader = hub.route(PARTITION).and_then(|route| route.is_at());
+            let leader = members.iter().position(|member| Some(member.id) == leader);
+            members.remove(leader.unwrap_or(0)).end(&net).await;
+        }
+    }
+    join_all(names.iter().map(|name| has_started(&hub, name, TICKS))).await;
+    until(async || watchers(&members).await == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tick_that_waits_hears_that_its_schedule_is_changed_or_deleted() {
+    let net = Net::new();
+    let members = three(&net).await;
+    let (hub, _tickers) = (members[0].hub().await, tickers(&members));
+    put(&hub, "changed", Overlap::Wait).await;
+    until(async || watchers(&members).await > 0).await;
+    put(&hub, "changed", Overlap::Allow).await;
+    has_started(&hub, "changed", TICKS).await;
+    until(async || watchers(&members).await == 0).await;
+
+    // Its first tick is before those that the ticker has passed.
+    put(&hub, "deleted", Overlap::Wait).await;
+    until(async || watchers(&members).await > 0).await;
+    let change = Some(Change::Delete(Default::default()));
+    let delete = ChangeSchedule { name: "deleted".to_owned(), change, ..ChangeSchedule::default() };
+    assert_eq!(hub.ask_partition(PARTITION, Command::ChangeSchedule(delete)).await, Ok(Reply::Done));
+    until(async || watchers(&members).await == 0).await;
+}

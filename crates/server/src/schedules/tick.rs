@@ -1,0 +1,168 @@
+//! One tick, from when it has come until it is run or passed over. While it waits for the run before, it costs no work.
+//!
+//! Not here: which ticks have come (`ticker`), and the rules (`plan`).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::id::{InstanceId, PartitionId};
+use engine::partition::command::Command;
+use engine::partition::effect::Reply;
+use engine::partition::schedules::ScheduleView;
+use engine::partition::schedules::command::{FireSchedule, Overlap};
+use engine::time::Timestamp;
+use tokio::sync::Semaphore;
+
+use super::plan::{self, Previous};
+use crate::node::{Hub, Node};
+use crate::observe::codes;
+use crate::partition::clock::timestamp;
+use crate::partition::messages::Unavailable;
+use crate::partition::watch::{Until, Watch};
+
+/// What a node's ticks ask of one partition at a time. Thousands come on the hour, and clients are heard between them.
+const ASKING_MAX: usize = 32;
+/// The longest sleep: clocks may be set meanwhile.
+const SLEEP_MAX: Duration = Duration::from_secs(30);
+/// After an attempt that nothing came of.
+pub(super) const AGAIN: Duration = Duration::from_secs(1);
+/// For so long the instance of a run that cannot be seen may still be on its way.
+const ON_ITS_WAY: Duration = Duration::from_secs(30);
+/// A run is read again after so long without word of its end: unlike a client, a schedule has no deadline.
+const SILENCE_MAX: Duration = Duration::from_secs(5 * 60);
+
+/// What the ticks of one hub share on a node.
+#[derive(Debug)]
+pub(super) struct Ticks {
+    node: Arc<Node>,
+    pub(super) hub: Arc<Hub>,
+    /// By partition, so that one without a leader holds up only the ticks that need it.
+    asking: Vec<Semaphore>,
+}
+
+/// What an attempt has come to.
+enum Attempt {
+    Settled,
+    /// By this node's clock, which was set back.
+    Early(Timestamp),
+    Held(OpenRun),
+    /// As too early by the log's clock, or somebody has changed the schedule.
+    Refused,
+}
+
+/// A run that has not ended, and for how long that is believed.
+struct OpenRun {
+    instance: InstanceId,
+    at_most: Duration,
+}
+
+impl Ticks {
+    pub(super) fn new(node: Arc<Node>, hub: Arc<Hub>) -> Self {
+        let asking = (0..hub.partitions()).map(|_| Semaphore::new(ASKING_MAX)).collect();
+        Self { node, hub, asking }
+    }
+
+    pub(super) fn now(&self) -> Timestamp {
+        timestamp(self.node.clock().wall())
+    }
+
+    /// Returns when the wall clock shows this time; `None`: never.
+    pub(super) async fn until(&self, time: Option<Timestamp>) {
+        let Some(time) = time else { return std::future::pending().await };
+        while self.now() < time {
+            tokio::time::sleep(time.since(self.now()).min(SLEEP_MAX)).await;
+        }
+    }
+
+    /// Returns when the next tick of a schedule is committed, or there is none.
+    pub(super) async fn fire(self: Arc<Self>, partition: PartitionId, name: String) {
+        let mut watched: Option<(InstanceId, Watch)> = None;
+        loop {
+            // In a box: it takes no room while the tick waits.
+            match Box::pin(self.attempt(partition, &name)).await {
+                Ok(Attempt::Settled) => return,
+                Ok(Attempt::Early(tick)) => self.until(Some(tick)).await,
+                Ok(Attempt::Held(OpenRun { instance, at_most })) => match &watched {
+                    Some((run, watch)) if *run == instance => {
+                        let _silent = tokio::time::timeout(at_most, watch.changed()).await;
+                    }
+                    // It may have ended just now, so it is read once more.
+                    Some(_) | None => {
+                        watched = Some((instance.clone(), self.hub.watch(&instance, Until::Ended)))
+                    }
+                },
+                Ok(Attempt::Refused) | Err(_) => tokio::time::sleep(AGAIN).await,
+            }
+        }
+    }
+
+    async fn attempt(&self, partition: PartitionId, name: &str) -> Result<Attempt, Unavailable> {
+        let view = self.in_turn(partition, || self.hub.schedule(partition, name.to_owned())).await?;
+        let Some(view) = view.map(ScheduleView::without_texts) else { return Ok(Attempt::Settled) };
+        let Some(tick) = view.next else { return Ok(Attempt::Settled) };
+        let ended = self.end_of_runs(&view).await?;
+        let previous = ended.as_ref().map_or(Previous::Open, |at| Previous::Ended(*at));
+        let now = self.now();
+        match (plan::fire(&view, previous, now), ended) {
+            (Some(command), _) => self.propose(partition, &view, command).await,
+            (None, Err(run)) if tick <= now => Ok(Attempt::Held(run)),
+            (None, _) => Ok(Attempt::Early(tick)),
+        }
+    }
+
+    async fn propose(
+        &self,
+        partition: PartitionId,
+        view: &ScheduleView,
+        command: FireSchedule,
+    ) -> Result<Attempt, Unavailable> {
+        if plan::gives_up(&view.spec, &command) {
+            let (hub, schedule, ticks) = (self.hub.name(), &view.name, command.skipped);
+            let code = codes::TICKS_GIVEN_UP.id;
+            tracing::warn!(code, hub, schedule, ticks, "missed ticks are not made up for");
+        }
+        let ask = || self.hub.ask_partition(partition, Command::FireSchedule(command));
+        Ok(if self.in_turn(partition, ask).await? == Reply::Done {
+            Attempt::Settled
+        } else {
+            Attempt::Refused
+        })
+    }
+
+    /// When the run of the last tick has ended, and one that was started by hand since; or which of them has not.
+    async fn end_of_runs(&self, view: &ScheduleView) -> Result<Result<Timestamp, OpenRun>, Unavailable> {
+        let mut ended = Timestamp::ZERO;
+        if view.spec.overlap == i32::from(Overlap::Allow) {
+            return Ok(Ok(ended));
+        }
+        let of_tick = view.last.map(|tick| plan::instance_id(&view.name, tick));
+        let runs: BTreeSet<&String> = of_tick.iter().chain([&view.last_instance]).collect();
+        for name in runs {
+            let Ok(instance) = InstanceId::parse(name) else { continue };
+            let since_sent = plan::sent_at(view, name).map(|sent| self.now().since(sent));
+            let on_its_way = since_sent.and_then(|since| ON_ITS_WAY.checked_sub(since));
+            let partition = instance.partition(self.hub.partitions());
+            match (self.in_turn(partition, || self.hub.instance(&instance, false)).await?, on_its_way) {
+                (Some(run), _) if run.status.is_terminal() => {
+                    ended = ended.max(run.completed.unwrap_or(ended))
+                }
+                (Some(_), _) => return Ok(Err(OpenRun { instance, at_most: SILENCE_MAX })),
+                (None, Some(at_most)) => return Ok(Err(OpenRun { instance, at_most })),
+                (None, None) => {}
+            }
+        }
+        Ok(Ok(ended))
+    }
+
+    async fn in_turn<T, Asked: Future<Output = Result<T, Unavailable>>>(
+        &self,
+        partition: PartitionId,
+        ask: impl FnOnce() -> Asked,
+    ) -> Result<T, Unavailable> {
+        let asking = usize::try_from(partition.0).ok().and_then(|index| self.asking.get(index));
+        let _turn = asking.ok_or(Unavailable::NotLeading)?.acquire().await;
+        // In a box: most are still waiting for their turn.
+        Box::pin(ask()).await
+    }
+}
