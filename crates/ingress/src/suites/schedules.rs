@@ -9,6 +9,7 @@ use platform::fault::{SimDisk, SimEntropy};
 use serde_json::{Value, json};
 use server::config::{Loader, Profile};
 use server::node::Platform;
+use server::testing::clock::Ahead;
 
 use crate::serve::Server;
 use crate::suites::Client;
@@ -17,6 +18,10 @@ const SCHEDULES: &str = "/api/v1/hubs/orders/schedules";
 const DEADLINE: Duration = Duration::from_secs(30);
 
 async fn server(disk: &SimDisk) -> (Server, Client) {
+    server_with(disk, Ahead::new()).await
+}
+
+async fn server_with(disk: &SimDisk, clock: Arc<Ahead>) -> (Server, Client) {
     let loader = Loader::new(Profile::Serve)
         .flag("test", "node.data_dir", "/data")
         .flag("test", "grpc.listen", "127.0.0.1:0")
@@ -24,8 +29,12 @@ async fn server(disk: &SimDisk) -> (Server, Client) {
         .flag("test", "hubs.partitions", "2")
         .flag("test", "runner.threads", "1");
     let config = loader.load().expect("the settings are allowed").config;
-    let platform =
-        Platform { disk: Arc::new(disk.clone()), entropy: Arc::new(SimEntropy::new(7)), ..Platform::real() };
+    let platform = Platform {
+        disk: Arc::new(disk.clone()),
+        entropy: Arc::new(SimEntropy::new(7)),
+        clock,
+        ..Platform::real()
+    };
     let server = Server::start(config, platform).await.expect("it starts");
     let client = Client(server.http()[0]);
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
@@ -100,6 +109,21 @@ async fn schedules_that_wait_for_their_last_run_hold_up_no_other() {
     client.call("POST", &format!("{SCHEDULES}/beat"), Some(body("allow"))).await;
     runs(&client, "beat", 3).await;
     assert_eq!(runs(&client, "held-7", 1).await.len(), 1, "its first run has not ended");
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ticks_go_on_after_the_clock_of_a_lone_node_has_jumped_forward() {
+    let clock = Ahead::new();
+    let (server, client) = server_with(&SimDisk::new(1), Arc::clone(&clock)).await;
+    let beat = format!("{SCHEDULES}/beat");
+    client
+        .call("POST", &beat, Some(json!({"orchestration": "Tick", "every": "1s", "overlap": "allow"})))
+        .await;
+    clock.jump(Duration::from_secs(60 * 60));
+    let before = runs(&client, "beat", 0).await.len();
+    runs(&client, "beat", before + 3).await;
+    assert_eq!(client.get(&beat).await.1["skipped"], 0);
     server.stop().await.expect("it stops");
 }
 

@@ -88,9 +88,7 @@ impl Partition {
                 Answer::Locks(self.see(|rows| view::locks(rows, after.as_ref(), *limit))?)
             }
             Question::Counts => Answer::Counts(self.see(view::counts)?),
-            Question::Schedule { name } => {
-                Answer::Schedule(self.see(|rows| schedules::schedule(rows, name))?.map(Box::new))
-            }
+            Question::Schedule { name } => Answer::Schedule(self.schedule(name)?.map(Box::new)),
             Question::Schedules { after, limit } => {
                 Answer::Schedules(self.see(|rows| schedules::schedules(rows, after.as_deref(), *limit))?)
             }
@@ -128,6 +126,12 @@ impl Partition {
                 Answer::LeaseChanges(self.see(|rows| catalog::changes_of_lease(rows, *hub))?)
             }
         })
+    }
+
+    fn schedule(&mut self, name: &str) -> Result<Option<schedules::ScheduleView>, Halt> {
+        let as_of = Some(self.time.at(self.node_time));
+        let view = self.see(|rows| schedules::schedule(rows, name))?;
+        Ok(view.map(|view| schedules::ScheduleView { as_of, ..view }))
     }
 
     fn singleton(&mut self, name: &str) -> Result<Option<singletons::Singleton>, Halt> {

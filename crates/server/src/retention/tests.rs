@@ -1,14 +1,10 @@
 //! A node alone, with one partition and a wall clock that can be set.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use engine::event::{Action, ActionKind, CompleteOrchestration, CreateSubOrchestration};
 use engine::partition::command::{CompleteOrchestrationTurn, Rewind, Terminate, TokenEpoch};
 use engine::partition::view::InstanceView;
 use outlast_proto::durable_task::OrchestrationStatus;
-use platform::Clock;
 use platform::fault::{SimDisk, SimEntropy};
-use platform::real::RealClock;
 
 use super::*;
 use crate::config::{Loader, Profile};
@@ -16,27 +12,10 @@ use crate::node::Platform;
 use crate::node::cluster::Place;
 use crate::observe::metrics::Metrics;
 use crate::partition::messages::{Answer, Question};
+use crate::testing::clock::Ahead;
 use crate::testing::cluster::{begin, instance, until};
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
-
-/// The machine's clock, whose wall is so many seconds ahead.
-#[derive(Debug)]
-struct Ahead(RealClock, AtomicU64);
-
-impl Clock for Ahead {
-    fn wall(&self) -> Duration {
-        self.0.wall() + Duration::from_secs(self.1.load(Ordering::Relaxed))
-    }
-
-    fn monotonic(&self) -> Duration {
-        self.0.monotonic()
-    }
-}
-
-fn clock() -> Arc<Ahead> {
-    Arc::new(Ahead(RealClock::new(), AtomicU64::new(0)))
-}
 
 async fn start(disk: &SimDisk, clock: Arc<Ahead>) -> Purger {
     let loader = Loader::new(Profile::Dev)
@@ -96,12 +75,12 @@ fn end(status: OrchestrationStatus) -> Vec<ActionKind> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ended_instances_go_when_their_time_has_passed_and_not_when_the_clock_jumps() {
-    let (disk, clock) = (SimDisk::new(1), clock());
+    let (disk, clock) = (SimDisk::new(1), Ahead::new());
     let first = start(&disk, Arc::clone(&clock)).await;
     let old: Vec<String> = (0..=PAGE).map(|number| format!("old-{number}")).collect();
     join_all(old.iter().map(|id| begin_and_end(&first.hub, id))).await;
     begin(&first.hub, "open").await;
-    clock.1.store(2 * HOUR.as_secs(), Ordering::Relaxed);
+    clock.jump(2 * HOUR);
     first.look().await.expect("it is led");
     assert_eq!(first.hub.metrics().expired.get(), 0);
     first.node.stop().await.expect("an orderly stop");
@@ -119,7 +98,7 @@ async fn ended_instances_go_when_their_time_has_passed_and_not_when_the_clock_ju
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_child_stays_while_a_rewind_of_its_parent_may_ask_for_it() {
-    let purger = Purger { keep: Duration::ZERO, ..start(&SimDisk::new(1), clock()).await };
+    let purger = Purger { keep: Duration::ZERO, ..start(&SimDisk::new(1), Ahead::new()).await };
     let hub = &*purger.hub;
     let goes = async |id: &str| until(async || purger.look().await.is_ok() && !is_there(hub, id).await).await;
     begin(hub, "parent").await;
@@ -150,7 +129,7 @@ async fn a_child_stays_while_a_rewind_of_its_parent_may_ask_for_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_child_stays_while_a_recursive_termination_has_to_pass_through_it() {
-    let purger = Purger { keep: Duration::ZERO, ..start(&SimDisk::new(1), clock()).await };
+    let purger = Purger { keep: Duration::ZERO, ..start(&SimDisk::new(1), Ahead::new()).await };
     let hub = &*purger.hub;
     let goes = async |id: &str| until(async || purger.look().await.is_ok() && !is_there(hub, id).await).await;
     let leaves = |id: &str, status| [vec![child(id)], end(status)].concat();

@@ -185,6 +185,7 @@ mod tests {
             fired: None,
             triggered: None,
             behind_at: None,
+            as_of: None,
             last_instance: String::new(),
             started: 0,
             skipped: 0,

@@ -44,8 +44,8 @@ pub(super) struct Ticks {
 /// What an attempt has come to.
 enum Attempt {
     Settled,
-    /// By this node's clock, which was set back.
-    Early(Timestamp),
+    /// By so much: a clock was set.
+    Early(Duration),
     Held(OpenRun),
     /// As too early by the log's clock, or somebody has changed the schedule.
     Refused,
@@ -82,7 +82,8 @@ impl Ticks {
             // In a box: it takes no room while the tick waits.
             match Box::pin(self.attempt(partition, &name)).await {
                 Ok(Attempt::Settled) => return,
-                Ok(Attempt::Early(tick)) => self.until(Some(tick)).await,
+                // A log that is behind goes a tenth faster.
+                Ok(Attempt::Early(by)) => tokio::time::sleep(SLEEP_MAX.min(by - by / 10)).await,
                 Ok(Attempt::Held(OpenRun { instance, at_most })) => match &watched {
                     Some((run, watch)) if *run == instance => {
                         let _silent = tokio::time::timeout(at_most, watch.changed()).await;
@@ -101,13 +102,16 @@ impl Ticks {
         let view = self.in_turn(partition, || self.hub.schedule(partition, name.to_owned())).await?;
         let Some(view) = view.map(ScheduleView::without_texts) else { return Ok(Attempt::Settled) };
         let Some(tick) = view.next else { return Ok(Attempt::Settled) };
+        let read_at = self.node.clock().monotonic();
         let ended = self.end_of_runs(&view).await?;
         let previous = ended.as_ref().map_or(Previous::Open, |at| Previous::Ended(*at));
-        let now = self.now();
+        // A log does not follow a clock that jumps forward, and would refuse every tick that is chosen by it.
+        let since_read = self.node.clock().monotonic().saturating_sub(read_at);
+        let now = view.as_of.map_or(self.now(), |as_of| as_of.plus(since_read).min(self.now()));
         match (plan::fire(&view, previous, now), ended) {
             (Some(command), _) => self.propose(partition, &view, command).await,
             (None, Err(run)) if tick <= now => Ok(Attempt::Held(run)),
-            (None, _) => Ok(Attempt::Early(tick)),
+            (None, _) => Ok(Attempt::Early(tick.since(now))),
         }
     }
 
@@ -140,7 +144,8 @@ impl Ticks {
         let runs: BTreeSet<&String> = of_tick.iter().chain([&view.last_instance]).collect();
         for name in runs {
             let Ok(instance) = InstanceId::parse(name) else { continue };
-            let since_sent = plan::sent_at(view, name).map(|sent| self.now().since(sent));
+            let since_sent =
+                plan::sent_at(view, name).map(|sent| view.as_of.unwrap_or(self.now()).since(sent));
             let on_its_way = since_sent.and_then(|since| ON_ITS_WAY.checked_sub(since));
             let partition = instance.partition(self.hub.partitions());
             match (self.in_turn(partition, || self.hub.instance(&instance, false)).await?, on_its_way) {

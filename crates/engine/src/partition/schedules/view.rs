@@ -40,6 +40,8 @@ pub struct ScheduleView {
     pub created: Timestamp,
     /// When it was last changed, other than by ticks.
     pub updated: Timestamp,
+    /// The time in its log when it was read, where its partition was asked for it by name.
+    pub as_of: Option<Timestamp>,
 }
 
 fn shown(tx: &Transaction, name: &str, mut row: ScheduleRow) -> Loaded<ScheduleView> {
@@ -63,6 +65,7 @@ fn as_stored(name: &str, row: ScheduleRow) -> ScheduleView {
         skipped: row.skipped,
         created: time(row.created).unwrap_or_default(),
         updated: time(row.updated).unwrap_or_default(),
+        as_of: None,
         spec: row.spec,
     }
 }

@@ -40,6 +40,8 @@ pub(super) struct WireSchedule {
     created: Moment,
     #[prost(message, required, tag = "12")]
     updated: Moment,
+    #[prost(message, optional, tag = "15")]
+    as_of: Option<Moment>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -118,6 +120,7 @@ impl From<&ScheduleView> for WireSchedule {
             fired: moment(view.fired),
             triggered: moment(view.triggered),
             behind_at: moment(view.behind_at),
+            as_of: moment(view.as_of),
             last_instance: view.last_instance.clone(),
             started: view.started,
             skipped: view.skipped,
@@ -139,6 +142,7 @@ impl From<WireSchedule> for ScheduleView {
             fired: time(wire.fired),
             triggered: time(wire.triggered),
             behind_at: time(wire.behind_at),
+            as_of: time(wire.as_of),
             last_instance: wire.last_instance,
             started: wire.started,
             skipped: wire.skipped,

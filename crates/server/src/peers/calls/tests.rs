@@ -147,6 +147,7 @@ fn schedule() -> ScheduleView {
         fired: Some(at(2)),
         triggered: Some(at(3)),
         behind_at: Some(at(1)),
+        as_of: Some(at(1)),
         last_instance: "nightly-1".to_owned(),
         started: 3,
         skipped: 4,
