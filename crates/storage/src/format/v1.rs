@@ -190,6 +190,9 @@ pub(crate) struct Present {
     /// The group is quarantined.
     #[prost(bool, tag = "3")]
     pub(crate) damaged: bool,
+    /// See [`Record::life`].
+    #[prost(uint64, tag = "4")]
+    pub(crate) life: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -213,6 +216,10 @@ pub(crate) struct Record {
     pub(crate) number: u64,
     #[prost(oneof = "Fact", tags = "3, 4, 5, 6, 7, 8, 9")]
     pub(crate) fact: Option<Fact>,
+    /// Of a group that was destroyed and opened again, and so counts from 1 again: the sequence at which that was.
+    /// Otherwise 0.
+    #[prost(uint64, tag = "10")]
+    pub(crate) life: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]

@@ -16,6 +16,8 @@ use crate::mutants;
 pub(super) struct Head {
     /// Number of the newest record.
     pub(super) number: u64,
+    /// See [`v1::Record::life`].
+    pub(super) life: u64,
     pub(super) compacted: u64,
     /// Index of the last entry, or `compacted`.
     pub(super) last: u64,
@@ -66,13 +68,15 @@ pub(super) struct Group {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Index {
     pub(super) groups: BTreeMap<GroupKey, Group>,
+    /// Those that were destroyed, and of which records may still be there.
+    destroyed: BTreeSet<GroupKey>,
 }
 
 impl Group {
     /// Takes note of a record of this group that lies there.
     pub(super) fn note(&mut self, record: &v1::Record, at: At) {
         let ordinal = at.ordinal;
-        self.head.number = record.number;
+        (self.head.life, self.head.number) = (record.life, record.number);
         match &record.fact {
             Some(Fact::Opened(_)) => self.facts_at = ordinal,
             Some(Fact::Entries(entries)) => {
@@ -245,8 +249,8 @@ impl Head {
 }
 
 impl Index {
-    /// Judges the records of one append, and gives each its number.
-    pub(super) fn check(&self, records: &[Record]) -> Result<Vec<u64>, Error> {
+    /// Judges the records of the append at `sequence`, and gives each its life and its number.
+    pub(super) fn check(&self, records: &[Record], sequence: u64) -> Result<Vec<(u64, u64)>, Error> {
         let mut heads: BTreeMap<GroupKey, Option<Head>> = BTreeMap::new();
         let mut numbers = Vec::with_capacity(records.len());
         for record in records {
@@ -259,8 +263,13 @@ impl Index {
             }
             let head = heads.get(&group).copied().unwrap_or_else(|| known.map(|known| known.head));
             let after = Head::after(head, record).map_err(|why| Error::Refused { group, why })?;
-            numbers.push(head.map_or(1, |head| head.number + 1));
-            heads.insert(group, after);
+            let (life, number) = match head {
+                Some(head) => (head.life, head.number + 1),
+                None if is_over || self.destroyed.contains(&group) => (sequence, 1),
+                None => (0, 1),
+            };
+            numbers.push((life, number));
+            heads.insert(group, after.map(|after| Head { life, ..after }));
         }
         Ok(numbers)
     }
@@ -269,7 +278,10 @@ impl Index {
     pub(super) fn note(&mut self, record: &v1::Record, at: At) {
         let key = GroupKey::from(record.group);
         match record.fact {
-            Some(Fact::Destroyed(_)) => drop(self.groups.remove(&key)),
+            Some(Fact::Destroyed(_)) => {
+                self.groups.remove(&key);
+                self.destroyed.insert(key);
+            }
             _ => self.groups.entry(key).or_default().note(record, at),
         }
     }
@@ -305,6 +317,7 @@ impl Index {
     pub(super) fn roll_call(&self) -> v1::RollCall {
         let present = self.groups.iter().map(|(key, group)| v1::Present {
             group: (*key).into(),
+            life: group.head.life,
             number: group.head.number,
             damaged: group.damage.is_some(),
         });

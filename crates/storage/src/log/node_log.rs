@@ -295,7 +295,7 @@ impl NodeLog {
 
     /// Judges the records, and gives them the form and the numbers that they have on disk.
     pub(super) fn compose(&self, records: &[Record]) -> Result<Append, Error> {
-        let numbers = self.index.check(records)?;
+        let numbers = self.index.check(records, self.sequence + 1)?;
         let records = records.iter().zip(numbers).map(|(record, number)| on_disk(record, number)).collect();
         Ok(Append { records, previous: self.previous.clone(), ..Append::default() })
     }
@@ -430,7 +430,7 @@ fn adds_entries(record: &Record) -> bool {
     matches!(record, Record::Entries { entries, .. } if !entries.is_empty())
 }
 
-fn on_disk(record: &Record, number: u64) -> v1::Record {
+fn on_disk(record: &Record, (life, number): (u64, u64)) -> v1::Record {
     let fact = match record {
         Record::Opened { .. } => Fact::Opened(v1::Empty {}),
         Record::Entries { first, entries, .. } => {
@@ -441,5 +441,5 @@ fn on_disk(record: &Record, number: u64) -> v1::Record {
         Record::Sealed { .. } => Fact::Sealed(v1::Empty {}),
         Record::Destroyed { .. } => Fact::Destroyed(v1::Empty {}),
     };
-    v1::Record { group: record.group().into(), number, fact: Some(fact) }
+    v1::Record { group: record.group().into(), life, number, fact: Some(fact) }
 }

@@ -119,7 +119,8 @@ impl NodeLog {
             let holding = holdings.remove(key).unwrap_or_default();
             let Some(carried) = carried(group, holding, self.oldest) else { return Ok(None) };
             let fact = Some(Fact::Carried(carried));
-            records.push(v1::Record { group: (*key).into(), number: group.head.number + 1, fact });
+            let (life, number) = (group.head.life, group.head.number + 1);
+            records.push(v1::Record { group: (*key).into(), life, number, fact });
         }
         Ok(Some(records))
     }

@@ -148,7 +148,7 @@ impl Replay {
             // The log begins here: what the groups had before comes later, carried forward.
             for present in &roll_call.present {
                 let group = self.index.groups.entry(present.group.into()).or_default();
-                group.head.number = present.number;
+                (group.head.life, group.head.number) = (present.life, present.number);
             }
         }
         for present in &roll_call.present {
@@ -165,12 +165,21 @@ impl Replay {
     fn present(&mut self, present: &Present) {
         let key = GroupKey::from(present.group);
         let known = self.index.groups.get(&key).filter(|group| group.damage.is_none());
-        let whole = known.is_some_and(|group| group.head.number == present.number) && !present.damaged;
+        let whole = known.is_some_and(|group| group.head.number == present.number)
+            && !present.damaged
+            && !self.has_missed_beginning(key, present.life);
         let suspicion = self.in_question.remove(&key);
         if !whole {
             let damage = suspicion.or_else(|| self.unlisted.clone()).unwrap_or_else(|| unproven(key));
             self.damage(key, damage);
         }
+    }
+
+    /// Whether the group was begun anew in what is lost: then its numbers fit only by chance. Without a loss lives say
+    /// nothing, since an older version writes none.
+    fn has_missed_beginning(&self, key: GroupKey, life: u64) -> bool {
+        self.in_question.contains_key(&key)
+            && self.index.groups.get(&key).is_some_and(|group| group.head.life != life)
     }
 
     fn damage(&mut self, key: GroupKey, damage: Damage) {
@@ -185,12 +194,12 @@ impl Replay {
             self.in_question.remove(&key);
             self.contents.remove(&key);
             self.endings.remove(&key);
-            self.index.groups.remove(&key);
-            return;
+            return self.index.note(record, at);
         }
         let known = self.index.groups.get(&key);
         let opens = known.is_none() && matches!(&record.fact, Some(Fact::Opened(_)));
-        let follows = known.map_or(0, |group| group.head.number) + 1 == record.number;
+        let follows = known.map_or(0, |group| group.head.number) + 1 == record.number
+            && !self.has_missed_beginning(key, record.life);
         if known.is_some_and(|group| group.damage.is_some()) {
             return self.endings.entry(key).or_default().note(record, at);
         }
@@ -327,6 +336,7 @@ pub(super) fn previous(
     // A group that was destroyed is named all the same: its loss must show too.
     let present = |(key, number): (&GroupKey, &u64)| Present {
         group: (*key).into(),
+        life: index.groups.get(key).map_or(0, |group| group.head.life),
         number: *number,
         damaged: index.groups.get(key).is_some_and(|group| group.damage.is_some()),
     };

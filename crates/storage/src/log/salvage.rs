@@ -56,6 +56,7 @@ impl NodeLog {
         // `Opened` is a group's first record.
         append.records.push(v1::Record {
             group: group.into(),
+            life: append.records.last().map_or(0, |opened| opened.life),
             number: 2,
             fact: Some(Fact::Carried(carried)),
         });

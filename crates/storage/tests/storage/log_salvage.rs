@@ -140,3 +140,27 @@ fn a_group_stays_in_quarantine_while_there_is_no_room_to_salvage_it() {
     assert!(found.salvageable.contains_key(&group(1)), "{found:?}");
     assert!(found.groups.is_empty() && found.quarantined.contains_key(&group(1)), "{found:?}");
 }
+
+#[test]
+fn a_group_that_was_begun_anew_is_not_taken_for_what_it_was_before() {
+    let group = group(0);
+    let vote = |text: &str| Record::State { group, state: text.repeat(30).into() };
+    let anew = [Record::Destroyed { group }, Record::Opened { group }, vote("new")];
+    let entry = [Record::Entries { group, first: 1, entries: vec!["of the new life".into()] }];
+    for (together, then) in [(3, &entry[..]), (3, &[]), (1, &entry), (1, &[])] {
+        let disk = SimDisk::new(1);
+        let (mut log, _) = open(&disk);
+        let mut append = |records: &[Record]| {
+            log.append(records).and_then(|()| log.sync()).expect("room");
+            log.usage().bytes
+        };
+        // Both lives have come to the same number when the beginning of the second is lost.
+        append(&[Record::Opened { group }, vote("old")]);
+        let ends: Vec<u64> = anew.chunks(together).map(&mut append).collect();
+        append(then);
+        log.close().expect("a sync");
+        assert!(ends.iter().all(|end| disk.flip_bit(&segments(&disk)[0], end - 12, 0)));
+        let (_, found) = open(&disk);
+        assert!(found.quarantined.contains_key(&group), "{together} together: {found:?}");
+    }
+}
