@@ -129,6 +129,27 @@ async fn the_start_that_creates_its_hub_is_told() {
     server.stop().await.expect("it stops");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_receiver_that_hangs_delays_no_other() {
+    let (receiver, url) = Receiver::start(&[]).await;
+    let deaf = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let deaf_url = format!("http://{}/", deaf.local_addr().expect("it is bound"));
+    let settings = [
+        ("events.posts_max", "1"),
+        ("events.timeout", "1m"),
+        ("events.deaf.hub", "orders"),
+        ("events.deaf.url", &deaf_url),
+        ("events.deaf.secret", SECRET),
+        ("events.mail.hub", "orders"),
+        ("events.mail.url", &url),
+        ("events.mail.secret", SECRET),
+    ];
+    let (server, client) = start(&SimDisk::new(1), &settings).await;
+    start_and_end(&client, "a").await;
+    assert_eq!(receiver.took(3).await.len(), 3);
+    server.stop().await.expect("it stops");
+}
+
 /// A disk with the hub on it, all of whose events are in one feed.
 async fn one_partition() -> SimDisk {
     let disk = SimDisk::new(3);

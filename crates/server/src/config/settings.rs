@@ -389,7 +389,7 @@ pub const SETTINGS: &[Setting] = &[
         "events.posts_max",
         Kind::Count { min: 1, max: 1_024 },
         "32",
-        "Posts of lifecycle events at once, over all subscriptions.",
+        "Posts of lifecycle events that a node has under way at once, for each subscription.",
     ),
     setting(
         "events.timeout",

@@ -48,8 +48,11 @@ pub enum Step {
         /// The last one that is known.
         after: u64,
     },
-    /// Read letters that are wanted again; then [`Courier::on_letters`].
-    ReadLetters,
+    /// Read a page of letters; then [`Courier::on_letters`].
+    ReadLetters {
+        /// The event of the last one that is known.
+        after: u64,
+    },
     /// Post these; then [`Courier::on_posted`].
     Post(Vec<LifecycleEvent>),
     /// Propose this; then [`Courier::on_acknowledged`] or [`Courier::on_unavailable`].
@@ -95,6 +98,9 @@ pub struct Courier {
     for_events: Look,
     /// All letters are gone through for it, so it is due only where somebody has asked.
     for_letters: Look,
+    /// How far that has come, and which it has found that are not posted yet.
+    letters_after: u64,
+    wanted_again: VecDeque<LifecycleEvent>,
 }
 
 /// How far a look for something new is.
@@ -127,6 +133,8 @@ impl Courier {
             pause_until: Duration::ZERO,
             for_events: Look::Due,
             for_letters: Look::Due,
+            letters_after: 0,
+            wanted_again: VecDeque::new(),
         }
     }
 
@@ -153,9 +161,13 @@ impl Courier {
             self.for_events = Look::Begun;
             return Step::Read { after: self.settled };
         }
+        if let Some(event) = self.wanted_again.pop_front() {
+            let batch = Batch { events: vec![event], is_letter: true, attempts: 0, since: now };
+            return Step::Post(self.batch.insert(batch).events.clone());
+        }
         if self.for_letters != Look::Done {
             self.for_letters = Look::Begun;
-            return Step::ReadLetters;
+            return Step::ReadLetters { after: self.letters_after };
         }
         if self.owes(1) { self.acknowledgement() } else { Step::Rest }
     }
@@ -196,24 +208,21 @@ impl Courier {
         self.read.extend(events);
     }
 
-    /// Letters, of which those that are wanted again are posted.
-    pub fn on_letters(&mut self, letters: Vec<DeadLetter>, now: Duration) {
-        let again = letters.into_iter().find(|letter| letter.again);
-        self.for_letters = self.for_letters.after(again.is_some());
-        let batch = |letter: DeadLetter| Batch {
-            events: vec![letter.event],
-            is_letter: true,
-            attempts: 0,
-            since: now,
-        };
-        self.batch = again.map(batch);
+    /// Letters beyond those known, of which those that are wanted again are posted; none: there are no more.
+    pub fn on_letters(&mut self, letters: Vec<DeadLetter>) {
+        if let (Look::Begun, Some(last)) = (self.for_letters, letters.last()) {
+            self.letters_after = last.event.number;
+        }
+        self.for_letters = self.for_letters.after(!letters.is_empty());
+        self.wanted_again
+            .extend(letters.into_iter().filter(|letter| letter.again).map(|letter| letter.event));
     }
 
     /// The feed has grown, or somebody wants letters again.
     pub fn on_grown(&mut self, by: Growth) {
         match by {
             Growth::Events => self.for_events = Look::Due,
-            Growth::Letters => self.for_letters = Look::Due,
+            Growth::Letters => (self.for_letters, self.letters_after) = (Look::Due, 0),
         }
     }
 
@@ -320,7 +329,7 @@ mod tests {
         assert_eq!(courier.next(at(0)), Step::Read { after: 8 });
         courier.on_read(Vec::new());
         courier.next(at(0));
-        courier.on_letters(Vec::new(), at(0));
+        courier.on_letters(Vec::new());
         assert!(
             matches!(courier.next(at(0)), Step::Acknowledge(told) if told.upto == 8 && told.dead.is_empty())
         );
@@ -362,16 +371,16 @@ mod tests {
         courier.on_read(Vec::new());
         assert_eq!(courier.next(at(0)), Step::Read { after: 4 });
         courier.on_read(Vec::new());
-        assert_eq!(courier.next(at(0)), Step::ReadLetters);
+        assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 0 });
         courier.on_grown(Growth::Events);
-        courier.on_letters(Vec::new(), at(0));
+        courier.on_letters(Vec::new());
         assert_eq!(courier.next(at(0)), Step::Read { after: 4 });
         courier.on_read(Vec::new());
         assert_eq!(courier.next(at(0)), Step::Rest, "new events are no reason to go through all letters");
         for _ in 0..2 {
             courier.on_grown(Growth::Letters);
-            courier.on_letters(Vec::new(), at(0));
-            assert_eq!(courier.next(at(0)), Step::ReadLetters);
+            courier.on_letters(Vec::new());
+            assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 0 });
         }
     }
 
@@ -380,7 +389,7 @@ mod tests {
         let mut courier = courier(1);
         courier.next(at(0));
         courier.on_read(Vec::new());
-        assert_eq!(courier.next(at(0)), Step::ReadLetters);
+        assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 0 });
         let letter = |number, again| DeadLetter {
             event: event(number, Lifecycle::Started),
             why: String::new(),
@@ -388,13 +397,16 @@ mod tests {
             at: Timestamp::ZERO,
             again,
         };
-        courier.on_letters(vec![letter(1, false), letter(2, true)], at(0));
+        courier.on_letters(vec![letter(1, false), letter(2, true)]);
         assert_eq!(posted(courier.next(at(0))), [2]);
         courier.on_posted(Outcome::Taken, at(0));
         assert!(
             matches!(courier.next(at(0)), Step::Acknowledge(told) if told.delivered == [2] && told.upto == 4)
         );
         courier.on_acknowledged();
-        assert_eq!(courier.next(at(0)), Step::ReadLetters);
+        assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 2 }, "none is passed twice");
+        courier.on_grown(Growth::Letters);
+        courier.on_letters(vec![letter(3, false)]);
+        assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 0 }, "unless somebody has asked since");
     }
 }

@@ -1,7 +1,8 @@
 //! Keeps couriers going: one for each subscription of each partition of each open hub.
 //!
 //! Whoever begins to lead a partition configures its feed as the settings say, then its couriers begin.
-//! They end with the leadership, the hub or the server; what they knew is in the log. Posts of a node at once are bounded.
+//! They end with the leadership, the hub or the server; what they knew is in the log. Posts at once are bounded
+//! for each subscription by itself, so that a receiver that hangs delays no other.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use engine::partition::command::Command;
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::ConfigureFeed;
 use engine::partition::feed::{LifecycleEvent, Standing};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use super::courier::{Courier, Outcome, Step, Terms, pause_after};
@@ -34,24 +35,23 @@ const ACKNOWLEDGED_TOGETHER: u64 = 64;
 struct Shared {
     node: Arc<Node>,
     connections: Connections,
-    posts: Semaphore,
 }
 
 /// Delivers until `stop`.
 pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
     let settings = &node.config().events;
-    let posts = Semaphore::new(settings.posts_max);
     let by_https = settings.subscriptions.iter().any(|known| known.url.scheme_str() == Some("https"));
-    let connections = post::connect(by_https);
-    let shared = Arc::new(Shared { connections, posts, node: Arc::clone(&node) });
+    let connections = post::connect(by_https, settings.posts_max);
+    let shared = Arc::new(Shared { connections, node: Arc::clone(&node) });
     for_each_open_hub(&node, stop, |hub| serve_hub(Arc::clone(&shared), hub)).await;
 }
 
 /// Serves the partitions of a hub that are led here.
 async fn serve_hub(shared: Arc<Shared>, hub: Arc<Hub>) {
     let settings = &shared.node.config().events;
-    let subscriptions: Vec<Subscription> =
-        settings.subscriptions.iter().filter(|known| known.hub == hub.name()).cloned().collect();
+    let of_hub = settings.subscriptions.iter().filter(|known| known.hub == hub.name());
+    let subscriptions =
+        of_hub.map(|known| (known.clone(), Arc::new(Semaphore::new(settings.posts_max)))).collect();
     let serving = Arc::new(Serving {
         keep: settings.feed_of(hub.name()).map_or(0, |feed| feed.keep),
         subscriptions,
@@ -70,7 +70,8 @@ async fn serve_hub(shared: Arc<Shared>, hub: Arc<Hub>) {
 struct Serving {
     shared: Arc<Shared>,
     hub: Arc<Hub>,
-    subscriptions: Vec<Subscription>,
+    /// Each with the posts that it may have under way.
+    subscriptions: Vec<(Subscription, Arc<Semaphore>)>,
     keep: u64,
 }
 
@@ -79,7 +80,7 @@ impl Serving {
     async fn serve(self: Arc<Self>, partition: PartitionId) {
         let standing = self.configured(partition).await;
         let mut couriers = JoinSet::new();
-        for subscription in &self.subscriptions {
+        for (subscription, posts) in &self.subscriptions {
             let upto = standing.subscriptions.iter().find(|known| known.name == subscription.name);
             let upto = upto.map_or(standing.last, |known| known.upto);
             let run = Run {
@@ -88,6 +89,7 @@ impl Serving {
                 partition,
                 lineage: standing.lineage,
                 subscription: subscription.clone(),
+                posts: Arc::clone(posts),
             };
             couriers.spawn(run.go(upto));
         }
@@ -127,7 +129,7 @@ impl Serving {
             keep = keep.max(standing.keep);
         }
         let wanted: BTreeSet<&String> =
-            self.subscriptions.iter().map(|known| &known.name).chain(unknown).collect();
+            self.subscriptions.iter().map(|(known, _)| &known.name).chain(unknown).collect();
         // A leader before this one may have stopped in the middle of forgetting.
         let has_leftovers = keep == 0 && standing.last >= standing.first.max(1);
         if standing.keep == keep && names.eq(wanted.iter().copied()) && !has_leftovers {
@@ -147,6 +149,7 @@ struct Run {
     partition: PartitionId,
     lineage: u64,
     subscription: Subscription,
+    posts: Arc<Semaphore>,
 }
 
 impl Run {
@@ -166,7 +169,7 @@ impl Run {
             let step = courier.next(self.now());
             let done = match step {
                 Step::Read { after } => self.read(&mut courier, after).await,
-                Step::ReadLetters => self.read_letters(&mut courier).await,
+                Step::ReadLetters { after } => self.read_letters(&mut courier, after).await,
                 Step::Acknowledge(told) => {
                     let asked = self.hub.ask_partition(self.partition, Command::AcknowledgeFeed(told)).await;
                     asked.map(|_| courier.on_acknowledged())
@@ -175,6 +178,10 @@ impl Run {
                     let outcome = self.post(&events).await;
                     self.count(&outcome, &events);
                     courier.on_posted(outcome, self.now());
+                    // New events do not wait for thousands of letters.
+                    if growth.has_changed().unwrap_or(false) {
+                        tell_growth(&mut courier, &mut growth, &mut asked);
+                    }
                     Ok(())
                 }
                 Step::Pause(pause) => {
@@ -185,10 +192,7 @@ impl Run {
                     if growth.changed().await.is_err() {
                         return;
                     }
-                    courier.on_grown(Growth::Events);
-                    if std::mem::replace(&mut asked, *growth.borrow_and_update()) != asked {
-                        courier.on_grown(Growth::Letters);
-                    }
+                    tell_growth(&mut courier, &mut growth, &mut asked);
                     Ok(())
                 }
             };
@@ -208,26 +212,15 @@ impl Run {
         Ok(())
     }
 
-    async fn read_letters(&self, courier: &mut Courier) -> Result<(), Unavailable> {
-        let mut after = 0;
-        loop {
-            let name = self.subscription.name.clone();
-            let page = self.hub.feed_letters(self.partition, name, after, PAGE).await?;
-            let last = page.last().map(|letter| letter.event.number);
-            let is_wanted = page.iter().any(|letter| letter.again);
-            match last {
-                Some(last) if !is_wanted && page.len() >= PAGE => after = last,
-                Some(_) | None => {
-                    courier.on_letters(page, self.now());
-                    return Ok(());
-                }
-            }
-        }
+    async fn read_letters(&self, courier: &mut Courier, after: u64) -> Result<(), Unavailable> {
+        let name = self.subscription.name.clone();
+        courier.on_letters(self.hub.feed_letters(self.partition, name, after, PAGE).await?);
+        Ok(())
     }
 
     async fn post(&self, events: &[LifecycleEvent]) -> Outcome {
         // Before it is signed: receivers refuse what was signed minutes ago.
-        let _permit = self.shared.posts.acquire().await;
+        let permit = Arc::clone(&self.posts).acquire_owned().await.ok();
         let origin = self.origin();
         let subscription = &self.subscription;
         let (kind, body) = envelope::body(subscription.format, &origin, events);
@@ -244,7 +237,7 @@ impl Run {
         if subscription.format == envelope::Format::EventGrid {
             headers.push(("aeg-event-type", "Notification".to_owned()));
         }
-        let post = Post { url: subscription.url.clone(), headers, body };
+        let post = Post { url: subscription.url.clone(), headers, body, permit };
         post::send(&self.shared.connections, post, self.shared.node.config().events.timeout).await
     }
 
@@ -269,5 +262,13 @@ impl Run {
                 tracing::debug!(hub = self.hub.name(), subscription = self.subscription.name, %why, "a post failed");
             }
         }
+    }
+}
+
+/// `asked` is how often letters had been asked for when the courier was last told.
+fn tell_growth(courier: &mut Courier, growth: &mut watch::Receiver<u64>, asked: &mut u64) {
+    courier.on_grown(Growth::Events);
+    if std::mem::replace(asked, *growth.borrow_and_update()) != *asked {
+        courier.on_grown(Growth::Letters);
     }
 }

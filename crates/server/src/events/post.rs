@@ -7,29 +7,34 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, Uri, header};
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::courier::Outcome;
 use crate::observe::codes;
 use crate::observe::log::with_causes;
 
+/// Of the body of an answer so much is read, and for so long: only a connection that is read to the end is used again.
+const BODY_BYTES_MAX: usize = 64 << 10;
+const BODY_WAIT: Duration = Duration::from_secs(1);
+
 /// Connections to receivers, shared by all subscriptions of a node.
 pub(crate) type Connections = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// Connections that trust what this system does; its authorities are read only where receivers are reached by
-/// https.
-pub(crate) fn connect(by_https: bool) -> Connections {
-    connections(if by_https { system_authorities() } else { RootCertStore::empty() })
+/// https. So many of each receiver stay open between posts.
+pub(crate) fn connect(by_https: bool, idle_max: usize) -> Connections {
+    connections(if by_https { system_authorities() } else { RootCertStore::empty() }, idle_max)
 }
 
 /// Connections that trust certificates of these authorities.
-fn connections(authorities: RootCertStore) -> Connections {
+fn connections(authorities: RootCertStore, idle_max: usize) -> Connections {
     let config = ClientConfig::builder_with_provider(ring::default_provider().into())
         .with_safe_default_protocol_versions()
         .expect("the provider has all that TLS 1.2 and 1.3 need")
@@ -37,7 +42,7 @@ fn connections(authorities: RootCertStore) -> Connections {
         .with_no_client_auth();
     let connector =
         HttpsConnectorBuilder::new().with_tls_config(config).https_or_http().enable_http1().build();
-    Client::builder(TokioExecutor::new()).pool_max_idle_per_host(4).build(connector)
+    Client::builder(TokioExecutor::new()).pool_max_idle_per_host(idle_max).build(connector)
 }
 
 /// The authorities that this system trusts, or those in the files that `SSL_CERT_FILE` and
@@ -59,6 +64,8 @@ pub(crate) struct Post {
     pub(crate) url: Uri,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: String,
+    /// Held for as long as its connection is.
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Sends it and waits for the answer's head.
@@ -72,7 +79,16 @@ pub(crate) async fn send(connections: &Connections, post: Post, timeout: Duratio
         return Outcome::Refused("the event cannot be put into a request".to_owned());
     };
     match tokio::time::timeout(timeout, connections.request(request)).await {
-        Ok(Ok(response)) => judged(response.status()),
+        Ok(Ok(response)) => {
+            let (head, body) = response.into_parts();
+            // Nobody waits for it: some receivers send it 40 ms after the head.
+            tokio::spawn(async move {
+                let _read =
+                    tokio::time::timeout(BODY_WAIT, Limited::new(body, BODY_BYTES_MAX).collect()).await;
+                drop(post.permit);
+            });
+            judged(head.status)
+        }
         Ok(Err(error)) => Outcome::Failed(with_causes(&error)),
         Err(_) => Outcome::Failed(format!("no answer within {timeout:?}")),
     }
@@ -97,11 +113,16 @@ mod tests {
 
     use rustls::ServerConfig;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
+
+    async fn read_post(stream: &mut (impl AsyncRead + Unpin)) {
+        let mut request = Vec::new();
+        while !request.ends_with(b"{}") && stream.read_buf(&mut request).await.is_ok_and(|read| read > 0) {}
+    }
 
     /// Takes every post, over TLS; its port and its certificate.
     async fn receiver() -> (u16, CertificateDer<'static>) {
@@ -122,10 +143,7 @@ mod tests {
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let Ok(mut stream) = acceptor.accept(stream).await else { continue };
-                let mut request = Vec::new();
-                while !request.ends_with(b"{}")
-                    && stream.read_buf(&mut request).await.is_ok_and(|read| read > 0)
-                {}
+                read_post(&mut stream).await;
                 stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.expect("it is read");
             }
         });
@@ -139,11 +157,35 @@ mod tests {
             let mut authorities = RootCertStore::empty();
             trusted.iter().for_each(|one| authorities.add((*one).clone()).expect("a certificate"));
             let url = format!("https://localhost:{port}/hook").parse().expect("a URL");
-            let post = Post { url, headers: Vec::new(), body: "{}".to_owned() };
-            send(&connections(authorities), post, Duration::from_secs(30)).await
+            let post = Post { url, headers: Vec::new(), body: "{}".to_owned(), permit: None };
+            send(&connections(authorities, 1), post, Duration::from_secs(30)).await
         };
         assert_eq!(post(&[&certificate]).await, Outcome::Taken);
         let Outcome::Failed(why) = post(&[]).await else { panic!("it was not to be trusted") };
         assert!(why.contains("UnknownIssuer"), "{why}");
+    }
+
+    #[tokio::test]
+    async fn a_connection_is_used_again_although_the_body_of_an_answer_comes_after_its_head() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let url: Uri =
+            format!("http://{}/", listener.local_addr().expect("it is bound")).parse().expect("a URL");
+        let (connections, posts) = (connect(false, 1), Arc::new(tokio::sync::Semaphore::new(1)));
+        let post = async || {
+            let permit = Arc::clone(&posts).acquire_owned().await.ok();
+            let post = Post { url: url.clone(), headers: Vec::new(), body: "{}".to_owned(), permit };
+            send(&connections, post, Duration::from_secs(30)).await
+        };
+        let answer = async |mut stream: tokio::net::TcpStream| {
+            read_post(&mut stream).await;
+            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n").await.expect("it is open");
+            stream
+        };
+        let (first, mut stream) =
+            tokio::join!(post(), async { answer(listener.accept().await.expect("a caller").0).await });
+        tokio::task::yield_now().await;
+        stream.write_all(b"ok").await.expect("it is open");
+        let (second, _stream) = tokio::join!(post(), answer(stream));
+        assert_eq!([first, second], [Outcome::Taken, Outcome::Taken]);
     }
 }

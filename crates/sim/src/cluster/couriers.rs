@@ -108,11 +108,9 @@ impl World {
             Some(Step::Read { after }) => {
                 self.courier_asks(life, partition, Question::FeedEvents { after, limit: PAGE })
             }
-            Some(Step::ReadLetters) => self.courier_asks(
-                life,
-                partition,
-                Question::FeedLetters { subscription, after: 0, limit: PAGE },
-            ),
+            Some(Step::ReadLetters { after }) => {
+                self.courier_asks(life, partition, Question::FeedLetters { subscription, after, limit: PAGE })
+            }
             Some(Step::Acknowledge(told)) => {
                 let request = Request::Partition(Command::AcknowledgeFeed(told));
                 let Some(resident) = self.resident(life, partition) else { return Ok(()) };
@@ -150,7 +148,7 @@ impl World {
             (None, Settled::Answer(Ok(Answer::Feed(standing)))) => played.courier = begun(&standing),
             (Some(courier), Settled::Answer(Ok(Answer::FeedEvents(events)))) => courier.on_read(events),
             (Some(courier), Settled::Answer(Ok(Answer::FeedLetters(letters)))) => {
-                courier.on_letters(letters, now);
+                courier.on_letters(letters);
             }
             (Some(courier), Settled::Reply(Ok(_))) => courier.on_acknowledged(),
             (Some(courier), Settled::Answer(Err(_)) | Settled::Reply(Err(_))) => courier.on_unavailable(now),

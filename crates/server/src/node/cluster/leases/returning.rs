@@ -228,8 +228,8 @@ async fn is_healthy(hub: &Hub, lease: &Lease, site: &str) -> bool {
     let Ok(url) = ask.parse() else { return false };
     let body = json!({ "hub": hub.name(), "from": lease.owner, "to": site }).to_string();
     let headers = vec![("content-type", "application/json".to_owned())];
-    let connections = post::connect(ask.starts_with("https://"));
-    match post::send(&connections, Post { url, headers, body }, HEALTH_WAIT).await {
+    let connections = post::connect(ask.starts_with("https://"), 0);
+    match post::send(&connections, Post { url, headers, body, permit: None }, HEALTH_WAIT).await {
         Outcome::Taken => true,
         Outcome::Refused(why) | Outcome::Failed(why) => {
             tracing::debug!(hub = hub.name(), ask, why, "a site is not said to be fine");
