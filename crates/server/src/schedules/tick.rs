@@ -22,7 +22,7 @@ use crate::partition::messages::Unavailable;
 use crate::partition::watch::{Until, Watch};
 
 /// What a node's ticks ask of one partition at a time. Thousands come on the hour, and clients are heard between them.
-const ASKING_MAX: usize = 32;
+const ASKING_MAX: usize = 64;
 /// The longest sleep: clocks may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(30);
 /// After an attempt that nothing came of.
@@ -99,15 +99,15 @@ impl Ticks {
     }
 
     async fn attempt(&self, partition: PartitionId, name: &str) -> Result<Attempt, Unavailable> {
+        // No tick is missed for having waited behind thousands of others.
+        let began = self.now();
         let view = self.in_turn(partition, || self.hub.schedule(partition, name.to_owned())).await?;
         let Some(view) = view.map(ScheduleView::without_texts) else { return Ok(Attempt::Settled) };
         let Some(tick) = view.next else { return Ok(Attempt::Settled) };
-        let read_at = self.node.clock().monotonic();
         let ended = self.end_of_runs(&view).await?;
         let previous = ended.as_ref().map_or(Previous::Open, |at| Previous::Ended(*at));
         // A log does not follow a clock that jumps forward, and would refuse every tick that is chosen by it.
-        let since_read = self.node.clock().monotonic().saturating_sub(read_at);
-        let now = view.as_of.map_or(self.now(), |as_of| as_of.plus(since_read).min(self.now()));
+        let now = view.as_of.map_or(began, |as_of| as_of.min(began));
         match (plan::fire(&view, previous, now), ended) {
             (Some(command), _) => self.propose(partition, &view, command).await,
             (None, Err(run)) if tick <= now => Ok(Attempt::Held(run)),
