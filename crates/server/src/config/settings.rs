@@ -299,7 +299,7 @@ pub const SETTINGS: &[Setting] = &[
         "log.level",
         Kind::Text,
         "info",
-        "Which log lines are written: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as `info,server::dispatch=debug,ingress=debug`.",
+        "Which log lines are written: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as `info,server::dispatch=debug,ingress=debug`. Of warnings with one code, few are written after 512 in a minute; `left_out` counts the others.",
     ),
     setting(
         "log.color",

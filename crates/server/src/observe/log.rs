@@ -9,7 +9,7 @@
 
 use std::fmt;
 use std::io::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use serde_json::{Map, Value};
@@ -23,6 +23,7 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
 
 use crate::config::{Color, Format, Log};
+use crate::observe::floods::Floods;
 use crate::observe::relay::Relay;
 use crate::observe::rfc3339;
 
@@ -59,8 +60,12 @@ pub enum Error {
 /// Sets up the lines of the whole process; once.
 pub fn install(config: &Log, output: Output, clock: WallClock) -> Result<(), Error> {
     let filter = filter(&config.level).ok_or_else(|| Error::Level(config.level.clone()))?;
-    let lines =
-        Lines { style: style(config, output), clock, output: Arc::new(Relay::to(std::io::stderr())?) };
+    let lines = Lines {
+        floods: Mutex::default(),
+        style: style(config, output),
+        clock,
+        output: Arc::new(Relay::to(std::io::stderr())?),
+    };
     let subscriber = Registry::default().with(filter).with(lines);
     tracing::subscriber::set_global_default(subscriber).map_err(|_| Error::Twice)
 }
@@ -101,6 +106,7 @@ struct Lines<W> {
     style: Style,
     clock: WallClock,
     output: W,
+    floods: Mutex<Floods>,
 }
 
 /// Fields of a span, kept with it.
@@ -135,6 +141,12 @@ where
             }
         }
         event.record(&mut fields);
+        if let (Level::WARN, Some(Value::String(code))) = (*event.metadata().level(), fields.0.get("code")) {
+            let admitted =
+                self.floods.lock().unwrap_or_else(PoisonError::into_inner).admit(code, (self.clock)());
+            let Some(left_out) = admitted else { return };
+            fields.0.extend((left_out > 0).then(|| ("left_out".to_owned(), left_out.into())));
+        }
         let line = self.line(*event.metadata().level(), event.metadata().target(), fields);
         // A log that cannot be written must not stop the work that it tells about.
         let _unwritten = self.output.make_writer().write_all(line.as_bytes());
@@ -296,7 +308,7 @@ mod tests {
         let output = Captured::default();
         let writer = output.clone();
         let clock: WallClock = Box::new(|| Duration::from_millis(1_700_000_000_123));
-        let lines = Lines { style, clock, output: move || writer.clone() };
+        let lines = Lines { floods: Mutex::default(), style, clock, output: move || writer.clone() };
         tracing::subscriber::with_default(Registry::default().with(lines), log);
         let bytes = output.0.lock().expect("nobody panics while writing").clone();
         String::from_utf8(bytes).expect("lines are text")

@@ -6,6 +6,7 @@
 //! Not here: serving any of it (`ingress::http`). Nothing is sent anywhere that was not configured.
 
 pub mod codes;
+mod floods;
 pub mod health;
 pub mod log;
 pub mod metrics;
