@@ -61,7 +61,7 @@ impl Partition {
 
     fn fire_timers(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         let Some(leader) = &mut self.leader else { return Ok(()) };
-        let Some(due) = leader.due_at.take_if(|due| *due <= now) else { return Ok(()) };
+        let Some(due) = leader.fires_timers(now) else { return Ok(()) };
         outputs.perform.push(Perform::TimersFired { late: now.since(due) });
         let command = Command::FireTimers(FireTimers {});
         self.propose(Request::Partition(command), None, now, outputs)

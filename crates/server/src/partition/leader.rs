@@ -4,6 +4,7 @@
 //! forget to stop. Everything here can be derived again from state by `outstanding`.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use engine::id::{Epoch, InstanceId, PartitionId};
 use engine::partition::Cursor;
@@ -23,6 +24,9 @@ pub(super) enum Held {
     /// Messages of the outbox, up to this sequence number.
     Send { to: PartitionId, upto: u64 },
 }
+
+/// Timers that are due one after the other share an entry, and are up to so much later for it. One alone is not.
+const TIMERS_APART: Duration = Duration::from_millis(20);
 
 /// What has gone to one other partition.
 #[derive(Debug, Default)]
@@ -94,7 +98,9 @@ pub(super) struct Leader {
     /// Answers that wait for a majority to say that this is still the leader.
     pub reads: BTreeMap<Ticket, Answer>,
     /// When the next timer is due.
-    pub due_at: Option<Timestamp>,
+    due_at: Option<Timestamp>,
+    /// Timers are not fired again before then.
+    timers_rest_until: Timestamp,
     /// What other partitions were given.
     pub sent: BTreeMap<PartitionId, Sent>,
     /// Terminations no worker has confirmed, with when to force them. Invariant: times never descend.
@@ -115,6 +121,7 @@ impl Leader {
             held: VecDeque::new(),
             reads: BTreeMap::new(),
             due_at: None,
+            timers_rest_until: Timestamp::ZERO,
             sent: BTreeMap::new(),
             terminations: VecDeque::new(),
             outstanding: (!mutants::active("outstanding-forgotten")).then(Cursor::default),
@@ -212,6 +219,16 @@ impl Leader {
         }
     }
 
+    /// Since when a timer is due, if timers are to be fired now.
+    pub(super) fn fires_timers(&mut self, now: Timestamp) -> Option<Timestamp> {
+        let rest_until = now.plus(TIMERS_APART);
+        // The time may have been set back.
+        self.timers_rest_until = self.timers_rest_until.min(rest_until);
+        let due = self.due_at.take_if(|due| self.timers_rest_until.max(*due) <= now)?;
+        self.timers_rest_until = rest_until;
+        Some(due)
+    }
+
     /// Whether there is work to go on with as soon as the core is fed again.
     pub(super) fn has_more(&self, committed: u64) -> bool {
         self.outstanding.is_some() || self.follow_ups.go_on_at(committed)
@@ -221,7 +238,8 @@ impl Leader {
     pub(super) fn next_wake(&self) -> Option<Timestamp> {
         let terminations = self.terminations.front().map(|(at, ..)| *at);
         let resend = self.sent.values().filter_map(|sent| sent.again_at).min();
-        [self.due_at, terminations, resend, self.again_at].into_iter().flatten().min()
+        let timers = self.due_at.map(|due| due.max(self.timers_rest_until));
+        [timers, terminations, resend, self.again_at].into_iter().flatten().min()
     }
 }
 

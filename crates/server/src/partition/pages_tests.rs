@@ -1,5 +1,5 @@
 //! Messages between partitions go in pages that the other one can take into its log, and again where it does not.
-//! And the leader's other chore that waits for a time: terminations that nobody confirms.
+//! And the leader's other chores that wait for a time: timers, and terminations that nobody confirms.
 //!
 //! Not here: that each arrives once, whatever gets lost (`sim`).
 
@@ -110,4 +110,24 @@ fn a_termination_is_told_of_as_forced_only_where_the_leader_has_ended_the_instan
         let forced = Perform::TerminationForced("order-1".to_owned());
         assert_eq!(solo.performed.iter().filter(|it| **it == forced).count(), told, "{:?}", solo.performed);
     }
+}
+
+#[test]
+fn timers_that_are_due_one_after_the_other_share_entries() {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    solo.start_order();
+    let first = solo.now.plus(Duration::from_secs(60));
+    let due = |number: u16| first.plus(Duration::from_millis(number.into()));
+    let timer = |number| ActionKind::CreateTimer(CreateTimer { fire_at: Some(due(number).into()) });
+    assert_eq!(
+        solo.complete_turn((0..=200).map(|number| action(number.into(), timer(number))).collect()),
+        Reply::Done
+    );
+    let before = solo.partition.applied.index;
+    for number in 0..=200 {
+        solo.now = due(number);
+        solo.feed(Event::Woke);
+        assert_eq!(solo.inbox(), u32::from(1 + number / 20 * 20), "the first at once, and none early");
+    }
+    assert_eq!(solo.partition.applied.index - before, 11);
 }
