@@ -29,6 +29,7 @@ pub const ALL: &[&str] = &[
     "witness-takes-more-than-it-may",
     "witness-filled-to-the-brim",
     "witness-keeps-its-office",
+    "witness-forgets-its-checkpoint",
     "lost-node-wakes-nobody",
     "dozes-before-the-others",
     "entries-joined-elsewhere",

@@ -52,14 +52,16 @@ pub fn all() -> Vec<Mutant> {
 /// Seeded bugs that few seeds find, and one that did. A change of what is simulated makes other runs of the seeds:
 /// the search then goes through all of them, and says which to write here.
 const FOUND_BY: &[(&str, u64)] = &[
-    ("mailbox-reordered", 52),
+    ("mailbox-reordered", 200),
+    ("explained-loss-clears-earlier-ones", 44),
+    ("witness-filled-to-the-brim", 79),
     ("witness-lets-go-as-others-do", 247),
     ("doubtful-vote-counts-in-full", 175),
     ("witness-keeps-its-office", 135),
     ("lease-granted-before-all-are-raised", 99),
     ("vouched-without-sync", 92),
     ("replaced-record-carried-forward", 89),
-    ("placed-where-it-is-barred", 85),
+    ("placed-where-it-is-barred", 50),
     ("vote-forgotten", 84),
     ("read-without-quorum", 148),
     ("lost-entries-go-unnoticed", 80),

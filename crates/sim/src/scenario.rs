@@ -359,8 +359,6 @@ fn everything_is_told(world: &mut World) -> Result<(), Violation> {
     }
 }
 
-/// Every partition is led, has the members that it should have, and these are up and have committed
-/// the same.
 /// What each replica is, for whoever has to find out which one lags.
 pub(crate) fn positions(world: &World) -> String {
     let of_node = |(node, state): (usize, &Node)| {
@@ -377,6 +375,8 @@ pub(crate) fn positions(world: &World) -> String {
     world.nodes.iter().enumerate().flat_map(of_node).collect::<Vec<_>>().join("; ")
 }
 
+/// Every partition is led, has the members that it should have, and these are up and have committed
+/// the same.
 fn agreed(world: &World) -> bool {
     world.wanted.iter().all(|(partition, wanted)| {
         let core = |node: usize| {

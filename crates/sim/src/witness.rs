@@ -1,6 +1,8 @@
 //! FullWitnessLetsVotersGo: a voter is away until the witness holds all that it may for it, and clients go on asking.
 //! The group can still be rid of that voter, which takes the witness' voice.
 //!
+//! FullWitnessComesBack: or the witness is restarted then, and takes part again when the voter is back.
+//!
 //! Played in peace, where a witness has little room. Not here: what it holds meanwhile (`checkers::records`).
 
 use engine::id::PartitionId;
@@ -33,15 +35,12 @@ pub(crate) fn outlast_a_voter(world: &mut World) -> Result<(), Violation> {
     // All at once: the leader has sent them before it hears that the witness is full.
     (0..REQUESTS).for_each(|_| ask(world));
     world.run(world.now + EVERY, |_| false)?;
-    // It lets go only when more is written.
-    let has_room = |world: &World| {
-        let leader = world.leader(PARTITION).and_then(|leader| group(world, leader));
-        let both = group(world, WITNESS).zip(leader);
-        both.is_some_and(|(witness, leader)| !witness.is_full() && witness.last() == leader.last())
-    };
     let has_room = keep_asking(world, has_room)?;
     let Some(leader) = world.leader(PARTITION).filter(|_| has_room) else { return Ok(()) };
     world.kill_for(1 - leader, Restart::ProcessKilled, REQUESTS * EVERY + CHANGED_WITHIN);
+    if world.setup.seed % 16 < 8 {
+        return restart_while_full(world);
+    }
     keep_asking(world, |_| false)?;
     if group(world, WITNESS).is_some_and(Group::is_full) {
         world.marks.reach("voter to go while its witness is full");
@@ -52,6 +51,28 @@ pub(crate) fn outlast_a_voter(world: &mut World) -> Result<(), Violation> {
     let is_rid = world.run(world.now + CHANGED_WITHIN, is_rid)?;
     require(is_rid, "FullWitnessLetsVotersGo", || positions(world))?;
     want_all(world)
+}
+
+fn restart_while_full(world: &mut World) -> Result<(), Violation> {
+    // Its reserve is used up too.
+    (0..REQUESTS).for_each(|_| ask(world));
+    world.run(world.now + REQUESTS * EVERY, |_| false)?;
+    world.kill_for(WITNESS, Restart::ProcessKilled, EVERY);
+    world.run(world.now + CHANGED_WITHIN, |_| false)?;
+    replicas_agree(world)?;
+    let last = |world: &World, node| group(world, node).map(Group::last);
+    let missed = last(world, 0);
+    require(keep_asking(world, |world| last(world, WITNESS) > missed)?, "FullWitnessComesBack", || {
+        positions(world)
+    })?;
+    replicas_agree(world)
+}
+
+/// It lets go only when more is written.
+fn has_room(world: &World) -> bool {
+    let leader = world.leader(PARTITION).and_then(|leader| group(world, leader));
+    let both = group(world, WITNESS).zip(leader);
+    both.is_some_and(|(witness, leader)| !witness.is_full() && witness.last() == leader.last())
 }
 
 fn want_all(world: &mut World) -> Result<(), Violation> {

@@ -39,7 +39,7 @@ use crate::format::{Doubt, EntryBytes, StateBytes};
 use crate::log_store::LogStore;
 use crate::membership::Membership;
 use crate::mutants;
-use crate::types::{Config, LogId};
+use crate::types::{Config, LogId, ReplicaId};
 use crate::wire::Haste;
 
 impl Driver {
@@ -69,7 +69,7 @@ impl Driver {
         Opened { mut store, records, doubt }: Opened,
         applied: LogId,
     ) -> Result<Self, Error> {
-        let replica = crate::types::ReplicaId(config.group.replica);
+        let replica = ReplicaId(config.group.replica);
         let lone = store.members().is_only_voter(replica) && !doubt.is_above(store.last());
         if lone && store.members().learners.is_empty() {
             store.forget(applied.index);
@@ -110,8 +110,7 @@ impl Driver {
             own_words: Vec::new(),
             reads_wait: Haste::None,
             told_vouched: BTreeMap::new(),
-            // A full witness takes nothing that a further checkpoint could follow, so the last one still counts.
-            compact_wanted: if replica.is_witness() { applied.index } else { 0 },
+            compact_wanted: compact_wanted(replica, applied),
             installing: None,
             settled: node.store().members().clone(),
             settling: None,
@@ -124,6 +123,11 @@ impl Driver {
         driver.observe();
         Ok(driver)
     }
+}
+
+/// A full witness takes nothing that a further checkpoint could follow, so the last one still counts.
+fn compact_wanted(replica: ReplicaId, applied: LogId) -> u64 {
+    if replica.is_witness() && !mutants::active("witness-forgets-its-checkpoint") { applied.index } else { 0 }
 }
 
 fn check_config(config: &Config) -> Result<(), Error> {
@@ -191,7 +195,7 @@ fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, E
     let (mut doubt, mut records) = (state.doubt(), Vec::new());
     let mut store = LogStore::new(compacted, entries, hard.clone(), state.membership());
     replay_changes(config, &mut store, applied.index)?;
-    let replica = crate::types::ReplicaId(config.group.replica);
+    let replica = ReplicaId(config.group.replica);
     // Others may have come after what is applied: the log says so, and they count on this vote too.
     let was_joined = store.changes_upto(u64::MAX).iter().any(|(index, _)| *index > applied.index);
     let is_heard = was_joined || doubt.is_above(last) || !store.members().is_only_voter(replica);

@@ -55,6 +55,7 @@
 //! | LostLeaderIsMissed       | `scenario`     |
 //! | StalledLeaderGivesWay    | `scenario`     |
 //! | WorkNeedsNoCatalog       | `whole`        |
+//! | FullWitnessComesBack     | `witness`      |
 //! | FullWitnessLetsVotersGo  | `witness`      |
 //! | ClusterComesUp           | `control::operating` |
 //! | ChangesCountOnce         | `control::operating` |

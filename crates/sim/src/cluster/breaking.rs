@@ -268,7 +268,15 @@ impl World {
     pub fn committed_on(&self, node: usize) -> Vec<engine::id::LogId> {
         let process = self.nodes.get(node).and_then(|machine| machine.process.as_ref());
         process.map_or_else(Vec::new, |process| {
-            process.residents.values().map(|resident| resident.core.committed()).collect()
+            // One that has left is not told again what it had heard, and had no need to keep.
+            let takes_part = |partition: &PartitionId, replica| {
+                self.wanted.get(partition).is_some_and(|all| all.contains(&replica))
+            };
+            let members = process
+                .residents
+                .iter()
+                .filter(|(partition, it)| takes_part(partition, it.core.group().replica().0));
+            members.map(|(_, resident)| resident.core.committed()).collect()
         })
     }
 
