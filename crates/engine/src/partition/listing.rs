@@ -16,6 +16,14 @@ use crate::rows::{KeyBuilder, Loaded, Range, Transaction};
 pub(super) const PAGE_BYTES: usize = 3 << 20;
 
 impl InstanceView {
+    /// Bytes of what users have put into it: values, tags and failure.
+    pub fn text_bytes(&self) -> usize {
+        let Self { input, output, custom_status, tags, failure, .. } = self;
+        let texts =
+            [input, output, custom_status].into_iter().flatten().chain(tags.keys()).chain(tags.values());
+        texts.map(String::len).sum::<usize>() + failure.as_ref().map_or(0, prost::Message::encoded_len)
+    }
+
     /// Bytes of what may be long in a list: its reason and its tags.
     pub fn listed_bytes(&self) -> usize {
         let reason = match &self.waiting {

@@ -21,9 +21,11 @@ use server::node::HubError;
 use server::observe::codes;
 use server::partition::messages::Unavailable;
 use server::partition::watch::Until;
+use server::peers::bulk;
 use tonic::Status as Failure;
 
 use super::call::Call;
+use super::query::in_bulk;
 use super::serve::{Phase, Shared};
 use super::{check, convert, status};
 
@@ -295,21 +297,15 @@ pub(super) async fn skip_graceful_terminations(
     // It becomes the output, which is JSON.
     let reason =
         check::note("the reason", request.reason)?.map(|text| serde_json::Value::from(text).to_string());
-    let mut unterminated = Vec::new();
-    for id in ids {
-        let ended = match call.instance(&id) {
-            Ok(instance) => end_at_once(&call, &instance, reason.clone()).await.map_err(status::in_part)?,
-            Err(_) => false,
-        };
-        if !ended {
-            unterminated.push(id);
-        }
-    }
+    let ends = bulk::each(&ids, |id| end_at_once(&call, id, reason.clone()));
+    let ended = in_bulk(&*call.hub().await?, async { ends.await.map_err(status::in_part) }).await?;
+    let unterminated = ids.into_iter().zip(ended).filter_map(|(id, ended)| (!ended).then_some(id)).collect();
     Ok(proto::SkipGracefulOrchestrationTerminationsResponse { unterminated_instance_ids: unterminated })
 }
 
 /// Whether the instance was running and has been ended.
-async fn end_at_once(call: &Call, instance: &InstanceId, reason: Option<String>) -> Result<bool, Failure> {
+async fn end_at_once(call: &Call, id: &str, reason: Option<String>) -> Result<bool, Failure> {
+    let Ok(instance) = &call.instance(id) else { return Ok(false) };
     let hub = call.hub().await?;
     let found = hub.instance(instance, false).await.map_err(|error| status::unavailable(&error))?;
     let Some(view) = found.filter(|view| !view.status.is_terminal()) else { return Ok(false) };

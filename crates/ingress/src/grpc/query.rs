@@ -14,12 +14,12 @@ use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{Finished, InstanceView, InstancesFilter};
 use engine::time::Timestamp;
 use futures_util::TryFutureExt as _;
-use futures_util::future::try_join_all;
 use outlast_proto::durable_task as proto;
 use prost::Message;
 use server::node::Hub;
 use server::node::access::deed;
 use server::observe::codes;
+use server::peers::bulk::{self, ReadAhead};
 use server::queued::Wish;
 use tokio::task::JoinSet;
 use tonic::Status;
@@ -40,10 +40,8 @@ const PAGE_BYTES_MAX: usize = 3 << 20;
 pub(super) const READS_MAX: usize = 64;
 /// Reads of each partition for one page of ended instances.
 const SPAN_READS_MAX: usize = 8;
-/// Instances read or purged at once for one call.
+/// Instances purged at once for one call.
 const AT_ONCE: usize = 64;
-/// With inputs and outputs, which may have 10 MiB each.
-const WITH_VALUES_AT_ONCE: usize = 8;
 
 pub(super) fn page_size(asked: i32) -> usize {
     match usize::try_from(asked) {
@@ -77,7 +75,10 @@ pub(super) async fn query(
 }
 
 /// Does in its turn what asks partitions many things.
-async fn in_bulk<T>(hub: &Hub, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+pub(super) async fn in_bulk<T>(
+    hub: &Hub,
+    work: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
     hub.bulk().run(Box::pin(work)).await.map_err(|error| status::unavailable(&error))?
 }
 
@@ -86,14 +87,17 @@ async fn fill(
     mut listing: Listing<'_>,
     with_values: bool,
 ) -> Result<proto::QueryInstancesResponse, Status> {
+    let hub = listing.hub;
+    // In the call's own task, which knows how old an answer may be.
+    let read = |id: InstanceId| async move { hub.instance(&id, with_values).await };
     'pages: loop {
-        let at_once = if with_values { WITH_VALUES_AT_ONCE } else { AT_ONCE };
-        let some = listing.some(at_once.min(page.left())).await?;
+        let some = listing.some(page.left()).await?;
         if some.is_empty() {
             break;
         }
-        let found = read_all(listing.hub, some, with_values).await?;
-        for view in found {
+        let mut ahead =
+            ReadAhead::new(some, |view: &Option<_>| view.as_ref().map_or(0, InstanceView::text_bytes));
+        while let Some(view) = ahead.next(read).await.map_err(|error| status::unavailable(&error))? {
             // Purged or changed since it was listed: not there, and no reason to stop.
             let view = view.filter(|view| listing.filter.accepts(view));
             if !view.is_none_or(|view| page.add(convert::state(view))) {
@@ -104,17 +108,6 @@ async fn fill(
     }
     let continuation_token = listing.cursor().map(|cursor| cursor.to_text());
     Ok(proto::QueryInstancesResponse { orchestration_state: page.states, continuation_token })
-}
-
-/// Instances as they stand, in the order in which they are asked for.
-async fn read_all(
-    hub: &Hub,
-    ids: Vec<InstanceId>,
-    with_values: bool,
-) -> Result<Vec<Option<InstanceView>>, Status> {
-    // In the call's own task, which knows how old an answer may be.
-    let reads = ids.iter().map(|id| hub.instance(id, with_values));
-    try_join_all(reads).await.map_err(|error| status::unavailable(&error))
 }
 
 struct Page {
@@ -168,8 +161,9 @@ async fn ended_within(hub: &Hub, span: &Span, size: usize) -> Result<proto::List
     let mut found = Vec::new();
     // Everything up to here has been looked at, in every partition.
     let mut seen: Option<ByCompletion> = None;
-    for partition in (0..hub.partitions()).map(PartitionId) {
-        let (some, upto) = span.read(hub, partition, size + 1).await?;
+    for (some, upto) in
+        bulk::each(0..hub.partitions(), |number| span.read(hub, PartitionId(number), size + 1)).await?
+    {
         found.extend(some);
         seen = [seen, upto].into_iter().flatten().min();
     }

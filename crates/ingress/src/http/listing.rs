@@ -5,6 +5,7 @@
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::view::{InstanceView, Waiting};
 use server::node::Hub;
+use server::peers::bulk::ReadAhead;
 
 use super::backend::{Filter, Page};
 use super::node::NodeApi;
@@ -65,12 +66,15 @@ impl NodeApi {
         next: Option<String>,
     ) -> Result<Page, Problem> {
         let (mut instances, mut bytes) = (Vec::with_capacity(found.len()), 0);
-        for view in found {
-            let id = view.instance.clone();
-            let view =
-                if filter.values { hub.instance(&id, true).await.map_err(unavailable)? } else { Some(view) };
+        let read = |view: InstanceView| async move {
+            if filter.values { hub.instance(&view.instance, true).await } else { Ok(Some(view)) }
+        };
+        let mut ahead =
+            ReadAhead::new(found, |view: &Option<_>| view.as_ref().map_or(0, InstanceView::text_bytes));
+        while let Some(view) = ahead.next(read).await.map_err(unavailable)? {
             let Some(view) = view.filter(|view| is_meant(view, filter)) else { continue };
             bytes += [&view.input, &view.output].into_iter().flatten().map(String::len).sum::<usize>();
+            let id = view.instance.clone();
             instances.push(shaped(hub, view));
             if bytes > PAGE_BYTES {
                 let place = format!("{} {id}", id.partition(hub.partitions()).0);

@@ -9,6 +9,7 @@ use engine::partition::view::{EntitiesFilter, EntityView, LockedEntity};
 
 use super::Hub;
 use crate::partition::messages::Unavailable;
+use crate::peers::bulk::ReadAhead;
 
 /// Bytes of entities on a page, about.
 const PAGE_BYTES_MAX: usize = 3 << 20;
@@ -70,8 +71,8 @@ impl Hub {
             let room = size - found.len();
             let page = self.entities(place.partition, filter.clone(), after.clone(), room).await?;
             place.after = after;
-            for view in page.entities {
-                let view = self.with_state(view, states).await?;
+            let mut ahead = ReadAhead::new(page.entities, bytes_of);
+            while let Some(view) = ahead.next(|view| self.with_state(view, states)).await? {
                 bytes += bytes_of(&view);
                 if bytes > PAGE_BYTES_MAX && !found.is_empty() {
                     return Ok((found, Some(place)));

@@ -13,6 +13,7 @@ use engine::partition::view::{EntitiesFilter, EntitiesKind, EntityView, LockedEn
 use outlast_proto::durable_task as proto;
 use server::node::{EntityPlace, Hub, States};
 use server::observe::codes;
+use server::peers::bulk;
 use tonic::Status;
 
 use super::call::Call;
@@ -140,9 +141,13 @@ pub(super) async fn clean_storage(
         let after = place.after.as_ref().and_then(|id| EntityId::parse(id.as_str()).ok());
         let locks = hub.locks(place.partition, after, LOCKS_AT_ONCE).await;
         let locks = locks.map_err(|error| status::in_part(status::unavailable(&error)))?;
-        for lock in &locks {
-            released += i32::from(release_if_orphaned(&call, &hub, lock).await.map_err(status::in_part)?);
-        }
+        let releases = bulk::each(&locks, |lock| release_if_orphaned(&call, &hub, lock));
+        released += super::query::in_bulk(&hub, releases)
+            .await
+            .map_err(status::in_part)?
+            .into_iter()
+            .map(i32::from)
+            .sum::<i32>();
         match locks.last().filter(|_| locks.len() >= LOCKS_AT_ONCE) {
             Some(last) => place.after = Some(last.entity.as_instance().clone()),
             None => place = ById { partition: PartitionId(place.partition.0 + 1), after: None },

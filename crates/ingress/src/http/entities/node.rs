@@ -8,6 +8,7 @@ use engine::partition::view::{EntityView, LockedEntity};
 use server::node::{EntityPlace, Hub};
 use server::observe::codes;
 use server::partition::messages::Unavailable;
+use server::peers::bulk;
 
 use super::super::model::stored_json;
 use super::super::problem::Problem;
@@ -51,21 +52,29 @@ async fn locked(
     let is_wanted = |id: &EntityId| id.as_str().starts_with(prefix) && Some(place(id)) > from;
     let page: Vec<_> = locks.iter().filter(|lock| is_wanted(&lock.entity)).take(limit).collect();
     let last = page.last().filter(|_| page.len() == limit).map(|last| place(&last.entity));
-    let mut entities = Vec::new();
-    for LockedEntity { entity, holder, waiters } in page {
-        let is_orphaned = hub.is_orphaned(&holder.section).await?;
-        // Afterwards: one that was given back meanwhile was no orphan.
-        let view = hub.entity(entity, false).await?.filter(|view| view.lock.as_ref() == Some(holder));
-        let Some(mut shown) = view.map(|view| shaped(hub, view)) else { continue };
-        if let Some(lock) = &mut shown.locked_by {
-            lock.waiting = waiters.iter().map(|waiter| waiter.section.instance.clone()).collect();
-            lock.troubles.extend(is_orphaned.then_some(LockTrouble::Orphaned));
-            lock.troubles.extend(circle.contains(&holder.section).then_some(LockTrouble::Deadlock));
-            lock.codes = lock.troubles.iter().map(|trouble| trouble.code().id.to_owned()).collect();
-        }
-        entities.push(shown);
-    }
+    let shown = bulk::each(page, |lock| with_troubles(hub, lock, circle.contains(&lock.holder.section)));
+    let entities = hub.bulk().run(shown).await??.into_iter().flatten().collect();
     Ok((entities, last.map(|(partition, after)| EntityPlace { partition, after })))
+}
+
+/// `None`: the lock is not held any more.
+async fn with_troubles(
+    hub: &Hub,
+    lock: &LockedEntity,
+    is_in_circle: bool,
+) -> Result<Option<Entity>, Unavailable> {
+    let LockedEntity { entity, holder, waiters } = lock;
+    let is_orphaned = hub.is_orphaned(&holder.section).await?;
+    // Afterwards: one that was given back meanwhile was no orphan.
+    let view = hub.entity(entity, false).await?.filter(|view| view.lock.as_ref() == Some(holder));
+    let Some(mut shown) = view.map(|view| shaped(hub, view)) else { return Ok(None) };
+    if let Some(lock) = &mut shown.locked_by {
+        lock.waiting = waiters.iter().map(|waiter| waiter.section.instance.clone()).collect();
+        lock.troubles.extend(is_orphaned.then_some(LockTrouble::Orphaned));
+        lock.troubles.extend(is_in_circle.then_some(LockTrouble::Deadlock));
+        lock.codes = lock.troubles.iter().map(|trouble| trouble.code().id.to_owned()).collect();
+    }
+    Ok(Some(shown))
 }
 
 fn read_place(place: &str) -> Result<EntityPlace, Problem> {

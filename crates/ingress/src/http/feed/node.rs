@@ -16,6 +16,8 @@ use serde_json::Value;
 use server::events::envelope::cloud_event;
 use server::node::Hub;
 use server::observe::codes;
+use server::partition::messages::Unavailable;
+use server::peers::bulk;
 
 use super::super::problem::Problem;
 use super::super::refused::unavailable;
@@ -26,11 +28,16 @@ fn partitions(hub: &Hub) -> impl Iterator<Item = PartitionId> + use<> {
     (0..hub.partitions()).map(PartitionId)
 }
 
+async fn of_each<T, A, Asked: Future<Output = Result<A, Unavailable>>>(
+    hub: &Hub,
+    items: impl Iterator<Item = T>,
+    ask: impl Fn(T) -> Asked,
+) -> Result<Vec<A>, Problem> {
+    hub.bulk().run(bulk::each(items, ask)).await.and_then(|answers| answers).map_err(unavailable)
+}
+
 async fn standings(hub: &Hub) -> Result<Vec<Standing>, Problem> {
-    let mut standings = Vec::new();
-    for partition in partitions(hub) {
-        standings.push(hub.feed(partition).await.map_err(unavailable)?);
-    }
+    let standings = of_each(hub, partitions(hub), |partition| hub.feed(partition)).await?;
     if standings.iter().all(|standing| standing.keep == 0) {
         let detail = format!("task hub {:?} keeps no lifecycle events", hub.name());
         return Err(Problem::new(&codes::EVENTS_OFF, detail));
@@ -52,8 +59,11 @@ pub(in super::super) async fn page(
         None => standings.iter().map(|standing| standing.first.saturating_sub(1)).collect(),
     };
     let mut found: Vec<(Timestamp, PartitionId, LifecycleEvent)> = Vec::new();
-    for (partition, (standing, place)) in partitions(hub).zip(standings.iter().zip(&places)) {
-        let events = hub.feed_events(partition, *place, limit).await.map_err(unavailable)?;
+    let read = |(partition, place)| hub.feed_events(partition, place, limit);
+    let pages = of_each(hub, partitions(hub).zip(places.clone()), read).await?;
+    for ((partition, events), (standing, place)) in
+        partitions(hub).zip(pages).zip(standings.iter().zip(&places))
+    {
         // Some may have gone since the standing was read.
         let first = events.first().filter(|_| after.is_some()).map_or(standing.first, |event| event.number);
         if place.saturating_add(1) < first {

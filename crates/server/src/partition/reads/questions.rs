@@ -275,8 +275,8 @@ impl Answer {
         let of_schedule = |schedule: &ScheduleView| schedule.spec.encoded_len();
         match self {
             Self::Here(answer, _) => answer.bytes(),
-            Self::Instance(Some(instance)) => bytes_of(instance),
-            Self::Instances(page) => page.instances.iter().map(bytes_of).sum(),
+            Self::Instance(Some(instance)) => instance.text_bytes(),
+            Self::Instances(page) => page.instances.iter().map(InstanceView::text_bytes).sum(),
             Self::History(Some(page)) => page.events.iter().map(|recorded| recorded.event.len()).sum(),
             Self::Entity(Some(entity)) => entity.state.as_ref().map_or(0, String::len),
             Self::Schedule(Some(schedule)) => of_schedule(schedule),
@@ -284,12 +284,6 @@ impl Answer {
             _ => 0,
         }
     }
-}
-
-fn bytes_of(instance: &InstanceView) -> usize {
-    let InstanceView { input, output, custom_status, tags, failure, .. } = instance;
-    let texts = [input, output, custom_status].into_iter().flatten().chain(tags.keys()).chain(tags.values());
-    texts.map(String::len).sum::<usize>() + failure.as_ref().map_or(0, Message::encoded_len)
 }
 
 /// How the members of a group follow its leader.
