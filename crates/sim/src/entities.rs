@@ -26,6 +26,12 @@ pub fn ledger(number: u64) -> String {
     format!("@ledger@{number}")
 }
 
+/// Whether orchestrations lock ledgers that they have just sent something to, and messages between partitions are slow at
+/// times. Never where nodes are of an older edition at first (`workloads::errands`).
+pub(crate) fn locks_race(seed: u64) -> bool {
+    seed % 11 == 5
+}
+
 /// The input of an operation that adds.
 pub fn addition(sender: &str, number: u64, by: &str) -> String {
     format!("{sender} {number} {by}")

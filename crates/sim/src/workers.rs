@@ -149,6 +149,7 @@ impl World {
             actions: program::turn(&events),
             custom_status: Some(format!("turn {}", turn.turn)),
             trace: None,
+            ..CompleteOrchestrationTurn::default()
         };
         let done = Done::Turn {
             instance: instance.to_owned(),

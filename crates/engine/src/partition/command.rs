@@ -352,6 +352,9 @@ pub struct CompleteOrchestrationTurn {
     /// Given back in the next turn.
     #[prost(message, optional, tag = "10")]
     pub trace: Option<OrchestrationTraceContext>,
+    /// The [`LockWay`] on which its lock requests begin. Set by the leader, from edition 4 on.
+    #[prost(enumeration = "LockWay", tag = "11")]
+    pub lock_way: i32,
 }
 
 /// Outcomes of activities, each as if it had come alone, in this order. None of them holds a large text.

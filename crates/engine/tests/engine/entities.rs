@@ -16,7 +16,7 @@ fn section(number: usize) -> Section {
 }
 
 fn request(number: usize) -> LockEntities {
-    LockEntities { section: section(number), entities: vec!["@lock@1".to_owned()], position: 0 }
+    LockEntities { section: section(number), entities: vec!["@lock@1".to_owned()], ..LockEntities::default() }
 }
 
 /// Messages of another partition, in order.

@@ -199,6 +199,7 @@ impl World {
         let count = self.dice.below(4);
         let actions = (0..count).map(|_| self.action()).collect();
         Some(Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
+            lock_way: LockWay::FromOrchestration.into(),
             instance: turn.instance.as_str().to_owned(),
             execution: turn.execution,
             epoch: self.kept.epoch(),

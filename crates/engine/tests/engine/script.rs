@@ -249,6 +249,7 @@ impl Script {
         let now = self.machine.at;
         let actions = actions.split(" ; ").filter(|text| !text.trim().is_empty());
         Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
+            lock_way: words.get("way").map_or(LockWay::Straight, |_| LockWay::FromOrchestration).into(),
             instance: words.id().to_owned(),
             execution: turn.execution,
             epoch,

@@ -5,7 +5,7 @@
 use std::fmt::Write as _;
 
 use engine::event::*;
-use engine::partition::command::{self as command, Command, Message, MessageBody, Moment};
+use engine::partition::command::{self as command, Command, LockWay, Message, MessageBody, Moment};
 use engine::partition::effect::{Effect, Growth, Reply};
 use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
@@ -318,6 +318,12 @@ pub(crate) fn message(message: &Message) -> String {
             text(m.result.output.as_ref()),
             details(m.result.failure.as_ref())
         ),
+        MessageBody::LockEntities(m) if m.way() == LockWay::ToOrchestration => {
+            format!("lock request back to {}", m.section.instance)
+        }
+        MessageBody::CancelLocks(m) if m.request.way() == LockWay::ToOrchestration => {
+            format!("cancellation back to {}", m.request.section.instance)
+        }
         MessageBody::LockEntities(m) => {
             format!(
                 "lock {} for {}, at {}",

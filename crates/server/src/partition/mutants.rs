@@ -45,6 +45,7 @@ pub const ALL: &[&str] = &[
     "time-of-one-clock",
     "node-lease-by-the-wall-clock",
     "joined-before-all-know-it",
+    "lock-request-overtakes",
     "queued-write-sent-unmarked",
     "queued-write-forgets-its-first-attempt",
 ];

@@ -4,10 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use engine::event::{EventKind, HistoryEvent};
+use engine::event::{ActionKind, EventKind, HistoryEvent};
 use engine::id::LogId;
 use engine::limits;
-use engine::partition::command::{Command, CompleteActivities, CompleteActivity, OperationActionKind};
+use engine::partition::command::{
+    Command, CompleteActivities, CompleteActivity, LockWay, OperationActionKind,
+};
 use engine::partition::effect::{Durability, Effect, Effects, Refusal, Reply};
 use engine::partition::invariants;
 use engine::payload::is_held_apart;
@@ -27,6 +29,8 @@ const JOINED_SINCE: u32 = 2;
 pub(crate) const PURGE_FILTER_SINCE: u32 = 3;
 /// The edition from which on a signal keeps its trace context.
 const SIGNAL_TRACE_SINCE: u32 = 4;
+/// The edition from which on a lock request stays behind what its orchestration has sent before.
+const LOCK_WAY_SINCE: u32 = 4;
 /// Outcomes of activities in one entry.
 const JOINED_MAX: usize = 256;
 /// Bytes of a result that shares its entry with others.
@@ -50,6 +54,9 @@ impl Partition {
     ) -> Result<(), Halt> {
         if self.tuning.agreed.edition() < SIGNAL_TRACE_SINCE {
             drop_signal_traces(&mut request);
+        }
+        if self.tuning.agreed.edition() >= LOCK_WAY_SINCE && !mutants::active("lock-request-overtakes") {
+            choose_lock_way(&mut request);
         }
         let joins = joins(&request);
         let refusal = match &self.leader {
@@ -342,6 +349,14 @@ fn drop_signal_traces(request: &mut Request) {
                 drop_trace(&mut signal.event);
             }
         }
+    }
+}
+
+fn choose_lock_way(request: &mut Request) {
+    if let Request::Partition(Command::CompleteOrchestrationTurn(turn)) = request
+        && turn.actions.iter().any(|action| matches!(action.kind, Some(ActionKind::SendEntityMessage(_))))
+    {
+        turn.set_lock_way(LockWay::FromOrchestration);
     }
 }
 

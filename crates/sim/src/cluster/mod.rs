@@ -137,7 +137,7 @@ impl World {
             random,
             nodes,
             network: Network::new(fork(0x100)),
-            clients: Clients::new(fork(0x200), setup.partitions),
+            clients: Clients::new(fork(0x200), &setup),
             errands: Errands::new(&setup),
             workers: Workers::new(fork(0x300)),
             wanted: (0..setup.partitions)

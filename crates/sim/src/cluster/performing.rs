@@ -110,7 +110,8 @@ impl World {
             return;
         }
         let request = Box::new(Request::Partition(command));
-        let at = self.soon(50, MS);
+        let is_slow = crate::entities::locks_race(self.setup.seed) && !self.healed && self.random.chance(200);
+        let at = self.soon(50, if is_slow { 50 * MS } else { MS });
         self.queue.push(at, Happening::Ask { to: node, partition: to, request, asker: Asker::Peer });
     }
 

@@ -21,6 +21,7 @@ use server::partition::messages::{Answer, Outcome, Question, Settled, Unavailabl
 
 use super::scripts::{self, Deed, Script};
 use crate::cluster::World;
+use crate::cluster::process::Setup;
 use crate::cluster::queue::{Asker, Happening, MS};
 use crate::entities::{self, Ledger};
 use crate::program;
@@ -56,13 +57,14 @@ pub struct Clients {
 
 impl Clients {
     /// The clients of a run.
-    pub fn new(seed: u64, partitions: u32) -> Self {
+    pub fn new(seed: u64, setup: &Setup) -> Self {
+        let partitions = setup.partitions;
         let client = |script: Script| {
             let partition = InstanceId::parse(&script.instance)
                 .map_or(PartitionId(0), |instance| instance.partition(partitions));
             Client { script, partition, at: 0, call: None, tries: 0, ended: false }
         };
-        let clients = scripts::draw(seed).into_iter().map(client).collect();
+        let clients = scripts::draw(seed, setup).into_iter().map(client).collect();
         Self {
             random: SimEntropy::new(seed ^ 1),
             clients,

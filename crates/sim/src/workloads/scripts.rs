@@ -11,6 +11,7 @@ use engine::time::Timestamp;
 use platform::fault::SimEntropy;
 
 use crate::cluster::node::EPOCH_SECONDS;
+use crate::cluster::process::Setup;
 use crate::cluster::queue::{MS, Micros};
 use crate::{entities, program};
 
@@ -82,14 +83,14 @@ pub const UNNAMED: &str = "w";
 type Events = BTreeMap<String, Vec<String>>;
 
 /// The scripts of a run.
-pub fn draw(seed: u64) -> Vec<Script> {
+pub fn draw(seed: u64, setup: &Setup) -> Vec<Script> {
     let random = SimEntropy::new(seed);
     let count = 2 + random.below(5);
     let names: Vec<String> = (0..count).map(|at| format!("order-{at}-{:x}", random.below(0xffff))).collect();
     let mut programs: Vec<Vec<String>> = names.iter().map(|_| words(&random)).collect();
     let mut events: Vec<Events> = vec![BTreeMap::new(); names.len()];
     let ends_early: Vec<bool> = names.iter().map(|_| random.chance(120)).collect();
-    use_ledgers(seed, &mut programs, &ends_early);
+    use_ledgers(seed, setup, &mut programs, &ends_early);
     send_one(&random, &names, (&mut programs, &mut events), &ends_early);
     let drawn = names.iter().zip(programs).zip(events).zip(ends_early);
     let scripts =
@@ -110,7 +111,7 @@ fn ledgers(seed: u64) -> impl Iterator<Item = Script> {
 }
 
 /// Some orchestrations use ledgers. One that is to be terminated is never inside: nobody would leave.
-fn use_ledgers(seed: u64, programs: &mut [Vec<String>], ends_early: &[bool]) {
+fn use_ledgers(seed: u64, setup: &Setup, programs: &mut [Vec<String>], ends_early: &[bool]) {
     let random = SimEntropy::new(seed ^ (LEDGERS_SEED + 1));
     for (words, early) in programs.iter_mut().zip(ends_early) {
         if random.chance(400) {
@@ -119,6 +120,10 @@ fn use_ledgers(seed: u64, programs: &mut [Vec<String>], ends_early: &[bool]) {
         for _ in 0..=random.below(3) {
             let (one, other) = (random.below(entities::LEDGERS), random.below(entities::LEDGERS));
             let word = match random.below(8) {
+                // The request for the second lock may find a shorter way there than what was sent before it.
+                _ if entities::locks_race(setup.seed) && !*early && one != other => {
+                    format!("g{0} u{0} l{one}{other}", one.max(other))
+                }
                 0..2 => format!("g{one}"),
                 2..4 => format!("k{one}"),
                 4 => format!("u{one}"),
@@ -127,7 +132,7 @@ fn use_ledgers(seed: u64, programs: &mut [Vec<String>], ends_early: &[bool]) {
                 _ => format!("l{one}{other}"),
             };
             let at = usize::try_from(random.below(words.len() as u64 + 1)).unwrap_or(0);
-            words.insert(at, word);
+            words.splice(at..at, word.split_whitespace().map(str::to_owned));
         }
         if random.chance(250) {
             words.push(format!("y{}", random.below(entities::LEDGERS)));

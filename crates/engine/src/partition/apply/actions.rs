@@ -16,7 +16,7 @@ use crate::limits;
 use crate::partition::apply::entities::asking;
 use crate::partition::apply::unfail::{Name, Role, role};
 use crate::partition::apply::{confirmation, event};
-use crate::partition::command::{self, MessageBody, Moment, Parent, StartChild, TerminateInstance};
+use crate::partition::command::{self, LockWay, MessageBody, Moment, Parent, StartChild, TerminateInstance};
 use crate::partition::state::State;
 use crate::partition::state::activities::Listener;
 use crate::partition::state::children::{ChildRow, Standing};
@@ -46,9 +46,10 @@ pub(super) enum Outcome {
 pub(super) fn perform_all(
     state: &mut State,
     instance: &mut Instance,
-    actions: &[Action],
+    turn: &command::CompleteOrchestrationTurn,
     addition: &mut Addition,
 ) -> Loaded<Outcome> {
+    let (actions, lock_way) = (&turn.actions, turn.lock_way());
     let refusal = refusal(actions).or_else(|| asking::refusal(instance, actions));
     if let Some(failure) = refusal {
         let complete =
@@ -67,7 +68,7 @@ pub(super) fn perform_all(
     };
     for action in actions {
         let Some(kind) = &action.kind else { continue };
-        perform(state, instance, &mut Step { id: action.id, listener, addition }, kind)?;
+        perform(state, instance, &mut Step { id: action.id, listener, lock_way, addition }, kind)?;
     }
     Ok(outcome)
 }
@@ -180,6 +181,7 @@ fn outcome(actions: &[Action]) -> Outcome {
 struct Step<'a> {
     id: i32,
     listener: Listener,
+    lock_way: LockWay,
     addition: &'a mut Addition,
 }
 
@@ -198,7 +200,7 @@ fn perform(state: &mut State, instance: &mut Instance, step: &mut Step, kind: &A
         ActionKind::TerminateOrchestration(action) => terminate(state, action),
         ActionKind::SendEntityMessage(action) => {
             let Some(message) = &action.kind else { return Ok(()) };
-            let confirmed = asking::perform(state, instance, step.listener, message)?;
+            let confirmed = asking::perform(state, instance, (step.listener, step.lock_way), message)?;
             step.addition.push(&confirmation(state.at, step.id, confirmed));
             Ok(())
         }

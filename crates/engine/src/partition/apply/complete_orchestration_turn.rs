@@ -37,7 +37,7 @@ pub(super) fn apply(state: &mut State, command: &CompleteOrchestrationTurn) -> L
         state.changed(&instance);
     }
     let mut addition = consumed;
-    let outcome = actions::perform_all(state, &mut instance, &command.actions, &mut addition)?;
+    let outcome = actions::perform_all(state, &mut instance, command, &mut addition)?;
     conclude(state, instance, addition, outcome)?;
     Ok(Reply::Done)
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::event::{FailureDetails, HistoryEvent, TraceContext};
+use crate::id::{EntityId, InstanceId};
 use crate::partition::command::{Moment, RequestId, TokenEpoch};
 
 /// Puts an operation into an entity's mailbox; nobody is told what comes of it.
@@ -202,6 +203,42 @@ pub struct LockEntities {
     /// Which of them is next; those before are locked.
     #[prost(uint32, tag = "3")]
     pub position: u32,
+    /// A [`LockWay`].
+    #[prost(enumeration = "LockWay", tag = "4")]
+    pub way: i32,
+}
+
+/// How a lock request, or its cancellation, gets to its next entity.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+pub enum LockWay {
+    /// From the entity before, as until edition 3. It may overtake what its orchestration has sent there earlier.
+    Straight = 0,
+    /// From its orchestration's partition, and so behind all that.
+    FromOrchestration = 1,
+    /// It is on its way back there.
+    ToOrchestration = 2,
+}
+
+impl LockEntities {
+    /// The same, as it leaves an entity.
+    pub(crate) fn onward(self) -> Self {
+        let way = if self.way() == LockWay::Straight { LockWay::Straight } else { LockWay::ToOrchestration };
+        Self { position: self.position.saturating_add(1), way: way.into(), ..self }
+    }
+
+    /// The same, as it leaves its orchestration's partition again; `None`: it has come for an entity.
+    pub(crate) fn relayed(&self) -> Option<Self> {
+        let way = LockWay::FromOrchestration.into();
+        (self.way() == LockWay::ToOrchestration).then(|| Self { way, ..self.clone() })
+    }
+
+    /// Whose partition it is sent to, on its way to this entity.
+    pub(crate) fn addressee(&self, next: &EntityId) -> Option<InstanceId> {
+        match self.way() {
+            LockWay::Straight | LockWay::FromOrchestration => Some(next.as_instance().clone()),
+            LockWay::ToOrchestration => InstanceId::parse(&self.section.instance).ok(),
+        }
+    }
 }
 
 /// All locks of a section are held.

@@ -113,6 +113,9 @@ pub(crate) struct OpenSection {
     /// All of them are held.
     #[prost(bool, tag = "3")]
     pub(crate) granted: bool,
+    /// The way on which its request began; a cancellation takes the same.
+    #[prost(int32, tag = "4")]
+    pub(crate) way: i32,
 }
 
 impl OpenSection {

@@ -158,6 +158,7 @@ fn check_turn(parts: &Parts, hub: &Hub, answer: TurnAnswer) -> Checked {
         actions: answer.actions,
         custom_status: answer.custom_status,
         trace: answer.trace,
+        ..CompleteOrchestrationTurn::default()
     }));
     Ok(Some((token, command)))
 }

@@ -17,7 +17,8 @@ const LOCKED: &str = "/api/v1/hubs/default/entities?locked=true";
 
 fn asks(instance: &str, entities: [&str; 2]) -> Message {
     let section = Section { instance: instance.to_owned(), execution: "e".repeat(32), id: "s".to_owned() };
-    let request = LockEntities { section, entities: entities.map(str::to_owned).into(), position: 0 };
+    let request =
+        LockEntities { section, entities: entities.map(str::to_owned).into(), ..LockEntities::default() };
     Message { body: Some(MessageBody::LockEntities(request)) }
 }
 

@@ -1,10 +1,13 @@
 //! Entries that only later versions know are written once every node knows them.
 
-use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent, TraceContext};
+use engine::event::{
+    EntityLockRequested, EntityMessage, EntityOperationSignaled, EventKind, HistoryEvent, SendEntityMessage,
+    TraceContext,
+};
 use engine::id::EntityId;
 use engine::partition::command::{
-    CompleteEntityBatch, EntityOperation, OperationAction, OperationActionKind, OperationResult, Purge,
-    PurgeFilter, SignalEntity,
+    CompleteEntityBatch, EntityOperation, LockWay, MessageBody, OperationAction, OperationActionKind,
+    OperationResult, Purge, PurgeFilter, SignalEntity,
 };
 
 use super::*;
@@ -123,4 +126,22 @@ fn a_signal_keeps_its_trace_context_only_when_every_node_would() {
     let before = Agreed::not_yet();
     before.hear(3);
     assert_eq!(rows_with_a_trace(before), [0, 0]);
+}
+
+#[test]
+fn a_lock_request_passes_its_orchestration_only_when_every_node_knows_that_way() {
+    for (edition, way) in [(3, LockWay::Straight), (4, LockWay::FromOrchestration)] {
+        let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+        solo.partition.tuning.agreed = Agreed::not_yet();
+        solo.partition.tuning.agreed.hear(edition);
+        solo.start_order();
+        let lock = EntityLockRequested { lock_set: vec!["@counter@a".to_owned()], ..Default::default() };
+        let kind = Some(EntityMessage::EntityLockRequested(lock));
+        solo.complete_turn(vec![action(1, ActionKind::SendEntityMessage(SendEntityMessage { kind }))]);
+        let sent = solo.performed.iter().find_map(|perform| match perform {
+            Perform::Deliver { messages, .. } => messages.messages[0].body.as_ref(),
+            _ => None,
+        });
+        assert!(matches!(sent, Some(MessageBody::LockEntities(request)) if request.way() == way), "{sent:?}");
+    }
 }

@@ -17,7 +17,7 @@ use crate::mutants;
 use crate::partition::apply::entities::locking;
 use crate::partition::apply::event;
 use crate::partition::command::{
-    EntityOperation, EntityReplied, LockEntities, LocksGranted, MessageBody, Section,
+    EntityOperation, EntityReplied, LockEntities, LockWay, LocksGranted, MessageBody, Section,
 };
 use crate::partition::state::State;
 use crate::partition::state::activities::Listener;
@@ -111,7 +111,7 @@ fn lock_set(request: &EntityLockRequested) -> Result<BTreeSet<String>, FailureDe
 pub(in crate::partition::apply) fn perform(
     state: &mut State,
     instance: &mut Instance,
-    listener: Listener,
+    (listener, way): (Listener, LockWay),
     message: &EntityMessage,
 ) -> Loaded<EventKind> {
     match message {
@@ -125,7 +125,7 @@ pub(in crate::partition::apply) fn perform(
         }
         EntityMessage::EntityLockRequested(request) => {
             if listener == Listener::Execution {
-                open_section(state, instance, request)?;
+                open_section(state, instance, request, way)?;
             }
             Ok(EventKind::EntityLockRequested(request.clone()))
         }
@@ -212,7 +212,12 @@ fn section_of(instance: &Instance, id: &str) -> Section {
     }
 }
 
-fn open_section(state: &mut State, instance: &mut Instance, request: &EntityLockRequested) -> Loaded<()> {
+fn open_section(
+    state: &mut State,
+    instance: &mut Instance,
+    request: &EntityLockRequested,
+    way: LockWay,
+) -> Loaded<()> {
     let Ok(entities) = lock_set(request) else { return Ok(()) };
     let entities: Vec<String> = entities.into_iter().collect();
     let id = request.critical_section_id.clone();
@@ -221,8 +226,9 @@ fn open_section(state: &mut State, instance: &mut Instance, request: &EntityLock
         let granted = granted(state, id);
         return state.push_inbox(instance, Addressee::Execution, &granted);
     }
-    instance.row.section = Some(OpenSection { id, entities: entities.clone(), granted: false });
-    state.send_lock_request(LockEntities { section, entities, position: 0 })
+    instance.row.section =
+        Some(OpenSection { id, entities: entities.clone(), granted: false, way: way.into() });
+    state.send_lock_request(LockEntities { section, entities, position: 0, way: way.into() })
 }
 
 fn granted(state: &State, critical_section_id: String) -> HistoryEvent {
@@ -272,7 +278,7 @@ pub(in crate::partition::apply) fn release_section(state: &mut State, instance: 
     if open.granted {
         return open.entities.iter().try_for_each(|entity| locking::unlock(state, entity, &section));
     }
-    locking::cancel(state, LockEntities { section, entities: open.entities, position: 0 })
+    locking::cancel(state, LockEntities { section, entities: open.entities, position: 0, way: open.way })
 }
 
 #[cfg(test)]

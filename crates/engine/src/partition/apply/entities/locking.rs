@@ -6,6 +6,7 @@
 //!               --UnlockEntity--> each, once all are held
 //! ```
 //!
+//! Between two entities both pass the orchestration's partition, and so stay behind what that has sent before.
 //! A cancellation takes the request's own way and so never overtakes it: it finds each entity either
 //! locked by the request, or with the request waiting.
 
@@ -14,8 +15,11 @@ use crate::partition::command::{CancelLocks, LockEntities, MessageBody, Section,
 use crate::partition::state::State;
 use crate::rows::Loaded;
 
-/// A request arrives at its next entity.
+/// A request arrives at its next entity, or on the way there.
 pub(in crate::partition::apply) fn receive_request(state: &mut State, request: &LockEntities) -> Loaded<()> {
+    if let Some(request) = request.relayed() {
+        return state.send_lock_request(request);
+    }
     let Some(id) = target(request) else { return Ok(()) };
     let mut entity = state.entity_or_new(&id)?;
     state.push_lock_request(&mut entity, request.clone())?;
@@ -27,12 +31,15 @@ fn target(request: &LockEntities) -> Option<EntityId> {
     EntityId::parse(entity).ok()
 }
 
-/// A cancellation arrives at its next entity.
+/// A cancellation arrives at its next entity, or on the way there.
 pub(in crate::partition::apply) fn receive_cancellation(
     state: &mut State,
     message: &CancelLocks,
 ) -> Loaded<()> {
     let request = &message.request;
+    if let Some(request) = request.relayed() {
+        return cancel(state, request);
+    }
     let Some(id) = target(request) else { return Ok(()) };
     if let Some(mut entity) = state.entity(&id)? {
         if state.end_lock_request(&entity, &request.section)? {
@@ -42,14 +49,13 @@ pub(in crate::partition::apply) fn receive_cancellation(
         state.release_lock(&mut entity, &request.section)?;
         state.settle(entity)?;
     }
-    let position = request.position.saturating_add(1);
-    cancel(state, LockEntities { position, ..request.clone() })
+    cancel(state, request.clone().onward())
 }
 
 /// Sends a cancellation to its next entity, if there is one.
 pub(super) fn cancel(state: &mut State, request: LockEntities) -> Loaded<()> {
-    match target(&request) {
-        Some(id) => state.send(id.as_instance(), MessageBody::CancelLocks(CancelLocks { request })),
+    match target(&request).and_then(|next| request.addressee(&next)) {
+        Some(to) => state.send(&to, MessageBody::CancelLocks(CancelLocks { request })),
         None => Ok(()),
     }
 }

@@ -115,14 +115,16 @@ impl State<'_> {
         entity.row.sifting = false;
         entity.row.lock = Some(Lock { section: request.section.clone(), since, term: self.id.term });
         entity.row.modified = Some(since);
-        self.send_lock_request(LockEntities { position: request.position.saturating_add(1), ..request })
+        self.send_lock_request(request.onward())
     }
 
     /// Sends a lock request to its next entity, or tells its section that it holds all locks.
     pub(crate) fn send_lock_request(&mut self, request: LockEntities) -> Loaded<()> {
         let next = usize::try_from(request.position).ok().and_then(|next| request.entities.get(next));
         match next.map(|next| EntityId::parse(next)) {
-            Some(Ok(next)) => self.send(next.as_instance(), MessageBody::LockEntities(request)),
+            Some(Ok(next)) => request
+                .addressee(&next)
+                .map_or(Ok(()), |to| self.send(&to, MessageBody::LockEntities(request))),
             Some(Err(_)) => Ok(()),
             None => {
                 let Ok(holder) = InstanceId::parse(&request.section.instance) else { return Ok(()) };
