@@ -52,14 +52,15 @@ impl World {
             }
             resident.carried.insert(*replica, now);
             let Some(to) = resident.node_of(*replica) else { continue };
-            let carried = match taken(resident, *replica) {
+            // A copy takes the place of the one before when it begins, also if it breaks off at a rotten row.
+            let begun =
+                |leader: &_, index| process.records.on_carried(partition, leader, ReplicaId(*replica), index);
+            let carried = match taken(resident, *replica, begun) {
                 Ok(Some(carried)) => Arc::new(carried),
                 Err(why) if why.is_damage() => return self.make_way(life, partition),
                 // The core will notice that for itself.
                 Ok(None) | Err(_) => continue,
             };
-            let (leader, member) = (resident.core.group(), ReplicaId(*replica));
-            process.records.on_carried(partition, leader, member, carried.applied.index);
             for delay in self.network.deliveries(life.node, to) {
                 let (at, to) = (now + delay + self.random.below(20 * MS), (to, *replica));
                 self.queue.push(at, Happening::Rows { to, partition, carried: Arc::clone(&carried) });
@@ -124,9 +125,14 @@ impl World {
     }
 }
 
-fn taken(resident: &mut super::process::Resident, replica: u64) -> Result<Option<Carried>, Halt> {
+fn taken(
+    resident: &mut super::process::Resident,
+    replica: u64,
+    begun: impl FnOnce(&replication::Group, u64),
+) -> Result<Option<Carried>, Halt> {
     let mut rows = resident.core.rows_for(replica)?;
     let (applied, totals) = (rows.applied(), rows.totals());
+    begun(resident.core.group(), applied.index);
     let Some(members) = resident.core.group().members_at(applied.index).cloned() else { return Ok(None) };
     let mut pages = Vec::new();
     loop {
