@@ -49,9 +49,10 @@ async fn tick_partition(ticks: Arc<Ticks>, partition: PartitionId) {
         }
         tokio::select! {
             biased;
+            // First: a busy ticker always finds one of the others ready.
+            () = forget_ended(&mut ticker.tasks) => {}
             () = moves.until_some() => {}
             () = ticks.until(ticker.look_at) => {}
-            () = forget_ended(&mut ticker.tasks) => {}
         }
     }
 }
