@@ -9,6 +9,7 @@ pub mod dispatch;
 pub mod doctor;
 pub mod events;
 pub mod hex;
+pub mod lists;
 pub mod node;
 pub mod observe;
 pub mod partition;

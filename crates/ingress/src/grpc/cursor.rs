@@ -8,6 +8,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use engine::id::{InstanceId, PartitionId};
 use engine::time::Timestamp;
 use prost::Message;
+use server::lists::Place;
 use server::observe::codes;
 use tonic::Status;
 
@@ -29,14 +30,6 @@ struct Stored {
     nanos: i32,
 }
 
-/// In a listing by partition and id.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ById {
-    pub(super) partition: PartitionId,
-    /// The last instance shown; `None`: the partition from its beginning.
-    pub(super) after: Option<InstanceId>,
-}
-
 /// In a listing by time of completion, then id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ByCompletion {
@@ -44,28 +37,24 @@ pub(super) struct ByCompletion {
     pub(super) instance: InstanceId,
 }
 
-impl ById {
-    pub(super) fn to_text(&self) -> String {
-        let instance = self.after.as_ref().map_or("", InstanceId::as_str).to_owned();
-        let stored =
-            Stored { version: VERSION, instance, partition: Some(self.partition.0), ..Stored::default() };
-        BASE64_URL_SAFE_NO_PAD.encode(stored.encode_to_vec())
-    }
+/// Of a listing by partition and id.
+pub(super) fn write(Place { partition, after }: Place<impl ToString>) -> String {
+    let instance = after.map(|id| id.to_string()).unwrap_or_default();
+    let stored = Stored { version: VERSION, instance, partition: Some(partition.0), ..Stored::default() };
+    BASE64_URL_SAFE_NO_PAD.encode(stored.encode_to_vec())
+}
 
-    /// `None`: from the beginning. The SDKs send an absent, an empty or a "0" token for that.
-    pub(super) fn parse(text: Option<&str>) -> Result<Option<Self>, Status> {
-        let Some(text) = text.filter(|text| !text.is_empty() && *text != "0") else { return Ok(None) };
-        let read = || {
-            let stored = decode(text)?;
-            let partition = PartitionId(stored.partition?);
-            let after = match stored.instance.as_str() {
-                "" => None,
-                id => Some(InstanceId::parse(id).ok()?),
-            };
-            Some(Self { partition, after })
-        };
-        read().map(Some).ok_or_else(invalid)
-    }
+/// What [`write`] was given. For the beginning the SDKs send an absent, an empty or a "0" token.
+pub(super) fn read<Id, E>(text: Option<&str>, id: fn(&str) -> Result<Id, E>) -> Result<Place<Id>, Status> {
+    let Some(text) = text.filter(|text| !text.is_empty() && *text != "0") else {
+        return Ok(Place::default());
+    };
+    let read = || {
+        let stored = decode(text)?;
+        let after = if stored.instance.is_empty() { None } else { Some(id(&stored.instance).ok()?) };
+        Some(Place { partition: PartitionId(stored.partition?), after })
+    };
+    read().ok_or_else(invalid)
 }
 
 impl ByCompletion {
@@ -110,8 +99,8 @@ mod tests {
     fn cursors_survive_the_way_to_the_caller_and_back() {
         let instance = InstanceId::parse("注文-1").expect("an id");
         for after in [None, Some(instance.clone())] {
-            let cursor = ById { partition: PartitionId(7), after };
-            assert_eq!(ById::parse(Some(&cursor.to_text())).expect("ours"), Some(cursor));
+            let place = Place { partition: PartitionId(7), after };
+            assert_eq!(read(Some(&write(place.clone())), InstanceId::parse).expect("ours"), place);
         }
         let cursor = ByCompletion { completed: Timestamp::new(5, 6), instance };
         assert_eq!(ByCompletion::parse(Some(&cursor.to_text())).expect("ours"), Some(cursor));
@@ -120,7 +109,7 @@ mod tests {
     #[test]
     fn no_token_an_empty_one_and_a_zero_begin_at_the_beginning() {
         for text in [None, Some(""), Some("0")] {
-            assert_eq!(ById::parse(text).expect("the beginning"), None);
+            assert_eq!(read(text, InstanceId::parse).expect("the beginning"), Place::default());
         }
     }
 
@@ -129,7 +118,7 @@ mod tests {
         let other =
             ByCompletion { completed: Timestamp::ZERO, instance: InstanceId::parse("a").expect("an id") };
         for text in ["x", "!!!!", "AAAA", &other.to_text()] {
-            assert!(ById::parse(Some(text)).is_err(), "{text}");
+            assert!(read(Some(text), InstanceId::parse).is_err(), "{text}");
         }
     }
 }

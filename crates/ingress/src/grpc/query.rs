@@ -1,9 +1,7 @@
 //! Clients' calls about many instances: list, list by time of completion, purge.
 //!
-//! Pages are bounded by count and by bytes: the SDKs' clients take messages of 4 MiB. Nothing is
-//! kept between pages; a cursor says where the next one begins.
+//! Not here: how a page is bounded (`server::lists`).
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,17 +13,16 @@ use engine::partition::view::{Finished, InstanceView, InstancesFilter};
 use engine::time::Timestamp;
 use futures_util::TryFutureExt as _;
 use outlast_proto::durable_task as proto;
-use prost::Message;
+use server::lists::{self, Detail, Place};
 use server::node::Hub;
 use server::node::access::deed;
 use server::observe::codes;
-use server::peers::bulk::{self, ReadAhead};
+use server::peers::bulk;
 use server::queued::Wish;
-use tokio::task::JoinSet;
 use tonic::Status;
 
 use super::call::Call;
-use super::cursor::{ByCompletion, ById};
+use super::cursor::{self, ByCompletion};
 use super::instances::BATCH_MAX;
 use super::{check, convert, entities, status};
 
@@ -33,11 +30,6 @@ use super::{check, convert, entities, status};
 const PAGE_DEFAULT: usize = 100;
 /// Instances in a page at most; Python's default is "all".
 const PAGE_MAX: usize = 1_000;
-/// Bytes in a page: below 4 MiB with room for one more small instance and the frame.
-const PAGE_BYTES_MAX: usize = 3 << 20;
-/// Reads of partitions for one page, each of at most 256 rows: a filter that little passes gives short
-/// pages, not slow ones. Whoever asks goes on where this one ended.
-pub(super) const READS_MAX: usize = 64;
 /// Reads of each partition for one page of ended instances.
 const SPAN_READS_MAX: usize = 8;
 /// Instances purged at once for one call.
@@ -57,7 +49,7 @@ pub(super) async fn query(
 ) -> Result<proto::QueryInstancesResponse, Status> {
     let query = request.query.unwrap_or_default();
     let hub = call.hub().await?;
-    let cursor = ById::parse(query.continuation_token.as_deref())?;
+    let from = cursor::read(query.continuation_token.as_deref(), InstanceId::parse)?;
     let elsewhere =
         !query.task_hub_names.is_empty() && !query.task_hub_names.iter().any(|name| name == hub.name());
     let Some(statuses) = convert::statuses(&query.runtime_status).filter(|_| !elsewhere) else {
@@ -69,9 +61,24 @@ pub(super) async fn query(
         created_to: query.created_time_to.map(check::time),
         prefix: query.instance_id_prefix.unwrap_or_default(),
     };
-    let (listing, page) =
-        (Listing::new(&hub, filter, cursor), Page::new(page_size(query.max_instance_count)));
-    in_bulk(&hub, fill(page, listing, query.fetch_inputs_and_outputs)).await
+    let detail = if query.fetch_inputs_and_outputs { Detail::Values } else { Detail::Status };
+    let page = instances(&hub, filter, detail, from, page_size(query.max_instance_count)).await?;
+    Ok(proto::QueryInstancesResponse {
+        orchestration_state: page.items.into_iter().map(|(_, view)| convert::state(view)).collect(),
+        continuation_token: page.next.map(cursor::write),
+    })
+}
+
+async fn instances(
+    hub: &Hub,
+    filter: InstancesFilter,
+    detail: Detail,
+    from: Place<InstanceId>,
+    size: usize,
+) -> Result<lists::Page<InstanceView>, Status> {
+    let wanted =
+        lists::Instances { partitions: hub.partition_ids().collect(), filter, accepts: |_: &_| true, detail };
+    lists::instances(hub, wanted, from, size).await.map_err(|error| status::unavailable(&error))
 }
 
 /// Does in its turn what asks partitions many things.
@@ -80,62 +87,6 @@ pub(super) async fn in_bulk<T>(
     work: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
     hub.bulk().run(Box::pin(work)).await.map_err(|error| status::unavailable(&error))?
-}
-
-async fn fill(
-    mut page: Page,
-    mut listing: Listing<'_>,
-    with_values: bool,
-) -> Result<proto::QueryInstancesResponse, Status> {
-    let hub = listing.hub;
-    // In the call's own task, which knows how old an answer may be.
-    let read = |id: InstanceId| async move { hub.instance(&id, with_values).await };
-    'pages: loop {
-        let some = listing.some(page.left()).await?;
-        if some.is_empty() {
-            break;
-        }
-        let mut ahead =
-            ReadAhead::new(some, |view: &Option<_>| view.as_ref().map_or(0, InstanceView::text_bytes));
-        while let Some(view) = ahead.next(read).await.map_err(|error| status::unavailable(&error))? {
-            // Purged or changed since it was listed: not there, and no reason to stop.
-            let view = view.filter(|view| listing.filter.accepts(view));
-            if !view.is_none_or(|view| page.add(convert::state(view))) {
-                break 'pages;
-            }
-            listing.settle();
-        }
-    }
-    let continuation_token = listing.cursor().map(|cursor| cursor.to_text());
-    Ok(proto::QueryInstancesResponse { orchestration_state: page.states, continuation_token })
-}
-
-struct Page {
-    states: Vec<proto::OrchestrationState>,
-    room: usize,
-    bytes: usize,
-}
-
-impl Page {
-    fn new(room: usize) -> Self {
-        Self { states: Vec::new(), room, bytes: 0 }
-    }
-
-    fn left(&self) -> usize {
-        self.room.saturating_sub(self.states.len())
-    }
-
-    /// `false`: there is no room for it. The first one always has room.
-    fn add(&mut self, state: proto::OrchestrationState) -> bool {
-        let bytes = state.encoded_len();
-        let full = self.states.len() >= self.room || self.bytes + bytes > PAGE_BYTES_MAX;
-        if full && !self.states.is_empty() {
-            return false;
-        }
-        self.bytes += bytes;
-        self.states.push(state);
-        true
-    }
 }
 
 /// Instances that have ended, in order of (time, id).
@@ -289,35 +240,16 @@ async fn note(call: &Call, verb: &str, detail: String) -> Result<(), Status> {
 
 /// Instances that have not ended are left alone and not counted; of entities the state goes. `like`: the command,
 /// but for its instance.
-async fn purge_all(call: &Call, hub: &Arc<Hub>, ids: &[String], like: &Purge) -> Result<u32, Status> {
-    // In this task, since whoever wants it queued has said so around it.
-    if let [id] = ids {
-        return match (call.entity(id), call.instance(id)) {
-            (Ok(entity), _) => entities::delete(Arc::clone(hub), entity).await,
-            (Err(_), Ok(instance)) => purge_one(Arc::clone(hub), instance, like.clone()).await,
-            (Err(_), Err(_)) => Ok(0),
-        };
-    }
-    let mut count = 0;
-    for some in ids.chunks(AT_ONCE) {
-        let mut purges = JoinSet::new();
-        for id in some {
-            if let Ok(entity) = call.entity(id) {
-                purges.spawn(entities::delete(Arc::clone(hub), entity));
-                continue;
-            }
-            let Ok(instance) = call.instance(id) else { continue };
-            purges.spawn(purge_one(Arc::clone(hub), instance, like.clone()));
-        }
-        while let Some(purged) = purges.join_next().await {
-            count += purged.map_err(|error| status::defect(format!("a purge panicked: {error}")))??;
-        }
-    }
-    Ok(count)
+async fn purge_all(call: &Call, hub: &Hub, ids: &[String], like: &Purge) -> Result<u32, Status> {
+    Ok(bulk::each(ids, |id| purge_one(call, hub, id, like)).await?.into_iter().sum())
 }
 
-async fn purge_one(hub: Arc<Hub>, instance: InstanceId, like: Purge) -> Result<u32, Status> {
-    let purge = Purge { instance: instance.as_str().to_owned(), ..like };
+async fn purge_one(call: &Call, hub: &Hub, id: &str, like: &Purge) -> Result<u32, Status> {
+    if let Ok(entity) = call.entity(id) {
+        return entities::delete(hub, entity).await;
+    }
+    let Ok(instance) = call.instance(id) else { return Ok(0) };
+    let purge = Purge { instance: instance.as_str().to_owned(), ..like.clone() };
     let reply =
         hub.ask(&instance, Command::Purge(purge)).await.map_err(|error| status::unavailable(&error))?;
     match reply {
@@ -332,7 +264,7 @@ async fn purge_one(hub: Arc<Hub>, instance: InstanceId, like: Purge) -> Result<u
 /// How many went, and whether that was all before the caller's timeout.
 async fn purge_filtered(
     call: &Call,
-    hub: &Arc<Hub>,
+    hub: &Hub,
     filter: proto::PurgeInstanceFilter,
     recursive: bool,
 ) -> Result<(u32, bool), Status> {
@@ -354,86 +286,14 @@ async fn purge_filtered(
         prefix: String::new(),
     };
     let like = Purge { recursive, only: Some(PurgeFilter::from(&filter)), ..Purge::default() };
-    let mut listing = Listing::new(hub, filter, None);
-    let mut count = 0;
+    let (mut from, mut count) = (Place::default(), 0);
     loop {
-        let some = in_bulk(hub, listing.some(AT_ONCE)).await?;
-        for _ in &some {
-            listing.settle();
-        }
-        let ids: Vec<String> = some.iter().map(|instance| instance.as_str().to_owned()).collect();
+        let page = instances(hub, filter.clone(), Detail::Bare, from, AT_ONCE).await?;
+        let ids: Vec<String> = page.items.into_iter().map(|(_, view)| view.instance.to_string()).collect();
         count += in_bulk(hub, purge_all(call, hub, &ids, &like)).await?;
-        if some.is_empty() && listing.cursor().is_none() {
-            return Ok((count, true));
+        match page.next {
+            Some(next) if deadline.is_none_or(|deadline| clock.monotonic() < deadline) => from = next,
+            next => return Ok((count, next.is_none())),
         }
-        if deadline.is_some_and(|deadline| clock.monotonic() >= deadline) {
-            return Ok((count, false));
-        }
-        listing.reads = 0;
-    }
-}
-
-/// The ids of a hub's instances that pass a filter, partition by partition.
-struct Listing<'a> {
-    hub: &'a Hub,
-    filter: InstancesFilter,
-    partition: PartitionId,
-    /// Everything up to this id is settled: shown, or not asked for.
-    settled: Option<InstanceId>,
-    /// Read and not settled.
-    ahead: VecDeque<InstanceId>,
-    /// Where the partition's next read begins; `None`: it is read to its end.
-    from: Option<Option<InstanceId>>,
-    reads: usize,
-}
-
-impl<'a> Listing<'a> {
-    fn new(hub: &'a Hub, filter: InstancesFilter, cursor: Option<ById>) -> Self {
-        let ById { partition, after } = cursor.unwrap_or(ById { partition: PartitionId(0), after: None });
-        Self {
-            hub,
-            filter,
-            partition,
-            from: Some(after.clone()),
-            settled: after,
-            ahead: VecDeque::new(),
-            reads: 0,
-        }
-    }
-
-    /// Up to `count` ids that are not settled; none at the end, or where enough has been read.
-    async fn some(&mut self, count: usize) -> Result<Vec<InstanceId>, Status> {
-        while self.ahead.is_empty() {
-            if self.partition.0 >= self.hub.partitions() || self.reads >= READS_MAX {
-                return Ok(Vec::new());
-            }
-            let Some(after) = self.from.take() else {
-                self.partition = PartitionId(self.partition.0 + 1);
-                (self.settled, self.from) = (None, Some(None));
-                continue;
-            };
-            self.reads += 1;
-            self.settled.clone_from(&after);
-            let page = self.hub.instances(self.partition, self.filter.clone(), after, PAGE_DEFAULT).await;
-            let page = page.map_err(|error| status::unavailable(&error))?;
-            self.ahead.extend(page.instances.into_iter().map(|view| view.instance));
-            self.from = page.next.map(Some);
-        }
-        Ok(self.ahead.iter().take(count.max(1)).cloned().collect())
-    }
-
-    /// Done with the first id.
-    fn settle(&mut self) {
-        self.settled = self.ahead.pop_front();
-    }
-
-    /// Where another listing goes on; `None` at the end.
-    fn cursor(&self) -> Option<ById> {
-        let (partition, after) = match &self.from {
-            _ if !self.ahead.is_empty() => (self.partition, self.settled.clone()),
-            Some(from) => (self.partition, from.clone()),
-            None => (PartitionId(self.partition.0 + 1), None),
-        };
-        (partition.0 < self.hub.partitions()).then_some(ById { partition, after })
     }
 }

@@ -3,7 +3,8 @@
 //! A cursor is hex: eight characters that stand for the list and its filter, then the place. A
 //! cursor of another list is refused instead of silently skipping things.
 
-use engine::id::InstanceId;
+use engine::id::PartitionId;
+use server::lists::Place;
 use server::observe::codes;
 
 use super::problem::Problem;
@@ -23,12 +24,20 @@ pub(super) fn read(list: &str, cursor: &str) -> Result<String, Problem> {
     place.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this list"))
 }
 
-/// A place in a list: the partition, and the instance after which to go on.
-pub(super) fn list_place(place: Option<&str>) -> Result<(u32, Option<InstanceId>), Problem> {
-    let Some(place) = place else { return Ok((0, None)) };
-    let parsed = place.split_once(' ').and_then(|(partition, after)| {
-        let after = if after.is_empty() { None } else { Some(InstanceId::parse(after).ok()?) };
-        Some((partition.parse().ok()?, after))
+/// A place in a list of all partitions: the partition, and the key after which to go on.
+pub(super) fn list_text(Place { partition, after }: Place<impl ToString>) -> String {
+    format!("{partition} {}", after.map(|key| key.to_string()).unwrap_or_default())
+}
+
+/// What [`list_text`] was given; without a text, the beginning.
+pub(super) fn list_place<Key, E>(
+    text: Option<String>,
+    key: fn(&str) -> Result<Key, E>,
+) -> Result<Place<Key>, Problem> {
+    let Some(text) = text else { return Ok(Place::default()) };
+    let parsed = text.split_once(' ').and_then(|(partition, after)| {
+        let after = if after.is_empty() { None } else { Some(key(after).ok()?) };
+        Some(Place { partition: PartitionId(partition.parse().ok()?), after })
     });
     parsed.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this list"))
 }

@@ -37,7 +37,7 @@ use super::cursor;
 use super::entities::{self, Entity, EntityFilter, EntityPage, HubLocks};
 use super::feed::{self, Letter, Resend, SubscriptionStatus};
 use super::leases;
-use super::listing::shaped;
+use super::listing::{self, shaped};
 use super::model::{self, NewHub, NodeStatus, SCHEMA, Status};
 use super::problem::Problem;
 use super::refused::{from_hub, unavailable};
@@ -441,10 +441,7 @@ impl Backend for NodeApi {
         after: Option<String>,
         limit: usize,
     ) -> Answer<'_, Page> {
-        Box::pin(async move {
-            let hub = self.hub(&hub).await?;
-            hub.bulk().run(self.list(&hub, filter, after, limit)).await.map_err(unavailable)?
-        })
+        Box::pin(async move { listing::list(&*self.hub(&hub).await?, filter, after, limit).await })
     }
 
     fn singleton(&self, hub: String, id: InstanceId) -> Answer<'_, Option<Singleton>> {

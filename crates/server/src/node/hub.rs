@@ -345,10 +345,15 @@ impl Hub {
         self.partitions.get(index).ok_or(Unavailable::NotLeading)?.check()
     }
 
+    /// All its partitions, in order.
+    pub fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + Clone + use<> {
+        (0..self.partitions()).map(PartitionId)
+    }
+
     /// The partitions that something about all of them asks: who looks at what is here is shown those that are, and
     /// told which are not.
     pub fn partitions_shown(&self) -> Vec<PartitionId> {
-        let all = (0..self.partitions()).map(PartitionId);
+        let all = self.partition_ids();
         let Some(looking) = Looking::now() else { return all.collect() };
         let is_here =
             |partition: &PartitionId| self.member(*partition).is_ok_and(|member| member.local().is_some());

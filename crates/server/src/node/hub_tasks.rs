@@ -39,7 +39,7 @@ where
     T: Future<Output = ()> + Send + 'static,
 {
     let mut partitions = JoinSet::new();
-    for partition in (0..hub.partitions()).map(PartitionId) {
+    for partition in hub.partition_ids() {
         if let (Some(task), Some(route)) = (task_of(partition), hub.route(partition)) {
             partitions.spawn(while_led_here(route, task));
         }

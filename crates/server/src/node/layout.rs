@@ -317,7 +317,7 @@ impl Node {
     /// Partitions of open hubs that nobody leads, as far as this node hears: the hub, and which.
     pub fn leaderless(&self) -> Vec<(String, Vec<PartitionId>)> {
         let of_hub = |hub: &Hub| -> Vec<PartitionId> {
-            let partitions = (0..hub.partitions()).map(PartitionId);
+            let partitions = hub.partition_ids();
             partitions.filter(|id| hub.route(*id).is_none_or(|route| !route.is_led())).collect()
         };
         let hubs = self.open_hub_list();

@@ -3,12 +3,11 @@
 //! Each is worth a thousand others, and holds its page while it grows. All at once they would take every place that a
 //! hub admits, that of workers' answers too, and none would end. Not here: a runner's time (`partition::runner`).
 
-use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::{timeout, timeout_at};
 
@@ -22,9 +21,7 @@ const AT_ONCE: usize = 16;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// What one such call asks together: each answer may take two round trips between regions.
-const TOGETHER_MAX: usize = 32;
-/// Bytes that answers which are asked for together are meant to have.
-const TOGETHER_BYTES: usize = 1 << 20;
+const TOGETHER_MAX: usize = 64;
 
 /// The places that one hub has for such calls. Clones share them.
 #[derive(Debug, Clone)]
@@ -74,36 +71,6 @@ pub async fn each<T, A, E, Asked: Future<Output = Result<A, E>>>(
     }
 }
 
-/// Reads for a page that ends at some size, where an answer may have ten bytes or ten million: at first one, and more
-/// together for as long as they are short.
-#[derive(Debug)]
-pub struct ReadAhead<T, A> {
-    unread: std::vec::IntoIter<T>,
-    read: VecDeque<A>,
-    together: usize,
-    bytes_of: fn(&A) -> usize,
-}
-
-impl<T, A> ReadAhead<T, A> {
-    /// Nothing is read yet.
-    pub fn new(items: Vec<T>, bytes_of: fn(&A) -> usize) -> Self {
-        Self { unread: items.into_iter(), read: VecDeque::new(), together: 1, bytes_of }
-    }
-
-    /// The answer for the next item; `None`: there is no more.
-    pub async fn next<E, Asked: Future<Output = Result<A, E>>>(
-        &mut self,
-        ask: impl Fn(T) -> Asked,
-    ) -> Result<Option<A>, E> {
-        if self.read.is_empty() {
-            self.read = try_join_all(self.unread.by_ref().take(self.together).map(ask)).await?.into();
-            let largest = self.read.iter().map(self.bytes_of).fold(1, usize::max);
-            self.together = (TOGETHER_BYTES / largest).clamp(1, TOGETHER_MAX.min(8 * self.together));
-        }
-        Ok(self.read.pop_front())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::future::{pending, ready};
@@ -136,24 +103,12 @@ mod tests {
         }
     }
 
-    /// An answer of so many bytes, after a round trip of a second.
-    async fn far(bytes: usize) -> Result<usize, Unavailable> {
-        let _over = timeout(Duration::from_secs(1), pending::<()>()).await;
-        Ok(bytes)
-    }
-
     #[tokio::test(start_paused = true)]
-    async fn short_answers_share_round_trips_and_large_ones_are_not_read_ahead() {
-        let round_trips = |count: u64| Duration::from_millis(1_000 * count + 500);
-        assert_eq!(timeout(round_trips(4), each(0..100, far)).await, Ok(Ok((0..100).collect())));
-        let read_all = async |least| {
-            let sizes = least..least + 100;
-            let mut ahead = ReadAhead::new(sizes.clone().collect(), |bytes| *bytes);
-            for size in sizes.map(Some).chain([None]) {
-                assert_eq!(ahead.next(far).await, Ok(size));
-            }
+    async fn short_answers_share_round_trips() {
+        let far = |number| async move {
+            let _over = timeout(Duration::from_secs(2), pending::<()>()).await;
+            Ok::<_, Unavailable>(number)
         };
-        assert!(timeout(round_trips(5), read_all(0)).await.is_ok());
-        assert!(timeout(round_trips(99), read_all(TOGETHER_BYTES)).await.is_err());
+        assert_eq!(timeout(Duration::from_secs(5), each(0..100, far)).await, Ok(Ok((0..100).collect())));
     }
 }

@@ -1,28 +1,28 @@
 //! Clients' calls about entities: signal, read, list, clean up.
 //!
-//! Not here: what these do to an entity (`engine`), and what is on a page (`node`).
+//! Not here: what these do to an entity (`engine`), and what is on a page (`server::lists`).
 
 use std::sync::Arc;
 
 use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent};
-use engine::id::{EntityId, PartitionId};
+use engine::id::EntityId;
 use engine::limits::NAME_BYTES_MAX;
 use engine::partition::command::{Command, DeleteEntity, ReleaseLock, RequestId, SignalEntity};
 use engine::partition::effect::Reply;
 use engine::partition::view::{EntitiesFilter, EntitiesKind, EntityView, LockedEntity};
 use outlast_proto::durable_task as proto;
-use server::node::{EntityPlace, Hub, States};
+use server::lists::{self, States};
+use server::node::Hub;
 use server::observe::codes;
 use server::peers::bulk;
 use tonic::Status;
 
 use super::call::Call;
-use super::cursor::ById;
-use super::query::{READS_MAX, page_size};
-use super::{check, convert, status};
+use super::query::{in_bulk, page_size};
+use super::{check, convert, cursor, status};
 
-/// Locked entities read at once.
-const LOCKS_AT_ONCE: usize = 100;
+/// Locks that one call looks at; the SDKs call again with its token.
+const LOCKS_MAX: usize = 1_000;
 
 /// Puts an operation into an entity's mailbox.
 pub(super) async fn signal(
@@ -98,7 +98,7 @@ pub(super) async fn query(
 ) -> Result<proto::QueryEntitiesResponse, Status> {
     let query = request.query.unwrap_or_default();
     let hub = call.hub().await?;
-    let start = ById::parse(query.continuation_token.as_deref())?;
+    let from = cursor::read(query.continuation_token.as_deref(), EntityId::parse)?;
     let filter = EntitiesFilter {
         prefix: query.instance_id_starts_with.unwrap_or_default(),
         modified_from: query.last_modified_from.map(check::time),
@@ -107,22 +107,12 @@ pub(super) async fn query(
     };
     let size = page_size(query.page_size.unwrap_or(0));
     let states = if query.include_state { States::Shown } else { States::Left };
-    let listed = hub.list_entities(&filter, start.map(place_of), size, states).await;
-    let (entities, next) = listed.map_err(|error| status::unavailable(&error))?;
+    let page = lists::entities(&hub, &filter, from, size, states).await;
+    let page = page.map_err(|error| status::unavailable(&error))?;
     Ok(proto::QueryEntitiesResponse {
-        entities: entities.into_iter().map(metadata).collect(),
-        continuation_token: next.map(|next| by_id(&next).to_text()),
+        entities: page.items.into_iter().map(|(_, view)| metadata(view)).collect(),
+        continuation_token: page.next.map(cursor::write),
     })
-}
-
-fn place_of(by_id: ById) -> EntityPlace {
-    let after = by_id.after.and_then(|id| EntityId::parse(id.as_str()).ok());
-    EntityPlace { partition: by_id.partition, after }
-}
-
-fn by_id(place: &EntityPlace) -> ById {
-    let after = place.after.as_ref().map(|entity| entity.as_instance().clone());
-    ById { partition: place.partition, after }
 }
 
 /// Takes locks from orchestrations that are over. Empty entities are never kept, so none is removed.
@@ -131,33 +121,17 @@ pub(super) async fn clean_storage(
     request: proto::CleanEntityStorageRequest,
 ) -> Result<proto::CleanEntityStorageResponse, Status> {
     let hub = call.hub().await?;
-    let start = ById::parse(request.continuation_token.as_deref())?;
-    let mut place = start.unwrap_or(ById { partition: PartitionId(0), after: None });
-    let mut released = 0_i32;
-    for _ in 0..READS_MAX {
-        if !request.release_orphaned_locks || place.partition.0 >= hub.partitions() {
-            break;
-        }
-        let after = place.after.as_ref().and_then(|id| EntityId::parse(id.as_str()).ok());
-        let locks = hub.locks(place.partition, after, LOCKS_AT_ONCE).await;
-        let locks = locks.map_err(|error| status::in_part(status::unavailable(&error)))?;
-        let releases = bulk::each(&locks, |lock| release_if_orphaned(&call, &hub, lock));
-        released += super::query::in_bulk(&hub, releases)
-            .await
-            .map_err(status::in_part)?
-            .into_iter()
-            .map(i32::from)
-            .sum::<i32>();
-        match locks.last().filter(|_| locks.len() >= LOCKS_AT_ONCE) {
-            Some(last) => place.after = Some(last.entity.as_instance().clone()),
-            None => place = ById { partition: PartitionId(place.partition.0 + 1), after: None },
-        }
+    let from = cursor::read(request.continuation_token.as_deref(), EntityId::parse)?;
+    if !request.release_orphaned_locks {
+        return Ok(proto::CleanEntityStorageResponse::default());
     }
-    let more = request.release_orphaned_locks && place.partition.0 < hub.partitions();
+    let page = lists::locks(&hub, from, LOCKS_MAX).await.map_err(|error| status::unavailable(&error))?;
+    let releases = bulk::each(&page.items, |(_, lock)| release_if_orphaned(&call, &hub, lock));
+    let released = in_bulk(&hub, releases).await.map_err(status::in_part)?;
     Ok(proto::CleanEntityStorageResponse {
-        continuation_token: more.then(|| place.to_text()),
+        continuation_token: page.next.map(cursor::write),
         empty_entities_removed: 0,
-        orphaned_locks_released: released,
+        orphaned_locks_released: released.into_iter().map(i32::from).sum(),
     })
 }
 
@@ -173,7 +147,7 @@ async fn release_if_orphaned(call: &Call, hub: &Hub, lock: &LockedEntity) -> Res
 }
 
 /// Removes an entity's state; how many had one.
-pub(super) async fn delete(hub: Arc<Hub>, entity: EntityId) -> Result<u32, Status> {
+pub(super) async fn delete(hub: &Hub, entity: EntityId) -> Result<u32, Status> {
     let delete = DeleteEntity { entity: entity.as_str().to_owned(), request: None };
     let reply = hub.ask(entity.as_instance(), Command::DeleteEntity(delete)).await;
     match reply.map_err(|error| status::unavailable(&error))? {

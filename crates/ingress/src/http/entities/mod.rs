@@ -21,7 +21,7 @@ pub(super) use node::{list, show};
 pub use troubles::HubLocks;
 pub(super) use troubles::judge;
 
-use server::node::States;
+use server::lists::States;
 use server::observe::codes;
 
 use super::problem::Problem;

@@ -1,15 +1,16 @@
 //! The entities of all partitions of a hub as one list.
 //!
-//! Not here: how a page is bounded (`server::node`).
+//! Not here: how a page is bounded (`server::lists`).
 
-use engine::id::{EntityId, PartitionId};
+use engine::id::EntityId;
 use engine::partition::entities::waits;
 use engine::partition::view::{EntityView, LockedEntity};
-use server::node::{EntityPlace, Hub};
-use server::observe::codes;
+use server::lists::{self, Place};
+use server::node::Hub;
 use server::partition::messages::Unavailable;
 use server::peers::bulk;
 
+use super::super::cursor;
 use super::super::model::stored_json;
 use super::super::problem::Problem;
 use super::super::refused::unavailable;
@@ -23,38 +24,36 @@ pub(in super::super) async fn list(
     after: Option<String>,
     limit: usize,
 ) -> Result<EntityPage, Problem> {
-    let from = after.as_deref().map(read_place).transpose()?;
+    let from = cursor::list_place(after, EntityId::parse)?;
     let (entities, next) = if filter.locked {
         locked(hub, &filter.entities.prefix, from, limit).await.map_err(unavailable)?
     } else {
-        let listed = hub.list_entities(&filter.entities, from, limit, filter.states).await;
-        let (found, next) = listed.map_err(unavailable)?;
-        (found.into_iter().map(|view| shaped(hub, view)).collect(), next)
+        let page = lists::entities(hub, &filter.entities, from, limit, filter.states).await;
+        let page = page.map_err(unavailable)?;
+        (page.items.into_iter().map(|(_, view)| shaped(hub, view)).collect(), page.next)
     };
-    let next = next.map(|place| {
-        let after = place.after.as_ref().map_or("", EntityId::as_str);
-        format!("{} {after}", place.partition.0)
-    });
-    Ok(EntityPage { entities, next })
+    Ok(EntityPage { entities, next: next.map(cursor::list_text) })
 }
 
 /// A page of those that are locked. Whether a lock is part of a circle depends on all others.
 async fn locked(
     hub: &Hub,
     prefix: &str,
-    from: Option<EntityPlace>,
+    from: Place<EntityId>,
     limit: usize,
-) -> Result<(Vec<Entity>, Option<EntityPlace>), Unavailable> {
+) -> Result<(Vec<Entity>, Option<Place<EntityId>>), Unavailable> {
     let locks = hub.locks_until(std::future::pending::<()>).await?;
     let circle = waits::circle(&locks);
-    let place = |id: &EntityId| (id.as_instance().partition(hub.partitions()), Some(id.clone()));
-    let from = from.map(|from| (from.partition, from.after));
-    let is_wanted = |id: &EntityId| id.as_str().starts_with(prefix) && Some(place(id)) > from;
+    let place = |id: &EntityId| Place {
+        partition: id.as_instance().partition(hub.partitions()),
+        after: Some(id.clone()),
+    };
+    let is_wanted = |id: &EntityId| id.as_str().starts_with(prefix) && place(id) > from;
     let page: Vec<_> = locks.iter().filter(|lock| is_wanted(&lock.entity)).take(limit).collect();
     let last = page.last().filter(|_| page.len() == limit).map(|last| place(&last.entity));
     let shown = bulk::each(page, |lock| with_troubles(hub, lock, circle.contains(&lock.holder.section)));
     let entities = hub.bulk().run(shown).await??.into_iter().flatten().collect();
-    Ok((entities, last.map(|(partition, after)| EntityPlace { partition, after })))
+    Ok((entities, last))
 }
 
 /// `None`: the lock is not held any more.
@@ -75,14 +74,6 @@ async fn with_troubles(
         lock.codes = lock.troubles.iter().map(|trouble| trouble.code().id.to_owned()).collect();
     }
     Ok(Some(shown))
-}
-
-fn read_place(place: &str) -> Result<EntityPlace, Problem> {
-    let parsed = place.split_once(' ').and_then(|(partition, after)| {
-        let after = if after.is_empty() { None } else { Some(EntityId::parse(after).ok()?) };
-        Some(EntityPlace { partition: PartitionId(partition.parse().ok()?), after })
-    });
-    parsed.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this list"))
 }
 
 /// An entity with its state.

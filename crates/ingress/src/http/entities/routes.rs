@@ -14,7 +14,7 @@ use engine::time::Timestamp;
 use http::request::Parts;
 use serde::Deserialize;
 use server::auth::{Action, Resource};
-use server::node::States;
+use server::lists::States;
 use server::observe::codes;
 use utoipa::IntoParams;
 

@@ -8,7 +8,7 @@ use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::EntitiesKind;
 use http::StatusCode;
 use serde_json::{Value, json};
-use server::node::States;
+use server::lists::States;
 
 use super::super::model::stored_json;
 use super::super::tests::{Api, Fake};

@@ -14,19 +14,17 @@ use engine::partition::feed::{LifecycleEvent, Standing};
 use engine::time::Timestamp;
 use serde_json::Value;
 use server::events::envelope::cloud_event;
+use server::lists;
 use server::node::Hub;
 use server::observe::codes;
 use server::partition::messages::Unavailable;
 use server::peers::bulk;
 
+use super::super::cursor;
 use super::super::problem::Problem;
 use super::super::refused::unavailable;
 use super::super::shapes::time;
 use super::{Letter, Resend, SubscriptionStatus};
-
-fn partitions(hub: &Hub) -> impl Iterator<Item = PartitionId> + use<> {
-    (0..hub.partitions()).map(PartitionId)
-}
 
 async fn of_each<T, A, Asked: Future<Output = Result<A, Unavailable>>>(
     hub: &Hub,
@@ -37,7 +35,7 @@ async fn of_each<T, A, Asked: Future<Output = Result<A, Unavailable>>>(
 }
 
 async fn standings(hub: &Hub) -> Result<Vec<Standing>, Problem> {
-    let standings = of_each(hub, partitions(hub), |partition| hub.feed(partition)).await?;
+    let standings = of_each(hub, hub.partition_ids(), |partition| hub.feed(partition)).await?;
     if standings.iter().all(|standing| standing.keep == 0) {
         let detail = format!("task hub {:?} keeps no lifecycle events", hub.name());
         return Err(Problem::new(&codes::EVENTS_OFF, detail));
@@ -60,9 +58,9 @@ pub(in super::super) async fn page(
     };
     let mut found: Vec<(Timestamp, PartitionId, LifecycleEvent)> = Vec::new();
     let read = |(partition, place)| hub.feed_events(partition, place, limit);
-    let pages = of_each(hub, partitions(hub).zip(places.clone()), read).await?;
+    let pages = of_each(hub, hub.partition_ids().zip(places.clone()), read).await?;
     for ((partition, events), (standing, place)) in
-        partitions(hub).zip(pages).zip(standings.iter().zip(&places))
+        hub.partition_ids().zip(pages).zip(standings.iter().zip(&places))
     {
         // Some may have gone since the standing was read.
         let first = events.first().filter(|_| after.is_some()).map_or(standing.first, |event| event.number);
@@ -128,31 +126,21 @@ pub(in super::super) async fn letters(
 ) -> Result<(Vec<Letter>, Option<String>), Problem> {
     let standings = standings(hub).await?;
     must_be_known(&standings, subscription)?;
-    let place = after.as_deref().and_then(|text| text.split_once(' '));
-    let place = place.and_then(|(partition, number)| Some((partition.parse().ok()?, number.parse().ok()?)));
-    let (first, mut after): (u32, u64) = place.unwrap_or((0, 0));
-    let mut found = Vec::new();
-    for partition in partitions(hub).skip_while(|partition| partition.0 < first) {
-        let room = limit - found.len();
-        let page = hub.feed_letters(partition, subscription.to_owned(), after, room).await;
-        let page = page.map_err(unavailable)?;
+    let from = cursor::list_place(after, str::parse)?;
+    let page = lists::letters(hub, subscription, from, limit).await.map_err(unavailable)?;
+    let letters = page.items.into_iter().map(|(partition, letter)| {
         let lineage = usize::try_from(partition.0).ok().and_then(|at| standings.get(at));
         let origin = hub.event_origin(partition, lineage.map_or(0, |standing| standing.lineage));
-        let last = page.last().map(|letter| letter.event.number);
-        found.extend(page.into_iter().map(|letter| Letter {
+        Letter {
             id: origin.id(&letter.event),
             event: cloud_event(&origin, &letter.event),
             why: letter.why,
             attempts: letter.attempts,
             at: time(letter.at),
             again: letter.again,
-        }));
-        if let (true, Some(last)) = (found.len() >= limit, last) {
-            return Ok((found, Some(format!("{} {last}", partition.0))));
         }
-        after = 0;
-    }
-    Ok((found, None))
+    });
+    Ok((letters.collect(), page.next.map(cursor::list_text)))
 }
 
 fn must_be_known(standings: &[Standing], subscription: &str) -> Result<(), Problem> {
@@ -181,7 +169,7 @@ pub(in super::super) async fn resend(hub: &Hub, resend: Resend) -> Result<bool, 
     for (partition, numbers) in by_partition {
         changed |= again(PartitionId(partition), numbers).await?;
     }
-    for partition in partitions(hub).filter(|_| resend.ids.is_empty()) {
+    for partition in hub.partition_ids().filter(|_| resend.ids.is_empty()) {
         let mut after = 0;
         loop {
             let page =

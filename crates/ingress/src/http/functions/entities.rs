@@ -12,7 +12,7 @@ use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use server::auth::{Action, Resource};
-use server::node::States;
+use server::lists::States;
 use utoipa::ToSchema;
 
 use super::super::entities::routes::{parse_entity, refused_of, signal_command};

@@ -9,10 +9,12 @@ use engine::partition::command::Command;
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::schedules::command::{Change, ChangeSchedule, PutSchedule, ResumeSchedule};
 use engine::time::Timestamp;
+use server::lists;
 use server::node::Hub;
 use server::observe::codes;
 use server::schedules::plan;
 
+use super::super::cursor;
 use super::super::problem::Problem;
 use super::super::refused::unavailable;
 use super::super::routes::actions::refused;
@@ -42,20 +44,10 @@ pub(in super::super) async fn list(
     after: Option<String>,
     limit: usize,
 ) -> Result<(Vec<Schedule>, Option<String>), Problem> {
-    let place = after.as_deref().and_then(|text| text.split_once(' '));
-    let first: u32 = place.and_then(|(partition, _)| partition.parse().ok()).unwrap_or(0);
-    let mut after = place.map(|(_, name)| name.to_owned());
-    let mut found = Vec::new();
-    for partition in (first..hub.partitions()).map(PartitionId) {
-        let room = limit - found.len();
-        let page = hub.schedules(partition, after.take(), room).await.map_err(unavailable)?;
-        let last = page.last().map(|view| view.name.clone());
-        found.extend(page.into_iter().map(parse::shown));
-        if let (true, Some(last)) = (found.len() >= limit, last) {
-            return Ok((found, Some(format!("{} {last}", partition.0))));
-        }
-    }
-    Ok((found, None))
+    let from = cursor::list_place(after, str::parse)?;
+    let page = lists::schedules(hub, from, limit).await.map_err(unavailable)?;
+    let schedules = page.items.into_iter().map(|(_, view)| parse::shown(view)).collect();
+    Ok((schedules, page.next.map(cursor::list_text)))
 }
 
 /// Creates or changes a schedule.

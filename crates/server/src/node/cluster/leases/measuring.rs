@@ -33,7 +33,7 @@ impl Node {
 }
 
 fn seen(hub: &Hub, lease: &Lease, (sites, now): (&BTreeSet<String>, Timestamp)) -> LeaseSeen {
-    let partitions = || (0..hub.partitions()).map(PartitionId);
+    let partitions = || hub.partition_ids();
     let is_led_here = |id: PartitionId| hub.route(id).is_some_and(|route| route.at_home(|_| ()).is_some());
     let count = |is: &dyn Fn(PartitionId) -> bool| {
         u64::try_from(partitions().filter(|id| is(*id)).count()).unwrap_or(u64::MAX)

@@ -206,7 +206,7 @@ impl Node {
 /// so.
 async fn open_work(hub: &Hub) -> Option<(OpenWork, Vec<LogPosition>)> {
     let counts = || Fitness { open_max: OPEN_MAX, ..Fitness::default() };
-    let asked = (0..hub.partitions()).map(PartitionId);
+    let asked = hub.partition_ids();
     let asked = asked.map(|partition| hub.question(partition, Question::Fitness(counts())));
     let (mut open, mut positions) = (OpenWork::default(), Vec::new());
     for told in join_all(asked).await {
@@ -222,7 +222,7 @@ async fn open_work(hub: &Hub) -> Option<(OpenWork, Vec<LogPosition>)> {
 
 async fn raise(hub: &Arc<Hub>, (lease, moving): (&Lease, &LeaseMove)) -> Raised {
     let mut asked = JoinSet::new();
-    for partition in (0..hub.partitions()).map(PartitionId) {
+    for partition in hub.partition_ids() {
         let (hub, command) = (Arc::clone(hub), steps::raise(lease, moving));
         asked.spawn(async move { hub.ask_partition(partition, Command::RaiseEpoch(command)).await });
     }

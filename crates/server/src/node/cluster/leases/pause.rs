@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use engine::id::{HubId, PartitionId};
+use engine::id::HubId;
 use platform::clock::Clock;
 use tokio::task::JoinSet;
 
@@ -30,7 +30,7 @@ pub(super) struct Pause {
 impl Pause {
     pub(super) fn watch(hub: &Arc<Hub>, clock: &Arc<dyn Clock>) -> Self {
         let (longest, mut readers) = (Arc::new(AtomicU64::new(0)), JoinSet::new());
-        for partition in (0..hub.partitions()).map(PartitionId) {
+        for partition in hub.partition_ids() {
             let (hub, longest, clock) = (Arc::clone(hub), Arc::clone(&longest), Arc::clone(clock));
             readers.spawn(async move {
                 loop {

@@ -88,8 +88,8 @@ impl Node {
     /// Adds the sites at which a leader sees workers, until the first of them is among these.
     async fn ask_for_workers(&self, hub: &Hub, sites: &[String], app: &str, found: &mut BTreeSet<String>) {
         // Partitions on one node see the same workers, and one that nobody leads is not waited for.
-        let leaders: BTreeMap<NodeId, PartitionId> = (0..hub.partitions())
-            .map(PartitionId)
+        let leaders: BTreeMap<NodeId, PartitionId> = hub
+            .partition_ids()
             .filter_map(|partition| Some((self.leader_of((hub.id(), partition))?, partition)))
             .collect();
         let mut asked = FuturesUnordered::new();
@@ -114,7 +114,7 @@ impl Node {
 
 async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Prospect {
     let mut asked = JoinSet::new();
-    for partition in (0..hub.partitions()).map(PartitionId) {
+    for partition in hub.partition_ids() {
         let fitness = Fitness {
             site: to.site.to_owned(),
             app: to.app.to_owned(),

@@ -1,0 +1,205 @@
+//! What a hub's partitions have, as lists of the whole hub: instances, entities, locks, schedules and letters.
+//!
+//! Each page waits for its turn (`peers::bulk`), so none is asked for by a call that has one.
+//! Not here: how a page is bounded (`page`), and how a place is written down for callers (`ingress`).
+
+mod page;
+#[cfg(test)]
+mod tests;
+
+use engine::id::{EntityId, InstanceId, PartitionId};
+use engine::partition::feed::DeadLetter;
+use engine::partition::schedules::ScheduleView;
+use engine::partition::view::{EntitiesFilter, EntityView, InstanceView, InstancesFilter, LockedEntity};
+use prost::Message as _;
+
+use self::page::Part;
+pub use self::page::{Item, Page, Place};
+use crate::node::Hub;
+use crate::partition::messages::Unavailable;
+
+/// Bytes of an item's numbers and times, at most.
+const FIXED_BYTES: usize = 128;
+/// Bytes around a tag's name and text in a message, at most.
+const TAG_BYTES: usize = 12;
+/// Schedules that a partition is asked for at a time: it sends them all, and each may have an input of 64 KiB.
+const SCHEDULES_AT_ONCE: usize = 48;
+
+/// How much a list says of each instance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Detail {
+    /// No texts but its tags. The others take a read for each instance.
+    Bare,
+    /// Its custom status and its failure too.
+    Status,
+    /// And its input and output.
+    Values,
+}
+
+/// Whether a page of entities has their states.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum States {
+    /// Only how large they are.
+    Left,
+    /// All of them.
+    Shown,
+}
+
+/// What a list of instances is to have.
+#[derive(Debug, Clone)]
+pub struct Instances<Accepts> {
+    /// Those of these partitions, which are in order.
+    pub partitions: Vec<PartitionId>,
+    /// What the partitions look for.
+    pub filter: InstancesFilter,
+    /// Which of those are wanted.
+    pub accepts: Accepts,
+    /// How much of each.
+    pub detail: Detail,
+}
+
+/// At most `size` instances from a place on. One that stops passing the filter meanwhile is left out.
+pub async fn instances(
+    hub: &Hub,
+    wanted: Instances<impl Fn(&InstanceView) -> bool>,
+    from: Place<InstanceId>,
+    size: usize,
+) -> Result<Page<InstanceView>, Unavailable> {
+    let Instances { partitions, ref filter, ref accepts, detail } = wanted;
+    let listed = Page::read(partitions, from, size, |Place { partition, after }, limit| async move {
+        let page = hub.instances(partition, filter.clone(), after, limit).await?;
+        Ok(Part { items: page.instances.into_iter().filter(accepts).collect(), next: page.next })
+    });
+    let in_detail = |view: InstanceView| async move {
+        let view = hub.instance(&view.instance, detail == Detail::Values).await?;
+        Ok(view.filter(|view| filter.accepts(view) && accepts(view)))
+    };
+    let read = async {
+        if detail == Detail::Bare { listed.await } else { listed.await?.read_again(in_detail).await }
+    };
+    hub.bulk().run(read).await?
+}
+
+/// At most `size` entities from a place on. One that goes meanwhile is shown as it was.
+pub async fn entities(
+    hub: &Hub,
+    filter: &EntitiesFilter,
+    from: Place<EntityId>,
+    size: usize,
+    states: States,
+) -> Result<Page<EntityView>, Unavailable> {
+    let listed =
+        Page::read(hub.partition_ids(), from, size, |Place { partition, after }, limit| async move {
+            let page = hub.entities(partition, filter.clone(), after, limit).await?;
+            Ok(Part { items: page.entities, next: page.next })
+        });
+    let with_state =
+        |view: EntityView| async move { Ok(hub.entity(&view.entity, true).await?.or(Some(view))) };
+    let read = async {
+        if states == States::Left { listed.await } else { listed.await?.read_again(with_state).await }
+    };
+    hub.bulk().run(read).await?
+}
+
+/// At most `size` locked entities from a place on.
+pub async fn locks(hub: &Hub, from: Place<EntityId>, size: usize) -> Result<Page<LockedEntity>, Unavailable> {
+    let read = Page::read(hub.partition_ids(), from, size, |Place { partition, after }, limit| async move {
+        Ok(Part::up_to(limit, hub.locks(partition, after, limit).await?))
+    });
+    hub.bulk().run(read).await?
+}
+
+/// At most `size` schedules from a place on.
+pub async fn schedules(
+    hub: &Hub,
+    from: Place<String>,
+    size: usize,
+) -> Result<Page<ScheduleView>, Unavailable> {
+    let read = Page::read(hub.partition_ids(), from, size, |Place { partition, after }, limit| async move {
+        let limit = limit.min(SCHEDULES_AT_ONCE);
+        Ok(Part::up_to(limit, hub.schedules(partition, after, limit).await?))
+    });
+    hub.bulk().run(read).await?
+}
+
+/// At most `size` letters of a subscription from a place on.
+pub async fn letters(
+    hub: &Hub,
+    subscription: &str,
+    from: Place<u64>,
+    size: usize,
+) -> Result<Page<DeadLetter>, Unavailable> {
+    let read = Page::read(hub.partition_ids(), from, size, |place: Place<u64>, limit| async move {
+        let (subscription, after) = (subscription.to_owned(), place.after.unwrap_or(0));
+        Ok(Part::up_to(limit, hub.feed_letters(place.partition, subscription, after, limit).await?))
+    });
+    hub.bulk().run(read).await?
+}
+
+fn bytes_of<'a>(texts: impl IntoIterator<Item = Option<&'a String>>) -> usize {
+    FIXED_BYTES + texts.into_iter().flatten().map(String::len).sum::<usize>()
+}
+
+impl Item for InstanceView {
+    type Key = InstanceId;
+
+    fn key(&self) -> InstanceId {
+        self.instance.clone()
+    }
+
+    fn bytes(&self) -> usize {
+        let parent = self.parent.as_ref().map(|parent| &parent.instance);
+        let names = bytes_of([Some(&self.name), self.version.as_ref(), Some(&self.execution), parent]);
+        let texts = self.text_bytes().max(self.listed_bytes()) + self.tags.len() * TAG_BYTES;
+        self.instance.as_str().len() + names + texts
+    }
+}
+
+impl Item for EntityView {
+    type Key = EntityId;
+
+    fn key(&self) -> EntityId {
+        self.entity.clone()
+    }
+
+    fn bytes(&self) -> usize {
+        let holder = self.lock.as_ref().map(|lock| &lock.section.instance);
+        self.entity.as_str().len() + bytes_of([holder, self.state.as_ref(), self.stuck.as_ref()])
+    }
+}
+
+impl Item for LockedEntity {
+    type Key = EntityId;
+
+    fn key(&self) -> EntityId {
+        self.entity.clone()
+    }
+
+    fn bytes(&self) -> usize {
+        bytes_of(self.waiters.iter().chain([&self.holder]).map(|lock| Some(&lock.section.instance)))
+    }
+}
+
+impl Item for ScheduleView {
+    type Key = String;
+
+    fn key(&self) -> String {
+        self.name.clone()
+    }
+
+    fn bytes(&self) -> usize {
+        self.spec.encoded_len() + bytes_of([Some(&self.name), self.paused.as_ref()])
+    }
+}
+
+impl Item for DeadLetter {
+    type Key = u64;
+
+    fn key(&self) -> u64 {
+        self.event.number
+    }
+
+    fn bytes(&self) -> usize {
+        bytes_of([&self.event.instance, &self.event.name, &self.event.reason, &self.why].map(Some))
+    }
+}

@@ -1,0 +1,56 @@
+//! The locks on all entities of a hub at once: whether one is part of a circle depends on all others.
+//!
+//! Not here: pages of them (`lists`).
+
+use engine::id::{InstanceId, PartitionId};
+use engine::partition::command::Section;
+use engine::partition::view::LockedEntity;
+
+use super::Hub;
+use crate::partition::messages::Unavailable;
+
+/// Locks that a partition is asked for at a time: it does nothing else while it reads them.
+const LOCKS_AT_ONCE: usize = 1_000;
+
+impl Hub {
+    /// The locked entities, in order of partition and id: of each partition the first thousand, and those that are
+    /// read before it is `late`.
+    pub async fn locks_until<Late: Future<Output = ()>>(
+        &self,
+        late: fn() -> Late,
+    ) -> Result<Vec<LockedEntity>, Unavailable> {
+        let mut asked = Vec::new();
+        for partition in self.partition_ids() {
+            asked.push(self.locks_of(partition, late()));
+        }
+        Ok(futures_util::future::try_join_all(asked).await?.into_iter().flatten().collect())
+    }
+
+    async fn locks_of(
+        &self,
+        partition: PartitionId,
+        late: impl Future<Output = ()>,
+    ) -> Result<Vec<LockedEntity>, Unavailable> {
+        let mut late = std::pin::pin!(late);
+        let mut locks = self.locks(partition, None, LOCKS_AT_ONCE).await?;
+        let mut read = locks.len();
+        while read >= LOCKS_AT_ONCE {
+            let after = locks.last().map(|last| last.entity.clone());
+            let page = tokio::select! {
+                biased;
+                () = &mut late => break,
+                page = self.locks(partition, after, LOCKS_AT_ONCE) => page?,
+            };
+            read = page.len();
+            locks.extend(page);
+        }
+        Ok(locks)
+    }
+
+    /// Whether the execution of a section is over. Executions are never used again, so it stays so.
+    pub async fn is_orphaned(&self, section: &Section) -> Result<bool, Unavailable> {
+        let Ok(holder) = InstanceId::parse(&section.instance) else { return Ok(false) };
+        let found = self.instance(&holder, false).await?;
+        Ok(found.is_none_or(|view| view.execution != section.execution || view.status.is_terminal()))
+    }
+}
