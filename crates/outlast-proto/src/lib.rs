@@ -7,10 +7,12 @@
 
 pub mod codec;
 mod corked;
+mod host;
 mod keep;
 mod rounds;
 
 pub use corked::Corked;
+pub use host::Host;
 pub use keep::Keep;
 pub use rounds::in_rounds;
 

@@ -18,11 +18,10 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper::rt::Executor;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use outlast_proto::Corked;
+use outlast_proto::{Corked, Host};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::Status;
 use tonic::body::Body;
@@ -49,6 +48,7 @@ pub(crate) struct Transport(Arc<Shared>);
 
 struct Shared {
     authority: Authority,
+    host: Host,
     /// `None`: nothing is encrypted.
     tls: Option<Arc<ClientConfig>>,
     open: Mutex<Option<SendRequest<Body>>>,
@@ -78,7 +78,9 @@ impl Transport {
 
     fn to(authority: Authority, tls: Option<Arc<ClientConfig>>) -> Self {
         let (open, opening) = (Mutex::default(), tokio::sync::Mutex::default());
-        Self(Arc::new(Shared { authority, tls, open, opening }))
+        let host =
+            Host::new(&format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(PORT_DEFAULT)));
+        Self(Arc::new(Shared { authority, host, tls, open, opening }))
     }
 
     /// A connection to the same address that trusts these authorities, where they are given.
@@ -108,7 +110,8 @@ impl Transport {
         }
         let authority = &self.0.authority;
         let failed = |why: &dyn fmt::Display| Status::unavailable(format!("connect to {authority}: {why}"));
-        let connected = tokio::time::timeout(CONNECT_MAX, connect(authority, self.0.tls.as_ref())).await;
+        self.0.host.find().await.map_err(|error| failed(&error))?;
+        let connected = tokio::time::timeout(CONNECT_MAX, connect(&self.0)).await;
         let connected = connected.map_err(|_| failed(&"it takes too long"))?;
         let connection = connected.map_err(|error| failed(&error))?;
         *self.0.open.lock().unwrap_or_else(PoisonError::into_inner) = Some(connection.clone());
@@ -163,12 +166,11 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Begun {
 
 type Connected = Result<SendRequest<Body>, Box<dyn std::error::Error + Send + Sync>>;
 
-async fn connect(authority: &Authority, tls: Option<&Arc<ClientConfig>>) -> Connected {
-    let host = authority.host().trim_start_matches('[').trim_end_matches(']');
-    let stream = TcpStream::connect((host, authority.port_u16().unwrap_or(PORT_DEFAULT))).await?;
+async fn connect(Shared { authority, host, tls, .. }: &Shared) -> Connected {
+    let stream = host.connect().await?;
     stream.set_nodelay(true)?;
     let Some(tls) = tls else { return speak(stream).await };
-    let name = ServerName::try_from(host.to_owned())?;
+    let name = ServerName::try_from(authority.host().trim_matches(['[', ']']).to_owned())?;
     speak(TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?).await
 }
 

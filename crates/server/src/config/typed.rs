@@ -187,7 +187,7 @@ pub struct Peers {
 impl Peers {
     /// How this node reaches others.
     pub fn way(&self) -> Way {
-        Way { proxy: self.proxy.clone() }
+        Way::new(self.proxy.clone())
     }
 
     /// Where a node of a cluster listens for others; `own`: the address it has there, `HOST:PORT`.

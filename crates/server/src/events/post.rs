@@ -23,6 +23,8 @@ use crate::observe::log::with_causes;
 /// Of the body of an answer so much is read, and for so long: only a connection that is read to the end is used again.
 const BODY_BYTES_MAX: usize = 64 << 10;
 const BODY_WAIT: Duration = Duration::from_secs(1);
+/// What the addresses of a receiver's name share. Without it, each post would wait for a dead one until its time is over.
+const CONNECT_MAX: Duration = Duration::from_secs(8);
 
 /// Connections to receivers, shared by all subscriptions of a node.
 pub(crate) type Connections = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
@@ -40,8 +42,14 @@ fn connections(authorities: RootCertStore, idle_max: usize) -> Connections {
         .expect("the provider has all that TLS 1.2 and 1.3 need")
         .with_root_certificates(authorities)
         .with_no_client_auth();
-    let connector =
-        HttpsConnectorBuilder::new().with_tls_config(config).https_or_http().enable_http1().build();
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_connect_timeout(Some(CONNECT_MAX));
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(config)
+        .https_or_http()
+        .enable_http1()
+        .wrap_connector(tcp);
     Client::builder(TokioExecutor::new()).pool_max_idle_per_host(idle_max).build(connector)
 }
 

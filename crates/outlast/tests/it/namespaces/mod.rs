@@ -6,6 +6,7 @@
 
 mod full_disk;
 pub(crate) mod host;
+mod names;
 mod narrow;
 mod smoke;
 mod stalls;

@@ -136,6 +136,7 @@ pub(super) async fn ask(
 ) -> Result<Answer, Trouble> {
     let config = tls::joining(authority, clock)
         .map_err(|error| Trouble::Refused(Refusal::new(&codes::INTERNAL, error.to_string())))?;
+    way.first_hop(address).find().await.map_err(Trouble::Broken)?;
     let connecting = timeout(CONNECTED_WITHIN, way.connect(address));
     let stream = connecting.await.map_err(|_| Trouble::Late)?.map_err(Trouble::Broken)?;
     let connector = tokio_rustls::TlsConnector::from(config);

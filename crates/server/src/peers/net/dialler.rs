@@ -43,13 +43,17 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
         let yielded = if shared.own.identity.node < node { Duration::ZERO } else { YIELDED };
         let pausing = if before.is_some() { shared.settings.silence_max * DETOUR } else { pause };
         tokio::time::sleep(drawn(&*shared.entropy, pausing) + yielded).await;
+        let nodes = addresses.borrow().clone();
+        let Some(address) = nodes.get(&node) else { return };
+        let found = shared.way.first_hop(address).find().await;
         if shared.table.is_detour(node) != before {
             continue;
         }
-        let nodes = addresses.borrow().clone();
-        let Some(address) = nodes.get(&node) else { return };
         let began = shared.clock.monotonic();
-        let stream = connect(&shared, address).await;
+        let stream = match found {
+            Ok(()) => connect(&shared, address).await,
+            Err(error) => Err(Trouble::Broken(error)),
+        };
         match greet(&shared, stream, Dialled { node, is_detour: false }).await {
             Ok(greeted) => {
                 shared.quiet.forget(node);

@@ -3,8 +3,11 @@
 //! The proxy speaks HTTP (`CONNECT`, RFC 9110, 9.3.6) and carries bytes both ways; what nodes say stays
 //! encrypted from end to end. Not here: who is reached (`dialler`, `identity::joining`).
 
+use std::collections::BTreeMap;
 use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
 
+use outlast_proto::Host;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -17,20 +20,34 @@ const UNSENT_BYTES_MAX: u32 = 128 << 10;
 /// See the file's header. Without a proxy it is straight.
 #[derive(Debug, Clone, Default)]
 pub struct Way {
-    /// `HOST:PORT`.
-    pub proxy: Option<String>,
+    proxy: Option<String>,
+    /// By `HOST:PORT`: the proxy, or the nodes that this process has known. Clones share them.
+    hosts: Arc<Mutex<BTreeMap<String, Host>>>,
 }
 
 impl Way {
+    /// Through a proxy at `HOST:PORT`, or straight.
+    pub fn new(proxy: Option<String>) -> Self {
+        Self { proxy, hosts: Arc::default() }
+    }
+
+    /// To whom a connection for `HOST:PORT` is made.
+    pub(in crate::peers) fn first_hop(&self, address: &str) -> Host {
+        let name = self.proxy.as_deref().unwrap_or(address);
+        let mut hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
+        hosts.entry(name.to_owned()).or_insert_with(|| Host::new(name)).clone()
+    }
+
     /// Connects to `HOST:PORT`. Whoever calls sets the limit of time.
     pub(in crate::peers) async fn connect(&self, address: &str) -> io::Result<TcpStream> {
         self.reach(address).await.inspect(hurry)
     }
 
     async fn reach(&self, address: &str) -> io::Result<TcpStream> {
-        let Some(proxy) = &self.proxy else { return TcpStream::connect(address).await };
+        let connected = self.first_hop(address).connect().await;
+        let Some(proxy) = &self.proxy else { return connected };
         let broken = |error: io::Error| io::Error::new(error.kind(), format!("proxy {proxy}: {error}"));
-        let mut stream = TcpStream::connect(proxy).await.map_err(broken)?;
+        let mut stream = connected.map_err(broken)?;
         let asked = format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n\r\n");
         stream.write_all(asked.as_bytes()).await.map_err(broken)?;
         let answer = read_head(&mut stream).await.map_err(broken)?;
@@ -70,7 +87,7 @@ mod tests {
     /// What comes of a connection through a proxy that gives this answer, and what the proxy was asked.
     async fn connect(answer: &'static str) -> (io::Result<String>, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let way = Way { proxy: Some(listener.local_addr().unwrap().to_string()) };
+        let way = Way::new(Some(listener.local_addr().unwrap().to_string()));
         let proxy = tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             let asked = read_head(&mut stream).await.unwrap();

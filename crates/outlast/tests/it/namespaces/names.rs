@@ -1,0 +1,39 @@
+//! Nodes that know each other by names, through the system's own resolver.
+//!
+//! Its files are covered for all tests of this process; the others use addresses.
+
+use std::process::Command;
+
+use super::wires::Wires;
+use super::{PEERS, bad_weather};
+use crate::cluster::{Cluster, Reached};
+use crate::program::Program;
+use crate::scratch::Scratch;
+
+#[test]
+fn nodes_meet_again_past_a_dead_name_server_and_when_their_names_are_gone() {
+    let (wires, etc, dead) = (Wires::new(3, bad_weather()), Scratch::new(), Wires::address(3));
+    let write = |file: &str, text: &str| std::fs::write(etc.join(file), text).expect("it is our own file");
+    let living = [0, 1, 2].map(|host| format!("{} n{host}.test\n", Wires::address(host))).concat();
+    for (file, text) in [("hosts", &living[..]), ("nsswitch.conf", "hosts: dns files\n"), ("resolv.conf", "")]
+    {
+        write(file, text);
+        Program::start(Command::new("mount").arg("--bind").arg(etc.join(file)).arg(format!("/etc/{file}")))
+            .succeeded();
+    }
+    let reached =
+        |host| Reached { address: format!("n{host}.test:{PEERS}"), proxy: None, host: wires.host(host) };
+    let mut cluster = Cluster::start([0, 1, 2].map(reached), &[], |_, _| {});
+
+    // Each lookup takes longer than `peers.silence_max`, and nobody remembers an address.
+    write("resolv.conf", &format!("nameserver {dead}\nsearch .\noptions timeout:3 attempts:1\n"));
+    (0..3).for_each(|node| cluster.kill(node));
+    (0..3).for_each(|node| cluster.start_again(node));
+    cluster.has_leaders();
+
+    // This one finds nobody, and is found where it was.
+    write("hosts", "");
+    cluster.kill(0);
+    cluster.start_again(0);
+    cluster.has_leaders();
+}
