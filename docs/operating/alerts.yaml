@@ -92,6 +92,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} takes half a second or more for each sync"
           next: "outlast explain OL-S008"
+      - alert: OutlastLinksSlow
+        expr: outlast_links_slow > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Most nodes take half a second or more to answer {{ $labels.instance }}"
+          next: "outlast explain OL-5004"
       - alert: OutlastDiskFull
         expr: outlast_disk_full > 0
         labels: { severity: critical }

@@ -51,7 +51,7 @@ impl NodeApi {
         let nodes = Arc::clone(&node.known().borrow());
         let absent = node.absent(&nodes.nodes);
         warnings.extend(nodes.nodes.iter().filter_map(|node| silent(node, &absent)));
-        warnings.extend(nodes.nodes.iter().filter_map(|node| slow(node, &absent)));
+        warnings.extend(nodes.nodes.iter().flat_map(|node| slow(node, &absent)));
         warnings.extend(views.iter().filter_map(|hub| one_domain(hub, &nodes.nodes)));
         for (hub, partitions) in node.leaderless() {
             let list = partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");

@@ -179,12 +179,14 @@ pub(super) fn clock_wrong(node: &Node) -> Option<Warning> {
     Some(warning(&codes::CLOCK_WRONG, format!("it is {} {way} that of most seeds", span(by))))
 }
 
-/// A node whose disk is slow, if it is one.
-pub(super) fn slow(node: &NodeView, absent: &Absent) -> Option<Warning> {
-    absent
-        .slow
-        .contains(&node.id)
-        .then(|| warning(&codes::SYNC_SLOW, format!("the disk of {} is slow", node.name)))
+/// What is slow of a node.
+pub(super) fn slow(NodeView { id, name, .. }: &NodeView, absent: &Absent) -> impl Iterator<Item = Warning> {
+    let disk = absent.slow.get(id).map(|_| warning(&codes::SYNC_SLOW, format!("the disk of {name} is slow")));
+    let links = absent
+        .slow_links
+        .get(id)
+        .map(|_| warning(&codes::LINKS_SLOW, format!("the links of {name} are slow")));
+    disk.into_iter().chain(links)
 }
 
 /// A node that nobody hears, if it is one.

@@ -156,7 +156,7 @@ impl OpenLog {
         self.log.sync()?;
         self.sync_took = self.clock.monotonic().saturating_sub(begun);
         self.metrics.sync_seconds.observe(self.sync_took);
-        self.limp.synced(self.sync_took);
+        self.limp.answered(self.sync_took);
         if self.sync_took > SLOW {
             let milliseconds = u64::try_from(self.sync_took.as_millis()).unwrap_or(u64::MAX);
             tracing::warn!(

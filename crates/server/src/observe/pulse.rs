@@ -1,18 +1,22 @@
 //! Tells from outside that a thread or task stands still in one step, as it does when a disk does not answer; and
-//! that a disk limps.
+//! that a disk or a link limps.
 //!
 //! Looks are counted, not seconds: a process that was paused as a whole has not stalled. Not here: who is watched, and
 //! what follows (`node::cluster::watchdog`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use engine::id::NodeId;
+
 /// After so many looks that find the same step again, it has stalled.
 pub const LOOKS: u32 = 5;
-/// A disk is slow when so many syncs in a row take so long. Any disk has a few such, and one that hangs has one.
-const SLOW_SYNCS: u32 = 5;
-const SLOW_SYNC: Duration = Duration::from_millis(500);
+/// A disk or a link is slow when so many syncs or round trips in a row take so long. Any has a few such,
+/// and one that hangs has one.
+const SLOW_ANSWERS: u32 = 5;
+const SLOW_ANSWER: Duration = Duration::from_millis(500);
 /// It counts as slow for so many looks after the last of them: leaders are not to go back and forth.
 const SLOW_FOR_LOOKS: u32 = 12 * LOOKS;
 
@@ -58,19 +62,19 @@ impl Watched {
     }
 }
 
-/// Whether a disk answers, but slowly. One notes its syncs, and another looks.
+/// Whether a disk or a link answers, but slowly. One notes its answers, and another looks.
 #[derive(Debug, Default)]
 pub struct Limp {
-    slow_syncs: AtomicU32,
+    slow_answers: AtomicU32,
     looks_left: AtomicU32,
 }
 
 impl Limp {
-    /// A sync has ended.
-    pub fn synced(&self, took: Duration) {
-        if took < SLOW_SYNC {
-            self.slow_syncs.store(0, Ordering::Relaxed);
-        } else if self.slow_syncs.fetch_add(1, Ordering::Relaxed) >= SLOW_SYNCS - 1 {
+    /// A sync or a round trip has ended.
+    pub fn answered(&self, took: Duration) {
+        if took < SLOW_ANSWER {
+            self.slow_answers.store(0, Ordering::Relaxed);
+        } else if self.slow_answers.fetch_add(1, Ordering::Relaxed) >= SLOW_ANSWERS - 1 {
             self.shows();
         }
     }
@@ -86,6 +90,23 @@ impl Limp {
     }
 }
 
+/// Whether this node's links are slow, by how long seeds take to answer it.
+#[derive(Debug, Default)]
+pub(crate) struct RoundTrips(BTreeMap<NodeId, Limp>);
+
+impl RoundTrips {
+    /// Another node, a seed, has answered.
+    pub(crate) fn answered(&mut self, seed: NodeId, took: Duration) {
+        self.0.entry(seed).or_default().answered(took);
+    }
+
+    /// Looks once more; whether the links to most seeds are slow. Of fewer, or of one alone, it may be their fault.
+    pub(crate) fn look(&mut self, seeds: &BTreeSet<NodeId>) -> bool {
+        self.0.retain(|seed, _| seeds.contains(seed));
+        self.0.values().filter(|link| link.look()).count() > (seeds.len() / 2).max(1)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -94,14 +115,28 @@ mod tests {
     fn a_disk_is_slow_after_several_slow_syncs_in_a_row_and_for_a_while() {
         let limp = Limp::default();
         for _ in 0..3 {
-            limp.synced(Duration::ZERO);
-            (1..SLOW_SYNCS).for_each(|_| limp.synced(100 * SLOW_SYNC));
+            limp.answered(Duration::ZERO);
+            (1..SLOW_ANSWERS).for_each(|_| limp.answered(100 * SLOW_ANSWER));
             assert!(!limp.look());
         }
-        limp.synced(SLOW_SYNC);
-        limp.synced(Duration::ZERO);
+        limp.answered(SLOW_ANSWER);
+        limp.answered(Duration::ZERO);
         assert!((0..SLOW_FOR_LOOKS).all(|_| limp.look()));
         assert!(!limp.look());
+    }
+
+    #[test]
+    fn a_node_is_not_blamed_for_the_links_of_others() {
+        for (seeds, slow, is_blamed) in
+            [(1, 1, false), (3, 1, false), (3, 2, true), (9, 4, false), (9, 5, true)]
+        {
+            let mut trips = RoundTrips::default();
+            // One is a seed no more.
+            for node in (0..=slow).map(NodeId) {
+                (0..SLOW_ANSWERS).for_each(|_| trips.answered(node, SLOW_ANSWER));
+            }
+            assert_eq!(trips.look(&(1..=seeds).map(NodeId).collect()), is_blamed, "{slow} of {seeds}");
+        }
     }
 
     #[test]

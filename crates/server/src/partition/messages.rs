@@ -219,7 +219,8 @@ pub enum Event {
     TimeSet,
     /// The disk refused room for a log record, or has room again.
     DiskFull(bool),
-    /// The node has stalled, or goes on again (`node::cluster::watchdog`).
+    /// The node has stalled, or goes on again (`node::cluster::watchdog`). Also said around a hand-over through slow
+    /// links (`node::cluster::leading`).
     Stalled(bool),
     /// Offers were dropped for want of room, and there is room again: offer everything outstanding.
     Refill,

@@ -413,6 +413,9 @@ pub struct Hears {
     /// The sender's disk is slow: others had better lead. Older nodes do not say.
     #[prost(bool, tag = "6")]
     pub is_slow: bool,
+    /// The same of its links.
+    #[prost(bool, tag = "7")]
+    pub has_slow_links: bool,
 }
 
 /// A person wants a partition to be led by a node for a while.

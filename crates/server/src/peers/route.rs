@@ -200,7 +200,8 @@ impl Route {
         let _late = tokio::time::timeout(ELECTION_MAX, self.until_led_by(|leader| leader != node)).await;
     }
 
-    async fn until_led_by(&self, is_meant: impl Fn(NodeId) -> bool) {
+    /// Waits until one of those nodes leads.
+    pub(crate) async fn until_led_by(&self, is_meant: impl Fn(NodeId) -> bool) {
         let (mut leading, me) = (self.leading.clone(), self.gateway.me());
         let is = |leading: &Leading| match leading {
             Leading::Here { .. } => is_meant(me),

@@ -51,6 +51,9 @@ fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
     if cluster.absent.slow.contains(&node.id) {
         findings.push(Finding::own("disk", Health::Warning, "its disk is slow (OL-S008)".to_owned()));
     }
+    if cluster.absent.slow_links.contains(&node.id) {
+        findings.push(Finding::own("links", Health::Warning, "its links are slow (OL-5004)".to_owned()));
+    }
     if node.is_over_capacity(held) {
         let told = format!("it holds {held} replicas, more than it may");
         findings.push(Finding::own("capacity", Health::Warning, told));

@@ -1,6 +1,6 @@
 //! Who should lead each partition: one answer to all who want something of leaders.
 //!
-//! First where a person has put it, then at the site that owns the hub, then on a disk that is not slow, then in the
+//! First where a person has put it, then at the site that owns the hub, then on a node that is not slow, then in the
 //! domain that it prefers, then on the node that leads least. The last is done a few partitions at a time, the others
 //! at once. Each step makes the leaders more even, so they come to an end. Whoever leads a partition that should
 //! be led elsewhere hands it over (`server`). Not here: the catalog's own leader, which is as good anywhere.
@@ -21,7 +21,7 @@ pub struct Leadership {
     pub leaders: BTreeMap<Group, NodeId>,
     /// Nodes that may: they are heard, and not on their way out.
     pub fit: BTreeSet<NodeId>,
-    /// Nodes whose disk is slow: a leader answers nothing before its own disk has it.
+    /// Nodes whose disk or links are slow: a leader answers nothing before its own disk and another node have it.
     pub slow: BTreeSet<NodeId>,
     /// The nodes at the site that owns a hub, where that matters.
     pub at_owner: BTreeMap<HubId, BTreeSet<NodeId>>,

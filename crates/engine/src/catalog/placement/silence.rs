@@ -70,6 +70,8 @@ pub struct Absent {
     pub full: BTreeSet<NodeId>,
     /// Each that says that its disk is slow. Only its leaders go elsewhere for that.
     pub slow: BTreeSet<NodeId>,
+    /// The same of its links to other nodes.
+    pub slow_links: BTreeSet<NodeId>,
 }
 
 /// A node that nobody hears.

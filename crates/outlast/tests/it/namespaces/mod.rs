@@ -83,6 +83,10 @@ fn until_warned(cluster: &Cluster, node: usize, code: &str) {
     cluster.ask_until(node, &["status"], |status| warns(status, code));
 }
 
+fn first_leads(listed: &serde_json::Value) -> bool {
+    listed["partitions"].as_array().expect("a list").iter().any(|partition| partition["leader"] == 1)
+}
+
 fn warns(status: &serde_json::Value, code: &str) -> bool {
     status["warnings"].as_array().into_iter().flatten().any(|warning| warning["code"] == code)
 }

@@ -1,11 +1,12 @@
-//! Links that carry less than nodes have to say to each other.
+//! Links that carry less than nodes have to say to each other, or carry it late.
 //!
 //! Not here: links that lose packets or are cut (`namespaces`).
 
 use std::time::Duration;
 
-use super::cluster;
 use super::wires::Weather;
+use super::{cluster, first_leads, until_warned};
+use crate::cluster::Shop;
 use crate::program::{Program, python};
 
 const LINK_BYTES_A_SECOND: u32 = 3_000_000;
@@ -30,4 +31,19 @@ fn a_burst_of_large_values_over_narrow_links_costs_another_hub_no_leader() {
     burst.arg(cluster.grpc(0));
     Program::start(&mut wires.host(0).run(burst)).succeeded();
     assert_eq!(terms(), before);
+}
+
+#[test]
+fn a_node_whose_links_are_slow_lets_others_lead() {
+    let delay = Duration::from_millis(2);
+    let (wires, cluster) = cluster(Weather { delay: delay..delay, lost: 0, doubled: 0 });
+    cluster.ask_until(1, &["partition", "list", "default"], first_leads);
+    wires.detain(0, Duration::from_millis(300));
+    let shop = Shop::open(&cluster, (1, 2));
+    until_warned(&cluster, 1, "OL-5004");
+    cluster.ask_until(1, &["partition", "list", "default"], |listed| !first_leads(listed));
+    shop.close();
+    // Its replicas have not fallen silent for good.
+    wires.detain(0, Duration::ZERO);
+    cluster.move_leaders("n1");
 }

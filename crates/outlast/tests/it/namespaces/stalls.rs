@@ -2,7 +2,7 @@
 //!
 //! Not here: one that fails or is full (`namespaces`), and a whole process that stands still.
 
-use super::{bad_weather, cluster, inject, until_warned, warns};
+use super::{bad_weather, cluster, first_leads, inject, until_warned, warns};
 use crate::cluster::{ORDERS, Shop};
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
@@ -39,15 +39,12 @@ fn orders_go_on_even_through_a_leader_whose_disk_hangs() {
 #[test]
 fn a_node_whose_disk_is_slow_lets_others_lead() {
     let (_wires, cluster) = cluster(bad_weather());
-    let leads = |listed: &serde_json::Value| {
-        listed["partitions"].as_array().expect("a list").iter().any(|partition| partition["leader"] == 1)
-    };
-    cluster.ask_until(1, &["partition", "list", "default"], leads);
+    cluster.ask_until(1, &["partition", "list", "default"], first_leads);
     let _slow = inject(cluster.nodes[0].server(), "fdatasync", "delay_enter=600ms");
     let shop = Shop::open(&cluster, (1, 0));
     until_warned(&cluster, 1, SLOW);
     shop.close();
-    cluster.ask_until(1, &["partition", "list", "default"], |listed| !leads(listed));
+    cluster.ask_until(1, &["partition", "list", "default"], |listed| !first_leads(listed));
 }
 
 #[test]

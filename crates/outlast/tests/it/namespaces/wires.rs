@@ -71,6 +71,8 @@ struct Inside {
     weather: Weather,
     /// Links that are cut, by whom they lead from and to.
     cut: Vec<(usize, usize)>,
+    /// How much longer packets from and to a host take.
+    detained: BTreeMap<usize, Duration>,
     /// How long a byte takes to get onto a link, and until when each link is busy with those before.
     byte_takes: Duration,
     busy: BTreeMap<(usize, usize), Instant>,
@@ -106,6 +108,7 @@ impl Inside {
             return;
         }
         let Some(leaves) = self.leaves((from, to), packet) else { return };
+        let leaves = leaves + [from, to].iter().filter_map(|host| self.detained.get(host)).sum::<Duration>();
         let is_doubled = self.draw(1_000) < self.weather.doubled;
         self.counts.doubled += u64::from(is_doubled);
         for _ in 0..=u64::from(is_doubled) {
@@ -170,6 +173,7 @@ impl Wires {
         let inside = Inside {
             weather,
             cut: Vec::new(),
+            detained: BTreeMap::new(),
             byte_takes: Duration::ZERO,
             busy: BTreeMap::new(),
             on_the_way: BTreeMap::new(),
@@ -222,6 +226,11 @@ impl Wires {
     /// From now on each link takes so many bytes a second.
     pub(super) fn narrow(&self, bytes: u32) {
         self.air.lock().byte_takes = Duration::from_secs(1) / bytes;
+    }
+
+    /// From now on packets from and to a host take so much longer.
+    pub(super) fn detain(&self, host: usize, by: Duration) {
+        self.air.lock().detained.insert(host, by);
     }
 
     /// What has happened to packets so far.

@@ -83,6 +83,8 @@ struct Heard {
     failed: BTreeSet<NodeId>,
     /// The same of those whose disk is slow.
     slow: BTreeSet<NodeId>,
+    /// And of those whose links are.
+    slow_links: BTreeSet<NodeId>,
     silence: Silence,
     /// Where a person wants partitions to be led: until when, as soon as that was looked up.
     held: BTreeMap<(HubId, PartitionId), (frame::Hold, Option<Duration>)>,
@@ -176,6 +178,7 @@ impl Hearing {
         Absent {
             failed: heard.failed.clone(),
             slow: heard.slow.clone(),
+            slow_links: heard.slow_links.clone(),
             ..heard.silence.absent(replace_after)
         }
     }
@@ -244,16 +247,18 @@ impl Node {
         self.gateway().links().refuse(twins);
     }
 
-    /// Tells the others whom this node hears, how many writes it has queued and how its disk is, if that has changed.
+    /// Tells the others whom this node hears, how many writes it has queued and what is wrong with it, if that is news.
     pub(super) fn tell_heard(&self) {
         let _in_order = self.hearing.telling.lock().unwrap_or_else(PoisonError::into_inner);
         let (queued, log) = (self.queued.waiting(), &self.metrics.log);
         let has_failed = self.is_one_of_several() && (log.poisoned.get() != 0 || log.stalled.get() != 0);
         let (me, is_slow) = (self.gateway().me(), log.disk_slow.get() != 0);
+        let has_slow_links = self.metrics.partitions.links_slow.get() != 0;
         let connected = {
             let mut heard = self.hearing.lock();
             heard.is_news |= note(&mut heard.failed, me, has_failed);
             heard.is_news |= note(&mut heard.slow, me, is_slow);
+            heard.is_news |= note(&mut heard.slow_links, me, has_slow_links);
             let is_more = std::mem::replace(&mut heard.told_queued, queued) != queued;
             if !std::mem::take(&mut heard.is_news) && !is_more {
                 return;
@@ -262,7 +267,15 @@ impl Node {
         };
         let (nodes, incarnations) =
             connected.iter().map(|(node, incarnation)| (node.0, *incarnation)).unzip();
-        let hears = frame::Hears { nodes, edition: EDITION, queued, incarnations, has_failed, is_slow };
+        let hears = frame::Hears {
+            nodes,
+            edition: EDITION,
+            queued,
+            incarnations,
+            has_failed,
+            is_slow,
+            has_slow_links,
+        };
         for node in connected.into_keys() {
             self.gateway().send(node, Kind::Hears(hears.clone()));
         }
@@ -301,14 +314,16 @@ impl Hears for Hearing {
                 self.lock().left.insert(from);
                 self.leases_moved.notify_one();
             }
-            Some(Kind::Hears(frame::Hears { nodes, edition, queued, incarnations, has_failed, is_slow })) => {
+            Some(Kind::Hears(said)) => {
+                let frame::Hears { nodes, edition, queued, incarnations, .. } = said;
                 let mut heard = self.lock();
                 heard.twins.said.insert(from, nodes.iter().copied().map(NodeId).zip(incarnations).collect());
                 heard.queued.insert(from, queued);
                 heard.editions.insert(from, edition);
                 let hears: BTreeSet<NodeId> = nodes.into_iter().map(NodeId).collect();
-                let is_news = note(&mut heard.failed, from, has_failed);
-                note(&mut heard.slow, from, is_slow);
+                let is_news = note(&mut heard.failed, from, said.has_failed);
+                note(&mut heard.slow, from, said.is_slow);
+                note(&mut heard.slow_links, from, said.has_slow_links);
                 for node in &hears {
                     if !heard.failed.contains(node) {
                         heard.silence.ends(*node);
@@ -337,6 +352,7 @@ impl Hears for Hearing {
         // It may be started again where only others hear it.
         heard.failed.remove(&peer.node);
         heard.slow.remove(&peer.node);
+        heard.slow_links.remove(&peer.node);
         heard.is_news = true;
         drop(heard);
         self.heard_moved.notify_one();

@@ -15,8 +15,10 @@ use engine::id::{HubId, NodeId, PartitionId};
 use super::leases::sites::Seen;
 use crate::node::Node;
 use crate::node::layout::Layout;
+use crate::partition::address::Address;
 use crate::partition::messages::Event;
 use crate::peers::frame::{self, Kind};
+use crate::peers::route::Route;
 
 /// How long no leader may have moved before they are evened out: all nodes have heard of it by then.
 const CALM: Duration = Duration::from_secs(5);
@@ -28,6 +30,8 @@ const AGAIN_SOON: Duration = Duration::from_secs(2);
 const HELD: Duration = Duration::from_secs(10 * 60);
 /// How long that may take.
 const MOVE_MAX: Duration = Duration::from_secs(5);
+/// How long a leader behind slow links keeps still for another to take over. Less than `AGAIN`.
+const STILL_MAX: Duration = Duration::from_secs(15);
 
 type Group = (HubId, PartitionId);
 
@@ -98,7 +102,7 @@ impl Leaders {
                 .flat_map(|site| seen.at(site))
                 .filter(|node| !absent.failed.contains(node))
                 .collect(),
-            slow: absent.slow.clone(),
+            slow: &absent.slow | &absent.slow_links,
             at_owner: one_site
                 .map(|lease| (HubId(lease.hub), seen.at(lease.given().1.site).collect()))
                 .collect(),
@@ -132,20 +136,24 @@ impl Node {
     ) {
         let now = self.platform.clock.monotonic();
         let groups = layout.placements.iter().map(|placement| (placement.hub, placement.partition));
+        let absent = &self.absent(&layout.nodes);
         let around = Around {
             layout,
             seen,
-            absent: &self.absent(&layout.nodes),
+            absent,
             leases,
             leaders: groups.filter_map(|group| Some((group, self.leader_of(group)?))).collect(),
             held: self.hearing.held(now),
         };
-        for HandOver { group, to, .. } in memory.hand_overs(around, self.gateway().me(), now) {
+        for HandOver { group, from, to } in memory.hand_overs(around, self.gateway().me(), now) {
             if let Some((seat, address)) = self.seats.get(group.0, group.1)
                 && let Some(replica) = seat.replica_on(to)
             {
                 tracing::info!(hub = group.0.0, partition = group.1.0, %to, "another node is to lead a partition");
                 address.send(Event::HandOver { to: vec![replica] });
+                if absent.slow_links.contains(&from) && !absent.slow_links.contains(&to) {
+                    tokio::spawn(keep_still(address, self.gateway().route(group), from));
+                }
             }
         }
     }
@@ -171,6 +179,14 @@ impl Node {
         }
         self.hearing.hold(hold);
     }
+}
+
+/// A hand-over is given up after a second, which is too soon for slow links. A leader that acts as if it had stalled
+/// gives up nothing and sends no heartbeats: its heir gets all that it lacks, or the others elect.
+async fn keep_still(replica: Address, route: Route, here: NodeId) {
+    replica.send(Event::Stalled(true));
+    let _late = tokio::time::timeout(STILL_MAX, route.until_led_by(|leader| leader != here)).await;
+    replica.send(Event::Stalled(false));
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::CATALOG;
 use crate::observe::codes;
+use crate::observe::pulse::RoundTrips;
 use crate::partition::clock::{AgreedClock, AgreedTime};
 use crate::partition::messages::Event;
 use crate::partition::mutants;
@@ -100,6 +101,7 @@ struct Inside {
     lease: Lease,
     seed: Seed,
     clocks: Clocks,
+    round_trips: RoundTrips,
     /// Histories that are over. No replica that goes on with one is opened any more.
     over: Lineages,
     /// What this seed has on disk, and what it should have.
@@ -132,6 +134,7 @@ impl Leasing {
             lease: Lease::default(),
             seed,
             clocks: Clocks::default(),
+            round_trips: RoundTrips::default(),
             over: kept.lineages.clone(),
             wanted: Histories { longest: settings.lease.max(kept.longest), ..kept.clone() },
             kept,
@@ -201,13 +204,20 @@ impl Leasing {
 
     /// A seed has said yes.
     pub(super) fn heard(&self, from: NodeId, grants: GrantsLease) {
+        let (asked, now) = (Duration::from_micros(grants.asked), self.clock.monotonic());
+        self.lock().round_trips.answered(from, now.saturating_sub(asked));
         if grants.wall > 0 {
-            let times = (Duration::from_micros(grants.asked), self.clock.monotonic());
-            self.heard_time(from, times, Duration::from_micros(grants.wall));
+            self.heard_time(from, (asked, now), Duration::from_micros(grants.wall));
         }
         let lineages = grants.lineages.into_iter().map(Into::into).collect();
         let grant = Grant { length: Duration::from_micros(grants.length), lineages };
         self.granted(from, grants.asked, &grant);
+    }
+
+    /// Looks once more whether this node's links are slow.
+    pub(super) fn look_at_links(&self) -> bool {
+        let Inside { round_trips, lease, .. } = &mut *self.lock();
+        round_trips.look(lease.seeds())
     }
 
     /// A seed says what time it is.

@@ -1,4 +1,4 @@
-//! Notices that this node has stalled or its disk is slow, and lets others lead meanwhile.
+//! Notices that this node has stalled, or that its disk or its links are slow, and lets others lead meanwhile.
 //!
 //! A disk that hangs gives no error, and its node goes on answering others: nobody would miss it. So whoever may wait
 //! for the disk has a pulse, and this task, which never does, looks at them. Not here: what a replica does about it
@@ -8,6 +8,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 
+use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::MissedTickBehavior;
 
 use crate::node::Node;
@@ -36,7 +37,12 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
         if node.tables_lag() {
             node.log.limp().shows();
         }
-        node.tell_slow(node.log.limp().look());
+        node.tell_slow(&codes::SYNC_SLOW, &node.metrics.log.disk_slow, node.log.limp().look());
+        node.tell_slow(
+            &codes::LINKS_SLOW,
+            &node.metrics.partitions.links_slow,
+            node.hearing.leasing.look_at_links(),
+        );
     }
 }
 
@@ -47,16 +53,11 @@ impl Node {
         poll_fn(|context| self.hearing.following.step(|| following.as_mut().poll(context))).await;
     }
 
-    fn tell_slow(&self, is_slow: bool) {
-        let was_slow = self.metrics.log.disk_slow.set(is_slow.into()) != 0;
+    fn tell_slow(&self, what: &codes::Code, shown: &Gauge, is_slow: bool) {
+        let was_slow = shown.set(is_slow.into()) != 0;
         match (was_slow, is_slow) {
-            (false, true) => {
-                tracing::warn!(
-                    code = codes::SYNC_SLOW.id,
-                    "the disk is slow with sync after sync, or with checkpoints"
-                )
-            }
-            (true, false) => tracing::info!("the disk has not been slow for a while"),
+            (false, true) => tracing::warn!(code = what.id, "{}, time after time", what.title),
+            (true, false) => tracing::info!(over = what.id, "what was slow has not been for a while"),
             (false, false) | (true, true) => return,
         }
         self.tell_heard();

@@ -18,6 +18,11 @@ super::codes! { PEER_CODES
         "Everything goes on, with a longer way between the two. The straight way is tried again every few seconds and taken when it is there."
         "Look at the network between the two nodes: a route, a firewall, or an address (`peers.advertise`) that is right for some and wrong for others."
     }
+    Warning LINKS_SLOW "OL-5004" "the links of a node are slow" {
+        "Five times in a row, most of the nodes that hold the catalog have taken half a second or more to answer this one."
+        "Nothing is lost. It lets others lead, where they are a majority without it and the site that owns the hub has one of them. Workers and clients that are connected to it stay slow."
+        "Look at its network: lost packets, a link that has fallen back to a lower rate or is full; and whether its processors are overloaded. `outlast node drain NAME` moves its replicas away."
+    }
     Error PEER_NOT_TRUSTED "OL-5010" "the certificate of a node is not of this cluster's authority" {
         "Two nodes met, and the certificate of one of them was not signed by the authority that the other one trusts; or it showed none."
         "They do not speak with each other. Nothing was changed."

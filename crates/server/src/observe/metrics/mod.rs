@@ -104,6 +104,8 @@ pub struct PartitionMetrics {
     pub open: Gauge,
     /// Partitions stopped for safety.
     pub halted: Gauge,
+    /// 1 while others had better lead them, since the links of this node are slow.
+    pub links_slow: Gauge,
     /// Witnesses that take no more of their partition's log.
     pub witnesses_full: Gauge,
     /// Replicas that differ from another, where no majority says which is right.

@@ -277,6 +277,7 @@ impl Register {
     pub(super) fn partitions(&mut self, partitions: &PartitionMetrics) {
         self.add("partitions_open", "", "Partitions open on this node", partitions.open.clone());
         self.add("partitions_halted", "", "Partitions stopped for safety", partitions.halted.clone());
+        self.add("links_slow", "", "1 while most seeds answer slowly", partitions.links_slow.clone());
         let full = "Witnesses that hold as much of their partition's log as they may";
         self.add("partitions_witness_full", "", full, partitions.witnesses_full.clone());
         let disputed = "Replicas that differ from another, where no majority says which is right";
