@@ -1,6 +1,6 @@
 //! Links that carry less than nodes have to say to each other, or carry it late.
 //!
-//! Not here: links that lose packets or are cut (`namespaces`).
+//! Not here: links that lose packets at random or are cut (`namespaces`).
 
 use std::time::Duration;
 
@@ -11,10 +11,14 @@ use crate::program::{Program, python};
 
 const LINK_BYTES_A_SECOND: u32 = 3_000_000;
 
+fn fair_weather() -> Weather {
+    let delay = Duration::from_millis(2);
+    Weather { delay: delay..delay, lost: 0, doubled: 0 }
+}
+
 #[test]
 fn a_burst_of_large_values_over_narrow_links_costs_another_hub_no_leader() {
-    let delay = Duration::from_millis(2);
-    let (wires, cluster) = cluster(Weather { delay: delay..delay, lost: 0, doubled: 0 });
+    let (wires, cluster) = cluster(fair_weather());
     cluster.ask(0, &["hub", "create", "heavy", "--partitions", "16"]);
     cluster.move_leaders("n1");
     let probes = ["a", "b", "c", "d", "e", "f", "g", "h"];
@@ -35,8 +39,7 @@ fn a_burst_of_large_values_over_narrow_links_costs_another_hub_no_leader() {
 
 #[test]
 fn a_node_whose_links_are_slow_lets_others_lead() {
-    let delay = Duration::from_millis(2);
-    let (wires, cluster) = cluster(Weather { delay: delay..delay, lost: 0, doubled: 0 });
+    let (wires, cluster) = cluster(fair_weather());
     cluster.ask_until(1, &["partition", "list", "default"], first_leads);
     wires.detain(0, Duration::from_millis(300));
     let shop = Shop::open(&cluster, (1, 2));
@@ -46,4 +49,14 @@ fn a_node_whose_links_are_slow_lets_others_lead() {
     // Its replicas have not fallen silent for good.
     wires.detain(0, Duration::ZERO);
     cluster.move_leaders("n1");
+}
+
+#[test]
+fn two_nodes_between_which_large_packets_are_lost_speak_through_the_third() {
+    let (wires, mut cluster) = cluster(fair_weather());
+    cluster.move_leaders("n1");
+    wires.limit_packets(1, 0, 1_400);
+    let input = format!("{:?}", "x".repeat(3_000));
+    cluster.ask(1, &["instance", "start", "unhosted", "--input", &input]);
+    assert!(cluster.nodes.iter_mut().any(|node| node.log().contains("OL-5003")));
 }

@@ -71,6 +71,8 @@ struct Inside {
     weather: Weather,
     /// Links that are cut, by whom they lead from and to.
     cut: Vec<(usize, usize)>,
+    /// The longest packet that gets through a link, where not all do.
+    mtu: BTreeMap<(usize, usize), usize>,
     /// How much longer packets from and to a host take.
     detained: BTreeMap<usize, Duration>,
     /// How long a byte takes to get onto a link, and until when each link is busy with those before.
@@ -100,7 +102,8 @@ impl Inside {
     }
 
     fn set_out(&mut self, from: usize, to: usize, packet: &[u8]) {
-        if self.cut.contains(&(from, to)) {
+        if self.cut.contains(&(from, to)) || self.mtu.get(&(from, to)).is_some_and(|mtu| packet.len() > *mtu)
+        {
             return;
         }
         if self.draw(1_000) < self.weather.lost {
@@ -173,6 +176,7 @@ impl Wires {
         let inside = Inside {
             weather,
             cut: Vec::new(),
+            mtu: BTreeMap::new(),
             detained: BTreeMap::new(),
             byte_takes: Duration::ZERO,
             busy: BTreeMap::new(),
@@ -226,6 +230,11 @@ impl Wires {
     /// From now on each link takes so many bytes a second.
     pub(super) fn narrow(&self, bytes: u32) {
         self.air.lock().byte_takes = Duration::from_secs(1) / bytes;
+    }
+
+    /// From now on longer packets are lost in this direction, and nobody is told.
+    pub(super) fn limit_packets(&self, from: usize, to: usize, bytes: usize) {
+        self.air.lock().mtu.insert((from, to), bytes);
     }
 
     /// From now on packets from and to a host take so much longer.

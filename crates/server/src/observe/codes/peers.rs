@@ -6,7 +6,7 @@ super::codes! { PEER_CODES
     Warning PEER_UNREACHABLE "OL-5001" "a node of the cluster cannot be reached" {
         "This node knows another one and its address, and no connection came about. The message has the address and the reason."
         "Nothing is lost. Partitions go on as long as a majority of their replicas reach each other; this node tries again at least every two seconds."
-        "Look whether the other node runs, whether the address is right as seen from this machine, and whether a firewall lets its peer port (`peers.listen`) through."
+        "Look whether the other node runs, whether the address is right as seen from this machine, and whether a firewall lets its peer port (`peers.listen`) through. If the port answers, the path may lose large packets only: try `ping -M do -s 1472`, and lower the MTU."
     }
     Warning PEER_LOST "OL-5002" "the session with a node has ended" {
         "The connection to another node broke, or nothing was heard over it for `peers.silence_max`."
@@ -16,7 +16,7 @@ super::codes! { PEER_CODES
     Warning PEER_DETOUR "OL-5003" "a node is reached through another one" {
         "Two nodes do not reach each other, and a third hears both: it carries what they say, which stays encrypted between the two."
         "Everything goes on, with a longer way between the two. The straight way is tried again every few seconds and taken when it is there."
-        "Look at the network between the two nodes: a route, a firewall, or an address (`peers.advertise`) that is right for some and wrong for others."
+        "Look at the network between the two nodes: a route, a firewall, an MTU that is too large for a tunnel, or an address (`peers.advertise`) that is right for some and wrong for others."
     }
     Warning LINKS_SLOW "OL-5004" "the links of a node are slow" {
         "Five times in a row, most of the nodes that hold the catalog have taken half a second or more to answer this one."

@@ -128,6 +128,7 @@ impl Own {
             version: outlast_proto::VERSION.to_owned(),
             name: self.identity.name.clone(),
             detour: false,
+            padding: vec![0; GREETING_BYTES_MAX * 3 / 4],
         }
     }
 

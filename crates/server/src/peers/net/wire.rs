@@ -50,6 +50,10 @@ pub(super) struct Hello {
     /// This connection is a detour, as who dialled it knows.
     #[prost(bool, tag = "8")]
     pub detour: bool,
+    /// Fills whole packets, as IS-IS does (RFC 3719, 6). On a path that loses only those, one session after another
+    /// would begin and hang; so none begins, and a detour is taken.
+    #[prost(bytes = "vec", tag = "9")]
+    pub padding: Vec<u8>,
 }
 
 /// What somebody says who wants to be carried to a node.
