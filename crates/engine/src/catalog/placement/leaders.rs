@@ -3,7 +3,7 @@
 //! First where a person has put it, then at the site that owns the hub, then on a node that is not slow, then in the
 //! domain that it prefers, then on the node that leads least. The last is done a few partitions at a time, the others
 //! at once. Each step makes the leaders more even, so they come to an end. Whoever leads a partition that should
-//! be led elsewhere hands it over (`server`). Not here: the catalog's own leader, which is as good anywhere.
+//! be led elsewhere hands it over (`server`). The catalog's own leader is as good anywhere but on a slow node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,14 +82,16 @@ impl Leadership {
         let mut led = Led::default();
         self.leaders.iter().for_each(|((hub, _), node)| led.add(*hub, *node));
         let mut steps: Vec<HandOver> = Vec::new();
-        let mut restless = BTreeSet::new();
-        let of_hubs = || placements.iter().filter(|placement| placement.hub != CATALOG);
-        for placement in of_hubs() {
+        let mut restless = BTreeSet::from([CATALOG]);
+        for placement in placements {
             let group = (placement.hub, placement.partition);
             let Some(from) = self.leaders.get(&group).copied() else {
                 restless.insert(placement.hub);
                 continue;
             };
+            if placement.hub == CATALOG && !self.slow.contains(&from) {
+                continue;
+            }
             let choices = self.choices(placement);
             let best = choices.iter().copied().min_by_key(|node| (led.of(placement.hub, *node), *node));
             if let Some(to) = best.filter(|_| !choices.contains(&from)) {
@@ -99,7 +101,9 @@ impl Leadership {
             }
         }
         let mut calm: BTreeMap<HubId, Vec<&PlacementView>> = BTreeMap::new();
-        for placement in of_hubs().filter(|placement| self.is_calm && !restless.contains(&placement.hub)) {
+        for placement in
+            placements.iter().filter(|placement| self.is_calm && !restless.contains(&placement.hub))
+        {
             calm.entry(placement.hub).or_default().push(placement);
         }
         for of_hub in calm.values() {
@@ -269,6 +273,22 @@ mod tests {
         assert_eq!(choices(&[2], None), ids(&[1]));
         assert_eq!(choices(&[1, 2], None), ids(&[1]));
         assert_eq!(choices(&[1], Some(1)), ids(&[1]));
+    }
+
+    #[test]
+    fn the_catalog_leaves_only_a_slow_node_and_only_for_a_quick_majority() {
+        for (slow, leader) in [(&[][..], 1), (&[1], 2), (&[1, 2], 1)] {
+            let group = (CATALOG, PartitionId(0));
+            let mut leadership = Leadership {
+                leaders: [(group, NodeId(1)), ((HubId(1), PartitionId(0)), NodeId(1))].into(),
+                fit: ids(&[1, 2, 3]).into_iter().collect(),
+                slow: ids(slow).into_iter().collect(),
+                is_calm: true,
+                ..Leadership::default()
+            };
+            settle(&[placement(CATALOG.0, 0, &ids(&[1, 2, 3]))], &mut leadership);
+            assert_eq!(leadership.leaders[&group], NodeId(leader), "{slow:?}");
+        }
     }
 
     #[test]
