@@ -11,7 +11,7 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Status};
 
 use super::access::Access;
-use super::transport::{Deadline, Transport};
+use super::transport::{Deadline, Opening, Transport};
 use super::unary;
 use crate::error::Error;
 
@@ -110,6 +110,7 @@ impl Link {
     pub(crate) fn opening<T>(&self, message: T) -> Request<T> {
         let mut request = self.request(message);
         request.metadata_mut().insert("outlast-entity-request", AsciiMetadataValue::from_static("v1"));
+        request.extensions_mut().insert(Opening);
         request
     }
 

@@ -1,11 +1,12 @@
 //! The connection under a client or worker: made on first use, made again when lost.
 //!
 //! A call goes straight onto the connection: no queue before it and no task of its own, which for
-//! calls as small as these cost more than the call. Not here: what is called, and trying again.
+//! calls as small as these cost more than the call. Not here: what is called, and trying again what a server has seen.
 
+use std::error::Error as _;
 use std::fmt;
 use std::future::Future;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderValue, Request, Response, Uri, header};
+use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper::rt::Executor;
@@ -35,12 +37,18 @@ const KEEPALIVE: Duration = Duration::from_secs(20);
 /// Flow control: what a worker may be sent before it has read.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+/// Connections on which a call is tried that no server looks at. A proxy may close one after each thousand of a burst.
+const SENDINGS_MAX: u32 = 16;
 const PORT_DEFAULT: u16 = 80;
 const AGENT: HeaderValue = HeaderValue::from_static(concat!("outlast-sdk-rust/", env!("CARGO_PKG_VERSION")));
 
 /// How long a call's answer may take to begin; goes with the request to here.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Deadline(pub(crate) Duration);
+
+/// Goes with the request that opens a worker's stream: its body may have no end, so it is not kept to be sent again.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Opening;
 
 /// A connection to one address, shared by its clones.
 #[derive(Clone)]
@@ -118,17 +126,51 @@ impl Transport {
         Ok(connection)
     }
 
-    /// Sends a request whose address says the path only.
-    pub(super) async fn send(self, mut request: Request<Body>) -> Result<Response<Incoming>, Status> {
+    /// Sends a request whose address says the path only; and another like it where the server has not looked at that.
+    pub(super) async fn send(
+        self,
+        request: impl Fn() -> Request<Body>,
+    ) -> Result<Response<Incoming>, Status> {
+        let mut sendings = 1;
+        loop {
+            match self.connection().await?.send_request(self.addressed(request())?).await {
+                Err(error) if is_unseen(&error) && sendings < SENDINGS_MAX => sendings += 1,
+                sent => return sent.map_err(|error| self.broken(&error)),
+            }
+        }
+    }
+
+    /// The same for a request of a generated stub.
+    async fn forward(self, request: Request<Body>) -> Result<Response<Incoming>, Status> {
+        if request.extensions().get::<Opening>().is_some() {
+            let sent = self.connection().await?.send_request(self.addressed(request)?).await;
+            return sent.map_err(|error| self.broken(&error));
+        }
+        let (head, body) = request.into_parts();
+        let body = Full::new(body.collect().await?.to_bytes());
+        self.send(|| Request::from_parts(head.clone(), Body::new(body.clone()))).await
+    }
+
+    fn addressed(&self, mut request: Request<Body>) -> Result<Request<Body>, Status> {
         let path = request.uri().path_and_query().cloned();
         let path = path.unwrap_or_else(|| PathAndQuery::from_static("/"));
         let scheme = if self.0.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
         let uri = Uri::builder().scheme(scheme).authority(self.0.authority.clone()).path_and_query(path);
         *request.uri_mut() = uri.build().map_err(|error| Status::internal(error.to_string()))?;
         request.headers_mut().insert(header::USER_AGENT, AGENT);
-        let sent = self.connection().await?.send_request(request).await;
-        sent.map_err(|error| Status::unavailable(format!("connection to {}: {error}", self.0.authority)))
+        Ok(request)
     }
+
+    fn broken(&self, error: &hyper::Error) -> Status {
+        Status::unavailable(format!("connection to {}: {error}", self.0.authority))
+    }
+}
+
+/// Whether a request has not left, or the server says that it has done nothing about it (RFC 9113, 8.7).
+fn is_unseen(error: &hyper::Error) -> bool {
+    let said = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>()).filter(|it| it.is_remote());
+    error.is_canceled()
+        || said.is_some_and(|it| it.is_go_away() || it.reason() == Some(h2::Reason::REFUSED_STREAM))
 }
 
 impl Service<Request<Body>> for Transport {
@@ -142,7 +184,7 @@ impl Service<Request<Body>> for Transport {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let deadline = request.extensions().get::<Deadline>().copied();
-        let answer = self.clone().send(request);
+        let answer = self.clone().forward(request);
         Box::pin(async move {
             let Some(Deadline(deadline)) = deadline else { return answer.await };
             let late = |_| Status::deadline_exceeded(format!("no answer within {deadline:?}"));
@@ -185,13 +227,14 @@ async fn speak(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> 
         .handshake::<_, Body>(TokioIo::new(stream.clone()))
         .await?;
     tokio::spawn(async move {
-        let mut connection = pin!(connection);
+        // Dropped when it takes no more calls, so that they find another. Those that are open go on without it.
+        let mut connection = Some(connection);
         let mut tasks = FuturesUnordered::new();
-        let mut ended = false;
         outlast_proto::in_rounds(|context| {
             loop {
                 // An error is told to each call by itself.
-                ended = ended || connection.as_mut().poll(context).is_ready();
+                connection.take_if(|connection| Pin::new(connection).poll(context).is_ready());
+                let ended = connection.is_none();
                 let new = std::mem::take(&mut *begun.0.lock().unwrap_or_else(PoisonError::into_inner));
                 tasks.extend(new);
                 let mut done = false;
@@ -209,4 +252,56 @@ async fn speak(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> 
         .await;
     });
     Ok(sender)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::future::pending;
+    use std::pin::pin;
+
+    use hyper::service::service_fn;
+    use hyper_util::rt::TokioExecutor;
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::sync::Notify;
+
+    use super::*;
+
+    /// As proxies do after so many calls: it wants no more, and those that are open go on.
+    async fn serve_one_call(stream: TcpStream) {
+        let called = Notify::new();
+        let service = service_fn(|_| {
+            called.notify_one();
+            let endless =
+                futures_util::stream::once(pending::<Result<hyper::body::Frame<&[u8]>, Infallible>>());
+            async { Ok::<_, Infallible>(Response::new(http_body_util::StreamBody::new(endless))) }
+        });
+        let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+        tokio::select! {
+            biased;
+            () = called.notified() => connection.as_mut().graceful_shutdown(),
+            _ = &mut connection => return,
+        }
+        let _ended = connection.await;
+    }
+
+    #[tokio::test]
+    async fn calls_go_on_beside_a_stream_whose_connection_takes_no_more() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let transport = Transport::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(serve_one_call(stream));
+            }
+        });
+        let mut streams = Vec::new();
+        for _ in 0..10 {
+            let call = transport.clone().forward(Request::new(Body::empty()));
+            streams.push(tokio::time::timeout(Duration::from_secs(30), call).await.unwrap().unwrap());
+        }
+        for mut stream in streams {
+            assert!(futures_util::FutureExt::now_or_never(stream.frame()).is_none(), "it is open still");
+        }
+    }
 }

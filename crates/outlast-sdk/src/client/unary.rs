@@ -51,14 +51,17 @@ impl Link {
         message: &impl Message,
         deadline: Duration,
     ) -> Result<Out, Status> {
-        let mut request = Request::new(Body::new(OneMessage(Some(framed(message)))));
-        *request.method_mut() = Method::POST;
-        *request.version_mut() = Version::HTTP_2;
-        *request.uri_mut() = Uri::from_static(path);
-        request.headers_mut().clone_from(&self.headers);
-        if deadline != self.deadline {
-            request.headers_mut().insert(TIMEOUT, timeout(deadline));
-        }
+        let request = || {
+            let mut request = Request::new(Body::new(OneMessage(Some(framed(message)))));
+            *request.method_mut() = Method::POST;
+            *request.version_mut() = Version::HTTP_2;
+            *request.uri_mut() = Uri::from_static(path);
+            request.headers_mut().clone_from(&self.headers);
+            if deadline != self.deadline {
+                request.headers_mut().insert(TIMEOUT, timeout(deadline));
+            }
+            request
+        };
         let sent = pin!(async { read(self.transport().send(request).await?).await });
         let late = |_| Status::deadline_exceeded(format!("no answer within {deadline:?}"));
         tokio::time::timeout(deadline, sent).await.map_err(late)?
