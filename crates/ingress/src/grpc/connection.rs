@@ -105,7 +105,7 @@ impl Begun {
 async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHubService) {
     let shared = Arc::clone(&service.shared);
     let unread = Arc::clone(&service.unread);
-    let mut stop = pin!(shared.reached(Phase::Stopped));
+    let mut stop = pin!(shared.until_sent_away(Phase::Stopped));
     let (mut stopping, has_peers) = (false, shared.node.is_one_of_several());
     let begun = Begun::default();
     let builder = builder(begun.clone(), &shared.options);

@@ -2,7 +2,8 @@
 //!
 //! A stop has two steps, because a worker that has just been handed something must be able to
 //! answer: in `Draining` streams end and no work goes out, but calls are answered; in `Stopped`
-//! connections end too.
+//! connections end too. A node that serves nobody sends its callers away: it may be the only one that is cut off,
+//! and a balancer chooses only for new connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +12,10 @@ use outlast_proto::durable_task::FILE_DESCRIPTOR_SET;
 use server::node::Node;
 use server::observe::codes;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tonic::service::{Routes, RoutesBuilder};
 use tonic::{Code, Status};
+use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use super::connection;
@@ -27,6 +29,11 @@ use crate::unread::Room;
 
 /// The service's name, for health checks.
 const SERVICE: &str = "TaskHubSidecarService";
+/// How often it is looked whether the node serves.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// After so many looks in a row at which it does not, balancers have heard of it.
+const LOOKS_UNSERVED: u32 = 10;
+
 /// What may be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
@@ -65,6 +72,8 @@ pub(super) struct Shared {
     pub(super) node: Arc<Node>,
     pub(super) options: Options,
     pub(super) phase: watch::Receiver<Phase>,
+    /// Told when connections and workers' streams are to end, although the node goes on.
+    sends_away: Notify,
     /// Calls that were answered well.
     pub(super) handled: Handled,
     /// Turns' answers that arrive in parts.
@@ -83,6 +92,17 @@ impl Shared {
         let _ended = now.wait_for(|now| *now >= phase).await;
     }
 
+    /// Returns why a caller is to connect again: `phase` has come, or the node has served nobody for a while.
+    pub(super) async fn until_sent_away(&self, phase: Phase) -> Status {
+        tokio::select! {
+            biased;
+            () = self.reached(phase) => Self::stopping(),
+            () = self.sends_away.notified() => {
+                status::coded(&codes::NOT_SERVING, Code::Unavailable, "this node hears too few others; connect again")
+            }
+        }
+    }
+
     pub(super) fn stopping() -> Status {
         status::coded(&codes::STOPPING, Code::Unavailable, "the server is stopping; connect again")
     }
@@ -97,9 +117,6 @@ pub async fn serve(
     door: Door,
 ) -> Result<(), Error> {
     let (reporter, health) = tonic_health::server::health_reporter();
-    for service in ["", SERVICE] {
-        reporter.set_service_status(service, tonic_health::ServingStatus::Serving).await;
-    }
     let mut others = Routes::builder();
     others.add_service(health);
     if options.reflection {
@@ -107,7 +124,16 @@ pub async fn serve(
     }
     let handled = Handled::new(&node.metrics().requests);
     let (room, arriving) = (Room::new(SHORT_BYTES_MAX), Semaphore::new(ARRIVING_BYTES_MAX));
-    let shared = Arc::new(Shared { node, options, phase, handled, parts: Parts::default(), room, arriving });
+    let shared = Arc::new(Shared {
+        node,
+        options,
+        phase,
+        sends_away: Notify::new(),
+        handled,
+        parts: Parts::default(),
+        room,
+        arriving,
+    });
     let service = TaskHubService {
         shared: Arc::clone(&shared),
         others: others.routes().prepare(),
@@ -115,14 +141,31 @@ pub async fn serve(
         latest: Arc::default(),
         unread: shared.room.share(),
     };
-    tokio::join!(connection::serve(listener, service, door), report_draining(&shared, &reporter));
+    tokio::join!(keep_reporting(&shared, &reporter), connection::serve(listener, service, door));
     Ok(())
 }
 
-async fn report_draining(shared: &Shared, reporter: &HealthReporter) {
-    shared.reached(Phase::Draining).await;
+/// Says whether the node serves, until it drains.
+async fn keep_reporting(shared: &Shared, reporter: &HealthReporter) {
+    let (mut reported, mut unserved) = (None, 0);
+    loop {
+        let serves = shared.node.serves();
+        if reported.replace(serves) != Some(serves) {
+            report(reporter, if serves { ServingStatus::Serving } else { ServingStatus::NotServing }).await;
+        }
+        unserved = if serves { 0 } else { unserved % LOOKS_UNSERVED + 1 };
+        if unserved == LOOKS_UNSERVED {
+            shared.sends_away.notify_waiters();
+        }
+        if tokio::time::timeout(LOOK_EVERY, shared.reached(Phase::Draining)).await.is_ok() {
+            return report(reporter, ServingStatus::NotServing).await;
+        }
+    }
+}
+
+async fn report(reporter: &HealthReporter, status: ServingStatus) {
     for service in ["", SERVICE] {
-        reporter.set_service_status(service, tonic_health::ServingStatus::NotServing).await;
+        reporter.set_service_status(service, status).await;
     }
 }
 

@@ -51,6 +51,10 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     for (name, value) in HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
+    if !app.backend.serves() {
+        // A balancer chooses only for new connections.
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
     let time = app.backend.monotonic().saturating_sub(begun);
     app.metrics.requests.http_answered(method, &route, response.status().as_u16(), time);
     response

@@ -378,9 +378,14 @@ impl Cluster {
 
 /// A program of the shop, connected to a node.
 pub(crate) fn orders(cluster: &Cluster, role: &str, node: usize) -> Command {
+    cluster.nodes[node].reached.host.run(orders_at(cluster, role, &cluster.grpc(node)))
+}
+
+/// The same, connected to any address.
+pub(crate) fn orders_at(cluster: &Cluster, role: &str, address: &str) -> Command {
     let mut command = python("orders.py");
-    command.args([role, &cluster.nodes[node].server().grpc()]).arg(cluster.scratch.join("effects"));
-    cluster.nodes[node].reached.host.run(command)
+    command.args([role, address]).arg(cluster.scratch.join("effects"));
+    command
 }
 
 /// A worker at one node and a client at another.
@@ -396,9 +401,14 @@ impl Shop {
 
     /// The same, with ids that begin so.
     pub(crate) fn open_as(cluster: &Cluster, (worker, client): (usize, usize), prefix: &str) -> Self {
+        Self::open_with(cluster, orders(cluster, "worker", worker), client, prefix)
+    }
+
+    /// The same, with this worker.
+    pub(crate) fn open_with(cluster: &Cluster, mut worker: Command, client: usize, prefix: &str) -> Self {
         let effects = cluster.scratch.join("effects");
         std::fs::write(&effects, "").expect("the scratch directory can be written to");
-        let worker = Program::start(&mut orders(cluster, "worker", worker));
+        let worker = Program::start(&mut worker);
         let client = Program::start(orders(cluster, "client", client).args([&ORDERS.to_string(), prefix]));
         Self { worker, client }
     }

@@ -13,9 +13,10 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use crate::cluster::{Cluster, ORDERS, Reached, Shop};
+use crate::cluster::{Cluster, ORDERS, Reached, Shop, orders_at};
 use crate::namespaces::host::Host;
 use crate::net::Net;
+use crate::program::{Program, python};
 use crate::server::Settings;
 
 /// The port at which others reach a node, in the network between them.
@@ -90,6 +91,28 @@ fn orders_go_on_when_one_node_is_not_heard_by_another_that_it_hears() {
 #[test]
 fn orders_go_on_when_a_region_is_cut_off_and_comes_back() {
     check((2, 2), |net, is_cut| net.isolate(&[0], is_cut));
+}
+
+#[test]
+fn a_node_that_is_cut_off_sends_its_workers_back_to_their_balancer() {
+    let (runtime, net, cluster) = connected(LAPSES);
+    let _within = runtime.enter();
+    let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).expect("loopback is there");
+    let address = listener.local_addr().expect("it is bound").to_string();
+    let balancer = Net::new(vec!["chosen".to_owned()], |_, _| Duration::ZERO);
+    let choose = |node| balancer.offer(0, [(0, cluster.grpc(node).parse().expect("an address"))].into());
+    choose(0);
+    balancer.door(listener, 0, vec![0]);
+    let mut health = Program::start(python("health.py").arg(cluster.grpc(0)));
+    let mut shop = Shop::open_with(&cluster, orders_at(&cluster, "worker", &address), 1, "order");
+    shop.client.wait_for_lines(1, "finished");
+    net.isolate(&[0], true);
+    health.wait_for_lines(1, "refuses");
+    choose(2);
+    // Whatever has become of the orders by now, this one needs the worker. It fails there.
+    cluster.ask(1, &["instance", "start", "unhosted", "--id", "later"]);
+    cluster.ask_until(1, &["instance", "show", "later"], |shown| shown["status"] == "failed");
+    shop.close();
 }
 
 /// What an instance is at a node that is not to ask others, once `wanted` is so.

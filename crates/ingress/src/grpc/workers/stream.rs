@@ -85,7 +85,7 @@ pub(super) async fn open(
         ending: Box::pin(async move {
             tokio::select! {
                 biased;
-                () = shared.reached(Phase::Draining) => Shared::stopping(),
+                status = shared.until_sent_away(Phase::Draining) => status,
                 status = over => status,
             }
         }),
@@ -149,7 +149,7 @@ pub(in crate::grpc) struct WorkItems {
     read: fn(Bytes) -> Bytes,
     look: Interval,
     quiet_looks: u32,
-    /// The node stops, or the worker may not be here any more.
+    /// The node stops or serves nobody, or the worker may not be here any more.
     ending: Pin<Box<dyn Future<Output = Status> + Send>>,
     ended: bool,
 }

@@ -46,7 +46,7 @@ super::codes! { AVAILABILITY_CODES
     }
     Error NOT_SERVING "OL-4009" "the node hears too few seeds and serves nobody" {
         "Nodes serve only while more than half of the seeds, the nodes that hold the catalog, let them. This node has heard too few of them for `serving.lease`: they are down, or it is cut off."
-        "It leads no partition until it hears them again. Requests wait 15 seconds, or up to 45 where their deadline allows, and are refused then, with nothing changed. Nothing acknowledged is lost, and everything goes on by itself."
+        "It leads no partition until it hears them again. Requests wait 15 seconds, or up to 45 where their deadline allows, and are refused then, with nothing changed. Workers and clients are asked to connect again, so that a balancer can take them elsewhere. Nothing acknowledged is lost, and everything goes on by itself."
         "Bring the seeds back, or the network: `outlast status` on this node names those that are missing."
     }
     Error HISTORY_OVER "OL-4010" "a replica's history is over" {
