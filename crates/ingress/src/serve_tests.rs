@@ -42,11 +42,11 @@ const UNMOVED: &[(&str, &str)] = &[
     ("outlast_log_poisoned", "a failed sync: `storage/tests/storage/log_fault.rs` and `log_writer`"),
     ("outlast_disk_full", "a full disk: `log_writer`"),
     ("outlast_stalled", "a disk that hangs: `it/namespaces/stalls.rs`"),
-    ("outlast_links_slow", "slow links: `it/namespaces/narrow.rs`"),
     ("outlast_disk_slow", "a slow disk: `it/namespaces/stalls.rs`"),
     ("outlast_tables_scrubbed_timestamp_seconds", "the first pass is an hour away: `mending_tests`"),
     ("outlast_tables_rotted", "as above"),
     ("outlast_partitions_halted", "damage: `partition/tests.rs`"),
+    ("outlast_links_slow", "slow links: `it/namespaces/narrow.rs`"),
     (
         "outlast_partitions_witness_full",
         "a node alone is no witness: `replication/tests/replication/witness.rs`",

@@ -390,21 +390,16 @@ pub(crate) fn orders_at(cluster: &Cluster, role: &str, address: &str) -> Command
 
 /// A worker at one node and a client at another.
 pub(crate) struct Shop {
-    worker: Program,
+    pub(crate) worker: Program,
     pub(crate) client: Program,
 }
 
 impl Shop {
-    pub(crate) fn open(cluster: &Cluster, nodes: (usize, usize)) -> Self {
-        Self::open_as(cluster, nodes, "order")
+    pub(crate) fn open(cluster: &Cluster, (worker, client): (usize, usize)) -> Self {
+        Self::open_with(cluster, orders(cluster, "worker", worker), client, "order")
     }
 
-    /// The same, with ids that begin so.
-    pub(crate) fn open_as(cluster: &Cluster, (worker, client): (usize, usize), prefix: &str) -> Self {
-        Self::open_with(cluster, orders(cluster, "worker", worker), client, prefix)
-    }
-
-    /// The same, with this worker.
+    /// The same, with this worker and ids that begin so.
     pub(crate) fn open_with(cluster: &Cluster, mut worker: Command, client: usize, prefix: &str) -> Self {
         let effects = cluster.scratch.join("effects");
         std::fs::write(&effects, "").expect("the scratch directory can be written to");

@@ -105,13 +105,11 @@ fn a_node_that_is_cut_off_sends_its_workers_back_to_their_balancer() {
     balancer.door(listener, 0, vec![0]);
     let mut health = Program::start(python("health.py").arg(cluster.grpc(0)));
     let mut shop = Shop::open_with(&cluster, orders_at(&cluster, "worker", &address), 1, "order");
-    shop.client.wait_for_lines(1, "finished");
+    shop.worker.wait_for("its first turn", |line| line.contains("order-").then_some(()));
     net.isolate(&[0], true);
     health.wait_for_lines(1, "refuses");
     choose(2);
-    // Whatever has become of the orders by now, this one needs the worker. It fails there.
-    cluster.ask(1, &["instance", "start", "unhosted", "--id", "later"]);
-    cluster.ask_until(1, &["instance", "show", "later"], |shown| shown["status"] == "failed");
+    shop.worker.wait_for("it is sent away", |line| line.contains("hears too few others").then_some(()));
     shop.close();
 }
 

@@ -21,7 +21,6 @@ mod javascript;
 mod links;
 mod namespaces;
 #[path = "../../src/demo/net.rs"]
-#[expect(dead_code, reason = "the demo lets clients in through doors")]
 mod net;
 mod open;
 mod operator;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::wires::Wires;
 use super::{bad_weather, cluster, fail_a_sync};
-use crate::cluster::{Cluster, ORDERS, Shop};
+use crate::cluster::{Cluster, ORDERS, Shop, orders};
 
 /// No round begins after so long.
 const LASTS: Duration = Duration::from_secs(5 * 60);
@@ -72,7 +72,8 @@ impl Round {
     }
 
     fn play(&self, wires: &Wires, cluster: &mut Cluster) {
-        let mut shop = Shop::open_as(cluster, self.shop, &format!("round-{}", self.number));
+        let worker = orders(cluster, "worker", self.shop.0);
+        let mut shop = Shop::open_with(cluster, worker, self.shop.1, &format!("round-{}", self.number));
         shop.client.wait_for_lines(self.span.0, "acknowledged");
         wires.set_clock(self.victim, self.clock);
         self.around(wires, cluster, || shop.client.wait_for_lines(self.span.1, "finished"));
