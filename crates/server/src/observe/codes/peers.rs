@@ -23,6 +23,11 @@ super::codes! { PEER_CODES
         "Nothing is lost. It lets others lead, where they are a majority without it and the site that owns the hub has one of them. Workers and clients that are connected to it stay slow."
         "Look at its network: lost packets, a link that has fallen back to a lower rate or is full; and whether its processors are overloaded. `outlast node drain NAME` moves its replicas away."
     }
+    Warning REPLICA_IN_DOUBT "OL-5005" "a replica cannot tell whether it has all that it acknowledged" {
+        "Its node stopped in the middle of a write to the log, which looks the same as a last write that has rotted; or the replica was begun anew."
+        "Until a leader has brought it up to date, an election that needs its vote needs more than a majority: all three of three, four of five."
+        "Nothing, if its partition gets a leader. Otherwise bring back the nodes of the other replicas."
+    }
     Error PEER_NOT_TRUSTED "OL-5010" "the certificate of a node is not of this cluster's authority" {
         "Two nodes met, and the certificate of one of them was not signed by the authority that the other one trusts; or it showed none."
         "They do not speak with each other. Nothing was changed."
@@ -126,7 +131,7 @@ super::codes! { PEER_CODES
     Warning PARTITION_LEADERLESS "OL-5032" "partitions have no leader" {
         "This node hears of nobody who leads some partitions of a hub: an election is under way, or too many of their replicas are down."
         "Requests for these partitions wait 15 seconds for a leader, or up to 45 where their deadline allows, and are refused then, with nothing changed. Nothing acknowledged is lost."
-        "An election takes a second or two. If it lasts, `outlast partition list HUB` says on which nodes the replicas are: a majority of them has to be up, with room on their disks."
+        "An election takes a second or two. If it lasts, `outlast partition list HUB` says on which nodes the replicas are: a majority of them has to be up, with room on their disks; one more where a node has logged `OL-5005`."
     }
     Warning NODE_SILENT "OL-5033" "a node is silent" {
         "No node of the cluster hears it: it is down, or cut off. A node whose log has failed (OL-S001) or stalled (OL-S016) counts as silent too, though it answers."
