@@ -13,6 +13,12 @@ use crate::scratch::Scratch;
 #[test]
 fn nodes_meet_again_past_a_dead_name_server_and_when_their_names_are_gone() {
     let (wires, etc, dead) = (Wires::new(3, bad_weather()), Scratch::new(), Wires::address(3));
+    // Before anything is mounted: this fails without `cargo xtask test`, where the mounts would be the machine's own.
+    let reached = [0, 1, 2].map(|host| Reached {
+        address: format!("n{host}.test:{PEERS}"),
+        proxy: None,
+        host: wires.host(host),
+    });
     let write = |file: &str, text: &str| std::fs::write(etc.join(file), text).expect("it is our own file");
     let living = [0, 1, 2].map(|host| format!("{} n{host}.test\n", Wires::address(host))).concat();
     for (file, text) in [("hosts", &living[..]), ("nsswitch.conf", "hosts: dns files\n"), ("resolv.conf", "")]
@@ -21,9 +27,7 @@ fn nodes_meet_again_past_a_dead_name_server_and_when_their_names_are_gone() {
         Program::start(Command::new("mount").arg("--bind").arg(etc.join(file)).arg(format!("/etc/{file}")))
             .succeeded();
     }
-    let reached =
-        |host| Reached { address: format!("n{host}.test:{PEERS}"), proxy: None, host: wires.host(host) };
-    let mut cluster = Cluster::start([0, 1, 2].map(reached), &[], |_, _| {});
+    let mut cluster = Cluster::start(reached, &[], |_, _| {});
 
     // Each lookup takes longer than `peers.silence_max`, and nobody remembers an address.
     write("resolv.conf", &format!("nameserver {dead}\nsearch .\noptions timeout:3 attempts:1\n"));

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use super::wires::Weather;
 use super::{cluster, first_leads, until_warned};
-use crate::cluster::Shop;
+use crate::cluster::{Node, Shop};
 use crate::program::{Program, python};
+use crate::until::until_it_is;
 
 const LINK_BYTES_A_SECOND: u32 = 3_000_000;
 
@@ -58,5 +59,8 @@ fn two_nodes_between_which_large_packets_are_lost_speak_through_the_third() {
     wires.limit_packets(1, 0, 1_400);
     let input = format!("{:?}", "x".repeat(3_000));
     cluster.ask(1, &["instance", "start", "unhosted", "--input", &input]);
-    assert!(cluster.nodes.iter_mut().any(|node| node.log().contains("OL-5003")));
+    until_it_is(
+        || cluster.nodes.iter_mut().map(Node::log).collect::<String>(),
+        |logs| logs.contains("OL-5003"),
+    );
 }
