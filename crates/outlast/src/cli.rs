@@ -130,7 +130,7 @@ pub(crate) enum Command {
     /// Settings: what is in force and why
     #[command(subcommand)]
     Config(config::Config),
-    /// Examine a data directory; nothing is changed unless it is told to salvage
+    /// Examine a data directory; nothing is changed unless it is told to
     Doctor(doctor::Doctor),
     /// Print a completion script for a shell
     Completions(completions::Completions),

@@ -5,12 +5,13 @@
 //! - `driver`: feeds the consensus library and holds back what the disk has not answered for.
 //! - `log_store`, `format`: the entries in memory, and their form in the node log.
 //! - `wire`, `validate`: messages, and what they must look like before they count.
-//! - `election`: seeded timeouts; `suspect`: damaged replicas that nobody can replace.
+//! - `election`: seeded timeouts; `suspect`: damaged replicas that nobody can replace; `doubted`: a person ends doubt.
 //! - [`mutants`]: bugs put in on purpose; [`testing`]: a toy cluster that would find them.
 //!
 //! Not here: what entries mean, threads, disks and sockets. No type of the consensus library leaves
 //! this crate, and nothing in it reads a clock or draws randomness that the seed does not fix.
 
+mod doubted;
 mod driver;
 mod election;
 pub mod error;
@@ -25,6 +26,7 @@ pub mod types;
 mod validate;
 mod wire;
 
+pub use doubted::Doubted;
 pub use error::{Error, ProposeError, Refusal};
 pub use group::Group;
 pub use membership::{MemberChange, Membership};

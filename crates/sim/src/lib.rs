@@ -13,6 +13,7 @@
 pub mod checkers;
 pub mod cluster;
 pub mod control;
+mod doubt;
 pub mod entities;
 pub mod faults;
 mod log_alone;

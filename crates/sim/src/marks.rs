@@ -86,6 +86,7 @@ pub const PARTITIONS: &[&str] = &[
     "last append rotted before anything vouched for it",
     "replica in doubt of what it acknowledged",
     "doubt is over",
+    "doubt ended by a person",
     "rotted replica refused to open",
     "rows of another replica took the place of a log",
     "process ends while other rows take a log's place",

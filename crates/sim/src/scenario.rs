@@ -17,6 +17,7 @@ use crate::cluster::World;
 use crate::cluster::node::Node;
 use crate::cluster::process::Setup;
 use crate::cluster::queue::{MS, Micros};
+use crate::doubt;
 use crate::faults;
 use crate::log_alone;
 use crate::marks::Marks;
@@ -187,6 +188,7 @@ fn play(world: &mut World) -> Result<(), Violation> {
     timer_is_due_in_a_hand_over(world)?;
     lost_leader_is_missed(world)?;
     stalled_leader_gives_way(world)?;
+    doubt::play(world)?;
     witness::outlast_a_voter(world)?;
     damage(world)?;
     // Once for each seed.

@@ -60,6 +60,7 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
         ends_without_catalog(world, index)?;
     }
     world.bring_liar_back()?;
+    crate::doubt::end_after_a_loss(world)?;
     everything_ends(world)?;
     settles(world)?;
     if let Some((partition, how)) = damage::of_several(world.setup.seed, world.setup.partitions) {

@@ -1,4 +1,4 @@
-//! `outlast doctor`: examines a data directory, and changes it only when told to salvage.
+//! `outlast doctor`: examines a data directory, and changes it only when told to salvage or to end doubt.
 //!
 //! Works when the server does not, which is when it is needed. Exit code 8 if it found damage. Not here:
 //! what makes a file damaged (`server::doctor`).
@@ -8,7 +8,7 @@ use std::path::Path;
 
 use clap::Args;
 use serde_json::{Value, json};
-use server::doctor::{Finding, examine, salvage};
+use server::doctor::{Finding, end_doubt, examine, salvage};
 use server::observe::codes;
 
 use crate::cli::Global;
@@ -24,6 +24,12 @@ pub(crate) struct Doctor {
     /// First let those partitions go on whose log is damaged only where they need it no more
     #[arg(long)]
     salvage: bool,
+    /// Let replicas in doubt (OL-5005) vote in full, because the node that they wait for is lost for good
+    #[arg(long)]
+    end_doubt: bool,
+    /// End it, instead of saying what that risks
+    #[arg(long, requires = "end_doubt")]
+    yes: bool,
 }
 
 const COLUMNS: &[Column] = &[
@@ -37,19 +43,36 @@ impl Doctor {
     pub(crate) fn run(self, global: &Global) -> Result<Exit, Failed> {
         let data = self.directory.find()?;
         check(&data)?;
-        let is_salvaged = self.salvage
-            && salvage(&data).map_err(|error| {
-                let code = codes::find(error.code()).unwrap_or(&codes::DATA_DIR_UNUSABLE);
-                Failed::new(Exit::Failure, code, error.to_string()).not_happened("nothing was taken away")
-            })?;
-        let findings = examine(&data);
+        let failed = |code, happened| {
+            let code = codes::find(code).unwrap_or(&codes::DATA_DIR_UNUSABLE);
+            Failed::new(Exit::Failure, code, happened).not_happened("nothing was taken away")
+        };
+        let is_salvaged =
+            self.salvage && salvage(&data).map_err(|error| failed(error.code(), error.to_string()))?;
+        let ended = (self.end_doubt && self.yes).then(|| end_doubt(&data)).transpose();
+        let mut findings =
+            ended.map_err(|error| failed(error.code(), error.to_string()))?.unwrap_or_default();
+        let is_changed = is_salvaged || !findings.is_empty();
+        findings.extend(examine(&data));
         output::print(&text(&findings, &Look::of(global)))?;
+        let doubts = findings.iter().any(|finding| finding.code == Some(&codes::REPLICA_IN_DOUBT));
+        if self.end_doubt && !self.yes && doubts {
+            return Err(unconfirmed());
+        }
         let damaged = findings.iter().find(|finding| finding.is_damage());
         let Some(code) = damaged.and_then(|finding| finding.code) else { return Ok(Exit::Done) };
         let happened = format!("{} is damaged, as told above", data.display());
-        let untouched = if is_salvaged { "nothing was taken away" } else { "no file was changed" };
+        let untouched = if is_changed { "nothing was taken away" } else { "no file was changed" };
         Err(Failed::new(Exit::NotPassed, code, happened).not_happened(untouched))
     }
+}
+
+fn unconfirmed() -> Failed {
+    let happened = "ending doubt was not confirmed. If this node's last write was not torn but has rotted since, \
+                    and only the lost node had it too, the steps that it held are gone although they were acknowledged";
+    Failed::new(Exit::RefusedForSafety, &codes::REPLICA_IN_DOUBT, happened)
+        .not_happened("no file was changed")
+        .next("bring the other node back if its disk is left; if it will never run again, add --yes")
 }
 
 /// There is a directory, and no server is writing to it.

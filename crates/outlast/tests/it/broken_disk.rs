@@ -7,6 +7,8 @@ use std::fs::OpenOptions;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
+use crate::cluster::Cluster;
+use crate::operator::REFUSED_FOR_SAFETY;
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::{NOT_PASSED, Server, UNAVAILABLE, dev, outlast};
@@ -127,4 +129,38 @@ fn a_torn_last_write_is_no_corruption() {
     at.write_all(&vec![0xa5; room.min(100)]).expect("the log can be written");
     drop(file);
     Server::start(&data).ask(&["status"]);
+}
+
+/// What a kill leaves between naming a segment and its first write.
+fn begin_a_segment(data: &Path) {
+    let files = std::fs::read_dir(data.join("log")).expect("there is a log");
+    let ordinals = files.filter_map(|file| file.ok()?.path().file_stem()?.to_str()?.parse::<u64>().ok());
+    let next = ordinals.max().expect("a log has a segment") + 1;
+    std::fs::write(data.join(format!("log/{next:020}.log")), vec![0; 1 << 20]).expect("there is room");
+}
+
+#[test]
+fn two_nodes_go_on_without_the_third_once_a_person_has_ended_the_doubt_of_one() {
+    let mut cluster = Cluster::of_three_with(&[]);
+    cluster.is_at_rest();
+    cluster.ask(0, &["instance", "start", "order", "--id", "before"]);
+    cluster.kill(2);
+    cluster.kill(1);
+    let data = cluster.nodes[1].data.clone();
+    begin_a_segment(&data);
+    cluster.start_again(1);
+    until_it_is(|| cluster.nodes[1].log(), |log| log.contains("OL-5005"));
+    cluster.kill(1);
+
+    let doctor = |more: &[&str]| Program::start(outlast().args(["doctor", "--data"]).arg(&data).args(more));
+    let risk = doctor(&["--end-doubt"]).failed_with(REFUSED_FOR_SAFETY);
+    assert!(risk.contains("although they were acknowledged") && risk.contains("--yes"), "{risk}");
+    assert!(doctor(&[]).succeeded().contains("OL-5005"));
+    let receipt = doctor(&["--end-doubt", "--yes"]).succeeded();
+    assert!(receipt.contains("its doubt is ended"), "{receipt}");
+    assert!(!doctor(&[]).succeeded().contains("OL-5005"));
+
+    cluster.start_again(1);
+    cluster.ask_until(0, &["instance", "show", "before"], |shown| shown["id"] == "before");
+    cluster.ask(0, &["instance", "start", "order", "--id", "after"]);
 }

@@ -15,7 +15,7 @@ const ANY_PORT: &str = "127.0.0.1:0";
 const FAILURE: i32 = 1;
 const USAGE: i32 = 2;
 const NOT_FOUND: i32 = 4;
-const REFUSED_FOR_SAFETY: i32 = 5;
+pub(crate) const REFUSED_FOR_SAFETY: i32 = 5;
 
 #[track_caller]
 fn contains(said: &str, parts: &[&str]) {

@@ -62,8 +62,13 @@ impl Doubt {
         if self.term == 0 { 0 } else { self.term + 1 }
     }
 
+    /// Whether it still holds of a log that ends with `last`.
+    pub(crate) fn lasts_at(self, last: LogId) -> bool {
+        self.term > 0 && last.term <= self.term
+    }
+
     /// Whether this replica had more than a log that ends with `last`.
-    pub(super) fn is_above(self, last: LogId) -> bool {
+    pub(crate) fn is_above(self, last: LogId) -> bool {
         last < self.floor
     }
 }
@@ -80,7 +85,7 @@ impl Driver {
     /// See [`crate::Group::is_doubtful`]. An entry of a term above the doubted one came from a leader
     /// that was elected without counting on what may be lost, behind all that it may have been.
     pub(crate) fn is_doubtful(&self) -> bool {
-        self.doubt.term > 0 && self.node.store().last().term <= self.doubt.term
+        self.doubt.lasts_at(self.node.store().last())
     }
 
     /// Whether it has begun blank, and is not as far again as it was. Its members may be those of long ago, itself alone

@@ -1,11 +1,14 @@
 //! Examines a data directory without changing it: the node log and every table, read from end to end.
 //!
 //! It opens them as a start would, on a disk under glass (`glass`), so that what it says is what a start
-//! would say. Only [`salvage`] writes. Not here: advice on words (`observe::codes`) and printing (the binary).
+//! would say. Only [`salvage`] and [`end_doubt`] write. Not here: advice on words (`observe::codes`) and printing
+//! (the binary).
 
+mod doubt;
 mod glass;
 mod tables;
 
+pub use self::doubt::{end_doubt, end_doubt_in};
 pub(crate) use self::glass::Glass;
 
 use std::path::Path;
@@ -53,7 +56,14 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
         return vec![Finding { place: data.display().to_string(), detail, code }];
     }
     let (mut findings, left) = match open_log(Arc::clone(&glass), &log) {
-        Ok((_, recovered)) => (findings_of(&recovered, &log), tables::Left::of(&recovered, &dir)),
+        Ok((_, recovered)) => {
+            let mut findings = findings_of(&recovered, &log);
+            // The word of a node alone has to do.
+            if matches!(Files::new(Arc::clone(&glass), data).read(), Ok(Some(_))) {
+                findings.extend(doubt::findings(&recovered));
+            }
+            (findings, tables::Left::of(&recovered, &dir))
+        }
         Err(error) => (vec![finding_of(&error, &log)], tables::Left::unknown()),
     };
     findings.extend(tables::examine(&glass, &dir, left));
@@ -131,7 +141,7 @@ fn findings_of(recovered: &Recovered, dir: &Path) -> Vec<Finding> {
         findings.push(Finding {
             place: format!("{} position {}", tail.file.display(), tail.offset),
             detail: format!(
-                "{} bytes of a write that was never acknowledged; a start cuts them off",
+                "{} bytes of a write that is not known to have ended; a start cuts them off",
                 tail.torn_bytes
             ),
             code: Some(&codes::TAIL_TORN),

@@ -54,6 +54,7 @@
 //! | DamageIsNeverSilent      | `scenario`     |
 //! | LostLeaderIsMissed       | `scenario`     |
 //! | StalledLeaderGivesWay    | `scenario`     |
+//! | DoubtCanBeEnded          | `doubt`        |
 //! | WorkNeedsNoCatalog       | `whole`        |
 //! | FullWitnessComesBack     | `witness`      |
 //! | FullWitnessLetsVotersGo  | `witness`      |

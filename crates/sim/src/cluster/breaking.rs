@@ -240,6 +240,15 @@ impl World {
         self.notice(node, None);
     }
 
+    /// A process is killed; its disk, to work on until it comes back.
+    pub(crate) fn stop_for_its_disk(&mut self, node: usize) -> platform::fault::SimDisk {
+        self.kill(node, Restart::ProcessKilled);
+        let machine = &mut self.nodes[node];
+        machine.bring_up_disk();
+        machine.restarting = true;
+        machine.disk.clone()
+    }
+
     /// Flips one bit of a node's files while it is down, and says where.
     pub fn flip_bit(&mut self, node: usize) -> Option<String> {
         let machine = self.nodes.get_mut(node)?;

@@ -178,7 +178,7 @@ impl World {
         }
     }
 
-    fn any_below(&self, count: usize) -> usize {
+    pub(crate) fn any_below(&self, count: usize) -> usize {
         usize::try_from(self.random.below(count.max(1) as u64)).unwrap_or(0)
     }
 
@@ -192,10 +192,7 @@ impl World {
     /// Flips the last bit of a log, but for some that are `skipped`, with which it would be found as wanted and with
     /// all its groups. Its node is down. Whether there was one.
     fn rot_log(&mut self, node: usize, skipped: usize, is_wanted: impl Fn(&Recovered) -> bool) -> bool {
-        let Some(machine) = self.nodes.get_mut(node) else { return false };
-        machine.bring_up_disk();
-        machine.restarting = true;
-        let disk = &machine.disk;
+        let disk = &self.stop_for_its_disk(node);
         let mut segments = disk.list(Path::new(LOG)).unwrap_or_default();
         segments.retain(|path| path.extension().is_some_and(|kind| kind == "log"));
         // Behind its end is what a segment held before it was recycled.

@@ -26,7 +26,7 @@ super::codes! { PEER_CODES
     Warning REPLICA_IN_DOUBT "OL-5005" "a replica cannot tell whether it has all that it acknowledged" {
         "Its node stopped in the middle of a write to the log, which looks the same as a last write that has rotted; or the replica was begun anew."
         "Until a leader has brought it up to date, an election that needs its vote needs more than a majority: all three of three, four of five."
-        "Nothing, if its partition gets a leader. Otherwise bring back the nodes of the other replicas."
+        "Nothing, if its partition gets a leader. Otherwise bring back the nodes of the other replicas. Only if one is lost for good: stop this node, run `outlast doctor --end-doubt`, which says what that risks, and start it again."
     }
     Error PEER_NOT_TRUSTED "OL-5010" "the certificate of a node is not of this cluster's authority" {
         "Two nodes met, and the certificate of one of them was not signed by the authority that the other one trusts; or it showed none."

@@ -1,0 +1,83 @@
+//! One replica is gone and another is in doubt, so nobody leads until a person ends that doubt.
+//!
+//! Not here: tails that have rotted (`cluster::breaking`). With those the person would lose something.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use engine::id::PartitionId;
+use platform::fault::Restart;
+use platform::{Disk as _, Mode};
+use storage::NodeLog;
+
+use crate::cluster::World;
+use crate::cluster::process::{LOG, log_options};
+use crate::cluster::queue::{MS, Micros};
+use crate::scenario::{everything_ends, positions, replicas_agree};
+use crate::violation::{Violation, require};
+
+/// In which a node is back and a partition that can elect has done so.
+const ELECTION: Micros = 1_500 * MS;
+
+/// DoubtCanBeEnded: two of three elect once the doubt of one is ended, and all that was acknowledged is there.
+pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
+    let partition = PartitionId(0);
+    let is_of_three = world.wanted.get(&partition).is_some_and(|it| it.iter().copied().eq(1..=3));
+    if world.setup.seed % 16 != 4 || !is_of_three {
+        return Ok(());
+    }
+    let gone = world.any_below(3);
+    world.start_aside(partition, "a1");
+    let soon = world.soon(0, 20 * MS);
+    world.run(soon, |_| false)?;
+    world.kill_for(gone, Restart::PowerCut, 2 * ELECTION);
+    kill_at_a_new_segment(world, (gone + 1) % 3).map_err(|error| broken(&error))?;
+    world.run(world.now + ELECTION / 2, |_| false)?;
+    end_where_nobody_leads(world)?;
+    let is_led = world.run(world.now + ELECTION, |world| world.leader(partition).is_some())?;
+    require(is_led, "DoubtCanBeEnded", || format!("nobody leads: {}", positions(world)))?;
+    everything_ends(world)?;
+    replicas_agree(world)
+}
+
+/// What a person does in a cluster that has lost a node, if it does not go on by itself.
+pub(crate) fn end_after_a_loss(world: &mut World) -> Result<(), Violation> {
+    let is_lost_for_good = world.lost.is_some() && world.liar.is_none();
+    if is_lost_for_good {
+        world.run(world.now + 2 * ELECTION, |_| false)?;
+        end_where_nobody_leads(world)?;
+    }
+    Ok(())
+}
+
+/// As `outlast doctor --end-doubt` does, after which the machine loses power.
+fn end_where_nobody_leads(world: &mut World) -> Result<(), Violation> {
+    for node in 0..world.nodes.len() {
+        let mut residents = world.nodes[node].process.iter().flat_map(|process| &process.residents);
+        if !residents.any(|(of, it)| it.core.group().is_doubtful() && world.leader(*of).is_none()) {
+            continue;
+        }
+        world.marks.reach("doubt ended by a person");
+        let disk = world.stop_for_its_disk(node);
+        NodeLog::open(Arc::new(disk.clone()), Path::new(LOG), log_options())
+            .and_then(|(log, found)| server::doctor::end_doubt_in(log, &found))
+            .map_err(|error| broken(&error))?;
+        disk.restart(Restart::PowerCut);
+    }
+    Ok(())
+}
+
+/// The next segment has its name, and nothing in it.
+fn kill_at_a_new_segment(world: &mut World, node: usize) -> std::io::Result<()> {
+    let disk = world.stop_for_its_disk(node);
+    let files = disk.list(Path::new(LOG))?;
+    let newest = files.iter().filter_map(|path| path.file_stem()?.to_str()?.parse::<u64>().ok()).max();
+    let named = |ordinal: u64| Path::new(LOG).join(format!("{ordinal:020}.log"));
+    let newest = newest.ok_or(std::io::ErrorKind::NotFound)?;
+    disk.open(&named(newest), Mode::ReadWrite)?.sync_all()?;
+    disk.open(&named(newest + 1), Mode::CreateNew)?.allocate(0, log_options().segment_bytes)
+}
+
+fn broken(error: &dyn std::error::Error) -> Violation {
+    Violation { invariant: "DoubtCanBeEnded", detail: error.to_string() }
+}
