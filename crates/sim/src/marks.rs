@@ -32,6 +32,7 @@ pub const PARTITIONS: &[&str] = &[
     "clock of an unused group went slowly",
     "leader of an unused group lost",
     "disk of a leader hung",
+    "leader stepped aside",
     "voter to go while its witness is full",
     "leader deposed with a dirty working set",
     "leader change with an uncommitted inherited tail",

@@ -10,13 +10,14 @@ use platform::fault::Restart;
 use replication::testing::{Cluster as Groups, Faults as Troubled};
 use replication::{Membership, ReplicaId};
 use server::partition::core::Partition;
-use server::partition::replica::Pace;
+use server::partition::messages::Event;
+use server::partition::replica::{ASIDE_TICKS, Pace};
 
 use crate::checkers;
-use crate::cluster::World;
 use crate::cluster::node::Node;
 use crate::cluster::process::Setup;
 use crate::cluster::queue::{MS, Micros};
+use crate::cluster::{TICK, World};
 use crate::doubt;
 use crate::faults;
 use crate::log_alone;
@@ -188,6 +189,7 @@ fn play(world: &mut World) -> Result<(), Violation> {
     timer_is_due_in_a_hand_over(world)?;
     lost_leader_is_missed(world)?;
     stalled_leader_gives_way(world)?;
+    leader_steps_aside(world)?;
     doubt::play(world)?;
     witness::outlast_a_voter(world)?;
     damage(world)?;
@@ -246,6 +248,30 @@ fn stalled_leader_gives_way(world: &mut World) -> Result<(), Violation> {
     require(replaced, "StalledLeaderGivesWay", || format!("node {stalled} hangs: {}", positions(world)))?;
     world.on_disk(stalled, |disk| disk.slow_syncs(0, Duration::ZERO));
     world.run(world.now + 2 * MISSED_WITHIN, |_| false)?;
+    everything_ends(world)?;
+    replicas_agree(world)
+}
+
+/// SteppingAsideEnds: the others elect where a leader steps aside; where they are too few, it leads again.
+fn leader_steps_aside(world: &mut World) -> Result<(), Violation> {
+    let partition = PartitionId(0);
+    let is_played = world.setup.seed % 16 == 8 && has_a_spare_voter(world, partition);
+    let leader = world.leader(partition).filter(|_| is_played);
+    let Some(life) = leader.and_then(|node| world.life(node)) else { return Ok(()) };
+    world.marks.reach("leader stepped aside");
+    world.start_aside(partition, "a1");
+    world.run(world.now + 2 * TICK, |_| false)?;
+    let is_needed = world.random.chance(500);
+    if is_needed {
+        world.hand_over_in_vain(partition, (life.node + 1) % world.nodes.len(), 0)?;
+    }
+    world.feed(life, partition, Event::StepAside)?;
+    world.run(world.now + 2 * TICK, |_| false)?;
+    let patience = if is_needed { u64::from(ASIDE_TICKS) * TICK } else { 0 };
+    let is_led = |world: &World| world.leader(partition).is_some_and(|node| is_needed || node != life.node);
+    let led = world.run(world.now + patience + MISSED_WITHIN, is_led)?;
+    require(led, "SteppingAsideEnds", || format!("node {} keeps still: {}", life.node, positions(world)))?;
+    world.network.mend();
     everything_ends(world)?;
     replicas_agree(world)
 }

@@ -86,6 +86,8 @@ pub struct Partition {
     pub(super) node_time: Timestamp,
     pub(super) room: Room,
     pub(super) is_stalled: bool,
+    /// For how many more ticks it keeps still; see [`Event::StepAside`].
+    pub(super) aside_ticks: u32,
     pub(super) halted: Option<String>,
     /// Rows looked up in the tables that nobody has counted yet.
     pub(super) rows_read: u64,
@@ -223,6 +225,7 @@ impl Partition {
             node_time: Timestamp::ZERO,
             room: Room::Enough,
             is_stalled: false,
+            aside_ticks: 0,
             halted: None,
             rows_read: 0,
         })
@@ -335,6 +338,7 @@ impl Partition {
             }
             Event::Ticked(at) => {
                 self.awaited = 0;
+                self.tick_aside();
                 if !self.gives_way() {
                     self.feed(replication::Input::Tick)?;
                 }
@@ -350,6 +354,7 @@ impl Partition {
             Event::Wanted(wanted) => self.on_wanted(wanted),
             Event::OwnedBy(owner) => self.on_owned_by(&owner, now, outputs)?,
             Event::HandOver { to } => self.on_hand_over(&to)?,
+            Event::StepAside => self.step_aside()?,
             Event::Brought { tables, members } => self.on_brought(tables, members)?,
             Event::Persisted { number } => {
                 self.persisted = self.persisted.max(number);
@@ -516,6 +521,7 @@ impl Partition {
             | Event::Wanted(_)
             | Event::OwnedBy(_)
             | Event::HandOver { .. }
+            | Event::StepAside
             | Event::Brought { .. }
             | Event::Persisted { .. }
             | Event::Stored { .. }

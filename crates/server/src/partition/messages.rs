@@ -205,6 +205,9 @@ pub enum Event {
         /// proposed.
         to: Vec<u64>,
     },
+    /// A leader is to keep still until another leads, for [`super::replica::ASIDE_TICKS`] at most. It sends no heartbeats
+    /// and gives up no hand-over meanwhile: over slow links its heir gets all that it lacks, or the others elect.
+    StepAside,
     /// Another replica's rows are here, whole, in a file beside this replica's. Not to come while
     /// [`super::core::Partition::is_replaced`].
     Brought {
@@ -219,8 +222,7 @@ pub enum Event {
     TimeSet,
     /// The disk refused room for a log record, or has room again.
     DiskFull(bool),
-    /// The node has stalled, or goes on again (`node::cluster::watchdog`). Also said around a hand-over through slow
-    /// links (`node::cluster::leading`).
+    /// The node has stalled, or goes on again (`node::cluster::watchdog`).
     Stalled(bool),
     /// Offers were dropped for want of room, and there is room again: offer everything outstanding.
     Refill,

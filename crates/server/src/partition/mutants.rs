@@ -38,6 +38,7 @@ pub const ALL: &[&str] = &[
     "seeds-wait-for-the-catalog",
     "full-disk-keeps-the-lead",
     "stalled-node-keeps-the-lead",
+    "leader-stays-aside",
     "end-of-doubt-not-durable",
     "leader-outruns-its-tables",
     "follower-outruns-its-tables",

@@ -201,7 +201,7 @@ impl Route {
     }
 
     /// Waits until one of those nodes leads.
-    pub(crate) async fn until_led_by(&self, is_meant: impl Fn(NodeId) -> bool) {
+    async fn until_led_by(&self, is_meant: impl Fn(NodeId) -> bool) {
         let (mut leading, me) = (self.leading.clone(), self.gateway.me());
         let is = |leading: &Leading| match leading {
             Leading::Here { .. } => is_meant(me),

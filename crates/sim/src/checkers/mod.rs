@@ -54,6 +54,7 @@
 //! | DamageIsNeverSilent      | `scenario`     |
 //! | LostLeaderIsMissed       | `scenario`     |
 //! | StalledLeaderGivesWay    | `scenario`     |
+//! | SteppingAsideEnds        | `scenario`     |
 //! | DoubtCanBeEnded          | `doubt`        |
 //! | WorkNeedsNoCatalog       | `whole`        |
 //! | FullWitnessComesBack     | `witness`      |

@@ -48,7 +48,7 @@ use crate::workers::Workers;
 use crate::workloads::{Clients, Errands};
 
 /// Time between two ticks of the groups' clock.
-const TICK: Micros = 10 * MS;
+pub(crate) const TICK: Micros = 10 * MS;
 /// Of so many, a group that nobody uses gets one.
 const SLOWLY: u64 = 10;
 

@@ -15,10 +15,8 @@ use engine::id::{HubId, NodeId, PartitionId};
 use super::leases::sites::Seen;
 use crate::node::Node;
 use crate::node::layout::Layout;
-use crate::partition::address::Address;
 use crate::partition::messages::Event;
 use crate::peers::frame::{self, Kind};
-use crate::peers::route::Route;
 
 /// How long no leader may have moved before they are evened out: all nodes have heard of it by then.
 const CALM: Duration = Duration::from_secs(5);
@@ -30,8 +28,6 @@ const AGAIN_SOON: Duration = Duration::from_secs(2);
 const HELD: Duration = Duration::from_secs(10 * 60);
 /// How long that may take.
 const MOVE_MAX: Duration = Duration::from_secs(5);
-/// How long a leader behind slow links keeps still for another to take over. Less than `AGAIN`.
-const STILL_MAX: Duration = Duration::from_secs(15);
 
 type Group = (HubId, PartitionId);
 
@@ -152,7 +148,7 @@ impl Node {
                 tracing::info!(hub = group.0.0, partition = group.1.0, %to, "another node is to lead a partition");
                 address.send(Event::HandOver { to: vec![replica] });
                 if absent.slow_links.contains(&from) && !absent.slow_links.contains(&to) {
-                    tokio::spawn(keep_still(address, self.gateway().route(group), from));
+                    address.send(Event::StepAside);
                 }
             }
         }
@@ -179,14 +175,6 @@ impl Node {
         }
         self.hearing.hold(hold);
     }
-}
-
-/// A hand-over is given up after a second, which is too soon for slow links. A leader that acts as if it had stalled
-/// gives up nothing and sends no heartbeats: its heir gets all that it lacks, or the others elect.
-async fn keep_still(replica: Address, route: Route, here: NodeId) {
-    replica.send(Event::Stalled(true));
-    let _late = tokio::time::timeout(STILL_MAX, route.until_led_by(|leader| leader != here)).await;
-    replica.send(Event::Stalled(false));
 }
 
 #[cfg(test)]

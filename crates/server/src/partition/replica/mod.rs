@@ -17,3 +17,4 @@ pub(super) mod tuning;
 
 pub use self::members::{MembersWanted, Pace};
 pub use self::seat::Seat;
+pub use office::ASIDE_TICKS;

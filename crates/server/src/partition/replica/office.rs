@@ -26,6 +26,9 @@ use crate::partition::messages::{Answer, Event, Outputs, Perform, Request, Settl
 use crate::partition::mutants;
 use crate::partition::owner::Owner;
 
+/// Fifteen seconds in a server: less than a node waits before it asks for a hand-over again.
+pub const ASIDE_TICKS: u32 = 150;
+
 impl Partition {
     /// To be called before anything that may let effects out, so that none leaves while the node may not serve.
     pub(in crate::partition) fn keep_office(
@@ -99,11 +102,29 @@ impl Partition {
         self.tuning.serving.lasts() && !self.gives_way()
     }
 
-    /// Whether others should lead, because this node's disk takes nothing more.
+    /// Whether others should lead, because this node's disk takes nothing more or it has stepped aside.
     pub(in crate::partition) fn gives_way(&self) -> bool {
         let is_full = self.room == Room::None && !mutants::active("full-disk-keeps-the-lead");
         let is_stalled = self.is_stalled && !mutants::active("stalled-node-keeps-the-lead");
-        (is_full || is_stalled) && !self.group.is_lone_voter()
+        (is_full || is_stalled || self.aside_ticks > 0) && !self.group.is_lone_voter()
+    }
+
+    /// See [`Event::StepAside`].
+    pub(in crate::partition) fn step_aside(&mut self) -> Result<(), Halt> {
+        if self.leader.is_none() || self.group.is_lone_voter() {
+            return Ok(());
+        }
+        self.aside_ticks = ASIDE_TICKS;
+        // The ticks of a group that dozes are slow.
+        self.feed(replication::Input::Stir)
+    }
+
+    pub(in crate::partition) fn tick_aside(&mut self) {
+        if self.group.leader().is_some_and(|leader| leader != self.group.replica()) {
+            self.aside_ticks = 0;
+        } else if !mutants::active("leader-stays-aside") {
+            self.aside_ticks = self.aside_ticks.saturating_sub(1);
+        }
     }
 
     /// What is in the log stays there and goes on once there is room. Where nobody else could lead, those who
