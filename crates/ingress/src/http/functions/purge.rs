@@ -13,7 +13,7 @@ use engine::partition::effect::{Refusal, Reply};
 use http::StatusCode;
 use server::auth::{Action, Resource};
 use server::observe::codes;
-use tokio::task::JoinSet;
+use server::peers::bulk;
 
 use super::super::App;
 use super::super::backend::Wanted;
@@ -120,16 +120,9 @@ async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> 
 }
 
 async fn purge_page(app: &App, hub: &str, page: &[Instance], only: &PurgeFilter) -> Result<u32, Problem> {
-    let (mut purges, mut count) = (JoinSet::new(), 0);
-    for instance in page {
-        let (app, hub, id, only) = (app.clone(), hub.to_owned(), parse_id(&instance.id)?, only.clone());
-        purges.spawn(async move { purge(&app, hub, id, Some(only)).await });
-    }
-    while let Some(purged) = purges.join_next().await {
-        let panicked = |error| Problem::new(&codes::OUTCOME_UNKNOWN, format!("a purge broke off: {error}"));
-        count += purged.map_err(panicked)??;
-    }
-    Ok(count)
+    let ids = page.iter().map(|instance| parse_id(&instance.id)).collect::<Result<Vec<_>, _>>()?;
+    let counts = bulk::each(ids, |id| purge(app, hub.to_owned(), id, Some(only.clone()))).await?;
+    Ok(counts.into_iter().sum())
 }
 
 async fn purge(app: &App, hub: String, id: InstanceId, only: Option<PurgeFilter>) -> Result<u32, Problem> {
