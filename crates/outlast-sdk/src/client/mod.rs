@@ -7,7 +7,7 @@
 //! - `actions`: what can be done to it; `access`: who asks; `link`: the connection, by `transport`;
 //!   `unary`: the calls that are made most.
 //!
-//! No call is repeated here: only the caller knows whether twice is harmless, and
+//! No call that fails is repeated here: only the caller knows whether twice is harmless, and
 //! [`Error::is_outcome_unknown`] tells when the question arises.
 
 pub(crate) mod access;
@@ -204,6 +204,8 @@ impl Client {
 
     /// Waits until the instance has ended in any way, and gives what has become of it.
     ///
+    /// It asks anew each time the deadline of a call has passed, so a proxy does not take a long wait for dead.
+    ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
     /// # async fn example(client: Client) -> Result<(), Error> {
@@ -218,7 +220,7 @@ impl Client {
         let request =
             pb::GetInstanceRequest { instance_id: instance_id.to_owned(), get_inputs_and_outputs: true };
         let answer =
-            self.link.call("/TaskHubSidecarService/WaitForInstanceCompletion", &request, timeout).await;
+            self.link.wait("/TaskHubSidecarService/WaitForInstanceCompletion", &request, timeout).await;
         let answer: pb::GetInstanceResponse =
             answer.map_err(|status| Error::from_status(&status, timeout))?;
         let state = answer.orchestration_state.filter(|_| answer.exists);

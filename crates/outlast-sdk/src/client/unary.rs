@@ -14,6 +14,7 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Frame, Incoming};
 use prost::Message;
 use prost::bytes::{Buf as _, BufMut as _, Bytes};
+use tokio::time::Instant;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -25,6 +26,8 @@ const PREFIX_BYTES: usize = 5;
 const TIMEOUT: &str = "grpc-timeout";
 /// A timeout has at most eight digits.
 const TIMEOUT_DIGITS_MAX: u128 = 99_999_999;
+/// The calls of a wait have this long, however short others are.
+const PART_MIN: Duration = Duration::from_secs(1);
 
 /// The headers that all calls of a link have.
 pub(super) fn headers(deadline: Duration) -> HeaderMap {
@@ -65,6 +68,29 @@ impl Link {
         let sent = pin!(async { read(self.transport().send(request).await?).await });
         let late = |_| Status::deadline_exceeded(format!("no answer within {deadline:?}"));
         tokio::time::timeout(deadline, sent).await.map_err(late)?
+    }
+
+    /// The same for a call that changes nothing and may be silent for long. Proxies end those, mostly after a minute, so
+    /// it is made of calls that are no longer than others.
+    pub(crate) async fn wait<Out: Message + Default>(
+        &self,
+        path: &'static str,
+        message: &impl Message,
+        timeout: Duration,
+    ) -> Result<Out, Status> {
+        let (begun, part) = (Instant::now(), self.deadline.max(PART_MIN));
+        let mut left = timeout;
+        loop {
+            let asked = Instant::now();
+            match self.call(path, message, left.min(part)).await {
+                Err(late) if late.code() == tonic::Code::DeadlineExceeded && left > part => {
+                    // Whoever gives up at once does not make the wait busy.
+                    tokio::time::sleep_until(asked + PART_MIN / 2).await;
+                    left = timeout.saturating_sub(begun.elapsed());
+                }
+                answer => return answer,
+            }
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::scratch::Scratch;
 use crate::server::Server;
+use crate::until::until_it_is;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const HUB: &str = "default";
@@ -209,6 +210,24 @@ fn an_error_enum_comes_through_a_child_to_the_client_as_it_was() {
         assert_eq!(attempts.iter().filter(|step| step.kind == "TaskScheduled").count(), 1);
         Ok(())
     });
+}
+
+#[test]
+fn a_long_wait_is_made_of_short_calls() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
+    let client = Client::new(&server.grpc()).expect("the address is one");
+    runtime.block_on(async { client.start(steps, 3).id("late").await }).expect("it starts");
+    let waits =
+        runtime.spawn(async move { client.deadline(Duration::from_secs(1)).wait("late", DEADLINE).await });
+    let has_ended = |line: &String| line.contains("handled_total{method=\"WaitForInstanceCompletion\"");
+    until_it_is(|| server.metrics(), |lines| lines.iter().any(has_ended));
+    let _worker = runtime.block_on(worker(&server, HUB));
+    assert_eq!(
+        runtime.block_on(waits).expect("no panic").expect("it has waited on").status,
+        Status::Completed
+    );
 }
 
 #[test]
