@@ -71,6 +71,7 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("joined-before-all-know-it", 56),
     ("lock-request-overtakes", 126),
     ("reply-to-old-execution", 20),
+    ("end-of-doubt-not-durable", 20),
     ("lease-granted-by-an-older-move", 20),
     ("half-replaced", 354),
     ("full-disk-keeps-the-lead", 157),
