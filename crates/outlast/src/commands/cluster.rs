@@ -1,6 +1,6 @@
 //! `outlast cluster`: begins a cluster in a data directory, and makes tokens that let others join.
 //!
-//! These work on files of this machine, with or without a server at work on them. Not here: joining, which
+//! These work on files of this machine, most with or without a server at work on them. Not here: joining, which
 //! `outlast serve --join` does, and what a cluster survives (`plan`), which a server knows.
 
 use std::net::IpAddr;
@@ -15,13 +15,13 @@ use server::node::Platform;
 use server::observe::codes;
 use server::peers::Refusal;
 use server::peers::identity::files::{Files, Kept};
-use server::peers::identity::{clients, founding, tokens};
+use server::peers::identity::{clients, founding, replacing, tokens};
 
 use crate::api::{Api, note};
 use crate::cli::Global;
 use crate::commands::apply::Apply;
 use crate::commands::config::Directory;
-use crate::commands::{ask, plan};
+use crate::commands::{ask, doctor, plan};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Look, Single, cell, column};
 
@@ -34,6 +34,10 @@ pub(crate) enum Cluster {
     Token(Token),
     /// Make a certificate for what clients and workers call a node, signed by the cluster's authority
     Certificate(Certificate),
+    /// Make an authority to take the place of one whose key is lost or stolen; no node is changed
+    NewAuthority(NewAuthority),
+    /// Make a stopped node trust a new authority and no other; its data stays
+    TakeAuthority(TakeAuthority),
     /// Which single and double failures the layout survives, and what would be moved next
     Plan,
     /// Say what has to change so that the cluster is as a file says, and then change exactly that
@@ -82,6 +86,27 @@ pub(crate) struct Certificate {
     out: PathBuf,
 }
 
+/// Arguments of `outlast cluster new-authority`.
+#[derive(Debug, Args)]
+pub(crate) struct NewAuthority {
+    /// Where to put it. Whoever has this file can be any node
+    file: PathBuf,
+    #[command(flatten)]
+    directory: Directory,
+}
+
+/// Arguments of `outlast cluster take-authority`.
+#[derive(Debug, Args)]
+pub(crate) struct TakeAuthority {
+    /// What `outlast cluster new-authority` made: the same for all nodes
+    file: PathBuf,
+    #[command(flatten)]
+    directory: Directory,
+    /// Keep its key on this node, so that others can join through it
+    #[arg(long)]
+    keep_key: bool,
+}
+
 const FILES: &[Column] = &[
     column("CERTIFICATE", |it, _| cell::plain(&it["certificate"])),
     column("KEY", |it, _| cell::plain(&it["key"])),
@@ -104,6 +129,8 @@ impl Cluster {
             Self::Init(init) => init.run(global),
             Self::Token(token) => token.run(global),
             Self::Certificate(certificate) => certificate.run(global),
+            Self::NewAuthority(new) => new.run(global),
+            Self::TakeAuthority(take) => take.run(global),
             Self::Plan => ask(plan::run(global)),
             Self::Apply(apply) => ask(apply.run(global)),
             Self::BreakLock { reason } => ask(break_lock(reason, global)),
@@ -137,6 +164,7 @@ impl Init {
             let data = data.display();
             note(&format!("start it, again if it runs: outlast serve --data {data}"));
             note(&format!("let others join:            outlast cluster token --data {data}"));
+            note(&format!("keep a safe copy of:        {data}/cluster/ca.key"));
         }
         Ok(Exit::Done)
     }
@@ -194,6 +222,56 @@ impl Certificate {
         if !global.quiet {
             note("the node:              tls.certificate and tls.key");
             note("clients and workers:   ca.pem is the root that they trust; `--ca` of this command line");
+        }
+        Ok(Exit::Done)
+    }
+}
+
+impl NewAuthority {
+    fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let (data, file) = (self.directory.find()?, self.file.display().to_string());
+        if self.file.exists() {
+            return Err(Failed::usage(format!("{file} is there already, and nodes may have taken it")));
+        }
+        let Platform { disk, clock, .. } = Platform::real();
+        let made = replacing::make(&Files::new(disk, &data), clock.wall());
+        let made = made.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
+        write_new(&self.file, &made, 0o600).map_err(|error| Failed::local(format!("{file}: {error}")))?;
+        output::print_done(&json!({ "schema": 1, "authority": file }), global)?;
+        if !global.quiet {
+            note(&format!(
+                "{file} is made; whoever has it can be any node. Stop each node in turn, and run there:"
+            ));
+            note(&format!(
+                "  outlast cluster take-authority {file} --data DIR    (on one or two with --keep-key)"
+            ));
+        }
+        Ok(Exit::Done)
+    }
+}
+
+impl TakeAuthority {
+    fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let data = self.directory.find()?;
+        doctor::check(&data)?;
+        let made = std::fs::read_to_string(&self.file);
+        let made = made.map_err(|error| Failed::local(format!("{}: {error}", self.file.display())))?;
+        let key = if self.keep_key { replacing::Key::Kept } else { replacing::Key::Forgotten };
+        let Platform { disk, clock, .. } = Platform::real();
+        let kept =
+            replacing::take(&Files::new(disk, &data), &made, key, clock.wall()).map_err(|refusal| {
+                let failed = failed(&data.display().to_string(), &refusal);
+                if refusal.code == &codes::DATA_DIR_UNUSABLE {
+                    failed.not_happened("it may be half done: run it again before the node starts")
+                } else {
+                    failed
+                }
+            })?;
+        output::print(&Single { item: &shown(&kept), columns: NODE, id: "node" }.text(&Look::of(global)))?;
+        if !global.quiet {
+            note(
+                "start it: it speaks only with nodes that have taken the same. Remove the file from this machine",
+            );
         }
         Ok(Exit::Done)
     }

@@ -76,7 +76,7 @@ fn unconfirmed() -> Failed {
 }
 
 /// There is a directory, and no server is writing to it.
-fn check(data: &Path) -> Result<(), Failed> {
+pub(super) fn check(data: &Path) -> Result<(), Failed> {
     if !data.is_dir() {
         let happened = format!("there is no directory {}", data.display());
         return Err(Failed::new(Exit::NotFound, &codes::DATA_DIR_UNUSABLE, happened)

@@ -66,14 +66,14 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
 
 /// Whether a command may change something without asking a server.
 fn works_here(command: &Command) -> bool {
-    use cluster::Cluster::{Certificate, Init, Token};
+    use cluster::Cluster::{Certificate, Init, NewAuthority, TakeAuthority, Token};
     matches!(
         command,
         Command::Dev(_)
             | Command::Serve(_)
             | Command::Demo(_)
             | Command::Doctor(_)
-            | Command::Cluster(Init(_) | Token(_) | Certificate(_))
+            | Command::Cluster(Init(_) | Token(_) | Certificate(_) | NewAuthority(_) | TakeAuthority(_))
     )
 }
 

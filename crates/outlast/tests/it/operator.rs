@@ -183,7 +183,14 @@ fn scripts_can_rely_on_what_commands_on_files_answer() {
         Program::start(outlast().current_dir(scratch.join("")).args(["--quiet", "-o", "json"]).args(words))
     };
     contains(&run(&["cluster", "init", "--address", "bad"]).failed_with(USAGE), &["HOST:PORT"]);
-    for line in ["cluster init", "cluster token", "cluster certificate a.example", "explain OL-2010"] {
+    for line in [
+        "cluster init",
+        "cluster token",
+        "cluster certificate a.example",
+        "cluster new-authority new.pem",
+        "cluster take-authority new.pem --keep-key",
+        "explain OL-2010",
+    ] {
         contains(&run(&line.split(' ').collect::<Vec<_>>()).succeeded(), &["\"schema\": 1"]);
     }
     run(&["cluster", "certificate", "node.outlast"]).failed_with(USAGE);

@@ -5,3 +5,4 @@
 mod health;
 mod naming;
 mod placement;
+mod restoring;

@@ -31,7 +31,7 @@ super::codes! { PEER_CODES
     Error PEER_NOT_TRUSTED "OL-5010" "the certificate of a node is not of this cluster's authority" {
         "Two nodes met, and the certificate of one of them was not signed by the authority that the other one trusts; or it showed none."
         "They do not speak with each other. Nothing was changed."
-        "The nodes belong to different clusters, or one has files of another in `DATA_DIR/cluster`. Correct the address that leads to the wrong cluster, or join the node to this one."
+        "The nodes belong to different clusters, or one has files of another in `DATA_DIR/cluster`. Correct the address that leads to the wrong cluster, or join the node to this one. After `outlast cluster new-authority`, every node has to take it."
     }
     Error PEER_CLOCK "OL-5011" "a certificate is not good at this time" {
         "The certificate of a node is expired or not valid yet, by the clock of the node that looked at it."
@@ -96,7 +96,7 @@ super::codes! { PEER_CODES
     Error NO_IDENTITY "OL-5024" "the data directory belongs to no cluster" {
         "A command about a cluster was given the data directory of a node that is in none, or that does not have the authority's key."
         "Nothing was changed."
-        "Name the node's directory with `--data DIR`. If there is no cluster yet, `outlast cluster init` makes the node in it the first one; tokens are made where that was done."
+        "Name the node's directory with `--data DIR`. If there is no cluster yet, `outlast cluster init` makes the node in it the first one; tokens are made where that was done. If that node is lost, put a copy of its `cluster/ca.key` here; without a copy, `outlast cluster new-authority` makes another."
     }
     Error JOIN_REFUSED "OL-5025" "the cluster did not let the node in" {
         "The token was good, and the node was not admitted: its name is taken or not allowed, its address cannot be one, or the catalog did not answer. The message says which."

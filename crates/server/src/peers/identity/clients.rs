@@ -11,10 +11,7 @@ use crate::peers::Refusal;
 
 /// Makes a certificate for these host names and addresses, in a directory that has the authority's key.
 pub fn certificate(files: &Files, names: &[String], now: Duration) -> Result<Proof, Refusal> {
-    let none = |text: &str| Refusal::new(&codes::NO_IDENTITY, text);
-    let kept = files.read()?.ok_or_else(|| none("there is no identity of a node here"))?;
-    let authority =
-        files.authority(&kept)?.ok_or_else(|| none("the authority's key (ca.key) is not here"))?;
+    let authority = files.needed_authority(&files.of_a_node()?)?;
     let unusable = |error: Unusable| Refusal::new(&codes::PARAMETER_INVALID, error.to_string());
     let (certificate, key) = authority.sign_for_clients(names, now).map_err(unusable)?;
     Ok(Proof { ca: authority.certificate_pem().to_owned(), certificate, key: key.pem })

@@ -117,6 +117,11 @@ impl Files {
         }))
     }
 
+    /// The same where there has to be an identity.
+    pub(super) fn of_a_node(&self) -> Result<Kept, Refusal> {
+        self.read()?.ok_or_else(|| Refusal::new(&codes::NO_IDENTITY, "there is no identity of a node here"))
+    }
+
     /// The proof that goes with it.
     pub fn identity(&self, kept: &Kept) -> Result<Identity, Refusal> {
         let proof = Proof {
@@ -135,6 +140,12 @@ impl Files {
         authority.map(Some).map_err(|error| self.unusable(&error))
     }
 
+    /// The same where it is needed.
+    pub(super) fn needed_authority(&self, kept: &Kept) -> Result<Authority, Refusal> {
+        self.authority(kept)?
+            .ok_or_else(|| Refusal::new(&codes::NO_IDENTITY, "the authority's key (ca.key) is not here"))
+    }
+
     /// Keeps the authority's key: before the identity that rests on it.
     pub(super) fn keep_authority(&self, authority: &Authority) -> Result<(), Refusal> {
         self.write_file(CA_KEY, &authority.key_pem(), Readers::OwnerAlone)
@@ -142,7 +153,7 @@ impl Files {
 
     /// Keeps an identity, last of all that makes a node part of a cluster.
     pub(super) fn keep(&self, kept: &Kept, proof: &Proof) -> Result<(), Refusal> {
-        // A cluster that was begun here and never had an identity leaves the key of its authority.
+        // The key of an authority that is replaced, or of a cluster that was begun here and never had an identity.
         if let Some(key) = self.read_file(CA_KEY)?
             && Authority::load(kept.cluster, proof.ca.clone(), &key).is_err()
         {
@@ -236,6 +247,16 @@ impl Files {
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             Err(error) => Err(self.failed("list", &path, &error)),
+        }
+    }
+
+    /// Removes the files of a directory beside them, durably.
+    pub(super) fn empty(&self, dir: &str) -> Result<(), Refusal> {
+        self.list(dir)?.iter().try_for_each(|name| self.remove_file(&format!("{dir}/{name}")))?;
+        let path = self.dir.join(dir);
+        match self.disk.sync_dir(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            synced => synced.map_err(|error| self.failed("sync", &path, &error)),
         }
     }
 

@@ -58,7 +58,8 @@ pub async fn join(
     clock: Arc<dyn Clock>,
 ) -> Result<Kept, Refusal> {
     if let Some(kept) = files.read()? {
-        if files.identity(&kept)?.fingerprint() == token.fingerprint {
+        // Not by the authority, which may have been replaced since.
+        if kept.cluster == token.maker.0 {
             return Ok(kept);
         }
         let text = format!(

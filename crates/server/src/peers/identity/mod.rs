@@ -2,9 +2,10 @@
 //!
 //! A cluster has an id and a private authority; each node has a number, a key and a certificate of that
 //! authority for the name `node-NUMBER.CLUSTER.outlast`. [`authority`] makes certificates, [`files`] keeps
-//! all of it in the data directory, [`founding`] begins a cluster, [`clients`] makes certificates for those who are no nodes to see, [`tokens`] let others join, [`admitting`]
-//! lets them in and [`joining`] asks for it, [`renewing`] has a certificate signed anew before it ends. Not here: the connection that the certificate is shown on
-//! (`net`).
+//! all of it in the data directory, [`founding`] begins a cluster, [`clients`] makes certificates for those who are no
+//! nodes to see, [`tokens`] let others join, [`admitting`] lets them in and [`joining`] asks for it, [`renewing`] has a
+//! certificate signed anew before it ends, [`replacing`] by a new authority. Not here: the connection that the
+//! certificate is shown on (`net`).
 
 pub mod admitting;
 pub mod authority;
@@ -13,6 +14,7 @@ pub mod files;
 pub mod founding;
 pub mod joining;
 pub mod renewing;
+pub mod replacing;
 pub mod tokens;
 pub mod validity;
 

@@ -154,9 +154,8 @@ pub fn make(
     now: Duration,
     entropy: &dyn Entropy,
 ) -> Result<JoinToken, Refusal> {
-    let none = |text: &str| Refusal::new(&codes::NO_IDENTITY, text);
-    let kept = files.read()?.ok_or_else(|| none("there is no identity of a node here"))?;
-    files.authority(&kept)?.ok_or_else(|| none("the authority's key (ca.key) is not here"))?;
+    let kept = files.of_a_node()?;
+    files.needed_authority(&kept)?;
     let mut live = 0;
     // Others may be making theirs at the same time.
     for name in files.list(DIR)?.iter().filter(|name| name.ends_with(".json")) {
@@ -178,6 +177,11 @@ pub fn make(
     let stored = Stored { schema: 1, expires: token.expires.as_secs(), used_by: None };
     store(files, &file_of(&secret), &stored)?;
     Ok(token)
+}
+
+/// No token that was made here is good any more.
+pub(super) fn end_all(files: &Files) -> Result<(), Refusal> {
+    files.empty(DIR)
 }
 
 /// Binds a token to the key of the node that shows it. The caller lets one in at a time.

@@ -1,0 +1,51 @@
+//! A cluster whose data is whole has lost what its nodes know each other by.
+//!
+//! Not here: logs that are torn or damaged (`broken_disk`).
+
+use std::path::Path;
+
+use crate::cluster::Cluster;
+use crate::program::Program;
+use crate::scratch::Scratch;
+use crate::server::outlast;
+
+fn with_an_order() -> Cluster {
+    let cluster = Cluster::of_three_with(&[]);
+    cluster.is_at_rest();
+    cluster.ask(0, &["instance", "start", "order", "--id", "before"]);
+    cluster
+}
+
+fn has_the_order(cluster: &Cluster, node: usize) {
+    cluster.ask_until(node, &["instance", "show", "before"], |shown| shown["id"] == "before");
+}
+
+fn on_disk(data: &Path, arguments: &[&str]) -> Program {
+    Program::start(outlast().arg("cluster").args(arguments).arg("--data").arg(data))
+}
+
+#[test]
+fn the_node_that_alone_had_the_authoritys_key_is_lost_and_another_joins_under_a_new_one() {
+    let (mut cluster, scratch) = (with_an_order(), Scratch::new());
+    cluster.kill(0);
+    cluster.nodes.rotate_left(1);
+    let (data, file) = (cluster.nodes[0].data.clone(), scratch.join("authority.pem").display().to_string());
+    assert!(on_disk(&data, &["token"]).failed_with(1).contains("new-authority"));
+    on_disk(&data, &["new-authority", &file]).succeeded();
+    assert!(on_disk(&data, &["new-authority", &file]).failed_with(2).contains("there already"));
+    assert!(on_disk(&data, &["take-authority", &file]).failed_with(1).contains("stop it first"));
+    for (node, more) in [(0, &["--keep-key"][..]), (1, &[])] {
+        cluster.stop(node);
+        on_disk(&cluster.nodes[node].data, &[&["take-authority", &file], more].concat()).succeeded();
+        cluster.start_again(node);
+    }
+    has_the_order(&cluster, 0);
+    on_disk(&cluster.nodes[1].data, &["token"]).failed_with(1);
+    cluster.add_with(&[]);
+    cluster.does_without("n1", 3);
+    has_the_order(&cluster, 3);
+
+    // Whoever has the old key is nobody now.
+    cluster.start_again(2);
+    crate::until::until_it_is(|| cluster.nodes[2].log(), |log| log.contains("OL-5010"));
+}

@@ -1,0 +1,113 @@
+//! A new authority takes the place of one whose key is lost or stolen.
+//!
+//! It is made once, and a person carries it to each node, which signs its own certificate with it while it is stopped.
+//! Nothing goes over the network, where the old authority would have to vouch for it. Number, key and data of a node
+//! stay. Not here: a new certificate from the same authority (`renewing`).
+
+use std::time::Duration;
+
+use super::authority::Authority;
+use super::files::{Files, Kept};
+use super::{Proof, Unusable, certificate, tokens};
+use crate::observe::codes;
+use crate::peers::Refusal;
+
+const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY-----";
+
+/// What becomes of the new authority's key on a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Key {
+    /// It stays there, and the node lets others join.
+    Kept,
+    /// It is used once.
+    Forgotten,
+}
+
+/// A new authority for the cluster of a node: certificate and key, PEM. Nothing is changed.
+pub fn make(files: &Files, now: Duration) -> Result<String, Refusal> {
+    let authority = Authority::found(files.of_a_node()?.cluster, now).map_err(|why| no_good(&why))?;
+    Ok(format!("{}{}", authority.certificate_pem(), authority.key_pem()))
+}
+
+/// Makes a stopped node trust what [`make`] made, and no other; its join tokens end. What is no authority of its cluster
+/// is refused before anything is changed. After a crash on the way it can be done again.
+pub fn take(files: &Files, made: &str, key: Key, now: Duration) -> Result<Kept, Refusal> {
+    let kept = files.of_a_node()?;
+    let (ca, ca_key) = made.split_at(made.find(KEY_BEGINS).unwrap_or(made.len()));
+    let authority = Authority::load(kept.cluster, ca.to_owned(), ca_key).map_err(|why| no_good(&why))?;
+    let own = files.own_key()?;
+    let signed = authority.sign(kept.node, &own.public, now).map_err(|why| no_good(&why))?;
+    // It signs in the name of this cluster's authority, which the certificate of another's does not have.
+    if !certificate("the new certificate", &signed).is_ok_and(|it| authority.has_signed(&it, &own.public)) {
+        let why = format!("it was not made for cluster {}", kept.cluster);
+        return Err(no_good(&Unusable::Text { what: "the authority", why }));
+    }
+    tokens::end_all(files)?;
+    files.keep(&kept, &Proof { ca: ca.to_owned(), certificate: signed, key: own.pem })?;
+    if key == Key::Kept {
+        files.keep_authority(&authority)?;
+    }
+    Ok(kept)
+}
+
+fn no_good(why: &Unusable) -> Refusal {
+    Refusal::new(&codes::PARAMETER_INVALID, why.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use platform::fault::{Restart, SimDisk, SimEntropy};
+
+    use super::super::founding::found;
+    use super::super::validity::is_signed;
+    use super::*;
+    use crate::peers::net::testing::NOW;
+
+    fn founded(seed: u64) -> (SimDisk, Files, Kept) {
+        let disk = SimDisk::new(seed);
+        let files = Files::new(Arc::new(disk.clone()), Path::new("/data"));
+        let kept = found(&files, "a", "a:1", NOW, &SimEntropy::new(seed)).unwrap();
+        (disk, files, kept)
+    }
+
+    #[test]
+    fn after_a_power_cut_anywhere_it_is_done_again_and_nothing_of_the_old_authority_is_left() {
+        for ios in 0.. {
+            let (disk, files, kept) = founded(ios);
+            let token = tokens::make(&files, Duration::from_secs(60), NOW, &SimEntropy::new(1)).unwrap();
+            let (made, own) = (make(&files, NOW).unwrap(), files.own_key().unwrap());
+            disk.crash_at_io(disk.counters().ios + ios);
+            let is_done = take(&files, &made, Key::Forgotten, NOW).is_ok();
+            disk.crash_at_io(u64::MAX);
+            disk.restart(Restart::PowerCut);
+            if !is_done {
+                take(&files, &made, Key::Forgotten, NOW).unwrap();
+                disk.restart(Restart::PowerCut);
+            }
+            let identity = files.identity(&kept).unwrap();
+            assert_eq!(identity.ca, certificate("the new one", &made).unwrap());
+            assert!(is_signed(&identity.shown.now(), &identity.ca, &own.public));
+            assert!(files.authority(&kept).unwrap().is_none());
+            tokens::use_up(&files, &token.secret, &own.public, NOW).unwrap_err();
+            if is_done {
+                return assert!(ios > 10, "{ios}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_is_no_authority_of_this_cluster_changes_nothing() {
+        let (_, files, kept) = founded(1);
+        let before = files.identity(&kept).unwrap().fingerprint();
+        let (ours, theirs) = (make(&files, NOW).unwrap(), make(&founded(2).1, NOW).unwrap());
+        let (ca, key) = ours.split_at(ours.find(KEY_BEGINS).unwrap());
+        for wrong in ["", ca, key, &theirs] {
+            assert_eq!(take(&files, wrong, Key::Kept, NOW).unwrap_err().code, &codes::PARAMETER_INVALID);
+            assert_eq!(files.identity(&kept).unwrap().fingerprint(), before);
+            assert!(files.authority(&kept).unwrap().is_some());
+        }
+    }
+}
