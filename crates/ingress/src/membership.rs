@@ -43,6 +43,8 @@ const BY: &str = "join-token";
 pub(crate) struct Membership {
     files: Files,
     kept: Kept,
+    /// `peers.moved`. Not among what is kept: a number that is mistyped would pass for that of a node that is gone.
+    moved: BTreeMap<NodeId, String>,
     about: RegisterNode,
     gateway: Arc<Gateway>,
     late: Arc<Late>,
@@ -106,6 +108,7 @@ impl Membership {
         Ok(Some(Self {
             files,
             kept,
+            moved: config.peers.moved(),
             about,
             gateway,
             late,
@@ -176,7 +179,7 @@ impl Membership {
             entropy: Arc::clone(&self.platform.entropy),
         });
         let sessions = sessions.map_err(|why| Refusal::new(&codes::IDENTITY_UNUSABLE, why.to_string()))?;
-        sessions.know(self.kept.nodes.clone());
+        sessions.know(self.kept.nodes.clone().into_iter().chain(self.moved.clone()).collect());
         // Nobody has set it before: this is called once.
         drop(self.late.0.set(Arc::clone(&sessions)));
         let renewing = renewing.run(Arc::clone(node.metrics()), where_others_are(node, &self.kept));

@@ -215,6 +215,12 @@ pub const SETTINGS: &[Setting] = &[
         "`HOST:PORT` at which other nodes reach this one. `auto`: the address it was given when it joined. Set it when a node has moved.",
     ),
     setting(
+        "peers.moved",
+        Kind::Texts,
+        "",
+        "Where other nodes are now, each as `ID=HOST:PORT` with its id from `outlast node list`. Needed only when all have moved at once, so that none finds another. It counts from a start until the catalog is heard.",
+    ),
+    setting(
         "peers.proxy",
         Kind::Text,
         "none",

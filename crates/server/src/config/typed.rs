@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use engine::catalog::is_address;
+use engine::id::NodeId;
 use engine::partition::feed::command::ConfigureFeed;
 
 use super::guarded::Guarded;
@@ -178,13 +179,39 @@ pub struct Peers {
     pub listen: Vec<SocketAddr>,
     /// `peers.advertise`
     pub advertise: Option<String>,
+    /// `peers.moved`, as it was written.
+    moved: Vec<String>,
     /// `peers.proxy`
     pub proxy: Option<String>,
     /// `peers.silence_max`
     pub silence_max: Duration,
 }
 
+/// `ID=HOST:PORT`
+fn node_at(text: &str) -> Option<(NodeId, String)> {
+    let (id, address) = text.split_once('=').filter(|(_, address)| is_address(address))?;
+    Some((NodeId(id.parse().ok()?), address.to_owned()))
+}
+
 impl Peers {
+    /// `peers.moved`
+    pub fn moved(&self) -> BTreeMap<NodeId, String> {
+        self.moved.iter().filter_map(|text| node_at(text)).collect()
+    }
+
+    /// The settings that are wrong, and why.
+    fn complaints(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let single = [("peers.advertise", &self.advertise), ("peers.proxy", &self.proxy)];
+        let single = single.into_iter().filter_map(|(key, address)| {
+            let wrong = address.as_ref().filter(|address| !is_address(address))?;
+            Some((key, format!("{wrong:?} is no address HOST:PORT")))
+        });
+        let moved = self.moved.iter().filter(|text| node_at(text).is_none());
+        single.chain(
+            moved.map(|wrong| ("peers.moved", format!("{wrong:?} is not ID=HOST:PORT, with a number as ID"))),
+        )
+    }
+
     /// How this node reaches others.
     pub fn way(&self) -> Way {
         Way::new(self.proxy.clone())
@@ -362,6 +389,7 @@ impl Config {
             peers: Peers {
                 listen: read.addresses("peers.listen"),
                 advertise: Some(read.text("peers.advertise")).filter(|address| address != "auto"),
+                moved: read.texts("peers.moved"),
                 proxy: Some(read.place("peers.proxy")).filter(|proxy| !proxy.is_empty()),
                 silence_max: read.time("peers.silence_max"),
             },
@@ -430,16 +458,11 @@ impl Config {
                 });
             }
         }
-        let single = [("peers.advertise", &self.peers.advertise), ("peers.proxy", &self.peers.proxy)];
-        for (key, address) in single.into_iter().filter_map(|(key, address)| Some((key, address.as_ref()?))) {
-            if !is_address(address) {
-                problems.push(Problem {
-                    code: &codes::CONFIG_VALUE,
-                    place: origin(key).to_string(),
-                    detail: format!("{key}: {address:?} is no address HOST:PORT"),
-                });
-            }
-        }
+        problems.extend(self.peers.complaints().map(|(key, why)| Problem {
+            code: &codes::CONFIG_VALUE,
+            place: origin(key).to_string(),
+            detail: format!("{key}: {why}"),
+        }));
         if self.tls.as_ref().is_some_and(|tls| tls.key.as_os_str().is_empty()) {
             problems.push(Problem {
                 code: &codes::CONFIG_CONTRADICTION,
@@ -623,6 +646,11 @@ mod tests {
         assert_eq!(listens(&[("peers.listen", "0.0.0.0:7")], "host:4006"), "0.0.0.0:7");
         assert_eq!(peers(&[("peers.proxy", "c:7")]).proxy.as_deref(), Some("c:7"));
         assert_eq!(peers(&[]).proxy, None);
+        assert_eq!(peers(&[("peers.moved", "2=b:7")]).moved(), [(NodeId(2), "b:7".to_owned())].into());
+        for text in ["b:7", "b=b:7", "2=b"] {
+            let wrong = Loader::new(Profile::Serve).flag("test", "peers.moved", text).load();
+            assert!(wrong.expect_err(text).to_string().contains("not ID=HOST:PORT"));
+        }
         for key in ["peers.advertise", "peers.proxy"] {
             let wrong = Loader::new(Profile::Serve).flag("test", key, "host").load();
             assert!(wrong.expect_err("no port").to_string().contains("no address HOST:PORT"));

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, free};
 use crate::program::Program;
 use crate::scratch::Scratch;
 use crate::server::outlast;
@@ -48,4 +48,25 @@ fn the_node_that_alone_had_the_authoritys_key_is_lost_and_another_joins_under_a_
     // Whoever has the old key is nobody now.
     cluster.start_again(2);
     crate::until::until_it_is(|| cluster.nodes[2].log(), |log| log.contains("OL-5010"));
+}
+
+#[test]
+fn nodes_that_have_all_moved_are_told_once_where_the_others_are() {
+    let (mut cluster, addresses) = (with_an_order(), [free(), free(), free()]);
+    let moved: Vec<_> = (1..).zip(&addresses).map(|(id, address)| format!("{id}={address}")).collect();
+    for told in [Some(moved.join(",")), None] {
+        (0..3).for_each(|node| cluster.kill(node));
+        for (node, address) in cluster.nodes.iter_mut().zip(&addresses) {
+            let mut command = outlast();
+            command.env("OUTLAST_PEERS__ADVERTISE", address);
+            command.envs(told.iter().map(|moved| ("OUTLAST_PEERS__MOVED", moved)));
+            node.start_as(command, &[]);
+        }
+        for node in 0..3 {
+            has_the_order(&cluster, node);
+            cluster.ask_until(node, &["node", "list"], |listed| {
+                addresses.iter().all(|address| listed.to_string().contains(address))
+            });
+        }
+    }
 }

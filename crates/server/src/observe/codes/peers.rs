@@ -6,7 +6,7 @@ super::codes! { PEER_CODES
     Warning PEER_UNREACHABLE "OL-5001" "a node of the cluster cannot be reached" {
         "This node knows another one and its address, and no connection came about. The message has the address and the reason."
         "Nothing is lost. Partitions go on as long as a majority of their replicas reach each other; this node tries again at least every two seconds."
-        "Look whether the other node runs, whether the address is right as seen from this machine, and whether a firewall lets its peer port (`peers.listen`) through. If the port answers, the path may lose large packets only: try `ping -M do -s 1472`, and lower the MTU."
+        "Look whether the other node runs, whether the address is right as seen from this machine (if all nodes have moved: `peers.moved`), and whether a firewall lets its peer port (`peers.listen`) through. If the port answers, the path may lose large packets only: try `ping -M do -s 1472`, and lower the MTU."
     }
     Warning PEER_LOST "OL-5002" "the session with a node has ended" {
         "The connection to another node broke, or nothing was heard over it for `peers.silence_max`."
