@@ -646,7 +646,7 @@ mod tests {
         assert_eq!(listens(&[("peers.listen", "0.0.0.0:7")], "host:4006"), "0.0.0.0:7");
         assert_eq!(peers(&[("peers.proxy", "c:7")]).proxy.as_deref(), Some("c:7"));
         assert_eq!(peers(&[]).proxy, None);
-        assert_eq!(peers(&[("peers.moved", "2=b:7")]).moved(), [(NodeId(2), "b:7".to_owned())].into());
+        assert_eq!(peers(&[("peers.moved", "2=b:7")]).moved(), [(super::NodeId(2), "b:7".to_owned())].into());
         for text in ["b:7", "b=b:7", "2=b"] {
             let wrong = Loader::new(Profile::Serve).flag("test", "peers.moved", text).load();
             assert!(wrong.expect_err(text).to_string().contains("not ID=HOST:PORT"));
