@@ -57,6 +57,9 @@ pub enum Refusal {
     /// A leader counts on entries that this replica does not have.
     #[error("the leader counts on entries beyond this log")]
     BeyondTheLog,
+    /// A leader's log contradicts what its follower has as committed: a majority has lost what it acknowledged.
+    #[error("the leader's log contradicts what is committed")]
+    Forked,
     /// Only a leader that is established can do this.
     #[error("this replica does not lead")]
     NotEstablished,

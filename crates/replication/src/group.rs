@@ -164,7 +164,8 @@ impl Group {
         self.driver.is_doubtful()
     }
 
-    /// Whether another voter has come to another [sum](Input::Applied), and no majority says which is right.
+    /// Whether another voter has come to another [sum](Input::Applied), and no majority says which is right; or the
+    /// log of this leader contradicts what a follower has as committed, or the other way round.
     pub fn is_disputed(&self) -> bool {
         self.driver.is_disputed()
     }

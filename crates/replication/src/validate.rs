@@ -94,11 +94,15 @@ fn append(raft: &Raft<LogStore>, message: &Message) -> Result<Verdict, Refusal> 
     }
     from_the_leader(raft, message)?;
     let committed = raft.raft_log.committed;
-    if message.index >= committed {
-        // A leader has everything that is committed, and terms never fall along a log.
-        let committed_term = raft.raft_log.term(committed).unwrap_or(0);
-        require(message.log_term >= committed_term, "log_term")?;
-        require(message.index > committed || message.log_term == committed_term, "log_term")?;
+    // A leader has everything that is committed, and terms never fall along a log. Below the commit the library
+    // compares nothing, and would acknowledge entries that this replica does not have.
+    let committed_term = raft.raft_log.term(committed).unwrap_or(0);
+    let contradicts = |(index, term): (u64, u64)| {
+        (index >= committed && term < committed_term) || (index <= committed && term > committed_term)
+    };
+    let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
+    if entries.chain([(message.index, message.log_term)]).any(contradicts) {
+        return Err(Refusal::Forked);
     }
     Ok(Verdict::Take)
 }
@@ -165,8 +169,11 @@ fn heartbeat(raft: &Raft<LogStore>, message: &Message) -> Result<Verdict, Refusa
 }
 
 fn heartbeat_response(raft: &Raft<LogStore>, message: &Message) -> Result<Verdict, Refusal> {
-    if raft.state == StateRole::Leader && message.term == raft.term {
-        require(message.commit <= raft.raft_log.last_index(), "commit")?;
+    if raft.state == StateRole::Leader
+        && message.term == raft.term
+        && message.commit > raft.raft_log.last_index()
+    {
+        return Err(Refusal::Forked);
     }
     Ok(Verdict::Take)
 }

@@ -2,7 +2,8 @@
 //!
 //! Now and then the caller says what all entries up to some index have come to, as a number. Each replica
 //! tells the others, and judges only itself: one that differs from a majority of the voters is wrong. Where no majority
-//! agrees, as of two beside a witness, nobody knows who is: the state is *disputed*.
+//! agrees, as of two beside a witness, nobody knows who is: the state is *disputed*. So it is where the logs themselves
+//! have *forked*: the replica that is outvoted may be the only one with steps that were acknowledged, and does not stop.
 //! Not here: how the number is made. What gets lost is not asked for again: a state that is wrong stays so,
 //! and the next number tells as well.
 
@@ -11,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Driver;
 use crate::error::Refusal;
 use crate::types::{Event, Outgoing, ReplicaId, Sum};
-use crate::wire;
+use crate::validate::Verdict;
+use crate::wire::{self, Incoming, Kind};
 
 /// Sums of so many positions are kept. A replica that is further behind is not compared until it has
 /// caught up.
@@ -55,7 +57,23 @@ impl Agreement {
 impl Driver {
     /// See [`crate::Group::is_disputed`].
     pub(crate) fn is_disputed(&self) -> bool {
-        self.agreement.is_disputed(self.replica(), &self.members().voters)
+        self.forked.iter().any(|other| self.members().contains(*other))
+            || self.agreement.is_disputed(self.replica(), &self.members().voters)
+    }
+
+    /// A fork stands from the message that shows it until one shows that the logs match.
+    pub(super) fn note_fork(
+        &mut self,
+        Incoming { kind, message, .. }: &Incoming,
+        verdict: Result<Verdict, Refusal>,
+    ) {
+        let from = ReplicaId(message.from);
+        let matches = *kind == Kind::Append || (*kind == Kind::AppendResponse && !message.reject);
+        if verdict == Err(Refusal::Forked) && self.members().contains(from) {
+            self.forked.insert(from);
+        } else if verdict.is_ok() && matches {
+            self.forked.remove(&from);
+        }
     }
 
     /// This replica's own sum: the others hear of it.

@@ -45,7 +45,9 @@ impl Driver {
             Heard::AskRead { read, haste } => return self.asked_read(from, read, haste),
             Heard::ReadReady { read, index } => return self.heard_read(from, read, index),
         };
-        let verdict = validate::check(&self.node.raft, &incoming, self.durable >= self.urgent)?;
+        let verdict = validate::check(&self.node.raft, &incoming, self.durable >= self.urgent);
+        self.note_fork(&incoming, verdict);
+        let verdict = verdict?;
         if incoming.kind == Kind::Heartbeat {
             self.heartbeats_beyond = 0;
         }

@@ -23,7 +23,7 @@ mod pacing;
 mod reading;
 mod witness;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft::{RawNode, StateRole};
 use storage::Record;
@@ -109,6 +109,8 @@ pub(crate) struct Driver {
     /// Votes for this replica that do not count yet.
     ballot: Ballot,
     agreement: Agreement,
+    /// Those whose log contradicts this one, as heard in this term.
+    forked: BTreeSet<ReplicaId>,
     dozing: Dozing,
     pacing: Pacing,
     /// To others, of what the library does not know: sums and reads.
@@ -182,6 +184,7 @@ impl Driver {
             self.dozing = Dozing::default();
             self.pacing = Pacing::default();
             self.told_vouched.clear();
+            self.forked.clear();
             self.timeout = self.timeouts.draw();
             self.full.begin_term(raft.raft_log.last_index());
             self.own_empty = (now.1 == StateRole::Leader)

@@ -45,6 +45,7 @@
 //! | MovesAreToldOnce         | `workloads::errands::news` |
 //! | EntriesAreKnown          | `workloads::errands::upgrade` |
 //! | AnswersAreCommitted      | `cluster::asking`, where answers pass |
+//! | NothingIsDisputed        | `cluster::feeding` |
 //! | FullDisksLeadNothing     | `cluster::disks` |
 //! | PayloadsAreNamed         | `scenario`     |
 //! | PayloadsAreWhole         | `cluster::payloads` |

@@ -398,6 +398,39 @@ async fn a_node_that_comes_back_with_an_older_disk_has_everything_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_has_what_two_older_disks_have_lost_is_not_passed_over_in_silence() {
+    let orders = async |member: &Member, numbers: std::ops::Range<u32>| {
+        let hub = member.hub().await;
+        for number in numbers {
+            assert!(matches!(begin(&hub, &format!("order-{number}")).await, Reply::Started { .. }));
+        }
+    };
+    // The leaders' logs are shorter than the third node's, and longer.
+    for since in [0, 80] {
+        let net = Net::new();
+        let ([first, second, third], _) = three(&net).await;
+        let older = [first.disk.fork(1), second.disk.fork(2)];
+        orders(&first, 0..40).await;
+        first.has_caught_up(third.id).await;
+        let newer = third.end(&net).await;
+        tokio::join!(first.end(&net), second.end(&net));
+        let [first, second] = older;
+        let (first, second) = tokio::join!(start(&net, 1, first), start(&net, 2, second));
+        orders(&first, 100..108 + since).await;
+        let members = [first, second, start(&net, 3, newer).await];
+        let told = async {
+            let mut often = tokio::time::interval(Duration::from_millis(20));
+            while members.iter().all(|member| member.node.metrics().partitions.disputed.get() == 0) {
+                often.tick().await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, told).await.expect("the fork is told");
+        let hub = members[0].hub().await;
+        end(&net, members, hub).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_did_not_open_goes_with_its_hub() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
