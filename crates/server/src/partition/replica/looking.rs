@@ -76,7 +76,7 @@ pub enum Unseen {
 }
 
 fn shown(age: Option<&Duration>) -> String {
-    age.map_or_else(|| "of any age".to_owned(), |age| format!("{}ms", age.as_millis()))
+    age.map_or_else(|| "of any age".to_owned(), |age| format!("{}ms", age.as_nanos().div_ceil(1_000_000)))
 }
 
 impl Looking {
