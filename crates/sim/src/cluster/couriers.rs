@@ -58,14 +58,19 @@ impl Posted {
 impl World {
     /// Leadership began: the feed is configured, and its courier begins.
     pub(super) fn begin_courier(&mut self, life: Life, partition: PartitionId) {
-        let configure = ConfigureFeed { keep: KEEP, subscriptions: vec![SUBSCRIPTION.to_owned()] };
-        let request = Box::new(Request::Partition(Command::ConfigureFeed(configure)));
-        let (at, since) = (self.soon(50, MS), self.now);
-        self.queue.push(at, Happening::Ask { to: life.node, partition, request, asker: Asker::Peer });
+        self.configure_feed(life, partition);
+        let since = self.now;
         if let Some(resident) = self.resident(life, partition) {
             resident.courier = Some(Played { courier: None, is_busy: false, since });
         }
         self.wake_courier(life, partition, 5 * MS);
+    }
+
+    fn configure_feed(&mut self, life: Life, partition: PartitionId) {
+        let configure = ConfigureFeed { keep: KEEP, subscriptions: vec![SUBSCRIPTION.to_owned()] };
+        let request = Box::new(Request::Partition(Command::ConfigureFeed(configure)));
+        let at = self.soon(50, MS);
+        self.queue.push(at, Happening::Ask { to: life.node, partition, request, asker: Asker::Peer });
     }
 
     /// The feed has grown.
@@ -144,6 +149,7 @@ impl World {
         let played = self.resident(life, partition).and_then(|resident| resident.courier.as_mut());
         let Some(played) = played else { return };
         played.is_busy = false;
+        let is_answered = matches!(settled, Settled::Answer(Ok(_)));
         match (&mut played.courier, settled) {
             (None, Settled::Answer(Ok(Answer::Feed(standing)))) => played.courier = begun(&standing),
             (Some(courier), Settled::Answer(Ok(Answer::FeedEvents(events)))) => courier.on_read(events),
@@ -153,6 +159,10 @@ impl World {
             (Some(courier), Settled::Reply(Ok(_))) => courier.on_acknowledged(),
             (Some(courier), Settled::Answer(Err(_)) | Settled::Reply(Err(_))) => courier.on_unavailable(now),
             (None | Some(_), _) => {}
+        }
+        // It was refused, as during a hand-over. A server asks again too.
+        if is_answered && played.courier.is_none() && self.healed {
+            self.configure_feed(life, partition);
         }
         self.wake_courier(life, partition, 2 * MS);
     }
