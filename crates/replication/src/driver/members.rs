@@ -20,6 +20,8 @@ use crate::types::{EntryKind, Event, LogId, Output, ReplicaId, Role};
 
 /// Entries that a learner may lack and still become a voter: it has them within a few round trips.
 const CATCH_UP_ENTRIES: u64 = 1024;
+/// And their bytes: so many entries with large values are half a gigabyte.
+const CATCH_UP_BYTES: u64 = 1 << 20;
 
 impl Driver {
     pub(crate) fn members(&self) -> &Membership {
@@ -80,8 +82,11 @@ impl Driver {
     pub(super) fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let last = self.ends.front().copied().unwrap_or(self.last().index);
         let progress = self.node.raft.prs().get(replica.0);
+        let lacks_much = |matched| self.node.store().bytes_between(matched, last) > Some(CATCH_UP_BYTES);
         progress.is_some_and(|progress| {
-            progress.state == ProgressState::Replicate && progress.matched + CATCH_UP_ENTRIES >= last
+            progress.state == ProgressState::Replicate
+                && progress.matched + CATCH_UP_ENTRIES >= last
+                && !lacks_much(progress.matched)
         })
     }
 

@@ -175,12 +175,15 @@ fn a_state_that_says_nothing_new_or_names_others_is_refused() {
 
 #[test]
 fn a_learner_may_lack_much_that_is_new_and_not_much_that_is_old() {
-    for (ticks, may_vote) in [(2, true), (23, false)] {
+    let (many, large) = ((2_000, "on its way"), (4, &*"x".repeat(512 << 10).leak()));
+    for ((count, data), ticks, may_vote) in
+        [(many, 2, true), (many, 23, false), (large, 2, true), (large, 23, false)]
+    {
         let (mut cluster, leader) = settled(3);
         changed(&mut cluster, leader, &[MemberChange::Learner(ReplicaId(4))]);
         cluster.isolate(4);
-        for _ in 0..2_000 {
-            assert!(cluster.propose_at(leader, "on its way").expect("no violation"));
+        for _ in 0..count {
+            assert!(cluster.propose_at(leader, data).expect("no violation"));
         }
         cluster.rest(ticks).expect("no violation");
         let changed = change(&mut cluster, leader, vec![MemberChange::Voter(ReplicaId(4))]);

@@ -350,6 +350,10 @@ fn better(field: &Field<'_>, now: &[usize]) -> Option<Vec<usize>> {
 
 /// One replica given from a node that holds much to one that holds little, where nothing gets worse.
 fn balance(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Option<Vec<NodeId>> {
+    // One that is a replica short needs each of the others, and is not to trade one for a node that is untried.
+    if placement.replicas.iter().any(|replica| cluster.absent.is_silent(replica.node)) {
+        return None;
+    }
     let field = field(cluster, loads, placement)?;
     let now = field.places(&nodes_of(placement));
     let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;

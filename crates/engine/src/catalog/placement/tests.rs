@@ -395,6 +395,19 @@ fn what_nodes_hold_is_evened_out() {
 }
 
 #[test]
+fn a_partition_with_a_silent_replica_is_not_moved_to_even_out() {
+    let nodes: &Vec<NodeView> = &(1..=4).map(|id| node(id, "", "", "")).collect();
+    let (hubs, changing) = (&[hub(1, Survive::Host, 3)], &BTreeSet::new());
+    let placements: &Vec<PlacementView> = &(0..8).map(|at| placement(1, at, &ids(&[1, 2, 3]))).collect();
+    let moves =
+        |absent: &Absent| next_moves(Cluster { nodes, hubs, placements, changing, absent }, 9).moves.len();
+    let mut absent = Absent::default();
+    assert_eq!(moves(&absent), 6);
+    absent.nodes.insert(NodeId(3), Absence { since: absent.at, replaced_at: None });
+    assert_eq!(moves(&absent), 0);
+}
+
+#[test]
 fn a_node_alone_keeps_everything_whether_it_has_said_who_it_is_or_not() {
     let (hubs, changing) = ([hub(1, Survive::Host, 3)], BTreeSet::new());
     let placements = [placement(0, 0, &ids(&[1])), placement(1, 0, &ids(&[1]))];
