@@ -12,7 +12,7 @@ use engine::catalog::health::{
 };
 use engine::catalog::placement::Cluster;
 use engine::catalog::{Command, EDITION, Refusal, Reply};
-use engine::id::PartitionId;
+use engine::id::{HubId, PartitionId};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use server::auth::{Action, Resource};
@@ -28,6 +28,9 @@ use super::super::shapes::time;
 use super::majorities::{Lack, lacking, with_leaving};
 use super::routes::{find, find_hub};
 use super::shaped;
+
+/// Entries that a voter may lack: more than a busy partition writes in a round trip between regions.
+const LAG_MAX: u64 = 4_096;
 
 /// How something is.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
@@ -145,9 +148,10 @@ pub(in super::super) async fn show(
             findings.push(Finding::own("voters", Health::Warning, told));
         }
     }
-    for ((hub, partition), lack) in lacking(&layout) {
+    let lacks = lacking(&layout).into_iter().map(|(group, lack)| (group, of_lack(lack)));
+    for ((hub, partition), finding) in lacks.chain(far_behind(&layout)) {
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(hub, partition))) {
-            findings.push(of_lack(lack));
+            findings.push(finding);
         }
     }
     for (hub, locks) in locks? {
@@ -191,6 +195,22 @@ pub(in super::super) async fn show(
         subjects,
         heard_at: heard_at.map(rfc3339::since_1970),
     }))
+}
+
+/// Voters that are heard and could not stand in for another at once.
+fn far_behind(layout: &Layout) -> Vec<((HubId, PartitionId), Finding)> {
+    let mut found = Vec::new();
+    for placement in shaped::voting(layout) {
+        let group = (placement.hub, placement.partition);
+        for voter in placement.replicas.iter().filter(|voter| !layout.absent.is_silent(voter.node)) {
+            let Some(lag) = layout.lag(group, voter.replica).filter(|lag| *lag > LAG_MAX) else { continue };
+            let node =
+                layout.node(voter.node).map_or_else(|| voter.node.to_string(), |node| node.name.clone());
+            let told = format!("its replica on {node} lacks {lag} entries");
+            found.push((group, Finding::own("lag", Health::Warning, told)));
+        }
+    }
+    found
 }
 
 fn of_lack(lack: Lack) -> Finding {
@@ -328,4 +348,33 @@ async fn change(app: &App, command: Command) -> Result<StatusCode, Problem> {
     }
     let code = if refusal == Refusal::NodesOlder { &codes::NODES_OLDER } else { &codes::REPORT_REFUSED };
     Err(Problem::new(code, refusal.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::catalog::{PlacementView, ReplicaView};
+    use engine::id::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_voter_that_is_far_behind_is_named_and_a_learner_is_not() {
+        let (hub, partition) = (HubId(1), PartitionId(0));
+        let replicas = (1..=4).map(|id| ReplicaView { replica: id, node: NodeId(id) }).collect();
+        let layout = Layout {
+            placements: vec![PlacementView {
+                hub,
+                partition,
+                first: vec![1],
+                replicas,
+                version: 1,
+                left: Vec::new(),
+            }],
+            voters: [((hub, partition), vec![1, 2, 3])].into(),
+            lags: [((hub, partition), [(2, LAG_MAX), (3, LAG_MAX + 1), (4, 9 * LAG_MAX)].into())].into(),
+            ..Layout::default()
+        };
+        let told: Vec<_> = far_behind(&layout).into_iter().map(|(_, finding)| finding.description).collect();
+        assert_eq!(told, ["its replica on 3 lacks 4097 entries"]);
+    }
 }
