@@ -58,7 +58,7 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("witness-lets-go-as-others-do", 247),
     ("doubtful-vote-counts-in-full", 175),
     ("witness-keeps-its-office", 135),
-    ("lease-granted-before-all-are-raised", 99),
+    ("lease-granted-before-all-are-raised", 47),
     ("vouched-without-sync", 92),
     ("replaced-record-carried-forward", 89),
     ("placed-where-it-is-barred", 50),
@@ -79,7 +79,7 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("seed-forgets-what-it-granted", 42),
     ("event-dropped-on-continue-as-new", 37),
     ("lease-told-again", 69),
-    ("time-of-one-clock", 41),
+    ("time-of-one-clock", 20),
     ("recursion-stops-at-children", 29),
     ("blank-replica-votes-below-its-floor", 24),
 ];

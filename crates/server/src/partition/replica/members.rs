@@ -5,7 +5,7 @@
 //! a change safe (`replication`, "members"), and who should take part (`engine::catalog`).
 //!
 //! ```text
-//! add what is missing as learners, one by one --> make them voters, all in one step
+//! add what is missing as learners, one by one --> make them voters, all in one step (one for another: that is all)
 //!   --> hand over, if the leader itself should go --> remove who should go
 //! ```
 //!
@@ -178,6 +178,13 @@ fn next_step(members: &Membership, wanted: &MembersWanted, own: ReplicaId) -> Op
         return Some(Step::Change(vec![vec![MemberChange::Learner(*missing)]]));
     }
     let learners: Vec<ReplicaId> = wanted.difference(&members.voters).copied().collect();
+    let leaving: Vec<ReplicaId> = members.voters.difference(wanted).copied().collect();
+    // One for another in one change: of four voters three are needed, so with the old one lost the new one would be.
+    if let ([new], [old]) = (&learners[..], &leaving[..])
+        && *old != own
+    {
+        return Some(Step::Change(vec![vec![MemberChange::Voter(*new), MemberChange::Remove(*old)]]));
+    }
     if !learners.is_empty() {
         return Some(Step::Change(promotions(&learners, members.voters.len())));
     }
@@ -228,12 +235,17 @@ mod tests {
         let (mut members, mut voters) = (members(&[1, 2, 3], &[]), Vec::new());
         for _ in 0..10 {
             let Some(Step::Change(ways)) = next_step(&members, &wanted, ReplicaId(1)) else { break };
-            let has_changed = match ways[0][0] {
-                MemberChange::Learner(new) => !members.learners.insert(new),
-                MemberChange::Voter(new) => members.learners.remove(&new) && members.voters.insert(new),
-                MemberChange::Remove(old) => members.voters.remove(&old),
-            };
-            voters.extend(has_changed.then(|| members.voters.iter().map(|voter| voter.0).collect()));
+            let before = members.voters.clone();
+            for change in &ways[0] {
+                match *change {
+                    MemberChange::Learner(new) => members.learners.insert(new),
+                    MemberChange::Voter(new) => members.learners.remove(&new) && members.voters.insert(new),
+                    MemberChange::Remove(old) => members.voters.remove(&old),
+                };
+            }
+            voters.extend(
+                (members.voters != before).then(|| members.voters.iter().map(|voter| voter.0).collect()),
+            );
         }
         voters
     }
@@ -241,7 +253,7 @@ mod tests {
     #[test]
     fn a_voter_that_is_in_the_way_goes_when_all_vote_whom_it_does_not_hinder() {
         let voters = voters_on_the_way(&[1, 4, 5], &[(3, 5)]);
-        assert_eq!(voters, [&[1, 2, 3, 4][..], &[1, 2, 4], &[1, 2, 4, 5], &[1, 4, 5]]);
+        assert_eq!(voters, [&[1, 2, 3, 4][..], &[1, 2, 4], &[1, 4, 5]]);
     }
 
     #[test]
@@ -263,7 +275,12 @@ mod tests {
     fn nobody_goes_before_those_who_come_vote() {
         use MemberChange::{Learner, Remove, Voter};
         assert_eq!(step(&[1, 2, 3], &[], &[1, 2, 4]), change(&[Learner(ReplicaId(4))]));
-        assert_eq!(step(&[1, 2, 3], &[4], &[1, 2, 4]), change(&[Voter(ReplicaId(4))]));
+        assert_eq!(step(&[1, 2, 3], &[4], &[1, 2, 4]), change(&[Voter(ReplicaId(4)), Remove(ReplicaId(3))]));
+        assert_eq!(
+            step(&[1, 2, 3], &[4], &[2, 3, 4]),
+            change(&[Voter(ReplicaId(4))]),
+            "the leader goes later"
+        );
         assert_eq!(step(&[1, 2, 3, 4], &[], &[1, 2, 4]), change(&[Remove(ReplicaId(3))]));
     }
 
