@@ -71,7 +71,7 @@ fn unconfirmed() -> Failed {
     let happened = "ending doubt was not confirmed. If this node's last write was not torn but has rotted since, \
                     and only the lost node had it too, the steps that it held are gone although they were acknowledged";
     Failed::new(Exit::RefusedForSafety, &codes::REPLICA_IN_DOUBT, happened)
-        .not_happened("no file was changed")
+        .not_happened("no doubt was ended")
         .next("bring the other node back if its disk is left; if it will never run again, add --yes")
 }
 

@@ -8,6 +8,7 @@ use crate::cluster::{Cluster, free};
 use crate::program::Program;
 use crate::scratch::Scratch;
 use crate::server::outlast;
+use crate::until::until_it_is;
 
 fn with_an_order() -> Cluster {
     let cluster = Cluster::of_three_with(&[]);
@@ -47,7 +48,7 @@ fn the_node_that_alone_had_the_authoritys_key_is_lost_and_another_joins_under_a_
 
     // Whoever has the old key is nobody now.
     cluster.start_again(2);
-    crate::until::until_it_is(|| cluster.nodes[2].log(), |log| log.contains("OL-5010"));
+    until_it_is(|| cluster.nodes[2].log(), |log| log.contains("OL-5010"));
 }
 
 #[test]
@@ -64,9 +65,11 @@ fn nodes_that_have_all_moved_are_told_once_where_the_others_are() {
         }
         for node in 0..3 {
             has_the_order(&cluster, node);
-            cluster.ask_until(node, &["node", "list"], |listed| {
-                addresses.iter().all(|address| listed.to_string().contains(address))
-            });
+            let kept = cluster.nodes[node].data.join("cluster/identity.json");
+            until_it_is(
+                || std::fs::read_to_string(&kept).expect("it is a node"),
+                |kept| addresses.iter().all(|address| kept.contains(address)),
+            );
         }
     }
 }

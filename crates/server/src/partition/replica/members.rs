@@ -179,7 +179,7 @@ fn next_step(members: &Membership, wanted: &MembersWanted, own: ReplicaId) -> Op
     }
     let learners: Vec<ReplicaId> = wanted.difference(&members.voters).copied().collect();
     let leaving: Vec<ReplicaId> = members.voters.difference(wanted).copied().collect();
-    // One for another in one change: of four voters three are needed, so with the old one lost the new one would be.
+    // In one change. Four voters in between would need three, so the new one too where the old one is lost.
     if let ([new], [old]) = (&learners[..], &leaving[..])
         && *old != own
     {
