@@ -12,6 +12,7 @@ mod guarded;
 mod hubs;
 mod load;
 mod location;
+mod peers;
 mod problem;
 mod reference;
 mod settings;
@@ -23,13 +24,14 @@ pub use guarded::Guarded;
 pub use hubs::{Hubs, IdReusePolicy, Retention};
 pub use load::{Loaded, Loader, Origin, Shown};
 pub use location::Location;
+pub use peers::Peers;
 pub use problem::{Problem, Problems};
 pub use reference::reference_page;
 pub use settings::{Profile, SETTINGS, Setting};
 pub use subscriptions::Subscription;
 pub use subscriptions::parse_url as parse_receiver;
 pub use typed::{
-    Color, Config, Events, Format, Grpc, Http, Lease, Log, Loopback, Node, Peers, Placement, Runner, Serving,
+    Color, Config, Events, Format, Grpc, Http, Lease, Log, Loopback, Node, Placement, Runner, Serving,
     Storage, Tls, Work,
 };
 pub use value::{Kind, Value};

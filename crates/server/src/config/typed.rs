@@ -8,26 +8,22 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use engine::catalog::is_address;
-use engine::id::NodeId;
 use engine::partition::feed::command::ConfigureFeed;
 
 use super::guarded::Guarded;
 use super::hubs::Hubs;
 use super::load::Origin;
 use super::location::Location;
+use super::peers::Peers;
 use super::problem::Problem;
 use super::subscriptions::Subscription;
 use super::value::Value;
 use crate::observe::codes;
-use crate::peers::net::Way;
 
 /// A question or its answer may get lost, and the next one too.
 const RENEWALS_MIN: u32 = 3;
 /// One clock may gain a thousandth on another; most gain less than a tenth of that.
 const CLOCKS_DIFFER: u32 = 1_000;
-/// Where nodes listen for each other unless told otherwise.
-const PEERS_PORT: u16 = 4003;
 
 /// Everything a node is told. See the rows of `settings` for what each field means.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -170,76 +166,6 @@ impl Serving {
 pub struct Placement {
     /// `placement.replace_after`
     pub replace_after: Duration,
-}
-
-/// `[peers]`
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Peers {
-    /// `peers.listen`
-    pub listen: Vec<SocketAddr>,
-    /// `peers.advertise`
-    pub advertise: Option<String>,
-    /// `peers.moved`, as it was written.
-    moved: Vec<String>,
-    /// `peers.proxy`
-    pub proxy: Option<String>,
-    /// `peers.silence_max`
-    pub silence_max: Duration,
-}
-
-/// `ID=HOST:PORT`
-fn node_at(text: &str) -> Option<(NodeId, String)> {
-    let (id, address) = text.split_once('=').filter(|(_, address)| is_address(address))?;
-    Some((NodeId(id.parse().ok()?), address.to_owned()))
-}
-
-impl Peers {
-    /// `peers.moved`
-    pub fn moved(&self) -> BTreeMap<NodeId, String> {
-        self.moved.iter().filter_map(|text| node_at(text)).collect()
-    }
-
-    /// The settings that are wrong, and why.
-    fn complaints(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let single = [("peers.advertise", &self.advertise), ("peers.proxy", &self.proxy)];
-        let single = single.into_iter().filter_map(|(key, address)| {
-            let wrong = address.as_ref().filter(|address| !is_address(address))?;
-            Some((key, format!("{wrong:?} is no address HOST:PORT")))
-        });
-        let moved = self.moved.iter().filter(|text| node_at(text).is_none());
-        single.chain(
-            moved.map(|wrong| ("peers.moved", format!("{wrong:?} is not ID=HOST:PORT, with a number as ID"))),
-        )
-    }
-
-    /// How this node reaches others.
-    pub fn way(&self) -> Way {
-        Way::new(self.proxy.clone())
-    }
-
-    /// Where a node of a cluster listens for others; `own`: the address it has there, `HOST:PORT`.
-    pub fn listen_as(&self, own: &str) -> Vec<SocketAddr> {
-        if !self.listen.is_empty() {
-            return self.listen.clone();
-        }
-        let (host, port) = own.rsplit_once(':').unwrap_or((own, ""));
-        // A name may lead to any address of this machine, or to one that is translated on the way.
-        let from = if host.eq_ignore_ascii_case("localhost") { [127, 0, 0, 1] } else { [0, 0, 0, 0] };
-        let by_name = SocketAddr::from((from, port.parse().unwrap_or(PEERS_PORT)));
-        vec![own.parse().unwrap_or(by_name)]
-    }
-
-    /// Where others reach a node: `wanted`, else as the settings say.
-    pub fn address(&self, wanted: Option<&str>) -> String {
-        let here = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        let listen = match self.listen.first() {
-            Some(address) if address.ip().is_unspecified() => here(address.port()),
-            Some(address) => *address,
-            None => here(PEERS_PORT),
-        };
-        let set = wanted.map(str::to_owned).or_else(|| self.advertise.clone());
-        set.unwrap_or_else(|| listen.to_string())
-    }
 }
 
 /// `[events]`
@@ -646,7 +572,10 @@ mod tests {
         assert_eq!(listens(&[("peers.listen", "0.0.0.0:7")], "host:4006"), "0.0.0.0:7");
         assert_eq!(peers(&[("peers.proxy", "c:7")]).proxy.as_deref(), Some("c:7"));
         assert_eq!(peers(&[]).proxy, None);
-        assert_eq!(peers(&[("peers.moved", "2=b:7")]).moved(), [(super::NodeId(2), "b:7".to_owned())].into());
+        assert_eq!(
+            peers(&[("peers.moved", "2=b:7")]).moved(),
+            [(engine::id::NodeId(2), "b:7".to_owned())].into()
+        );
         for text in ["b:7", "b=b:7", "2=b"] {
             let wrong = Loader::new(Profile::Serve).flag("test", "peers.moved", text).load();
             assert!(wrong.expect_err(text).to_string().contains("not ID=HOST:PORT"));
