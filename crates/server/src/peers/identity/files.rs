@@ -151,13 +151,18 @@ impl Files {
         self.write_file(CA_KEY, &authority.key_pem(), Readers::OwnerAlone)
     }
 
+    /// Removes the authority's key, if it is here. That is durable with the next file that is kept.
+    pub(super) fn forget_authority(&self) -> Result<(), Refusal> {
+        self.remove_file(CA_KEY)
+    }
+
     /// Keeps an identity, last of all that makes a node part of a cluster.
     pub(super) fn keep(&self, kept: &Kept, proof: &Proof) -> Result<(), Refusal> {
-        // The key of an authority that is replaced, or of a cluster that was begun here and never had an identity.
+        // The key of a cluster that was begun here and never had an identity.
         if let Some(key) = self.read_file(CA_KEY)?
             && Authority::load(kept.cluster, proof.ca.clone(), &key).is_err()
         {
-            self.remove_file(CA_KEY)?;
+            self.forget_authority()?;
         }
         self.write_file(NODE_KEY, &proof.key, Readers::OwnerAlone)?;
         self.write_file(CA, &proof.ca, Readers::All)?;

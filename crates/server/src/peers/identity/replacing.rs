@@ -1,12 +1,12 @@
 //! A new authority takes the place of one whose key is lost or stolen.
 //!
 //! It is made once, and a person carries it to each node, which signs its own certificate with it while it is stopped.
-//! Nothing goes over the network, where the old authority would have to vouch for it. Number, key and data of a node
-//! stay. Not here: a new certificate from the same authority (`renewing`).
+//! Nothing goes over the network, where the old authority would have to vouch for it. Number and data of a node stay;
+//! its key is drawn anew, since it lay beside the one that was stolen. Not here: the same authority signs again (`renewing`).
 
 use std::time::Duration;
 
-use super::authority::Authority;
+use super::authority::{Authority, new_key};
 use super::files::{Files, Kept};
 use super::{Proof, Unusable, certificate, tokens};
 use crate::observe::codes;
@@ -35,7 +35,7 @@ pub fn take(files: &Files, made: &str, key: Key, now: Duration) -> Result<Kept, 
     let kept = files.of_a_node()?;
     let (ca, ca_key) = made.split_at(made.find(KEY_BEGINS).unwrap_or(made.len()));
     let authority = Authority::load(kept.cluster, ca.to_owned(), ca_key).map_err(|why| no_good(&why))?;
-    let own = files.own_key()?;
+    let own = new_key().map_err(|why| no_good(&why))?;
     let signed = authority.sign(kept.node, &own.public, now).map_err(|why| no_good(&why))?;
     // It signs in the name of this cluster's authority, which the certificate of another's does not have.
     if !certificate("the new certificate", &signed).is_ok_and(|it| authority.has_signed(&it, &own.public)) {
@@ -43,6 +43,7 @@ pub fn take(files: &Files, made: &str, key: Key, now: Duration) -> Result<Kept, 
         return Err(no_good(&Unusable::Text { what: "the authority", why }));
     }
     tokens::end_all(files)?;
+    files.forget_authority()?;
     files.keep(&kept, &Proof { ca: ca.to_owned(), certificate: signed, key: own.pem })?;
     if key == Key::Kept {
         files.keep_authority(&authority)?;
@@ -78,7 +79,7 @@ mod tests {
         for ios in 0.. {
             let (disk, files, kept) = founded(ios);
             let token = tokens::make(&files, Duration::from_secs(60), NOW, &SimEntropy::new(1)).unwrap();
-            let (made, own) = (make(&files, NOW).unwrap(), files.own_key().unwrap());
+            let (made, stolen) = (make(&files, NOW).unwrap(), files.own_key().unwrap());
             disk.crash_at_io(disk.counters().ios + ios);
             let is_done = take(&files, &made, Key::Forgotten, NOW).is_ok();
             disk.crash_at_io(u64::MAX);
@@ -87,7 +88,8 @@ mod tests {
                 take(&files, &made, Key::Forgotten, NOW).unwrap();
                 disk.restart(Restart::PowerCut);
             }
-            let identity = files.identity(&kept).unwrap();
+            let (identity, own) = (files.identity(&kept).unwrap(), files.own_key().unwrap());
+            assert_ne!(own.public, stolen.public);
             assert_eq!(identity.ca, certificate("the new one", &made).unwrap());
             assert!(is_signed(&identity.shown.now(), &identity.ca, &own.public));
             assert!(files.authority(&kept).unwrap().is_none());
@@ -95,6 +97,16 @@ mod tests {
             if is_done {
                 return assert!(ios > 10, "{ios}");
             }
+        }
+    }
+
+    #[test]
+    fn a_key_that_was_kept_by_mistake_goes_the_second_time() {
+        let (_, files, kept) = founded(1);
+        let made = make(&files, NOW).unwrap();
+        for key in [Key::Kept, Key::Forgotten] {
+            take(&files, &made, key, NOW).unwrap();
+            assert_eq!(files.authority(&kept).unwrap().is_some(), key == Key::Kept);
         }
     }
 
