@@ -179,10 +179,12 @@ impl Membership {
             entropy: Arc::clone(&self.platform.entropy),
         });
         let sessions = sessions.map_err(|why| Refusal::new(&codes::IDENTITY_UNUSABLE, why.to_string()))?;
-        sessions.know(self.kept.nodes.clone().into_iter().chain(self.moved.clone()).collect());
+        let at_first: BTreeMap<_, _> =
+            self.kept.nodes.clone().into_iter().chain(self.moved.clone()).collect();
+        sessions.know(at_first.clone());
         // Nobody has set it before: this is called once.
         drop(self.late.0.set(Arc::clone(&sessions)));
-        let renewing = renewing.run(Arc::clone(node.metrics()), where_others_are(node, &self.kept));
+        let renewing = renewing.run(Arc::clone(node.metrics()), where_others_are(node, at_first));
         let following = following::run(Arc::clone(node), Some(self.about.clone()), stop);
         let knowing = know(Arc::clone(node), sessions, (self.files.clone(), self.kept.clone()));
         let all = Box::pin(async move {
@@ -206,12 +208,18 @@ impl Membership {
     }
 }
 
-/// Where the other nodes are at each moment, or were when the catalog was heard last.
-fn where_others_are(node: &Node, kept: &Kept) -> impl Fn() -> BTreeMap<NodeId, String> + Send + use<> {
-    let (known, before) = (node.known(), kept.nodes.clone());
-    move || match &known.borrow().nodes[..] {
-        [] => before.clone(),
-        nodes => nodes.iter().map(|node| (node.id, node.address.clone())).collect(),
+/// Where the other nodes are at each moment; `at_first` until the catalog is heard.
+fn where_others_are(
+    node: &Node,
+    at_first: BTreeMap<NodeId, String>,
+) -> impl Fn() -> BTreeMap<NodeId, String> + Send + use<> {
+    let known = node.known();
+    move || {
+        let layout = known.borrow();
+        if layout.is_kept || layout.nodes.is_empty() {
+            return at_first.clone();
+        }
+        layout.nodes.iter().map(|node| (node.id, node.address.clone())).collect()
     }
 }
 
