@@ -65,6 +65,13 @@ groups:
         annotations:
           summary: "{{ $value }} replicas of {{ $labels.instance }} differ from another, and nobody knows which is right"
           next: "outlast explain OL-4013"
+      - alert: OutlastCatalogOlder
+        expr: outlast_catalog_older > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The catalog has lost what {{ $labels.instance }} has heard of it, and is not followed there"
+          next: "outlast explain OL-5029"
       - alert: OutlastRowsRotted
         expr: outlast_tables_rotted > 0
         for: 10m

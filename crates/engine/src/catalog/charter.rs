@@ -17,7 +17,9 @@
 use std::collections::BTreeSet;
 
 use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
-use crate::catalog::{Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State};
+use crate::catalog::{
+    Command, CreateHub, DeedMark, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State,
+};
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
 /// What this program knows: all that [`since`] names, and what a constant `…_SINCE` holds back elsewhere.
@@ -46,6 +48,9 @@ pub struct Charter {
     /// The last number that a node was given. In answers only, and 0 in those of an older node.
     #[prost(uint64, tag = "5")]
     pub last_node: u64,
+    /// Where the audit log ends. In answers only, and not in those of an older node.
+    #[prost(message, optional, tag = "6")]
+    pub last_deed: Option<DeedMark>,
 }
 
 /// Whether hubs and nodes are changed only by plans. Numbers are never used again.
@@ -192,5 +197,6 @@ impl State<'_> {
 /// What holds for the whole cluster.
 pub fn charter(rows: &WorkingSet) -> Result<Charter, Needs> {
     let meta: CatalogRow = Transaction::new(rows).get(&meta_key())?.unwrap_or_default();
-    Ok(Charter { last_node: meta.nodes, ..meta.charter.unwrap_or_default() })
+    let last_deed = Some(DeedMark::new(meta.deeds, &meta.deeds_hash));
+    Ok(Charter { last_node: meta.nodes, last_deed, ..meta.charter.unwrap_or_default() })
 }

@@ -107,6 +107,24 @@ pub struct Link {
     pub hash: Bytes,
 }
 
+/// A [`Link`] in short: enough to tell two logs apart that have forked by accident.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct DeedMark {
+    /// The deed's number; 0 before the first.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// The beginning of its hash.
+    #[prost(fixed64, tag = "2")]
+    hash: u64,
+}
+
+impl DeedMark {
+    /// Of the deed with that number and hash.
+    pub fn new(number: u64, hash: &[u8]) -> Self {
+        Self { number, hash: hash.first_chunk().copied().map_or(0, u64::from_be_bytes) }
+    }
+}
+
 /// A deed does not follow the one before: the log was changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Broken {

@@ -42,7 +42,7 @@ pub use constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy};
 pub use credentials::{
     CREDENTIALS_MAX, CreateCredential, CredentialView, RemoveCredential, Role, SECRET_HASH_BYTES, credentials,
 };
-pub use deeds::{Audited, Broken, DeedView, DeedsPage, Link, NoteDeed, Outcome, deeds};
+pub use deeds::{Audited, Broken, DeedMark, DeedView, DeedsPage, Link, NoteDeed, Outcome, deeds};
 pub use effect::{Effect, Effects, HubView, NodeView, PlacementView, Refusal, ReplicaView, Reply};
 pub use lease::{
     ActivityPlace, FailBack, Gate, GrantLease, LEASE_CHANGES_MAX, Lease, LeaseCause, LeaseChange, LeaseMove,

@@ -299,7 +299,11 @@ fn run(machine: &mut Machine, line: &str) -> String {
             machine.see(health::reports).into_iter().map(told).collect()
         }
         "edition" => format!("{}\n", machine.see(charter).edition()),
-        "charters" => format!("{:?}\n", machine.see(charter)),
+        "charters" => {
+            let it = machine.see(charter);
+            let (edition, version, lock) = (it.edition(), it.version, it.lock());
+            format!("edition={edition} version={version} lock={lock:?} approval={}\n", it.needs_approval)
+        }
         "approvals" => {
             let told = |Approval { number, by, verb, on, approved_by, .. }| {
                 format!("{number} {by}: {verb} {on} [{approved_by}]\n")

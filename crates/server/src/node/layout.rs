@@ -364,8 +364,10 @@ impl Node {
         if since > agreed.edition() {
             return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
         }
-        // One that was put back would give the number of a hub again, and what it takes is lost with it.
-        if self.catalog.route.at_home(|_| ()).is_none() {
+        // One that was put back would give the number of a hub again, and what it takes is lost with it. It does
+        // get reports: they are how its people hear of that.
+        let is_report = matches!(command, catalog::Command::ReportHealth(_));
+        if !is_report && self.catalog.route.at_home(|_| ()).is_none() {
             Box::pin(self.unless_older(std::future::ready(Ok(())))).await?;
         }
         let request = Request::Catalog(self.numbered(command));

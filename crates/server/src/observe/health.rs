@@ -34,6 +34,12 @@ pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Standing> {
     if halted > 0 {
         add(&codes::PARTITION_HALTED, format!("{halted} partitions of this node have stopped"));
     }
+    if metrics.partitions.catalog_older.get() != 0 {
+        add(
+            &codes::CATALOG_OLDER,
+            "the catalog has lost what this node has heard of it, and is not followed".to_owned(),
+        );
+    }
     let disputed = metrics.partitions.disputed.get();
     if disputed > 0 {
         add(

@@ -13,8 +13,7 @@ use engine::catalog::{self, HubView, Mode, PlacementView, RegisterNode};
 use engine::id::{HubId, NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
 
-use super::leases;
-use super::remembering::Versions;
+use super::{Broken, leases};
 use crate::node::hub::mismatch;
 use crate::node::layout::{LastAsked, Layout};
 pub use crate::node::opening::Seated;
@@ -92,14 +91,8 @@ impl Node {
         let looking = self.looking_at_hubs.read().await;
         // What is here already was created before the catalog is read: what that lacks is gone.
         let here = self.hubs_here();
-        let (heard, layout) = (self.versions_heard(), self.layout_after(last).await?);
-        if Versions::of(&layout).is_behind(heard) {
-            let (code, node) = (codes::CATALOG_OLDER.id, layout.leaders.get(&(CATALOG, PartitionId(0))));
-            tracing::error!(
-                code,
-                ?node,
-                "the catalog that answers is older than what this node has heard before"
-            );
+        let (heard, layout) = (self.believed_last(), self.layout_after(last).await?);
+        if !self.believe(&layout, &heard).await? {
             return Ok(());
         }
         self.hearing.leasing.know(&layout);
@@ -227,6 +220,15 @@ impl Node {
             Some(member) => member.opened(address),
             None => debug_assert!(false, "a hub has all its partitions"),
         }
+    }
+
+    /// Closes this node's replica of a partition until the next start. All that it has stays on disk.
+    pub(super) async fn close_replica(&self, (hub, partition): (HubId, PartitionId), why: Broken) {
+        self.hearing.broke((hub, partition), why);
+        if let Ok(member) = self.member_of(hub, partition) {
+            member.release().await;
+        }
+        self.seats.remove(hub, partition);
     }
 
     /// Says to every replica here where the others are and who should take part.

@@ -64,6 +64,8 @@ pub(crate) enum Broken {
     Failed(GroupKey),
     /// The partition's history is over.
     Over,
+    /// A catalog that was put back has given the number of its hub to another.
+    Contested,
 }
 
 /// Who is there.
@@ -128,12 +130,18 @@ impl Hearing {
         self.broken.lock().unwrap_or_else(PoisonError::into_inner).insert(place, why);
     }
 
+    /// See [`Broken::Contested`].
+    pub(super) fn is_contested(&self, hub: HubId) -> bool {
+        let broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
+        broken.get(&(hub, PartitionId(0))) == Some(&Broken::Contested)
+    }
+
     /// Replicas that did not open.
     pub(crate) fn unopened(&self) -> Vec<(GroupKey, Broken)> {
         let broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
         let unopened = broken.values().filter_map(|why| match why {
             Broken::Damaged(key) | Broken::Failed(key) => Some((*key, *why)),
-            Broken::Over => None,
+            Broken::Over | Broken::Contested => None,
         });
         unopened.collect()
     }

@@ -2,15 +2,16 @@
 //! all of them.
 //!
 //! - `seats`: the replicas of this node; [`copies`]: rows carried between replicas; `hearing`: what
-//!   others say to them; `twins`: two processes of one node; `room`: a copy that does not fit
+//!   others say to them; `twins`: two processes of one node; `room`: a copy that does not fit; `reporting`: troubles
 //! - [`following`]: this node becomes what the catalog says; [`placing`]: where replicas should be;
-//!   `remembering`: what it said last; `editions`: what all nodes know; `reporting`: what is wrong here
+//!   `remembering`: what it said last; `believing`: whether it still knows that; `editions`: what all nodes know
 //! - `scrubber`: looks for rot; `mending`: a damaged replica is replaced; `suspects`: where too many are; [`watchdog`]: stalls
 //! - [`serving`]: whether this node may act for its partitions at all; `histories`: and by which history
 //! - `leases`: which site owns a hub, and what follows; [`leading`]: who should lead; `leaving`: an orderly end
 //!
 //! Not here: sessions (`peers`), consensus (`replication`).
 
+mod believing;
 pub mod copies;
 mod editions;
 pub mod following;

@@ -12,15 +12,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::catalog::CredentialView;
-use engine::id::PartitionId;
 use platform::{Disk, Mode};
 use prost::Message as _;
 
 use crate::node::Node;
 use crate::node::layout::Layout;
-use crate::node::opening::CATALOG;
 use crate::observe::codes;
-use crate::partition::messages::{Answer, Unavailable};
+use crate::partition::messages::Answer;
 use crate::peers::calls;
 
 /// A longer file is none of these.
@@ -148,6 +146,15 @@ impl Node {
         Ok(Kept::read(&*self.platform.disk, &self.kept_path())?.and_then(Kept::layout))
     }
 
+    /// What the catalog said last, in this life or one before; empty where it was never heard.
+    pub(super) fn believed_last(&self) -> Arc<Layout> {
+        let known = Arc::clone(&self.known.borrow());
+        if !known.placements.is_empty() {
+            return known;
+        }
+        tokio::task::block_in_place(|| self.read_kept()).ok().flatten().map_or(known, Arc::new)
+    }
+
     fn credentials_path(&self) -> PathBuf {
         self.config.node.data_dir.join("cluster/credentials")
     }
@@ -201,7 +208,7 @@ impl Node {
         );
         self.hearing.leasing.know(&layout);
         self.gateway().agreed().hear(layout.charter.edition());
-        for hub in &layout.hubs {
+        for hub in layout.hubs.iter().filter(|hub| !self.hearing.is_contested(hub.id)) {
             if let Err(why) = self.follow_hub(&layout, hub).await {
                 tracing::debug!(hub = hub.name, %why, "a task hub is not opened as it was");
             }
@@ -212,54 +219,6 @@ impl Node {
             self.known.send_replace(Arc::new(layout));
             self.hearing.heard_moved.notify_one();
         }
-    }
-}
-
-/// How far a catalog is, by two numbers that never fall.
-///
-/// A node that is put back from a copy made while it was the catalog's only voter leads by itself, and knows of no hub,
-/// replica or revocation that came since. To believe it would be to undo them all.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Versions {
-    charter: u64,
-    own_placement: u64,
-}
-
-impl Versions {
-    pub(super) fn of(layout: &Layout) -> Self {
-        let own_placement = layout.placement(CATALOG, PartitionId(0)).map_or(0, |own| own.version);
-        Self { charter: layout.charter.version, own_placement }
-    }
-
-    pub(super) fn is_behind(self, heard: Self) -> bool {
-        self.charter < heard.charter || self.own_placement < heard.own_placement
-    }
-}
-
-impl Node {
-    /// Of the catalog as it was heard last, in this life or one before.
-    pub(super) fn versions_heard(&self) -> Versions {
-        let known = Arc::clone(&self.known.borrow());
-        if !known.placements.is_empty() {
-            return Versions::of(&known);
-        }
-        let kept = tokio::task::block_in_place(|| self.read_kept());
-        kept.ok().flatten().as_ref().map(Versions::of).unwrap_or_default()
-    }
-
-    /// What the catalog answers, unless it is older than one that was heard before.
-    pub(crate) async fn unless_older<T>(
-        &self,
-        asked: impl Future<Output = Result<T, Unavailable>>,
-    ) -> Result<T, Unavailable> {
-        if !self.is_one_of_several() {
-            return asked.await;
-        }
-        let heard = self.versions_heard();
-        let (told, charter, placements) =
-            tokio::try_join!(biased; asked, self.charter(), self.placements(CATALOG))?;
-        let now = Versions::of(&Layout { charter, placements, ..Layout::default() });
-        if now.is_behind(heard) { Err(Unavailable::NotLeading) } else { Ok(told) }
     }
 }
 

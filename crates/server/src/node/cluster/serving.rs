@@ -378,11 +378,7 @@ impl Node {
             }
             let (hub, partition, code) = (group.0.0, group.1.0, codes::HISTORY_OVER.id);
             tracing::error!(code, hub, partition, "the history of a replica is over; it is closed");
-            self.hearing.broke(group, super::Broken::Over);
-            if let Ok(member) = self.member_of(seat.hub, seat.partition) {
-                member.release().await;
-            }
-            self.seats.remove(seat.hub, seat.partition);
+            self.close_replica(group, super::Broken::Over).await;
         }
         leasing.lock().lease.adopt(&news);
     }

@@ -1,6 +1,8 @@
 //! Several nodes in one process, over lines that can be cut: a cluster grows from one node, and goes on
 //! when a node is gone.
 
+#[path = "suites/believing_tests.rs"]
+mod believing;
 #[path = "suites/edition_tests.rs"]
 mod edition;
 #[path = "suites/leading_tests.rs"]

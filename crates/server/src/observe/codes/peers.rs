@@ -115,8 +115,8 @@ super::codes! { PEER_CODES
     }
     Error CATALOG_OLDER "OL-5029" "the catalog that answers is older than one that was heard before" {
         "A node leads the catalog whose data directory was put back from an older copy, or most of the catalog's nodes were. The log line names it."
-        "This node follows nothing that it says: no task hub and no replica is removed, and no change is sent there. It goes on by itself when a catalog answers that is as far as the one before."
-        "Stop that node: the others elect one that has everything. Then join it anew, with an empty data directory and under another name. Where there is no other, and what it lacks may go: stop each node that says this, and remove its `cluster/catalog`."
+        "This node follows nothing that it says: no task hub and no replica is removed, and no change is sent there. A task hub whose number was given to another is closed here until the next start. It goes on by itself when a catalog answers that has all that it has heard."
+        "If it is one node, stop it: the others elect one that has everything. Then join it anew, with an empty data directory and under another name. If most were put back, this node may have the only copy of what they lack: stop it, copy its data directory, and see \"Nodes are put back to copies\" in docs/howto/run-a-cluster.md."
     }
     Error NODE_REFUSED "OL-5030" "the catalog does not take what a node says of itself" {
         "A node has told the catalog its name, address and domains, and the catalog said no: another node has the name, the node was removed, or something is not allowed. The log line says which."

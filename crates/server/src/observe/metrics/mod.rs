@@ -110,6 +110,8 @@ pub struct PartitionMetrics {
     pub witnesses_full: Gauge,
     /// Replicas that differ from another, where no majority says which is right.
     pub disputed: Gauge,
+    /// 1 while the catalog that answers lacks what this node has heard before.
+    pub catalog_older: Gauge,
     /// Clients' writes that wait here for a leader.
     pub queued: Gauge,
     /// Those about which somebody has to decide.

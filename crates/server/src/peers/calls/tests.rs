@@ -98,7 +98,8 @@ fn hub() -> HubView {
     }
 }
 
-const CHARTER: Charter = Charter { agreed: 2, version: 7, lock: 1, needs_approval: true, last_node: 9 };
+const CHARTER: Charter =
+    Charter { agreed: 2, version: 7, lock: 1, needs_approval: true, last_node: 9, last_deed: None };
 
 fn node() -> NodeView {
     NodeView {

@@ -1,0 +1,63 @@
+//! Two nodes of three are put back to before a hub was made, and people work on with them.
+
+use platform::Disk as _;
+use platform::fault::SimDisk;
+
+use super::leading::three;
+use super::*;
+use crate::observe::codes;
+
+/// The two as they were put back, and the disk of the third.
+async fn without_a_hub(net: &Net) -> ([Member; 2], SimDisk) {
+    let ([first, second, third], _) = three(net).await;
+    let older = (first.disk.fork(1), second.disk.fork(2));
+    first.node.create_hub("later", (1, Mode::Conservative), "ann").await.expect("it is made");
+    let mut known = third.node.known();
+    let has_it = known.wait_for(|layout| layout.hubs.len() == 2);
+    drop(tokio::time::timeout(PATIENCE, has_it).await.expect("the third hears of it"));
+    let (newer, ..) = tokio::join!(third.end(net), first.end(net), second.end(net));
+    let (first, second) = tokio::join!(start(net, 1, older.0), start(net, 2, older.1));
+    first.hub().await;
+    ([first, second], newer)
+}
+
+/// Starts the third, which has to keep the hub and to tell the others.
+async fn comes_back(net: &Net, disk: SimDisk, other: &Member) -> Member {
+    let third = start(net, 3, disk).await;
+    let mut known = third.node.known();
+    let is_kept = known.wait_for(|layout| !layout.nodes.is_empty());
+    assert!(tokio::time::timeout(PATIENCE, is_kept).await.expect("it gives up").expect("it runs").is_kept);
+    assert!(third.disk.exists(Path::new("/data/tables/hub-2-partition-0.redb")).expect("it reads"));
+    third.node.report().await.expect("the catalog takes it");
+    let reports = other.node.reports().await.expect("the catalog answers");
+    assert!(reports.iter().any(|report| report.about.property == codes::CATALOG_OLDER.id), "{reports:?}");
+    third
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hub_stays_on_the_only_node_that_has_it_however_far_the_others_get() {
+    let net = Net::new();
+    let ([first, second], newer) = without_a_hub(&net).await;
+    let name = first.hub().await.name().to_owned();
+    first.node.delete_hub(&name, "ann").await.expect("it is deleted");
+    first.node.undelete_hub(&name, "ann").await.expect("it is back");
+    let third = comes_back(&net, newer, &first).await;
+    assert!(third.node.known_hub("later").await.is_ok(), "what is here of it can be read");
+    tokio::join!(first.end(&net), second.end(&net), third.end(&net));
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hub_is_not_mixed_up_with_another_that_got_its_number() {
+    let net = Net::new();
+    let ([first, second], newer) = without_a_hub(&net).await;
+    let other =
+        first.node.create_hub("other", (1, Mode::Conservative), "ann").await.expect("it is made").id();
+    let third = comes_back(&net, newer, &first).await;
+    assert!(third.node.seats.get(other, PartitionId(0)).is_none());
+    for name in ["later", "other"] {
+        assert!(matches!(third.node.known_hub(name).await, Err(HubError::Unavailable(_))), "{name}");
+    }
+    tokio::join!(first.end(&net), second.end(&net), third.end(&net));
+    net.cable.unplug();
+}
