@@ -194,8 +194,8 @@ impl World {
         }
         // Where the disk refuses, the process is about to end.
         let is_unfinished = process.forget(&disk, (partition, replica)).is_err() && disk.is_halted();
-        // The next start opens the catalog's before it can know that it has left. A server takes a missing file for damage.
-        self.harmed.extend((is_unfinished && partition == CATALOG).then_some(life.node));
+        // The next start opens it before it can know that it has left. A server takes a missing file for damage.
+        self.harmed.extend(is_unfinished.then_some(life.node));
         self.marks.reach("replica left its node");
         self.trace.line(format_args!("{} node {} leaves {partition:?}", self.now, life.node));
         self.look_at_disk(life.node);
