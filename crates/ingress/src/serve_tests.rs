@@ -55,6 +55,7 @@ const UNMOVED: &[(&str, &str)] = &[
         "outlast_partitions_disputed",
         "a node alone compares with nobody: `partition/replica/agreement_tests.rs`",
     ),
+    ("outlast_partitions_in_doubt", "a torn write in a cluster: `it: broken_disk`"),
     ("outlast_catalog_older", "nodes that are put back: `believing_tests`"),
     ("outlast_writes_queued", "a node alone leads all it has: `it: cluster`"),
     ("outlast_writes_undecided", "as above: `queued/store.rs`"),

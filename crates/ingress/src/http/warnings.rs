@@ -144,6 +144,13 @@ pub(super) fn removed(node: &Node) -> Option<Warning> {
     node.gateway().is_removed().then(|| warning(&codes::PEER_REMOVED, detail()))
 }
 
+/// That replicas of a node are in doubt, if they are: it lasts only where nobody is elected, and may be why.
+pub(super) fn in_doubt(node: &Node) -> Option<Warning> {
+    let count = node.metrics().partitions.in_doubt.get();
+    let detail = || format!("{count} replicas of this node are in doubt: their votes count for less");
+    (count > 0).then(|| warning(&codes::REPLICA_IN_DOUBT, detail()))
+}
+
 /// That a credential ends soon. One that was made for a short time is meant to.
 pub(super) fn ending(credential: &CredentialView, now: Timestamp) -> Option<Warning> {
     let expires = credential.expires.filter(|expires| *expires > now)?;

@@ -150,6 +150,7 @@ fn two_nodes_go_on_without_the_third_once_a_person_has_ended_the_doubt_of_one() 
     begin_a_segment(&data);
     cluster.start_again(1);
     until_it_is(|| cluster.nodes[1].log(), |log| log.contains("OL-5005"));
+    cluster.ask_until(1, &["status"], |status| status["warnings"].to_string().contains("OL-5005"));
     cluster.kill(1);
 
     let doctor = |more: &[&str]| Program::start(outlast().args(["doctor", "--data"]).arg(&data).args(more));

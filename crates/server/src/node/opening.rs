@@ -153,10 +153,6 @@ impl Node {
             Some(suspect) => Group::open_blank(config, suspect)?,
             None => Group::open(config, log, applied)?,
         };
-        if group.is_doubtful() && !group.is_lone_voter() {
-            let (code, hub, partition) = (codes::REPLICA_IN_DOUBT.id, hub.0, partition.0);
-            tracing::warn!(code, hub, partition, "a replica's vote counts for less until it has caught up");
-        }
         let core = Partition::open(Parts {
             machine,
             group,

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, watch};
 
 use super::ScheduleMoves;
 use super::address::Address;
-use super::core::{Halt, Partition, Room};
+use super::core::{Halt, Partition};
 use super::mailbox::Mailbox;
 use super::messages::{Event, LogOutput, Perform, Request, StoreOutput};
 use super::replica::{MembersWanted, Seat};
@@ -350,33 +350,21 @@ impl Outside {
         tracing::warn!(code, hub, partition, instance, "an instance was ended without its worker");
     }
 
-    /// A witness takes no more of the log, or it has room again.
-    pub(super) fn witness_has(&self, room: Room) {
-        let (hub, partition) = (self.seat.hub.0, self.partition.0);
-        match room {
-            Room::None => {
-                self.metrics.partitions.witnesses_full.inc();
-                let code = codes::WITNESS_FULL.id;
-                tracing::error!(code, hub, partition, "a witness holds as much of the log as it may");
-            }
-            Room::Enough => {
-                self.metrics.partitions.witnesses_full.dec();
-                tracing::info!(hub, partition, "a witness has room again");
-            }
-        }
-    }
-
-    pub(super) fn rows_are(&self, agreement: Agreement) {
-        let (hub, partition) = (self.seat.hub.0, self.partition.0);
-        match agreement {
-            Agreement::Disputed => {
-                self.metrics.partitions.disputed.inc();
-                let code = codes::ROWS_DISPUTED.id;
-                tracing::error!(code, hub, partition, "replicas differ, and no majority says which is right");
-            }
-            Agreement::Undisputed => {
-                self.metrics.partitions.disputed.dec();
-            }
+    /// A trouble has begun, or is over.
+    pub(super) fn tell_trouble(&self, trouble: Trouble, stands: bool) {
+        let (hub, partition, metrics) = (self.seat.hub.0, self.partition.0, &self.metrics.partitions);
+        let (code, replicas) = match trouble {
+            Trouble::WitnessFull => (&codes::WITNESS_FULL, &metrics.witnesses_full),
+            Trouble::Disputed => (&codes::ROWS_DISPUTED, &metrics.disputed),
+            Trouble::InDoubt => (&codes::REPLICA_IN_DOUBT, &metrics.in_doubt),
+        };
+        replicas.inc_by(if stands { 1 } else { -1 });
+        if !stands {
+            tracing::info!(over = code.id, hub, partition, "a replica's trouble is over");
+        } else if code.weight == codes::Weight::Error {
+            tracing::error!(code = code.id, hub, partition, "{}", code.title);
+        } else {
+            tracing::warn!(code = code.id, hub, partition, "{}", code.title);
         }
     }
 
@@ -398,12 +386,24 @@ impl Outside {
     }
 }
 
-/// What comparing a replica's rows with those of the others has shown.
+/// What can be wrong with a replica that has not halted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Agreement {
-    Undisputed,
-    /// See [`replication::Group::is_disputed`].
+pub(super) enum Trouble {
+    WitnessFull,
     Disputed,
+    InDoubt,
+}
+
+impl Trouble {
+    pub(super) const ALL: [Self; 3] = [Self::WitnessFull, Self::Disputed, Self::InDoubt];
+
+    pub(super) fn stands(self, group: &replication::Group) -> bool {
+        match self {
+            Self::WitnessFull => group.is_full(),
+            Self::Disputed => group.is_disputed(),
+            Self::InDoubt => group.is_doubtful() && !group.is_lone_voter(),
+        }
+    }
 }
 
 fn count_ended(metrics: &HubMetrics, status: Option<StatusName>) {

@@ -110,6 +110,8 @@ pub struct PartitionMetrics {
     pub witnesses_full: Gauge,
     /// Replicas that differ from another, where no majority says which is right.
     pub disputed: Gauge,
+    /// Replicas that cannot tell whether they have all that they acknowledged.
+    pub in_doubt: Gauge,
     /// 1 while the catalog that answers lacks what this node has heard before.
     pub catalog_older: Gauge,
     /// Clients' writes that wait here for a leader.

@@ -282,6 +282,8 @@ impl Register {
         self.add("partitions_witness_full", "", full, partitions.witnesses_full.clone());
         let disputed = "Replicas that differ from another, where no majority says which is right";
         self.add("partitions_disputed", "", disputed, partitions.disputed.clone());
+        let in_doubt = "Replicas that cannot tell whether they have all that they acknowledged";
+        self.add("partitions_in_doubt", "", in_doubt, partitions.in_doubt.clone());
         let older = "1 while the catalog that answers lacks what this node has heard before";
         self.add("catalog_older", "", older, partitions.catalog_older.clone());
         let queued = "Clients' writes that this node has queued until their partitions are led";

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use engine::time::Timestamp;
 
 use crate::partition::address::Waiting;
-use crate::partition::core::{Partition, Room};
+use crate::partition::core::Partition;
 use crate::partition::messages::{Answer, Event, Outcome, Outputs, Settled, Ticket, Unavailable};
-use crate::partition::outside::{Agreement, Outside};
+use crate::partition::outside::{Outside, Trouble};
 use crate::partition::replica::Pace;
 
 /// Room for outputs that is kept between batches; a larger batch's is given back.
@@ -61,10 +61,8 @@ pub(super) struct Resident {
     next_ticket: u64,
     pub(super) waits: Waits,
     pub(super) rows: Rows,
-    /// What a witness has for more of the log.
-    room: Room,
-    /// What is known of its rows, as it was told last.
-    agreement: Agreement,
+    /// Which of them stand, as it was told last.
+    troubles: [bool; Trouble::ALL.len()],
     /// Somebody waits for records that were not given to the log yet.
     is_urgent: bool,
 }
@@ -79,8 +77,7 @@ impl Resident {
             next_ticket: 0,
             waits: Waits { wake_at: None, pace: Pace::None },
             rows: Rows::Own,
-            room: Room::Enough,
-            agreement: Agreement::Undisputed,
+            troubles: Default::default(),
             is_urgent: false,
         }
     }
@@ -104,15 +101,7 @@ impl Resident {
             outside.replace(partition, outputs.replaced.take());
             self.rows = if partition.is_replaced() { Rows::Brought } else { Rows::Own };
         }
-        let room = if partition.group().is_full() { Room::None } else { Room::Enough };
-        if std::mem::replace(&mut self.room, room) != room {
-            outside.witness_has(room);
-        }
-        let agreement =
-            if partition.group().is_disputed() { Agreement::Disputed } else { Agreement::Undisputed };
-        if std::mem::replace(&mut self.agreement, agreement) != agreement {
-            outside.rows_are(agreement);
-        }
+        tell_troubles(outside, &mut self.troubles, |trouble| trouble.stands(partition.group()));
         let urgent = outside.gather(outputs.log.drain(..), std::mem::take(&mut outputs.flush));
         let writes = urgent && company == Company::Idle && outside.may_write(partition.persisted());
         self.is_urgent = urgent && matches!(company, Company::Few | Company::Many);
@@ -167,12 +156,7 @@ impl Resident {
         if self.outside.gather(std::iter::empty(), true) {
             self.outside.hand_over();
         }
-        if self.room == Room::None {
-            self.outside.witness_has(Room::Enough);
-        }
-        if self.agreement == Agreement::Disputed {
-            self.outside.rows_are(Agreement::Undisputed);
-        }
+        tell_troubles(&self.outside, &mut self.troubles, |_| false);
         if let Some(store) = self.partition.last_store() {
             self.outside.store(&self.partition, store);
         }
@@ -190,5 +174,13 @@ fn say(outside: &Outside, outputs: &mut Outputs) {
     outside.metrics.partitions.replica_messages.inc_by(messages);
     for (to, bytes) in outputs.messages.drain(..) {
         outside.seat.send(to, bytes);
+    }
+}
+
+fn tell_troubles(outside: &Outside, told: &mut [bool], stands: impl Fn(Trouble) -> bool) {
+    for (trouble, told) in Trouble::ALL.into_iter().zip(told) {
+        if std::mem::replace(told, stands(trouble)) != *told {
+            outside.tell_trouble(trouble, *told);
+        }
     }
 }
