@@ -148,7 +148,7 @@ impl Group {
     }
 
     /// Members that a leader cannot bring up to date with entries, each with the least index that a
-    /// state for it must have.
+    /// state for it must have. Only those [that were heard](Self::has_heard): a state is dear to make.
     pub fn wants_snapshot(&self) -> Vec<(ReplicaId, u64)> {
         self.driver.wants_snapshot()
     }

@@ -158,7 +158,7 @@ impl Driver {
         }
         let (store, own) = (self.node.store(), self.node.raft.id);
         let forgotten = store.forgotten().index;
-        let members = self.node.raft.prs().iter();
+        let members = self.node.raft.prs().iter().filter(|(_, progress)| progress.recent_active);
         let behind = members.filter(|(id, progress)| **id != own && progress.next_idx <= forgotten);
         let needs = |id: u64| (ReplicaId(id), forgotten.max(store.member_since(ReplicaId(id))));
         let mut wants: Vec<_> = behind.map(|(id, _)| needs(*id)).collect();

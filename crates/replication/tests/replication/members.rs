@@ -123,6 +123,8 @@ fn a_member_that_is_too_far_behind_gets_the_state_instead_of_entries() {
         cluster.input(id, Input::Compact { upto }).expect("no violation");
         assert!(cluster.group(id).expect("it is up").first_index() >= upto, "replica {id}");
     }
+    cluster.rest(40).expect("no violation");
+    assert_eq!(cluster.group(leader).expect("it is up").wants_snapshot(), [], "not while it is silent");
     cluster.converge().expect("it is brought up to date");
     assert_eq!(cluster.installed(), 1);
 }

@@ -149,7 +149,8 @@ fn slow_state(ticks: usize) -> Result<(usize, Result<(), Violation>), Violation>
         cluster.checkpoint(leader)?;
         held = held.max(cluster.group(leader).map_or(0, |group| group.held()));
     }
-    let lags = cluster.group(leader).is_none_or(|group| !group.wants_snapshot().is_empty());
+    let has = cluster.group(slow).map_or(0, |group| group.last().index);
+    let lags = cluster.group(leader).is_none_or(|group| has + 1 < group.first_index());
     let detail = format!("{slow} still needs a state after {} of them", cluster.installed());
     Ok((held, if lags { Err(Violation { invariant: "BusyGroupIsCaughtUpWith", detail }) } else { Ok(()) }))
 }
