@@ -1,4 +1,4 @@
-//! A cluster whose data is whole has lost what its nodes know each other by.
+//! A cluster whose data is whole has lost a node, or what its nodes know each other by.
 //!
 //! Not here: logs that are torn or damaged (`broken_disk`).
 
@@ -72,4 +72,17 @@ fn nodes_that_have_all_moved_are_told_once_where_the_others_are() {
             );
         }
     }
+}
+
+#[test]
+fn no_replica_is_given_up_that_the_partition_needs() {
+    let mut cluster = with_an_order();
+    cluster.kill(2);
+    let rebuild = ["partition", "rebuild", "default", "0", "--on", "n2", "--dry-run"];
+    let said = || {
+        let mut asked = cluster.nodes[0].server().outlast(&rebuild);
+        asked.ended();
+        asked.transcript()
+    };
+    until_it_is(said, |said| said.contains("only 1 of the 2 others are heard"));
 }
