@@ -53,6 +53,11 @@ pub(super) fn plan(sight: &Sight, party: Party<'_>) -> Plan {
         }
         return plan;
     }
+    let nodes: Vec<&NodeView> = nodes.into_iter().filter(|node| !node.witness).collect();
+    if nodes.is_empty() {
+        plan.against.push(format!("{site} has only witnesses, which lead nothing"));
+        return plan;
+    }
     let ids: BTreeSet<NodeId> = nodes.iter().map(|node| node.id).collect();
     if sight.lease.policy.drained.iter().any(|drained| drained == to) {
         plan.against.push(format!("{site} is drained, until `outlast lease resume {to}`"));
@@ -110,7 +115,7 @@ fn at<'a>(sight: &'a Sight, site: &str) -> Vec<&'a NodeView> {
 /// then those with the most nodes that answer.
 pub(super) fn successors(sight: &Sight) -> Vec<String> {
     let mut sites: BTreeMap<&str, usize> = BTreeMap::new();
-    for node in sight.layout.nodes.iter().filter(|node| node.site != sight.lease.owner) {
+    for node in sight.layout.nodes.iter().filter(|node| node.site != sight.lease.owner && !node.witness) {
         *sites.entry(&node.site).or_default() += usize::from(sight.up.contains(&node.id));
     }
     let preferred = sight.lease.policy.preferred.as_deref();

@@ -33,6 +33,8 @@ pub(in super::super) struct Leased {
     pub(in super::super) workers_at: Option<&'static str>,
     /// The nodes that answer.
     up: BTreeSet<NodeId>,
+    /// The site whose node is a witness.
+    witness_at: Option<&'static str>,
 }
 
 impl Default for Leased {
@@ -45,6 +47,7 @@ impl Default for Leased {
             ends: None,
             prospect,
             workers_at: None,
+            witness_at: None,
             up: [NodeId(1), NodeId(2)].into(),
         }
     }
@@ -60,6 +63,7 @@ impl Leased {
         let mut layout = cluster::tests::layout();
         for (node, site) in layout.nodes.iter_mut().zip(["east", "west", "north"]) {
             site.clone_into(&mut node.site);
+            node.witness = self.witness_at == Some(site);
         }
         let up = self.up.clone();
         ["orders", "default"].contains(&hub).then(|| Sight {
@@ -225,6 +229,14 @@ async fn a_hub_that_is_released_goes_to_a_site_with_workers() {
         let (status, moved) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", release).await;
         assert_eq!((status, &moved["receipt"]["to"]), (200, &json!(to)), "{moved}");
     }
+}
+
+#[tokio::test]
+async fn a_hub_that_is_released_goes_to_no_witness() {
+    let leased = Leased { witness_at: Some("west"), up: [1, 2, 3].map(NodeId).into(), ..Leased::default() };
+    let (api, release) = (Api::new(Fake::leased(leased)), json!({ "release": true }));
+    let (status, moved) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", release).await;
+    assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("north")), "{moved}");
 }
 
 #[tokio::test]
