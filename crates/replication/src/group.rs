@@ -147,6 +147,11 @@ impl Group {
         self.driver.has_heard(replica)
     }
 
+    /// Whether a member has not answered this leader for two election timeouts or more.
+    pub fn is_silent(&self, replica: ReplicaId) -> bool {
+        self.driver.is_silent(replica)
+    }
+
     /// Members that a leader cannot bring up to date with entries, each with the least index that a
     /// state for it must have. Only those [that were heard](Self::has_heard): a state is dear to make.
     pub fn wants_snapshot(&self) -> Vec<(ReplicaId, u64)> {

@@ -28,6 +28,7 @@ pub const ALL: &[&str] = &[
     "witness-lets-go-as-others-do",
     "witness-takes-more-than-it-may",
     "witness-filled-to-the-brim",
+    "full-witness-becomes-a-voter",
     "witness-keeps-its-office",
     "witness-forgets-its-checkpoint",
     "lost-node-wakes-nobody",

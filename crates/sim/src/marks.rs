@@ -106,6 +106,7 @@ pub const WHOLE: &[&str] = &[
     "half of all nodes stopped",
     "move asked for to a node that is barred by now",
     "node lost with its disk",
+    "voter lost while the witness moves",
     "node back whose disk had lied",
     "what a lying disk lost is noticed",
     "log rotted on a node of a cluster",

@@ -67,6 +67,10 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
         world.harm_several(partition, how)?;
         settles(world)?;
     }
+    if world.setup.witness {
+        world.lose_one_while_the_witness_moves()?;
+        settles(world)?;
+    }
     (0..world.nodes.len()).for_each(|node| world.kill(node, Restart::PowerCut));
     world.look_again(false);
     everything_ends(world)?;

@@ -54,7 +54,11 @@ impl Driver {
         if !next.voters.contains(&self.replica()) {
             return Err(Refusal::Members("the leader has to hand over before it goes"));
         }
-        let may_vote = |voter: &ReplicaId| self.has_caught_up(*voter) && self.has_what_witnesses_lack(*voter);
+        let may_vote = |voter: &ReplicaId| {
+            self.has_caught_up(*voter)
+                && self.has_what_witnesses_lack(*voter)
+                && self.has_room_to_vote(*voter)
+        };
         if !next.voters.difference(&members.voters).all(may_vote) {
             return Err(Refusal::Members("a voter has to be a learner that has caught up"));
         }
@@ -77,10 +81,29 @@ impl Driver {
         self.ends.push_back(self.last().index);
     }
 
+    /// A tick has passed. The library forgets whom it has heard once in an election timeout, so one look tells little.
+    pub(super) fn count_silence(&mut self) {
+        let members = self.node.raft.prs().iter().filter(|_| self.is_leader());
+        let unheard = members.filter(|(id, it)| **id != self.node.raft.id && !it.recent_active);
+        let longer = |id: u64| (id, self.silent_ticks.get(&id).map_or(1, |ticks| ticks.saturating_add(1)));
+        self.silent_ticks = unheard.map(|(id, _)| longer(*id)).collect();
+    }
+
+    /// See [`crate::Group::is_silent`].
+    pub(crate) fn is_silent(&self, replica: ReplicaId) -> bool {
+        let is_long = |ticks: &u32| *ticks > 2 * self.config.election_ticks;
+        !self.has_heard(replica) && self.silent_ticks.get(&replica.0).is_some_and(is_long)
+    }
+
+    /// Where the log ended half an election timeout ago.
+    pub(super) fn recent_end(&self) -> u64 {
+        self.ends.front().copied().unwrap_or(self.last().index)
+    }
+
     /// By the log of half an election timeout ago: a member that is far away always lacks what a busy leader writes in
     /// a round trip, however much that is (Ongaro's dissertation, 4.2.1, also measures in time).
     pub(super) fn has_caught_up(&self, replica: ReplicaId) -> bool {
-        let last = self.ends.front().copied().unwrap_or(self.last().index);
+        let last = self.recent_end();
         let progress = self.node.raft.prs().get(replica.0);
         let lacks_much = |matched| self.node.store().bytes_between(matched, last) > Some(CATCH_UP_BYTES);
         progress.is_some_and(|progress| {

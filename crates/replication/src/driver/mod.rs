@@ -111,6 +111,8 @@ pub(crate) struct Driver {
     agreement: Agreement,
     /// Those whose log contradicts this one, as heard in this term.
     forked: BTreeSet<ReplicaId>,
+    /// For how long this leader has not heard some members.
+    silent_ticks: BTreeMap<u64, u32>,
     dozing: Dozing,
     pacing: Pacing,
     /// To others, of what the library does not know: sums and reads.
@@ -136,6 +138,7 @@ impl Driver {
             Input::Tick => {
                 self.grow_idle();
                 self.note_end();
+                self.count_silence();
                 self.pacing.tick();
                 self.vouch_for_a_new_witness();
                 self.node.tick();

@@ -106,6 +106,7 @@ impl Driver {
             full: Full::default(),
             vouched: 0,
             agreement: Agreement::default(),
+            silent_ticks: BTreeMap::new(),
             forked: BTreeSet::new(),
             dozing: Dozing::default(),
             own_words: Vec::new(),

@@ -34,8 +34,8 @@ pub(super) struct Full {
     heard: u64,
     /// What a witness has heard at most, from this leader or one before it.
     told: u64,
-    /// The witness that told this leader last that it is full.
-    witness: Option<ReplicaId>,
+    /// Witnesses that told this leader last that they are full. There are two while one takes the other's place.
+    witnesses: BTreeSet<ReplicaId>,
     /// How often a witness that leads has asked each voter to take over.
     asked: BTreeMap<u64, u32>,
 }
@@ -44,14 +44,17 @@ impl Full {
     /// Leaders before this one have told no more than what this replica has itself.
     pub(super) fn begin_term(&mut self, last: u64) {
         self.told = last;
-        self.witness = None;
+        self.witnesses.clear();
         self.asked.clear();
     }
 
     /// A member has answered this leader.
     pub(super) fn heard_of_room(&mut self, from: ReplicaId, said: Extra) {
-        let other = self.witness.filter(|witness| *witness != from);
-        self.witness = if said.full && from.is_witness() { Some(from) } else { other };
+        if said.full && from.is_witness() {
+            self.witnesses.insert(from);
+        } else {
+            self.witnesses.remove(&from);
+        }
     }
 }
 
@@ -132,6 +135,14 @@ impl Driver {
         !has_witness || replica.is_witness() || matched >= self.full.told
     }
 
+    /// Whether a replica that is to vote can take the change that says so. A witness that lacks little may have no
+    /// room for it, and beside a lost voter never would.
+    pub(super) fn has_room_to_vote(&self, replica: ReplicaId) -> bool {
+        let matched = self.node.raft.prs().get(replica.0).map_or(0, |progress| progress.matched);
+        let has_room = matched >= self.recent_end() && !self.full.witnesses.contains(&replica);
+        !replica.is_witness() || has_room || mutants::active("full-witness-becomes-a-voter")
+    }
+
     /// See [`crate::Group::is_full`].
     pub(crate) fn is_full(&self) -> bool {
         let bytes_max = self.config.limits.behind_bytes_max;
@@ -145,7 +156,9 @@ impl Driver {
 
     /// See [`crate::Group::waits_for_a_voter`].
     pub(crate) fn waits_for_a_voter(&self) -> bool {
-        let Some(witness) = self.full.witness else { return false };
+        if self.full.witnesses.is_empty() {
+            return false;
+        }
         let lags = |voter: &&ReplicaId| {
             let progress = self.node.raft.prs().get(voter.0);
             !voter.is_witness() && progress.is_none_or(|progress| progress.matched < self.commit())
@@ -153,7 +166,7 @@ impl Driver {
         let needs_it = |half: &BTreeSet<ReplicaId>| {
             // Where nobody lags, the witness lets go once the log is vouched for, which takes further writes.
             let lagging = half.iter().filter(lags).count();
-            half.contains(&witness) && lagging > 0 && (lagging + 1) * 2 >= half.len()
+            !half.is_disjoint(&self.full.witnesses) && lagging > 0 && (lagging + 1) * 2 >= half.len()
         };
         self.members().halves().any(needs_it) && !mutants::active("witness-filled-to-the-brim")
     }

@@ -24,6 +24,7 @@ pub const ALL: &[&str] = &[
     "rows-kept-when-replaced",
     "wanted-members-forgotten",
     "gone-before-others-vote",
+    "silent-voter-waits-for-all",
     "given-up-beside-a-halted-replica",
     "lease-granted-before-all-are-raised",
     "raised-for-the-old-owner",

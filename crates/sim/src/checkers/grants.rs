@@ -1,5 +1,5 @@
 //! GrantedWhenRaised: a lease is granted only when every partition has its epoch, durably. VotersStay:
-//! who takes a replica's place votes before that one goes.
+//! who takes a replica's place votes before that one goes, but for a witness, which cannot beside a silent voter.
 //!
 //! Not here: that an epoch has one owner (`owners`).
 
@@ -58,7 +58,8 @@ impl Grants {
         members: &Membership,
         is_lost: bool,
     ) -> Result<(), Violation> {
-        let is_lost = is_lost || self.turned.contains(&partition);
+        let awaits_witness = members.learners.iter().any(|learner| learner.is_witness());
+        let is_lost = is_lost || awaits_witness || self.turned.contains(&partition);
         require(members.voters.len() >= VOTERS_MIN - usize::from(is_lost), "VotersStay", || {
             format!("{partition:?} has only {members:?}")
         })

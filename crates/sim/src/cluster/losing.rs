@@ -12,10 +12,16 @@ use super::queue::Happening;
 use crate::violation::Violation;
 
 impl World {
-    /// Whether a node runs, and the others can do without it. At first the catalog is on one node alone, a replica
-    /// whose log was torn by a power cut cannot spare another, and witnesses are full within moments here, after which
-    /// they wait for whoever lacks something (`FAULTS.md`).
+    /// The same as [`Self::can_spare_at_rest`] while work goes on. On some seeds witnesses are full within moments,
+    /// after which they wait for whoever lacks something (`FAULTS.md`).
     pub(crate) fn can_spare(&self, node: usize) -> bool {
+        let fills = self.setup.witness && self.setup.limits().behind_bytes_max < u64::MAX;
+        !fills && self.can_spare_at_rest(node)
+    }
+
+    /// Whether a node runs, and the others can do without it. At first the catalog is on one node alone, and a replica
+    /// whose log was torn by a power cut cannot spare another.
+    pub(crate) fn can_spare_at_rest(&self, node: usize) -> bool {
         let can_spare_one = |partition: PartitionId| {
             let processes = self.nodes.iter().filter_map(|machine| machine.process.as_ref());
             let residents = processes.filter_map(|process| process.residents.get(&partition));
@@ -25,7 +31,7 @@ impl World {
         };
         let mut all = (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
         let runs = self.nodes.get(node).is_some_and(|machine| !machine.restarting);
-        runs && !self.setup.witness && all.all(can_spare_one)
+        runs && all.all(can_spare_one)
     }
 
     /// A machine is gone for good, with its disk.

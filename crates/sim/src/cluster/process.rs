@@ -77,6 +77,11 @@ impl Setup {
         if is_lopsided && node >= self.sites { 0 } else { node % self.sites.max(1) }
     }
 
+    /// Whether a node of a cluster with a catalog is a witness.
+    pub fn is_witness(&self, node: usize) -> bool {
+        self.witness && self.site_of(node) + 1 == self.sites
+    }
+
     /// The first voters, where there is no catalog.
     pub fn first_voters(&self) -> impl Iterator<Item = u64> {
         (1..=self.voters).map(|node| self.replica_on(NodeId(node)))

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use engine::catalog::NodeState;
 use engine::id::PartitionId;
 use engine::partition::command::{Command, FireTimers};
 use platform::Disk as _;
@@ -93,6 +94,27 @@ impl World {
         if let Some(node) = self.runs_failed() {
             self.kill(node, Restart::PowerCut);
         }
+    }
+
+    /// In a cluster that has settled and has two nodes at each site, a voter with rows is lost for good while the
+    /// witness is to move.
+    pub(crate) fn lose_one_while_the_witness_moves(&mut self) -> Result<(), Violation> {
+        let is_witness = |node: &usize| self.setup.is_witness(*node);
+        let (witnesses, others): (Vec<_>, Vec<_>) =
+            self.holders(PartitionId(0)).into_iter().partition(is_witness);
+        let (&[witness], &[lost, ..]) = (&witnesses[..], &others[..]) else { return Ok(()) };
+        let is_whole = self.lost.is_none() && self.liar.is_none();
+        if !is_whole || self.setup.nodes < 2 * self.setup.sites || !self.can_spare_at_rest(lost) {
+            return Ok(());
+        }
+        self.marks.reach("voter lost while the witness moves");
+        self.take_away(lost);
+        // Until it is heard by whoever leads the catalog next, and the move has begun.
+        for _ in 0..10 {
+            self.drain(witness, NodeState::Draining);
+            self.run(self.now + 100 * MS, |_| false)?;
+        }
+        Ok(())
     }
 
     /// Several replicas of a partition are harmed, in a cluster that has settled.

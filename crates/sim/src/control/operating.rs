@@ -38,12 +38,11 @@ const WISH: Wish = Wish {
 impl World {
     /// Brings the cluster up: nothing goes wrong yet.
     pub fn found(&mut self) -> Result<(), Violation> {
-        let sites = self.setup.sites;
         for node in 0..self.nodes.len() {
             let (name, site) = (format!("n{}", node + 1), site(node, &self.setup));
             let join = Bytes::from(format!("{name} joins a cluster"));
             let (address, fault_domain) = (format!("{name}:4003"), fault_domain(node, &self.setup));
-            let witness = self.setup.witness && self.setup.site_of(node) == sites - 1;
+            let witness = self.setup.is_witness(node);
             let register =
                 RegisterNode { name, address, fault_domain, site, join, witness, ..RegisterNode::default() };
             self.operate(&catalog::Command::RegisterNode(register))?;

@@ -76,3 +76,15 @@ fn a_site_that_is_gone_for_good_is_replaced_although_the_witness_is_full() {
     let has_all = |listed: &Value| listed["instances"].as_array().is_some_and(|all| all.len() == 50);
     cluster.ask_until(3, &["instance", "list", "--limit", "100"], has_all);
 }
+
+#[test]
+fn a_witness_takes_the_place_of_a_node_that_is_gone_for_good() {
+    let mut cluster = Cluster::of_three_with(&[]);
+    cluster.is_at_rest();
+    cluster.kill(2);
+    cluster.ask(0, &["instance", "start", "order", "--id", "since"]);
+    cluster.add_with(&[("OUTLAST_NODE__WITNESS", "true")]);
+    cluster.does_without("n3", 0);
+    cluster.kill(0);
+    cluster.ask_until(1, &["instance", "show", "since"], |shown| shown["id"] == "since");
+}

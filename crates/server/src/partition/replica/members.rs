@@ -124,22 +124,52 @@ impl Partition {
         if mutants::active("wanted-members-forgotten") {
             return Ok(());
         }
-        let own = self.group.replica();
-        match next_step(self.group.members(), wanted, own) {
+        let (members, own) = (self.group.members(), self.group.replica());
+        let first = without_the_silent(members, wanted, |member| self.group.is_silent(*member));
+        let next = next_step(members, wanted, own);
+        if self.change_members(first)? {
+            return Ok(());
+        }
+        match next {
             None => Ok(()),
             Some(Step::HandOver(to)) => self.on_hand_over(&to),
-            Some(Step::Change(ways)) => {
-                for changes in ways {
-                    match self.group.step(Input::ChangeMembers(changes)) {
-                        Ok(()) => break,
-                        Err(Error::Refused(_)) => {}
-                        Err(error) => return Err(error.into()),
-                    }
-                }
-                Ok(())
-            }
+            Some(Step::Change(ways)) => self.change_members(ways).map(drop),
         }
     }
+
+    /// Tries these in order; whether one was taken.
+    fn change_members(&mut self, ways: Vec<Vec<MemberChange>>) -> Result<bool, Halt> {
+        for changes in ways {
+            match self.group.step(Input::ChangeMembers(changes)) {
+                Ok(()) => return Ok(true),
+                Err(Error::Refused(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Ways to be rid of a silent voter that is to go, without waiting for all who come: a new witness begins only where
+/// every voter with rows has the log, so it waits for that one. The first learner with rows that is ready takes its
+/// place. If none is to be had, it goes before the witness votes.
+fn without_the_silent(
+    members: &Membership,
+    wanted: &MembersWanted,
+    is_silent: impl Fn(&ReplicaId) -> bool,
+) -> Vec<Vec<MemberChange>> {
+    let old = members.voters.difference(&wanted.replicas).find(|old| !old.is_witness() && is_silent(old));
+    let Some(old) = old.filter(|_| !mutants::active("silent-voter-waits-for-all")) else { return Vec::new() };
+    let is_hindered =
+        |new| wanted.in_the_way.iter().any(|(member, heir)| heir == new && members.contains(*member));
+    let coming = wanted.replicas.difference(&members.voters).filter(|new| !is_hindered(*new));
+    let (witnesses, with_rows): (Vec<ReplicaId>, Vec<_>) = coming.partition(|new| new.is_witness());
+    let is_there = |new: &ReplicaId| members.learners.contains(new) && !is_silent(new);
+    if with_rows.is_empty() && witnesses.iter().any(is_there) {
+        return vec![vec![MemberChange::Remove(*old)]];
+    }
+    let instead = |new| vec![MemberChange::Voter(new), MemberChange::Remove(*old)];
+    with_rows.into_iter().filter(is_there).map(instead).collect()
 }
 
 fn next_step(members: &Membership, wanted: &MembersWanted, own: ReplicaId) -> Option<Step> {
@@ -282,6 +312,23 @@ mod tests {
             "the leader goes later"
         );
         assert_eq!(step(&[1, 2, 3, 4], &[], &[1, 2, 4]), change(&[Remove(ReplicaId(3))]));
+    }
+
+    #[test]
+    fn a_silent_voter_does_not_wait_for_a_witness_that_waits_for_it() {
+        use MemberChange::{Remove, Voter};
+        const OLD: u64 = ReplicaId::WITNESSES_FROM + 3;
+        const NEW: u64 = ReplicaId::WITNESSES_FROM + 5;
+        let ways = |members: Membership, wanted: &[u64], silent: &[u64]| {
+            let wanted = MembersWanted { replicas: set(wanted), ..MembersWanted::default() };
+            without_the_silent(&members, &wanted, |member| silent.contains(&member.0)).concat()
+        };
+        let (comes, goes) = (Voter(ReplicaId(4)), Remove(ReplicaId(2)));
+        assert_eq!(ways(members(&[1, 2, OLD], &[4, NEW]), &[1, 4, NEW], &[2]), [comes, goes]);
+        assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[2]), [goes]);
+        assert_eq!(ways(members(&[1, 2, OLD], &[NEW]), &[1, 4, NEW], &[2]), [], "one with rows will come");
+        assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[]), [], "it is heard");
+        assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[2, NEW]), [], "nobody waits for it");
     }
 
     #[test]
