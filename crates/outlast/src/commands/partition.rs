@@ -180,7 +180,10 @@ impl Partition {
             }
             Self::Rebuild { name, partition, on, dry_run, consent } => {
                 if !dry_run {
-                    consent.check(&format!("give up the replica of {name}/{partition} on node {on:?}"))?;
+                    let risk = "its rows are removed before the new one has any";
+                    consent.check(&format!(
+                        "give up the replica of {name}/{partition} on node {on:?} ({risk})"
+                    ))?;
                 }
                 let dry = dry_run.then(|| "true".to_owned());
                 let query = path::query(&[("on", Some(on)), ("dry_run", dry)]);
