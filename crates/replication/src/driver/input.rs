@@ -38,6 +38,15 @@ impl Driver {
         Ok(LogId { term: self.node.raft.term, index: self.node.raft.raft_log.last_index() })
     }
 
+    pub(super) fn tick(&mut self) {
+        self.grow_idle();
+        self.note_end();
+        self.count_silence();
+        self.pacing.tick();
+        self.vouch_for_a_new_witness();
+        self.node.tick();
+    }
+
     pub(super) fn message(&mut self, from: ReplicaId, bytes: Bytes) -> Result<(), Refusal> {
         let incoming = match wire::decode(self.config.group, from, bytes)? {
             Heard::Consensus(incoming) => incoming,

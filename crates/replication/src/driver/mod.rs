@@ -136,12 +136,7 @@ impl Driver {
                 Ok(())
             }
             Input::Tick => {
-                self.grow_idle();
-                self.note_end();
-                self.count_silence();
-                self.pacing.tick();
-                self.vouch_for_a_new_witness();
-                self.node.tick();
+                self.tick();
                 Ok(())
             }
             Input::Stir => {

@@ -1,23 +1,23 @@
 //! Several nodes in one process, over lines that can be cut: a cluster grows from one node, and goes on
 //! when a node is gone.
 
-#[path = "suites/believing_tests.rs"]
+#[path = "believing_tests.rs"]
 mod believing;
-#[path = "suites/edition_tests.rs"]
+#[path = "edition_tests.rs"]
 mod edition;
-#[path = "suites/leading_tests.rs"]
+#[path = "leading_tests.rs"]
 mod leading;
-#[path = "suites/lease_tests.rs"]
+#[path = "lease_tests.rs"]
 mod lease;
-#[path = "suites/mending_tests.rs"]
+#[path = "mending_tests.rs"]
 mod mending;
-#[path = "suites/room_tests.rs"]
+#[path = "room_tests.rs"]
 mod room;
-#[path = "suites/serving_tests.rs"]
+#[path = "serving_tests.rs"]
 mod serving;
-#[path = "suites/silence_tests.rs"]
+#[path = "silence_tests.rs"]
 mod silence;
-#[path = "suites/work_tests.rs"]
+#[path = "work_tests.rs"]
 mod work;
 
 use std::collections::BTreeSet;
