@@ -302,7 +302,10 @@ fn run(machine: &mut Machine, line: &str) -> String {
         "charters" => {
             let it = machine.see(charter);
             let (edition, version, lock) = (it.edition(), it.version, it.lock());
-            format!("edition={edition} version={version} lock={lock:?} approval={}\n", it.needs_approval)
+            let (approval, last) = (it.needs_approval, it.last_node);
+            format!(
+                "edition={edition} version={version} lock={lock:?} approval={approval} last_node={last}\n"
+            )
         }
         "approvals" => {
             let told = |Approval { number, by, verb, on, approved_by, .. }| {
