@@ -78,14 +78,14 @@ impl Driver {
         }
         let members = self.members();
         // Learners that are about to vote count too: they would never have what others let go of meanwhile.
-        let learners = members.learners.iter().filter(|learner| self.answers(**learner));
+        let learners = members.learners.iter().filter(|learner| self.has_heard(**learner));
         let learners = learners.filter(|learner| self.has_caught_up(**learner));
         let with_state = members.halves().flatten().chain(learners).filter(|member| !member.is_witness());
         with_state.map(|member| self.vouched_by(*member)).min().unwrap_or(0)
     }
 
-    fn answers(&self, member: ReplicaId) -> bool {
-        self.node.raft.prs().get(member.0).is_some_and(|progress| progress.recent_active)
+    fn matched_by(&self, member: ReplicaId) -> u64 {
+        self.node.raft.prs().get(member.0).map_or(0, |progress| progress.matched)
     }
 
     /// A witness that joins waits until all have vouched for their logs, which only a further write does. Where nobody
@@ -131,15 +131,14 @@ impl Driver {
     /// Whether a replica that is to vote has all that a witness may have let go.
     pub(super) fn has_what_witnesses_lack(&self, replica: ReplicaId) -> bool {
         let has_witness = self.members().members().iter().any(|member| member.is_witness());
-        let matched = self.node.raft.prs().get(replica.0).map_or(0, |progress| progress.matched);
-        !has_witness || replica.is_witness() || matched >= self.full.told
+        !has_witness || replica.is_witness() || self.matched_by(replica) >= self.full.told
     }
 
     /// Whether a replica that is to vote can take the change that says so. A witness that lacks little may have no
     /// room for it, and beside a lost voter never would.
     pub(super) fn has_room_to_vote(&self, replica: ReplicaId) -> bool {
-        let matched = self.node.raft.prs().get(replica.0).map_or(0, |progress| progress.matched);
-        let has_room = matched >= self.recent_end() && !self.full.witnesses.contains(&replica);
+        let has_room =
+            self.matched_by(replica) >= self.recent_end() && !self.full.witnesses.contains(&replica);
         !replica.is_witness() || has_room || mutants::active("full-witness-becomes-a-voter")
     }
 
