@@ -95,6 +95,8 @@ impl Node {
         if !self.believe(&layout, &heard).await? {
             return Ok(());
         }
+        // Before any replica opens: a catalog that lacks its hub is known by this to be an older one.
+        self.keep(&layout);
         self.hearing.leasing.know(&layout);
         self.gateway().agreed().hear(layout.charter.edition());
         if let Some(about) = about {
@@ -111,7 +113,6 @@ impl Node {
         self.leave_unplaced(&layout).await;
         self.mend(&layout).await;
         self.pass_on(&layout).await;
-        self.keep(&layout);
         let layout = Arc::new(layout);
         self.known.send_replace(Arc::clone(&layout));
         self.ready.send_replace(true);
@@ -223,8 +224,12 @@ impl Node {
     }
 
     /// Closes this node's replica of a partition until the next start. All that it has stays on disk.
-    pub(super) async fn close_replica(&self, (hub, partition): (HubId, PartitionId), why: Broken) {
-        self.hearing.broke((hub, partition), why);
+    pub(super) async fn close_replica(&self, group: (HubId, PartitionId), why: Broken) {
+        self.hearing.broke(group, why);
+        self.leave_seat(group).await;
+    }
+
+    async fn leave_seat(&self, (hub, partition): (HubId, PartitionId)) {
         if let Ok(member) = self.member_of(hub, partition) {
             member.release().await;
         }
@@ -256,10 +261,7 @@ impl Node {
                 && has_left(&members, replica)
             {
                 tracing::info!(hub = seat.hub.0, partition = seat.partition.0, replica, "a replica has left");
-                if let Ok(member) = self.member_of(seat.hub, seat.partition) {
-                    member.release().await;
-                }
-                self.seats.remove(seat.hub, seat.partition);
+                self.leave_seat((seat.hub, seat.partition)).await;
                 self.metrics.partitions.halted.dec_by(seat.has_halted().into());
                 if seat.is_damaged() {
                     // Until its rows are out of the way.
