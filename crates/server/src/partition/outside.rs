@@ -12,6 +12,7 @@ use engine::partition::command::{AcknowledgeMessages, Command, ReceiveMessages};
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::ConfigureFeed;
 use engine::time::Timestamp;
+use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::{Notify, watch};
 
 use super::ScheduleMoves;
@@ -350,15 +351,24 @@ impl Outside {
         tracing::warn!(code, hub, partition, instance, "an instance was ended without its worker");
     }
 
+    /// How many of this node have a trouble.
+    pub(super) fn replicas_with(&self, trouble: Trouble) -> &Gauge {
+        match trouble {
+            Trouble::WitnessFull => &self.metrics.partitions.witnesses_full,
+            Trouble::Disputed => &self.metrics.partitions.disputed,
+            Trouble::InDoubt => &self.metrics.partitions.in_doubt,
+        }
+    }
+
     /// A trouble has begun, or is over.
     pub(super) fn tell_trouble(&self, trouble: Trouble, stands: bool) {
-        let (hub, partition, metrics) = (self.seat.hub.0, self.partition.0, &self.metrics.partitions);
-        let (code, replicas) = match trouble {
-            Trouble::WitnessFull => (&codes::WITNESS_FULL, &metrics.witnesses_full),
-            Trouble::Disputed => (&codes::ROWS_DISPUTED, &metrics.disputed),
-            Trouble::InDoubt => (&codes::REPLICA_IN_DOUBT, &metrics.in_doubt),
+        let (hub, partition) = (self.seat.hub.0, self.partition.0);
+        let code = match trouble {
+            Trouble::WitnessFull => &codes::WITNESS_FULL,
+            Trouble::Disputed => &codes::ROWS_DISPUTED,
+            Trouble::InDoubt => &codes::REPLICA_IN_DOUBT,
         };
-        replicas.inc_by(if stands { 1 } else { -1 });
+        self.replicas_with(trouble).inc_by(if stands { 1 } else { -1 });
         if !stands {
             tracing::info!(over = code.id, hub, partition, "a replica's trouble is over");
         } else if code.weight == codes::Weight::Error {

@@ -101,7 +101,7 @@ impl Resident {
             outside.replace(partition, outputs.replaced.take());
             self.rows = if partition.is_replaced() { Rows::Brought } else { Rows::Own };
         }
-        tell_troubles(outside, &mut self.troubles, |trouble| trouble.stands(partition.group()));
+        tell_troubles(outside, &mut self.troubles, partition.group());
         let urgent = outside.gather(outputs.log.drain(..), std::mem::take(&mut outputs.flush));
         let writes = urgent && company == Company::Idle && outside.may_write(partition.persisted());
         self.is_urgent = urgent && matches!(company, Company::Few | Company::Many);
@@ -156,7 +156,9 @@ impl Resident {
         if self.outside.gather(std::iter::empty(), true) {
             self.outside.hand_over();
         }
-        tell_troubles(&self.outside, &mut self.troubles, |_| false);
+        for (trouble, stands) in Trouble::ALL.into_iter().zip(self.troubles) {
+            self.outside.replicas_with(trouble).dec_by(stands.into());
+        }
         if let Some(store) = self.partition.last_store() {
             self.outside.store(&self.partition, store);
         }
@@ -177,9 +179,9 @@ fn say(outside: &Outside, outputs: &mut Outputs) {
     }
 }
 
-fn tell_troubles(outside: &Outside, told: &mut [bool], stands: impl Fn(Trouble) -> bool) {
+fn tell_troubles(outside: &Outside, told: &mut [bool], group: &replication::Group) {
     for (trouble, told) in Trouble::ALL.into_iter().zip(told) {
-        if std::mem::replace(told, stands(trouble)) != *told {
+        if std::mem::replace(told, trouble.stands(group)) != *told {
             outside.tell_trouble(trouble, *told);
         }
     }
