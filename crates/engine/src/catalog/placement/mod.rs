@@ -28,7 +28,7 @@ use choose::{Field, Sought};
 pub use domains::{Level, all_in_one, only_named};
 pub use leaders::{HandOver, Leadership};
 pub use moves::{
-    Blocked, Cluster, Move, Plan, Why, blocked_by, instead_of, next_moves, obstacle_to, weakened_by,
+    Blocked, Cluster, Move, Plan, Why, blocked_by, instead_of, is_short, next_moves, obstacle_to, weakened_by,
 };
 pub use outlook::{DomainLoss, GroupOutlook, LevelOutlook, Outlook, outlook};
 pub use refused::{NotPlaced, Passed, Warning, barred, warnings};
@@ -155,8 +155,8 @@ fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent:
     let target = match most(&all).zip(most(&able)) {
         Some((wanted, possible)) => wanted.min(possible.max(kept)),
         // Where no node is left for them, voters stay. One voter is for clusters that begin: three do not become
-        // one because a node is drained.
-        None if able.is_empty() || now.len() >= SEEDS_MIN => now.len(),
+        // one because a node is drained, nor do two whose third is being made anew.
+        None if able.is_empty() || (now.len() > 1 && nodes.len() >= SEEDS_MIN) => now.len(),
         None => 1,
     };
     // Sites have a rule of their own.

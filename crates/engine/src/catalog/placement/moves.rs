@@ -1,6 +1,6 @@
 //! What to change next when nodes come and go: a replica of a group at a time.
 //!
-//! A step brings one replica, or two where one alone would make their number even, takes one that is too many, or has
+//! A step brings one replica or takes one that is too many, or two where one alone would make their number even; or it has
 //! one take another's place; nothing is taken without that. Each step makes the layout better by the hard rules, gives
 //! a leaving node's replica away, or evens out what nodes hold without making the layout worse, so steps come to an
 //! end. Not here: making it so. Whoever asks again before a group has become what it is to be leaves that group out.
@@ -130,6 +130,11 @@ pub fn instead_of(cluster: Cluster<'_>, placement: &PlacementView, node: NodeId)
     absent.nodes.insert(node, Absence { since: now, replaced_at: Some(now) });
     let (why, nodes) = step(Cluster { absent: &absent, ..cluster }, &loads(cluster.placements), placement)?;
     (!nodes.contains(&node)).then(|| to(placement, nodes, why))
+}
+
+/// Whether a group is to get one more replica, and there is a node for that.
+pub fn is_short(cluster: Cluster<'_>, placement: &PlacementView) -> bool {
+    urgency(cluster, &loads(cluster.placements), placement) == Ok(Some(Why::Missing))
 }
 
 /// What would have nowhere to go if this node were drained.
@@ -306,7 +311,7 @@ fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Optio
             let leaves = leave.min_by_key(|node| (!absent.is_replaced(*node), !absent.is_silent(*node)))?;
             let others = now.iter().copied().filter(|node| *node != leaves);
             if may_shrink(&field, now.len()) || mutants::active(mutants::DRAINED_WITHOUT_ANOTHER) {
-                return Some((why, others.collect()));
+                return Some((why, fewer(&field, others.collect())));
             }
             // Where a replica was lost on its way here, the node that it was to leave has one yet, and no room for
             // another of the same partition.
@@ -328,7 +333,7 @@ fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Optio
         // Of two, the one beside the catalog stays: nothing goes on without that.
         Why::TooMany => match home(cluster.nodes, cluster.placements).filter(|home| kept.contains(home)) {
             Some(home) if placement.hub != CATALOG && field.target() == 1 => Some((why, vec![home])),
-            _ => Some((why, field.nodes(&field.dropped(&stays)?))),
+            _ => Some((why, fewer(&field, field.nodes(&field.dropped(&stays)?)))),
         },
         Why::Spread => Some((why, field.nodes(&better(&field, &stays)?))),
         Why::Balance => None,
@@ -340,6 +345,21 @@ fn more(field: &Field<'_>, now: &[usize]) -> Option<Vec<usize>> {
     let next = field.added(now)?;
     let another = (next.len().is_multiple_of(2) && next.len() < field.count()).then(|| field.added(&next));
     Some(another.flatten().unwrap_or(next))
+}
+
+/// What is `left` when one replica has gone; without another where that is too many and an even number, of which half
+/// may be at one site.
+fn fewer(field: &Field<'_>, mut left: Vec<NodeId>) -> Vec<NodeId> {
+    if left.len().is_multiple_of(2) && may_shrink(field, left.len()) {
+        let mut stays = field.places(&left);
+        if stays.len() == left.len() {
+            stays = field.dropped(&stays).unwrap_or(stays);
+        }
+        let kept = field.nodes(&stays);
+        let goes = left.iter().copied().find(|node| !kept.contains(node));
+        left.retain(|node| Some(*node) != goes);
+    }
+    left
 }
 
 /// One replica exchanged so that the layout is better by the hard rules.

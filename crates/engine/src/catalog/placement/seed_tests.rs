@@ -144,7 +144,15 @@ fn seeds_that_are_too_many_go_from_the_big_region_and_those_that_are_silent_firs
     let absence = Absence { since: Duration::ZERO, replaced_at: None };
     let absent = &Absent { nodes: [(NodeId(3), absence)].into(), ..Absent::default() };
     let plan = next_moves(Cluster { nodes, hubs: &[], placements, changing, absent }, 9);
-    assert_eq!(plan.moves[0].nodes, ids(&[1, 2, 4, 5]));
+    assert_eq!(plan.moves[0].nodes, ids(&[2, 4, 5]));
+}
+
+#[test]
+fn two_seeds_wait_for_their_third_also_while_a_node_is_drained() {
+    let mut nodes = lopsided(&[1, 1, 1], in_region);
+    nodes[0].state = NodeState::Draining;
+    assert_eq!(settled(&nodes, &ids(&[2, 3])), ids(&[2, 3]));
+    assert_eq!(settled(&nodes[1..], &ids(&[2, 3])).len(), 1, "once it is removed");
 }
 
 #[test]

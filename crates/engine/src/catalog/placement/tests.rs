@@ -260,8 +260,10 @@ pub(super) fn settle(
             assert_eq!(after.len(), step.nodes.len(), "seed {seed}: {step:?}");
             assert!(!after.is_empty(), "seed {seed}: {step:?}");
             let (gone, new) = (before.difference(&after).count(), after.difference(&before).count());
-            let is_pair = new == 2 && gone == 0 && !after.len().is_multiple_of(2);
-            let is_step = gone <= 1 && (new <= 1 || is_pair) && gone + new > 0;
+            let is_pair = matches!((gone, new), (0, 2) | (2, 0)) && !after.len().is_multiple_of(2);
+            let is_step = is_pair || gone.max(new) == 1;
+            let stays_odd = before.len().is_multiple_of(2) || !after.len().is_multiple_of(2);
+            assert!(stays_odd || step.hub.0 != 0, "seed {seed}: {step:?} from {before:?}");
             assert!(is_step, "seed {seed}: {step:?} from {before:?}");
             // Nothing goes without another in its place, unless there were too many.
             assert!(gone <= new || step.why == Why::TooMany || step.why == Why::Leaves, "seed {seed}");

@@ -6,7 +6,9 @@
 //! works, and votes until it has left; the catalog agrees to that for one replica of a group at a time. Not here:
 //! finding damage (`storage`, `partition`, `scrubber`), and where replicas should be (`placing`).
 
-use engine::catalog::placement::Absent;
+use std::collections::BTreeSet;
+
+use engine::catalog::placement::{Absent, is_short};
 use engine::catalog::{self, PlaceReplicas, PlacementView};
 use engine::id::{HubId, PartitionId};
 use futures_util::future::join_all;
@@ -140,7 +142,10 @@ fn harm_of(seat: &Seat) -> Option<Harm> {
 /// Whether its group is to be asked who takes part: not for rot that nobody has met, in a replica that would be missed.
 pub fn is_to_go(layout: &Layout, key: GroupKey, harm: Harm) -> bool {
     let (hub, partition) = place_of(key);
-    let spares = |placement: &PlacementView| is_spare(placement, &layout.absent, key.replica);
+    let spares = |placement: &PlacementView| {
+        is_spare(placement, &layout.absent, key.replica)
+            && !is_short(layout.cluster(&BTreeSet::new()), placement)
+    };
     harm != Harm::Rot || layout.placement(hub, partition).is_some_and(spares)
 }
 
