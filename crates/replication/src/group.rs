@@ -142,6 +142,16 @@ impl Group {
         self.driver.behind(replica)
     }
 
+    /// Whether a member lacks so little of this leader's log that it may vote, or lead.
+    pub fn has_caught_up(&self, replica: ReplicaId) -> bool {
+        self.driver.has_caught_up(replica)
+    }
+
+    /// Who is to take over from this leader, which accepts nothing until then, for an election timeout at most.
+    pub fn heir(&self) -> Option<ReplicaId> {
+        self.driver.heir()
+    }
+
     /// Whether a member has answered this leader lately.
     pub fn has_heard(&self, replica: ReplicaId) -> bool {
         self.driver.has_heard(replica)

@@ -42,7 +42,7 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
 
 /// What a person does in a cluster that has lost a node, if it does not go on by itself.
 pub(crate) fn end_after_a_loss(world: &mut World) -> Result<(), Violation> {
-    let is_lost_for_good = world.lost.is_some() && world.liar.is_none();
+    let is_lost_for_good = !world.lost.is_empty() && world.liar.is_none();
     if is_lost_for_good {
         world.run(world.now + 2 * ELECTION, |_| false)?;
         end_where_nobody_leads(world)?;

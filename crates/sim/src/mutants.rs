@@ -94,6 +94,7 @@ const CLUSTERS: &[&str] = &[
     "raised-for-every-app",
     "gone-before-others-vote",
     "silent-voter-waits-for-all",
+    "leader-replaced-by-way-of-four",
     "full-witness-becomes-a-voter",
     "given-up-beside-a-halted-replica",
     "lease-looked-at-when-asked",
@@ -124,10 +125,11 @@ const CLUSTERS: &[&str] = &[
     "node-lease-from-the-answer",
 ];
 
-/// Seeded bugs that sit in what is not simulated, such as routing: tests of their own crates play these.
+/// Seeded bugs that sit in what is not simulated, such as routing, or what no run reaches: tests of their own crates play these.
 const ELSEWHERE: &[&str] = &[
     "older-leader-comes-back",
     "lost-node-still-leads",
+    "same-heir-asked-for-ever",
     "worker-has-more-than-its-slots",
     "queued-write-sent-unmarked",
     "queued-write-forgets-its-first-attempt",

@@ -27,6 +27,18 @@ fn halts_catalog(seed: u64) -> bool {
     seed % 11 == 1
 }
 
+/// How many replicas the hub of a seed wants of each partition.
+fn replicas(seed: u64) -> u64 {
+    match SimEntropy::new(seed ^ 0x7265_706c_6963).below(24) {
+        0 => 1,
+        1 => 2,
+        2 => 4,
+        3..6 => 5,
+        6 => 7,
+        _ => 3,
+    }
+}
+
 /// A cluster of a seed, which has not come up yet.
 pub(crate) fn world(seed: u64, keep_trace: bool) -> World {
     let random = SimEntropy::new(seed ^ 0x636c_7573_7465_7200);
@@ -36,7 +48,8 @@ pub(crate) fn world(seed: u64, keep_trace: bool) -> World {
     let of = Of { nodes: usize::try_from(nodes).unwrap_or(3), sites, partitions };
     // Two sites with rows and a witness at the third: either may be lost.
     let witness = sites == 3 && seed % 4 == 3;
-    let setup = Setup { seed, voters: 3, nodes, partitions, sites, witness };
+    let mut setup = Setup { seed, voters: 3, nodes, partitions, sites, witness };
+    setup.voters = replicas(seed).min(setup.room_without(&[]));
     let plan = if halts_catalog(seed) { plan_without_catalog } else { plan };
     let mut world = World::new(setup, plan(seed, of, TROUBLE), keep_trace);
     if random.chance(300) {
@@ -69,6 +82,10 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
     }
     if world.setup.witness {
         world.lose_one_while_the_witness_moves()?;
+        settles(world)?;
+    }
+    if world.setup.seed % 5 == 2 {
+        world.drain_and_lose_a_site()?;
         settles(world)?;
     }
     (0..world.nodes.len()).for_each(|node| world.kill(node, Restart::PowerCut));

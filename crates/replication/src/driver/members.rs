@@ -102,7 +102,7 @@ impl Driver {
 
     /// By the log of half an election timeout ago: a member that is far away always lacks what a busy leader writes in
     /// a round trip, however much that is (Ongaro's dissertation, 4.2.1, also measures in time).
-    pub(super) fn has_caught_up(&self, replica: ReplicaId) -> bool {
+    pub(crate) fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let last = self.recent_end();
         let progress = self.node.raft.prs().get(replica.0);
         let lacks_much = |matched| self.node.store().bytes_between(matched, last) > Some(CATCH_UP_BYTES);
@@ -162,11 +162,16 @@ impl Driver {
         &self.settled
     }
 
-    /// See [`crate::Group::wants_snapshot`].
+    /// See [`crate::Group::behind`].
     pub(crate) fn behind(&self, replica: ReplicaId) -> Option<u64> {
         let raft = &self.node.raft;
         let progress = raft.prs().get(replica.0).filter(|_| self.is_leader())?;
         Some(raft.raft_log.last_index().saturating_sub(progress.matched))
+    }
+
+    /// See [`crate::Group::heir`].
+    pub(crate) fn heir(&self) -> Option<ReplicaId> {
+        self.node.raft.lead_transferee.map(ReplicaId)
     }
 
     /// See [`crate::Group::has_heard`].

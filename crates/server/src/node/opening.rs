@@ -167,6 +167,8 @@ impl Node {
         let seat = Arc::new(seat);
         seat.holds(&core.tables());
         seated.others.iter().for_each(|(replica, node)| seat.learn(*replica, *node));
+        // The catalog no longer says so of one that is to go, and it may be in the way of another.
+        seat.learn(key.replica, self.gateway().me());
         let address = self.next_address();
         self.seats.put(Arc::clone(&seat), address.clone());
         let lead = Lead::new((hub, partition), address.clone(), Arc::clone(self.gateway()));

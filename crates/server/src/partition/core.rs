@@ -339,6 +339,7 @@ impl Partition {
             Event::Ticked(at) => {
                 self.awaited = 0;
                 self.tick_aside();
+                self.tick_heirs();
                 if !self.gives_way() {
                     self.feed(replication::Input::Tick)?;
                 }

@@ -10,6 +10,7 @@ use engine::id::{Epoch, InstanceId, PartitionId};
 use engine::partition::Cursor;
 use engine::partition::command::Command;
 use engine::time::Timestamp;
+use replication::ReplicaId;
 
 use super::messages::{Answer, Perform, Settled, Ticket, Unavailable};
 use super::mutants;
@@ -97,6 +98,8 @@ pub(super) struct Leader {
     held: VecDeque<(u64, Held)>,
     /// Answers that wait for a majority to say that this is still the leader.
     pub reads: BTreeMap<Ticket, Answer>,
+    /// Voters that were asked to take over, and how many ticks ago.
+    pub heirs_asked: BTreeMap<ReplicaId, u32>,
     /// When the next timer is due.
     due_at: Option<Timestamp>,
     /// Timers are not fired again before then.
@@ -120,6 +123,7 @@ impl Leader {
             epoch,
             held: VecDeque::new(),
             reads: BTreeMap::new(),
+            heirs_asked: BTreeMap::new(),
             due_at: None,
             timers_rest_until: Timestamp::ZERO,
             sent: BTreeMap::new(),

@@ -25,6 +25,8 @@ pub const ALL: &[&str] = &[
     "wanted-members-forgotten",
     "gone-before-others-vote",
     "silent-voter-waits-for-all",
+    "same-heir-asked-for-ever",
+    "leader-replaced-by-way-of-four",
     "given-up-beside-a-halted-replica",
     "lease-granted-before-all-are-raised",
     "raised-for-the-old-owner",

@@ -10,15 +10,14 @@ use replication::Membership;
 
 use crate::violation::{Violation, require};
 
-/// The fewest voters that a partition of a cluster may have: it was created with as many.
-const VOTERS_MIN: usize = 3;
-
 /// The epochs that partitions have confirmed.
 #[derive(Debug, Default)]
 pub struct Grants {
     raised: BTreeMap<PartitionId, LeaseEpoch>,
     /// Partitions that were placed anew for a silent node while a replica was on its way, or without a damaged one.
     turned: BTreeSet<PartitionId>,
+    /// How far each has grown, and as of which entry.
+    most_voters: BTreeMap<PartitionId, (u64, u64)>,
 }
 
 impl Grants {
@@ -50,17 +49,27 @@ impl Grants {
         self.turned.insert(partition);
     }
 
-    /// Who takes part in a partition of a cluster, as its leader says. Where a node `is_lost`, a replica may have been
+    /// Who takes part in a partition of a cluster, as its leader says. Where nodes are `lost`, a replica may have been
     /// on its way there and come back to the one that it was to leave, where another is in its way.
     pub fn on_members(
-        &self,
+        &mut self,
         partition: PartitionId,
-        members: &Membership,
-        is_lost: bool,
+        (members, index): (&Membership, u64),
+        wanted: u64,
+        lost: usize,
     ) -> Result<(), Violation> {
         let awaits_witness = members.learners.iter().any(|learner| learner.is_witness());
-        let is_lost = is_lost || awaits_witness || self.turned.contains(&partition);
-        require(members.voters.len() >= VOTERS_MIN - usize::from(is_lost), "VotersStay", || {
+        let spared = lost.max((awaits_witness || self.turned.contains(&partition)).into());
+        let voters = members.voters.len() as u64;
+        let (most, newest) = self.most_voters.entry(partition).or_insert((voters, index));
+        if index < *newest {
+            // It leads no more, and does not know.
+            return Ok(());
+        }
+        *newest = index;
+        // An even number may be one that takes another's place.
+        *most = (voters - (1 - voters % 2)).max(*most);
+        require(voters + spared as u64 >= wanted.min(*most), "VotersStay", || {
             format!("{partition:?} has only {members:?}")
         })
     }

@@ -78,9 +78,17 @@ impl Members {
     }
 
     /// A witness, and a voter of its group whose disk has kept its word.
-    pub fn on_witness(partition: PartitionId, witness: &Group, voter: &Group) -> Result<(), Violation> {
+    pub fn on_witness(
+        &self,
+        partition: PartitionId,
+        witness: &Group,
+        voter: &Group,
+    ) -> Result<(), Violation> {
+        // Among five, the others can remove it before the witness hears of that.
+        let newest = self.seen.range((partition, 0)..=(partition, u64::MAX)).next_back();
+        let has_left = newest.is_some_and(|(_, members)| !members.contains(voter.replica()));
         let (gone, last) = (witness.first_index().saturating_sub(1), voter.last().index);
-        require(gone <= last, "WitnessHasWhatIsLacked", || {
+        require(gone <= last || has_left, "WitnessHasWhatIsLacked", || {
             format!("the witness of {partition:?} has let go of {gone}, and {:?} has {last}", voter.replica())
         })
     }

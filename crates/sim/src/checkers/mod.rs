@@ -69,6 +69,7 @@
 //! | DisastersWaitForPeople   | `control::placing` |
 //! | ReplicasAreSpread        | `control::settled` |
 //! | SeedsAreSpread           | `control::settled` |
+//! | NoSiteIsNeededOnTheWay   | `control::sites` |
 //! | ClusterSettles           | `control::settled` |
 //!
 //! Not here: the runs. A checker is told what happened, reports, and changes nothing.

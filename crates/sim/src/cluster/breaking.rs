@@ -225,7 +225,7 @@ impl World {
         if self.is_lying(node) {
             return self.take_away(node);
         }
-        let is_one_short = self.lost.is_some() || !self.harmed.is_empty();
+        let is_one_short = !self.lost.is_empty() || !self.harmed.is_empty();
         let Some(machine) = self.nodes.get_mut(node) else { return };
         if machine.restarting {
             return;

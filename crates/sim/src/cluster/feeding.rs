@@ -21,7 +21,6 @@ use super::World;
 use super::node::{EPOCH_SECONDS, Node};
 use super::process::{CATALOG, Process, StartError};
 use super::queue::{Happening, Life, MS};
-use crate::checkers::members::Members;
 use crate::checkers::unstored;
 use crate::violation::{self, Violation, require};
 
@@ -70,7 +69,7 @@ impl World {
                 self.feed(life, partition, Event::OwnedBy(self.lease.clone()))?;
             }
         }
-        if setup.voters > 1 {
+        if setup.nodes > 1 {
             self.queue.push(self.soon(0, 10 * MS), Happening::Tick(life));
         }
         if setup.sites > 0 {
@@ -105,7 +104,7 @@ impl World {
         self.feed(life, partition, Event::Woke)
     }
 
-    fn died_opening(&mut self, node: usize) -> Result<(), Violation> {
+    pub(crate) fn died_opening(&mut self, node: usize) -> Result<(), Violation> {
         self.marks.reach("process died while opening");
         let how = if self.random.chance(500) { Restart::PowerCut } else { Restart::ProcessKilled };
         self.kill(node, how);
@@ -467,7 +466,13 @@ impl World {
             self.checkers.elections.on_leader(partition, term, node)?;
         }
         if let Some(members) = members.filter(|_| self.setup.sites > 0 && partition != CATALOG) {
-            self.checkers.grants.on_members(partition, &members, self.lost.or(self.liar).is_some())?;
+            let lost = self.lost.len().max(self.liar.iter().len());
+            self.checkers.grants.on_members(
+                partition,
+                (&members, committed.index),
+                self.setup.voters,
+                lost,
+            )?;
         }
         if let Some(term) = leads.filter(|_| led != leads) {
             self.trace.line(format_args!("{} node {node} leads {partition:?} in term {term}", self.now));
@@ -490,13 +495,14 @@ impl World {
         if !group.replica().is_witness() {
             return Ok(());
         }
-        let honest = (0..self.nodes.len()).filter(|node| self.is_honest(*node));
+        let honest =
+            (0..self.nodes.len()).filter(|node| self.is_honest(*node) && !self.harmed.contains(node));
         honest
             .filter_map(|node| group_on(&self.nodes, node, partition))
             .filter(|other| {
                 !other.replica().is_witness() && group.members().voters.contains(&other.replica())
             })
-            .try_for_each(|voter| Members::on_witness(partition, group, voter))
+            .try_for_each(|voter| self.checkers.members.on_witness(partition, group, voter))
     }
 
     /// Whether a node's disk has kept all that it called durable.

@@ -1,13 +1,13 @@
 //! A node is lost with its disk; or its disk lies, and it comes back with less than it had acknowledged.
 //!
-//! Either happens to one node of a run, and only where the others can do without it. Not here: making a damaged
+//! Either happens only where the others can do without it. Not here: making a damaged
 //! replica anew where it is (`control::mending`); a node whose disk has lied is lost, and removed.
 
 use engine::id::PartitionId;
 use platform::fault::Restart;
 
 use super::World;
-use super::process::CATALOG;
+use super::process::{CATALOG, Resident};
 use super::queue::Happening;
 use crate::violation::Violation;
 
@@ -25,18 +25,30 @@ impl World {
         let can_spare_one = |partition: PartitionId| {
             let processes = self.nodes.iter().filter_map(|machine| machine.process.as_ref());
             let residents = processes.filter_map(|process| process.residents.get(&partition));
-            let groups: Vec<_> = residents.map(|resident| resident.core.group()).collect();
-            groups.len() > 2
-                && groups.iter().all(|it| it.settled_members().voters.len() > 2 && !it.is_doubtful())
+            residents.clone().count() > 2 && residents.into_iter().all(|it| self.can_lose_another(it))
         };
         let mut all = (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
         let runs = self.nodes.get(node).is_some_and(|machine| !machine.restarting);
         runs && all.all(can_spare_one)
     }
 
+    /// Whether a group has a majority without one more voter, as far as this replica of it knows.
+    fn can_lose_another(&self, resident: &Resident) -> bool {
+        let members = resident.core.group().settled_members();
+        let nodes = members.members().into_iter().filter_map(|member| resident.node_of(member.0));
+        let lost = nodes.filter(|node| self.lost.contains(node)).count();
+        members.voters.len() > 2 * (lost + 1) && !resident.core.group().is_doubtful()
+    }
+
+    /// Whether other nodes have room for the replicas of these, the catalog's too, and of those that are lost already.
+    pub(crate) fn can_replace(&self, nodes: &[usize]) -> bool {
+        let gone: Vec<_> = self.lost.iter().chain(nodes).copied().collect();
+        self.setup.room_without(&gone) >= self.setup.voters.max(3)
+    }
+
     /// A machine is gone for good, with its disk.
     pub(crate) fn lose(&mut self, node: usize) {
-        if self.can_spare(node) {
+        if self.can_spare(node) && self.can_replace(&[node]) {
             self.marks.reach("node lost with its disk");
             self.take_away(node);
         }
@@ -47,22 +59,27 @@ impl World {
         let Some(machine) = self.nodes.get_mut(node).filter(|machine| !machine.restarting) else { return };
         machine.restarting = true;
         machine.die(Restart::PowerCut);
-        self.lost = Some(node);
+        self.lost.insert(node);
         self.trace.line(format_args!("{} node {node} is lost", self.now));
         self.notice(node, None);
     }
 
     /// Whether a machine's disk lies from now on. It counts as lost already: nobody else may lose anything.
     pub(crate) fn begin_lying(&mut self, node: usize) -> bool {
-        let Some(machine) = self.nodes.get(node).filter(|_| self.can_spare(node)) else { return false };
+        let Some(machine) =
+            self.nodes.get(node).filter(|_| self.can_spare(node) && self.can_replace(&[node]))
+        else {
+            return false;
+        };
         machine.disk.lie();
-        (self.lost, self.liar) = (Some(node), Some(node));
+        self.lost.insert(node);
+        self.liar = Some(node);
         true
     }
 
     /// Whether a machine's disk lies, or has and it is not back yet.
     pub(super) fn is_lying(&self, node: usize) -> bool {
-        self.liar == Some(node) && self.lost == Some(node)
+        self.liar == Some(node) && self.lost.contains(&node)
     }
 
     /// A machine whose disk has lied is started again, when the others have all that was committed. Before that its
@@ -78,7 +95,7 @@ impl World {
         if self.run(self.now + crate::scenario::PEACE, have_all)? {
             self.marks.reach("node back whose disk had lied");
             self.checkers.elections.on_lied();
-            self.lost = None;
+            self.lost.remove(&node);
             self.queue.push(self.now, Happening::Start(node));
         }
         Ok(())

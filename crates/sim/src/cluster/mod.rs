@@ -92,8 +92,8 @@ pub struct World {
     pub rotted: Option<usize>,
     /// Since when it is the next vote that rots.
     pub vote_rots: Option<Micros>,
-    /// A machine that is gone for good; never two.
-    pub lost: Option<usize>,
+    /// Machines that are gone for good.
+    pub lost: BTreeSet<usize>,
     /// The machine whose disk has lied.
     pub liar: Option<usize>,
     /// The machines whose disk a fault has harmed: they may find damage.
@@ -147,7 +147,7 @@ impl World {
             plan,
             rotted: None,
             vote_rots: None,
-            lost: None,
+            lost: BTreeSet::new(),
             liar: None,
             harmed: BTreeSet::new(),
             log_fails: None,

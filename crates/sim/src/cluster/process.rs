@@ -82,6 +82,13 @@ impl Setup {
         self.witness && self.site_of(node) + 1 == self.sites
     }
 
+    /// How many replicas of a partition fit on the nodes of a cluster that are not `gone`: of witnesses one, beside two others.
+    pub fn room_without(&self, gone: &[usize]) -> u64 {
+        let left = (0..).zip(0..self.nodes).map(|(node, _)| node).filter(|node| !gone.contains(node));
+        let (witnesses, others): (Vec<_>, Vec<_>) = left.partition(|node| self.is_witness(*node));
+        others.len() as u64 + u64::from(!witnesses.is_empty() && others.len() > 1)
+    }
+
     /// The first voters, where there is no catalog.
     pub fn first_voters(&self) -> impl Iterator<Item = u64> {
         (1..=self.voters).map(|node| self.replica_on(NodeId(node)))
@@ -383,7 +390,7 @@ impl Process {
     ) -> Result<Self, StartError> {
         let (mut log, mut recovered) = NodeLog::open(Arc::new(disk.clone()), Path::new(LOG), log_options())?;
         if !recovered.quarantined.is_empty() {
-            let met = meet_damage(&mut log, &mut recovered, setup.voters > 1);
+            let met = meet_damage(&mut log, &mut recovered, setup.nodes > 1);
             met.map_err(|why| StartError::Other(why.to_string()))?;
         }
         if let Some((group, damage)) = recovered.quarantined.first_key_value().filter(|_| !is_harmed) {

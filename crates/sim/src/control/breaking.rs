@@ -31,12 +31,11 @@ impl World {
                 let node = self.leader(PartitionId(partition))?;
                 self.marks.reach("leader stopped for long");
                 self.kill_for(node, Restart::ProcessKilled, ms * MS);
-                None
             }
             Fault::CutSite { site, ms } => {
                 self.marks.reach("site cut off");
                 self.network.cut_site(|node| self.setup.site_of(node) == site, self.nodes.len());
-                Some(ms * MS)
+                return Some(ms * MS);
             }
             Fault::CutLinks { left, ms } => {
                 self.marks.reach(match left {
@@ -44,56 +43,36 @@ impl World {
                     Left::Bridge { .. } => "halves joined by one node",
                 });
                 self.network.cut_to(left, self.nodes.len());
-                Some(ms * MS)
+                return Some(ms * MS);
             }
-            Fault::HandOver { site, seconds_max } => {
-                self.hand_hub_over(site, seconds_max);
-                None
-            }
-            Fault::GiveUp => {
-                self.give_up();
-                None
-            }
-            Fault::StopSeeds { ms } => {
-                self.stop_seeds(ms);
-                None
-            }
-            Fault::StopHalf { ms } => {
-                self.stop_half(ms);
-                None
-            }
-            Fault::EndHistory { node, ms } => self.end_history(node).then_some(ms * MS),
-            Fault::LoseNode { node } => {
-                self.lose(node);
-                None
-            }
-            Fault::LyingDisk { node, ms } => self.begin_lying(node).then_some(ms * MS),
-            Fault::Harm(harm) => self.harm_one(number, harm),
-            Fault::MuteCatalog { ms } => {
-                self.catalog_mute_until = self.now + ms * MS;
-                None
-            }
+            Fault::HandOver { site, seconds_max } => self.hand_hub_over(site, seconds_max),
+            Fault::GiveUp => self.give_up(),
+            Fault::StopSeeds { ms } => self.stop_seeds(ms),
+            Fault::StopHalf { ms } => self.stop_half(ms),
+            Fault::EndHistory { node, ms } => return self.end_history(node).then_some(ms * MS),
+            Fault::LoseNode { node } => self.lose(node),
+            Fault::LyingDisk { node, ms } => return self.begin_lying(node).then_some(ms * MS),
+            Fault::Harm(harm) => return self.harm_one(number, harm),
+            Fault::MuteCatalog { ms } => self.catalog_mute_until = self.now + ms * MS,
             Fault::HourOff { node, ahead } => {
                 self.marks.reach("clock an hour off");
                 self.wrong_clock = Some(WrongClock { node, has_stamped: false });
                 self.jump(node, ahead, HOUR_MS);
                 self.kill(node, Restart::ProcessKilled);
-                None
             }
             Fault::Bar { node, ms } => {
                 self.bar(Some(node));
-                Some(ms * MS)
+                return Some(ms * MS);
             }
-            Fault::BarNext => {
-                self.bars_next = Some(self.now);
-                None
-            }
+            Fault::BarNext => self.bars_next = Some(self.now),
+            Fault::MoveByHand { partition } => self.move_by_hand(PartitionId(partition), None),
             Fault::Drain { node, ms } => {
                 self.marks.reach("node drained");
                 self.drain(node, NodeState::Draining);
-                Some(ms * MS)
+                return Some(ms * MS);
             }
         }
+        None
     }
 
     fn stop_seeds(&mut self, ms: u64) {
@@ -143,6 +122,7 @@ impl World {
             | Fault::StopSeeds { .. }
             | Fault::StopHalf { .. }
             | Fault::BarNext
+            | Fault::MoveByHand { .. }
             | Fault::LoseNode { .. }
             | Fault::HourOff { .. }
             | Fault::MuteCatalog { .. } => {}

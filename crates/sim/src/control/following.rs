@@ -94,11 +94,10 @@ impl World {
         if let Some(seeds) = seeds(&layout) {
             self.know_seeds(life, seeds);
         }
-        self.become_as(life, &layout)?;
         if let Some(machine) = self.nodes.get_mut(life.node) {
-            machine.kept = Some(layout);
+            machine.kept = Some(layout.clone());
         }
-        Ok(())
+        self.become_as(life, &layout)
     }
 
     fn become_as(&mut self, life: Life, layout: &Layout) -> Result<(), Violation> {
@@ -122,6 +121,7 @@ impl World {
             let Some(resident) = self.resident(life, partition) else { continue };
             let Some(placement) = layout.placement(group(partition).0, group(partition).1) else { continue };
             resident.learn_all(others(placement));
+            resident.learn(resident.replica, life.node);
             let is_to_stay = stays(layout, group(partition), resident.replica);
             let wanted = MembersWanted::of(placement, &resident.nodes);
             self.feed(life, partition, Event::Wanted(wanted))?;
@@ -157,6 +157,7 @@ impl World {
             self.look_at_disk(life.node);
             return Ok(());
         }
+        let has_failed = self.nodes.get(life.node).is_some_and(|machine| machine.may_halt());
         match opened {
             Ok(()) => {
                 let replica = seated.replica.0;
@@ -165,6 +166,8 @@ impl World {
                 self.opened(life, partition)
             }
             Err(StartError::Full) => Ok(()),
+            // A server leaves it closed until somebody starts the node anew.
+            Err(StartError::Other(_)) if has_failed => self.died_opening(life.node),
             Err(StartError::Damaged(_) | StartError::Other(_)) if self.is_given_up(life.node) => Ok(()),
             Err(StartError::Damaged(why) | StartError::Other(why)) => {
                 let detail = format!("{partition:?} on node {}: {why}", life.node);

@@ -44,6 +44,7 @@ impl World {
         let has_rotted = match harm {
             One::Log { node } => self.rot_log_of(node),
             One::Row { partition, rot } => self.rot_rows_of(PartitionId(partition), rot),
+            One::Rebuilt { partition } => self.rebuild(PartitionId(partition)),
             One::LogFails { node, ms } => {
                 self.log_fails = Some(node);
                 (0..self.setup.partitions).for_each(|partition| self.ask_for_entry(PartitionId(partition)));
@@ -103,8 +104,12 @@ impl World {
         let (witnesses, others): (Vec<_>, Vec<_>) =
             self.holders(PartitionId(0)).into_iter().partition(is_witness);
         let (&[witness], &[lost, ..]) = (&witnesses[..], &others[..]) else { return Ok(()) };
-        let is_whole = self.lost.is_none() && self.liar.is_none();
-        if !is_whole || self.setup.nodes < 2 * self.setup.sites || !self.can_spare_at_rest(lost) {
+        let is_whole = self.lost.is_empty() && self.liar.is_none();
+        if !is_whole
+            || self.setup.nodes < 2 * self.setup.sites
+            || !self.can_replace(&[lost, witness])
+            || !self.can_spare_at_rest(lost)
+        {
             return Ok(());
         }
         self.marks.reach("voter lost while the witness moves");
@@ -119,13 +124,15 @@ impl World {
 
     /// Several replicas of a partition are harmed, in a cluster that has settled.
     pub(crate) fn harm_several(&mut self, partition: PartitionId, how: Several) -> Result<(), Violation> {
-        if self.setup.witness || self.liar.is_some() {
+        if self.liar.is_some() || (self.setup.voters < 3 && partition != CATALOG) {
             return Ok(());
         }
+        self.bars_next = None;
         self.run(self.now + CHECKPOINTS, |_| false)?;
         self.trace.line(format_args!("{} fault {how:?} of {partition:?}", self.now));
         match how {
             Several::Logs => self.rot_most_logs(partition),
+            Several::RowsUnderAMove => self.rot_under_a_move(partition),
             Several::Rows { halts } => self.rot_two(partition, halts),
         }
     }
@@ -133,10 +140,10 @@ impl World {
     /// Two replicas have rot in a row that nobody reads, and one of them may not open any more. Meanwhile nobody can
     /// ask the catalog, so it is open who asks first.
     fn rot_two(&mut self, partition: PartitionId, halts: bool) -> Result<(), Violation> {
-        let mut holders = self.holders(partition);
+        let mut holders = self.holders_of_rows(partition);
         let any = self.any_below(holders.len());
         holders.rotate_left(any);
-        let [first, second, _] = holders[..] else { return Ok(()) };
+        let [first, second, _, ..] = holders[..] else { return Ok(()) };
         self.catalog_mute_until = self.now + 2 * LATE;
         if self.rot_row(first, partition, Rot::Unread) && halts {
             self.kill(first, Restart::ProcessKilled);
@@ -145,6 +152,20 @@ impl World {
             self.marks.reach("rows of two replicas rotted");
         }
         self.run(self.catalog_mute_until, |_| false).map(drop)
+    }
+
+    /// The leader finds rot as it copies its rows for one that is to take another's place, and that other leads next.
+    fn rot_under_a_move(&mut self, partition: PartitionId) -> Result<(), Violation> {
+        let Some(leader) = self.leader(partition) else { return Ok(()) };
+        let next = self
+            .life(leader)
+            .and_then(|life| self.resident(life, partition)?.other_voters().first().copied());
+        self.move_by_hand(partition, next);
+        self.run(self.now + MOMENT, |_| false)?;
+        if self.rot_row(leader, partition, Rot::Unread) {
+            self.marks.reach("rows rotted under a move");
+        }
+        Ok(())
     }
 
     /// As many as can be spared miss an entry, and all lose power. The logs rot of all followers that have it, and of one
@@ -209,6 +230,12 @@ impl World {
         let holds =
             |node: &usize| self.life(*node).is_some_and(|it| self.partitions_on(it).contains(&partition));
         (0..self.nodes.len()).filter(holds).collect()
+    }
+
+    /// Those of them that are no witnesses of it.
+    fn holders_of_rows(&self, partition: PartitionId) -> Vec<usize> {
+        let has_rows = |node: &usize| partition == CATALOG || !self.setup.is_witness(*node);
+        self.holders(partition).into_iter().filter(has_rows).collect()
     }
 
     /// Flips the last bit of a log, but for some that are `skipped`, with which it would be found as wanted and with

@@ -80,7 +80,10 @@ impl World {
         following: &Following,
     ) {
         let Some(process) = self.process(life) else { return };
-        let Some((key, harm)) = process.ailing(partition) else { return };
+        // A server decides by one layout; here another may have come meanwhile.
+        let ailing =
+            process.ailing(partition).filter(|(key, harm)| is_to_go(&process.control.layout, *key, *harm));
+        let Some((key, harm)) = ailing else { return };
         match next_step(&process.control.layout, key, harm, members, following) {
             Some(Step::GiveUp(step)) => {
                 self.trace.line(format_args!("{} node {} is {harm:?}: {step:?}", self.now, life.node));

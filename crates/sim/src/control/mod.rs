@@ -21,6 +21,7 @@ mod operating;
 mod placing;
 pub(crate) mod serving;
 mod settled;
+mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice::from_ref;

@@ -7,13 +7,16 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use engine::catalog::placement::{self, Loads, Wish};
 use engine::catalog::{
-    self, Audited, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, Link, MoveLease, NodeState, NodeView, Placed,
-    PlacementPolicy, RaiseEdition, RegisterNode, RemoveNode, SetNodeState, SetPlacementPolicy, Survive,
+    self, Audited, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, Link, MoveLease, NodeState, NodeView,
+    PlaceReplicas, Placed, PlacementPolicy, PlacementView, RaiseEdition, RegisterNode, RemoveNode,
+    ReplicaView, SetNodeState, SetPlacementPolicy, Survive,
 };
 use engine::id::{NodeId, PartitionId};
 use engine::partition::command::RequestId;
 use engine::rows::WorkingSet;
+use replication::ReplicaId;
 use server::node::cluster::leases::steps;
+use server::node::cluster::mending::without;
 use server::partition::messages::{Outcome, Request, Settled};
 
 use super::leases::site;
@@ -26,14 +29,6 @@ use crate::violation::{Violation, require};
 /// How long a cluster may take to come up.
 const PATIENCE: u64 = 20_000 * MS;
 const HUB_NAME: &str = "orders";
-/// What a partition is to have.
-const WISH: Wish = Wish {
-    survive: Survive::Host,
-    target: 3,
-    min: 3,
-    one_domain_is_fine: true,
-    policy: PlacementPolicy::ANYWHERE,
-};
 
 impl World {
     /// Brings the cluster up: nothing goes wrong yet.
@@ -53,7 +48,7 @@ impl World {
             }
         }
         let nodes = self.catalog_rows().and_then(|rows| catalog::nodes(&rows, None, usize::MAX).ok());
-        let create = create(&nodes.unwrap_or_default(), self.setup.partitions);
+        let create = create(&nodes.unwrap_or_default(), &self.setup);
         self.operate(&catalog::Command::CreateHub(create))?;
         let until = self.now + PATIENCE;
         let is_led = |world: &Self| {
@@ -160,6 +155,54 @@ impl World {
         self.tell_catalog(catalog::Command::SetPlacementPolicy(command), Asker::Peer);
     }
 
+    /// This replica of a partition, or any, is to be on another node, as with `partition add-replica --instead-of`.
+    pub(super) fn move_by_hand(&mut self, partition: PartitionId, replica: Option<u64>) {
+        let Some((placement, any)) = self.any_replica(partition) else { return };
+        let leaves = replica.unwrap_or(any.replica);
+        let mut free: Vec<_> = (0..self.nodes.len()).filter(|node| self.life(*node).is_some()).collect();
+        free.retain(|node| placement.replicas.iter().all(|it| it.node != node_id(*node)));
+        let Some(comes) = free.get(self.any_below(free.len())).copied().map(node_id) else { return };
+        let nodes = placement
+            .replicas
+            .iter()
+            .map(|it| if it.replica == leaves { comes.0 } else { it.node.0 })
+            .collect();
+        self.marks.reach("replica moved by hand");
+        self.place_by_hand(PlaceReplicas {
+            hub: HUB.0,
+            partition: partition.0,
+            version: placement.version,
+            nodes,
+        });
+    }
+
+    /// One replica of a partition is given up, as with `partition rebuild`; whether one can be spared.
+    pub(super) fn rebuild(&mut self, partition: PartitionId) -> bool {
+        let spare =
+            self.any_replica(partition).filter(|_| (0..self.nodes.len()).all(|node| self.can_spare(node)));
+        let Some(step) = spare.and_then(|(placement, it)| without(&placement, it.replica)) else {
+            return false;
+        };
+        self.marks.reach("replica rebuilt by hand");
+        self.checkers.grants.on_given_up(partition);
+        self.place_by_hand(step);
+        true
+    }
+
+    fn place_by_hand(&mut self, step: PlaceReplicas) {
+        self.trace.line(format_args!("{} a person asks for {step:?}", self.now));
+        self.tell_catalog(catalog::Command::PlaceReplicas(step), Asker::Peer);
+    }
+
+    /// Of a partition whose voters are those that it is to have: people may change no other.
+    fn any_replica(&mut self, partition: PartitionId) -> Option<(PlacementView, ReplicaView)> {
+        let placement = catalog::placement(&self.catalog_rows()?, HUB, partition).ok()?;
+        let any = *placement.replicas.get(self.any_below(placement.replicas.len()))?;
+        let placed = placement.replicas.iter().map(|it| ReplicaId(it.replica)).collect();
+        let leader = self.resident(self.life(self.leader(partition)?)?, partition)?;
+        (leader.core.group().members().voters == placed).then_some((placement, any))
+    }
+
     /// A node is to hold nothing any more, or may again.
     pub(super) fn drain(&mut self, node: usize, state: NodeState) {
         self.tell_catalog(set_state(node_id(node), state), Asker::Peer);
@@ -170,7 +213,7 @@ impl World {
     /// Has a node removed that is lost for good, once its replicas are elsewhere, and others resumed whose drain is
     /// over, also where nobody heard that; `Some`: something is left to do.
     pub(super) fn tidy_up(&mut self) -> Option<String> {
-        let lost = self.lost.map(node_id);
+        let lost: Vec<_> = self.lost.iter().copied().map(node_id).collect();
         let rows = self.catalog_rows()?;
         let nodes = catalog::nodes(&rows, None, usize::MAX).ok()?;
         let mut left = None;
@@ -179,7 +222,7 @@ impl World {
             self.bar(None);
         }
         for NodeView { id, state, .. } in nodes {
-            let command = match (Some(id) == lost, state) {
+            let command = match (lost.contains(&id), state) {
                 (true, NodeState::Draining) => catalog::Command::RemoveNode(RemoveNode { node: id.0 }),
                 (true, _) => set_state(id, NodeState::Draining),
                 (false, NodeState::Active) => continue,
@@ -200,10 +243,15 @@ fn set_state(NodeId(node): NodeId, state: NodeState) -> catalog::Command {
     catalog::Command::SetNodeState(SetNodeState { node, state: state.into(), version: None })
 }
 
-fn create(nodes: &[NodeView], partitions: u32) -> CreateHub {
+fn create(nodes: &[NodeView], setup: &Setup) -> CreateHub {
+    let (partitions, target) = (setup.partitions, usize::try_from(setup.voters).unwrap_or(0));
+    let policy = PlacementPolicy::ANYWHERE;
+    // Some grow from one replica, as those of `outlast dev` do, while they are used and things go wrong.
+    let first = if setup.seed % 13 == 6 { 1 } else { target };
+    let wish = Wish { survive: Survive::Host, target: first, min: first, one_domain_is_fine: true, policy };
     let mut loads = Loads::new();
     let mut place = |_| {
-        let nodes = placement::place(nodes, &loads, WISH, &[]).map(|placed| placed.nodes).unwrap_or_default();
+        let nodes = placement::place(nodes, &loads, wish, &[]).map(|placed| placed.nodes).unwrap_or_default();
         nodes.iter().for_each(|node| *loads.entry(*node).or_default() += 1);
         Placed { nodes: nodes.into_iter().map(|node| node.0).collect() }
     };
@@ -211,7 +259,7 @@ fn create(nodes: &[NodeView], partitions: u32) -> CreateHub {
         name: HUB_NAME.to_owned(),
         partitions,
         key: Bytes::from_static(&[7; HUB_KEY_BYTES]),
-        replicas_target: u32::try_from(WISH.target).unwrap_or(0),
+        replicas_target: u32::try_from(target).unwrap_or(0),
         placements: (0..partitions).map(&mut place).collect(),
         owner: Some("site-0".to_owned()),
         ..CreateHub::default()

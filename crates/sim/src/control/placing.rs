@@ -9,13 +9,13 @@ use engine::catalog::placement::{Move, Why};
 use engine::catalog::{self, NodeState, NodeView};
 use engine::id::{HubId, NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
-use server::node::cluster::placing::{has_settled, is_given_up, moves, place};
+use server::node::cluster::placing::{has_settled, leads_nowhere, moves, place};
 use server::node::layout::Layout;
 use server::partition::messages::{Question, Request};
 
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;
-use crate::cluster::process::{CATALOG, HUB};
+use crate::cluster::process::{CATALOG, HUB, node_id};
 use crate::cluster::queue::Life;
 use crate::violation::{Violation, require};
 
@@ -27,8 +27,8 @@ pub(super) struct Placing {
     unsure: BTreeSet<PartitionId>,
     /// Those that have not.
     changing: BTreeSet<(HubId, PartitionId)>,
-    /// Who votes in those that have answered.
-    voters: BTreeSet<ReplicaId>,
+    /// Those that count as settled only because a replica was lost on its way.
+    turned: Vec<PartitionId>,
     /// One more than when the moves were chosen.
     is_over: bool,
 }
@@ -53,18 +53,27 @@ impl World {
         members: Option<&Membership>,
     ) -> Result<(), Violation> {
         self.trace.line(format_args!("{} node {} hears of {partition:?}: {members:?}", self.now, life.node));
+        let leader = self.leader(partition).map(node_id);
         let Some(control) = self.control(life) else { return Ok(()) };
         let placing = &mut control.placing;
         let settled = members.is_some_and(|members| has_settled(&control.layout, group(partition), members));
-        placing.voters.extend(members.iter().flat_map(|members| &members.voters));
-        if !settled {
+        let mut placed = control
+            .layout
+            .placement(group(partition).0, group(partition).1)
+            .into_iter()
+            .flat_map(|it| &it.replicas);
+        let lacks_one =
+            members.is_some_and(|members| placed.any(|it| !members.voters.contains(&ReplicaId(it.replica))));
+        placing.turned.extend((settled && lacks_one).then_some(partition));
+        let step = placing.moves.iter().find(|step| (step.hub, step.partition) == group(partition));
+        if !settled || step.is_some_and(|step| leads_nowhere(&control.layout, step, leader)) {
             placing.changing.insert(group(partition));
             placing.is_over = true;
         }
         if !placing.unsure.remove(&partition) || !placing.unsure.is_empty() {
             return Ok(());
         }
-        let Placing { moves, changing, is_over, voters, .. } = std::mem::take(placing);
+        let Placing { moves, changing, is_over, turned, .. } = std::mem::take(placing);
         if is_over {
             self.place(life, changing);
             return Ok(());
@@ -75,13 +84,7 @@ impl World {
             .try_for_each(|step| is_heard(layout, step).and_then(|()| waits_for_people(layout, step)))?;
         let mut of_hub = moves.iter().filter(|step| step.hub == HUB);
         let next = of_hub.find_map(|step| coming(layout, step).next());
-        let has_silent = |group: &(HubId, PartitionId)| {
-            let replicas = || layout.placement(group.0, group.1).into_iter().flat_map(|it| &it.replicas);
-            replicas().any(|it| is_given_up(layout, it.node))
-                && replicas().any(|it| !voters.contains(&ReplicaId(it.replica)))
-        };
-        let turned: Vec<_> = moves.iter().map(|step| (step.hub, step.partition)).filter(has_silent).collect();
-        turned.into_iter().for_each(|group| self.checkers.grants.on_turned(partition_of(group)));
+        turned.into_iter().for_each(|partition| self.checkers.grants.on_turned(partition));
         if let Some(NodeId(next)) = next.filter(|_| self.bars_next.take().is_some()) {
             self.bar(usize::try_from(next - 1).ok());
         }
@@ -140,8 +143,12 @@ fn waits_for_people(layout: &Layout, step: &Move) -> Result<(), Violation> {
     };
     let left =
         holders(layout, step).filter(|node| !step.nodes.contains(node) && layout.absent.is_silent(*node));
-    let replaced =
-        left.filter_map(|node| layout.node(node)).find(is_wanted).filter(|_| step.why == Why::Leaves);
+    // Seeds go by twos: the second would be the next to go in any case.
+    let is_too_many = holders(layout, step).count() == step.nodes.len() + 2;
+    let replaced = left
+        .filter_map(|node| layout.node(node))
+        .find(is_wanted)
+        .filter(|_| step.why == Why::Leaves && !is_too_many);
     let silent = layout.absent.nodes.len();
     require(replaced.is_none() || silent * 2 < layout.nodes.len(), "DisastersWaitForPeople", || {
         format!("{step:?}, and {silent} of {} nodes are silent", layout.nodes.len())

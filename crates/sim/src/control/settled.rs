@@ -40,10 +40,12 @@ impl World {
         let Some(layout) = self.layout_now() else { return Ok(()) };
         for placement in layout.placements.iter().filter(|placement| placement.hub == HUB) {
             let holds = |node: &&NodeView| placement.replicas.iter().any(|replica| replica.node == node.id);
+            // A partition has one witness at most, and only where it then survives the loss of a site.
+            let counts = |node: &&NodeView| !node.witness || holds(node) || self.setup.voters == 3;
             for level in 1..=2 {
                 let domain =
                     |node: &NodeView| node.fault_domain.split('/').take(level + 1).collect::<String>();
-                let all: BTreeSet<_> = layout.nodes.iter().map(domain).collect();
+                let all: BTreeSet<_> = layout.nodes.iter().filter(counts).map(domain).collect();
                 let used: BTreeSet<_> = layout.nodes.iter().filter(holds).map(domain).collect();
                 require(used.len() == all.len().min(placement.replicas.len()), "ReplicasAreSpread", || {
                     format!("{placement:?} is in {used:?} of {all:?}")
@@ -53,7 +55,7 @@ impl World {
         seeds_are_spread(&layout)
     }
 
-    fn layout_now(&self) -> Option<Layout> {
+    pub(super) fn layout_now(&self) -> Option<Layout> {
         let rows = self.catalog_rows()?;
         let hubs = [group(CATALOG).0, HUB];
         let placements = hubs.iter().filter_map(|hub| catalog::placements(&rows, *hub).ok()).flatten();

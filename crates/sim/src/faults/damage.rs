@@ -25,6 +25,11 @@ pub enum One {
         /// How.
         rot: Rot,
     },
+    /// A person distrusts a replica, and has it made anew.
+    Rebuilt {
+        /// Of this partition.
+        partition: u32,
+    },
     /// The next sync of its log fails. Its process goes on, until somebody starts it anew.
     LogFails {
         /// This one's.
@@ -50,6 +55,8 @@ pub enum Rot {
 pub enum Several {
     /// The logs of most of them rot.
     Logs,
+    /// Rows of the leader rot while another is to leave.
+    RowsUnderAMove,
     /// Rows of two of them rot.
     Rows {
         /// One of the two takes no part any more.
@@ -71,6 +78,7 @@ pub(super) fn of_one(seed: u64, (of, end): (Of, Micros), plan: &[(Micros, Any)])
         5 => One::Row { partition, rot: Rot::Unread },
         6 | 7 => One::Row { partition: any, rot: Rot::Sector },
         8 | 9 if of.nodes > VOTERS => One::LogFails { node, ms: 2_400 + random.below(500) },
+        10..13 => One::Rebuilt { partition },
         _ => return None,
     };
     // Rot comes while there is work. A log fails late, or other faults would end its process too soon.
@@ -86,6 +94,7 @@ pub fn of_several(seed: u64, partitions: u32) -> Option<(PartitionId, Several)> 
         0..4 => Some((CATALOG, Several::Logs)),
         4 | 5 => Some((partition, Several::Logs)),
         6..10 => Some((partition, Several::Rows { halts: random.chance(750) })),
+        10..14 => Some((partition, Several::RowsUnderAMove)),
         _ => None,
     }
 }

@@ -9,8 +9,10 @@ use super::{Death, Fault as Any};
 use crate::cluster::process::CATALOG;
 use crate::cluster::queue::{MS, Micros};
 
-/// A partition has so many replicas: with fewer nodes nobody could take the place of a lost one.
+/// Most partitions have so many replicas: with fewer nodes nobody could take the place of a lost one.
 pub(super) const VOTERS: usize = 3;
+/// So many more things happen on seeds that keep replicas on the move.
+const CHURN: usize = 16;
 
 /// One thing that breaks in a whole cluster alone, or that somebody wants of it meanwhile.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,6 +100,11 @@ pub enum Fault {
     },
     /// The same for the node that a replica of the hub is next sent to, at the moment at which that is asked for.
     BarNext,
+    /// Whoever runs the cluster sends a replica to another node.
+    MoveByHand {
+        /// Of this partition.
+        partition: u32,
+    },
     /// Whoever runs the cluster drains a node for a while.
     Drain {
         /// This one.
@@ -170,8 +177,11 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
     end_history(&SimEntropy::new(seed ^ 0x6f76_6572_0000), (of, end), &mut plan);
     let random = SimEntropy::new(seed ^ 0x6c6f_7374_0000);
     if of.nodes > VOTERS && random.chance(300) {
-        let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
-        plan.push((20 * MS + random.below(end - 20 * MS), Any::Whole(Fault::LoseNode { node })));
+        // As many of them as the groups can spare by then.
+        for _ in VOTERS..of.nodes {
+            let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
+            plan.push((20 * MS + random.below(end - 20 * MS), Any::Whole(Fault::LoseNode { node })));
+        }
     } else if of.nodes > VOTERS && random.chance(400) {
         let (node, ms) =
             (usize::try_from(random.below(of.nodes as u64)).unwrap_or(0), 10 + random.below(200));
@@ -185,6 +195,10 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
         let (node, ms) =
             (usize::try_from(random.below(of.nodes as u64)).unwrap_or(0), 10 + random.below(300));
         plan.push((20 * MS + random.below(end - 20 * MS), Any::SlowDisk { node, ms }));
+    }
+    let random = SimEntropy::new(seed ^ 0x7374_6f72_6d00);
+    if random.chance(120) {
+        plan.extend((0..CHURN).map(|_| (random.below(end), churn(&random, of))));
     }
     plan.sort_by_key(|(at, _)| *at);
     plan
@@ -207,7 +221,7 @@ pub fn plan_without_catalog(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)
 }
 
 /// Replicas must not go where they would: half of the nodes are silent, which takes six for the catalog to go on and
-/// another node to be free; or the hub's policy changes under a move.
+/// another node to be free; or the hub's policy changes under a move; or a person moves them.
 fn vex_placing(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Micros, Any)>) {
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
     let at = 200 * MS + random.below(end / 4);
@@ -216,6 +230,9 @@ fn vex_placing(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Mic
         plan.push((end - at / 2, Any::Whole(Fault::StopHalf { ms: 2_300 + random.below(300) })));
     } else if of.nodes > VOTERS && random.chance(150) {
         plan.extend([Fault::BarNext, Fault::Drain { node, ms: 600 }].map(|fault| (at, Any::Whole(fault))));
+    } else if random.chance(300) {
+        let partition = u32::try_from(random.below(u64::from(of.partitions))).unwrap_or(0);
+        plan.extend((0..3).map(|_| (random.below(end), Any::Whole(Fault::MoveByHand { partition }))));
     }
 }
 
@@ -236,6 +253,20 @@ fn end_history(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Mic
         let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
         let fault = Fault::EndHistory { node, ms: 200 + random.below(800) };
         plan.push((20 * MS + random.below(end / 2), Any::Whole(fault)));
+    }
+}
+
+/// Replicas are sent hither and thither, to and from disks that take nothing and processes that end.
+fn churn(random: &SimEntropy, of: Of) -> Any {
+    let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
+    let partition = u32::try_from(random.below(u64::from(of.partitions))).unwrap_or(0);
+    let ms = 100 + random.below(700);
+    match random.below(12) {
+        0 | 1 => Any::FullDisk { node, ms },
+        2 => Any::FailSync { node },
+        3 => Any::Kill { node, death: Death::AtIo(random.below(60)) },
+        4..8 => Any::Whole(Fault::Drain { node, ms }),
+        _ => Any::Whole(Fault::MoveByHand { partition }),
     }
 }
 

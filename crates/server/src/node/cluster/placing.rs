@@ -109,7 +109,7 @@ pub fn has_settled(layout: &Layout, group: (HubId, PartitionId), members: &Membe
 
 /// Whether a partition's only replica would go back to where its predecessor still leads. That one could not make room
 /// before the new one votes, and the new one not open before.
-pub(super) fn leads_nowhere(layout: &Layout, step: &Move, leader: Option<NodeId>) -> bool {
+pub fn leads_nowhere(layout: &Layout, step: &Move, leader: Option<NodeId>) -> bool {
     let [only] = step.nodes[..] else { return false };
     let mut placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
     leader == Some(only) && placed.all(|it| it.node != only)

@@ -48,6 +48,8 @@ struct Replica {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Hearing {
     Good,
+    /// As where it is damaged.
+    AllButHandOvers,
     /// What comes for it is lost.
     None,
 }
@@ -92,6 +94,11 @@ impl Replica {
         if self.hearing == Hearing::None {
             self.events.clear();
             return Vec::new();
+        }
+        if self.hearing == Hearing::AllButHandOvers {
+            self.events.retain(
+                |it| !matches!(it, Event::Received { bytes, .. } if replication::is_hand_over(bytes)),
+            );
         }
         while let Some(event) = self.events.pop_front() {
             self.core.step(event, now, &mut outputs);
@@ -256,11 +263,30 @@ fn a_leader_whose_heir_does_not_answer_still_does_what_is_due() {
     assert_eq!(leader(&replicas), Some(before));
 }
 
+#[test]
+fn a_leader_that_is_to_go_asks_another_when_one_declines_to_take_over() {
+    let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
+    grow(&mut replicas, 5);
+    let before = leader(&replicas).unwrap();
+    let others: Vec<_> = (0..3).filter(|other| *other != before).collect();
+    replicas[others[0]].hearing = Hearing::AllButHandOvers;
+    let stay = others.iter().map(|other| replicas[*other].core.group().replica()).collect();
+    replicas[before].events.push_back(Event::Wanted(MembersWanted { replicas: stay, ..Default::default() }));
+    until(&mut replicas, |replicas| leader(replicas) == Some(others[1]));
+}
+
 #[cfg(feature = "mutants")]
 #[test]
-fn work_that_is_forgotten_when_the_log_refuses_it_is_found() {
-    crate::partition::mutants::set(Some("refused-work-forgotten"));
-    let found = std::panic::catch_unwind(a_leader_whose_heir_does_not_answer_still_does_what_is_due).is_err();
-    crate::partition::mutants::set(None);
-    assert!(found);
+fn the_seeded_bugs_of_hand_overs_are_found() {
+    let finds = |mutant, test: fn()| {
+        crate::partition::mutants::set(Some(mutant));
+        let found = std::panic::catch_unwind(test).is_err();
+        crate::partition::mutants::set(None);
+        found
+    };
+    assert!(finds("refused-work-forgotten", a_leader_whose_heir_does_not_answer_still_does_what_is_due));
+    assert!(finds(
+        "same-heir-asked-for-ever",
+        a_leader_that_is_to_go_asks_another_when_one_declines_to_take_over
+    ));
 }

@@ -1,7 +1,7 @@
 //! From the members that a group has to those it should have, a step at a time.
 //!
-//! The catalog says who should take part; whoever leads proposes what is missing. Nothing is
-//! remembered between steps, so a new leader goes on where the last one stopped. Not here: what makes
+//! The catalog says who should take part; whoever leads proposes what is missing. No step is
+//! remembered, so a new leader goes on where the last one stopped. Not here: what makes
 //! a change safe (`replication`, "members"), and who should take part (`engine::catalog`).
 //!
 //! ```text
@@ -16,11 +16,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::catalog::PlacementView;
 use engine::id::NodeId;
-use replication::{Error, Input, MemberChange, Membership, ReplicaId, Role};
+use replication::{Error, Input, MemberChange, Membership, ReplicaId};
 
 use crate::partition::core::{Halt, Partition};
+use crate::partition::leader::Leader;
 use crate::partition::messages::Event;
 use crate::partition::mutants;
+
+/// For so long a voter that has not taken over is not asked again: nothing is accepted while one is awaited. Ten
+/// seconds in a server.
+const HEIR_RESTS_TICKS: u32 = 100;
 
 /// Who should take part in a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -58,10 +63,22 @@ pub enum Pace {
 /// What brings the members closer to those that are wanted.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// Try these in order, until one is taken.
-    Change(Vec<Vec<MemberChange>>),
+    /// All of these at once.
+    Change(Vec<MemberChange>),
     /// Somebody who stays has to lead.
-    HandOver(Vec<u64>),
+    HandOver(ReplicaId),
+}
+
+/// What a leader knows when it looks for the next step.
+#[derive(Debug)]
+struct Sight<'a> {
+    members: &'a Membership,
+    wanted: &'a MembersWanted,
+    own: ReplicaId,
+    /// Not heard for long.
+    silent: BTreeSet<ReplicaId>,
+    /// They lack little of the log, and were not asked in vain to lead.
+    ready: BTreeSet<ReplicaId>,
 }
 
 impl Partition {
@@ -70,19 +87,27 @@ impl Partition {
         self.wanted_members = (!wanted.replicas.is_empty()).then_some(wanted);
     }
 
-    /// Hands leadership to the first that can take it, of those first that were heard lately: while it waits for one
-    /// that is gone, nothing is accepted. Whoever does not lead has nothing to hand over.
+    /// Hands leadership to the first that can take it, of those first that were heard lately and not asked in vain:
+    /// while it waits for one, nothing is accepted. Whoever does not lead has nothing to hand over.
     pub(in crate::partition) fn on_hand_over(&mut self, to: &[u64]) -> Result<(), Halt> {
-        let heirs = to.iter().copied().map(ReplicaId).filter(|_| self.leader.is_some());
-        let (heard, others): (Vec<_>, Vec<_>) = heirs.partition(|heir| self.group.has_heard(*heir));
-        for replica in heard.into_iter().chain(others) {
-            match self.group.step(Input::TransferTo { replica }) {
-                Ok(()) => break,
-                Err(Error::Refused(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
+        let mut heirs: Vec<_> = to.iter().copied().map(ReplicaId).filter(|_| self.leader.is_some()).collect();
+        heirs.sort_by_key(|heir| (!self.group.has_heard(*heir), self.was_asked_in_vain(*heir)));
+        self.take_first(heirs.into_iter().map(Step::HandOver))
+    }
+
+    /// A damaged replica declines, and one whose disk takes nothing never has the whole log.
+    fn was_asked_in_vain(&self, heir: ReplicaId) -> bool {
+        self.leader.as_ref().is_some_and(|leader| leader.heirs_asked.contains_key(&heir))
+            && self.group.heir() != Some(heir)
+            && !mutants::active("same-heir-asked-for-ever")
+    }
+
+    /// A tick has passed.
+    pub(in crate::partition) fn tick_heirs(&mut self) {
+        if let Some(Leader { heirs_asked, .. }) = &mut self.leader {
+            heirs_asked.values_mut().for_each(|ticks| *ticks += 1);
+            heirs_asked.retain(|_, ticks| *ticks < HEIR_RESTS_TICKS);
         }
-        Ok(())
     }
 
     /// How fast time has to pass for this replica.
@@ -94,8 +119,9 @@ impl Partition {
         if !is_wanted || (is_asked && !self.group.is_lone_voter()) {
             Pace::Usual
         } else if self.group.is_lone_voter() {
-            // It may have become the last voter while it followed.
-            if self.group.role() == Role::Established { Pace::None } else { Pace::Usual }
+            // It may have become the last voter while it followed; or its node's lease has lapsed, and nobody need have
+            // noticed that when it is renewed.
+            if self.leader.is_some() { Pace::None } else { Pace::Usual }
         } else if self.group.dozes() {
             Pace::Slow
         } else {
@@ -121,117 +147,152 @@ impl Partition {
         let Some(wanted) = self.wanted_members.as_ref().filter(|_| self.leader.is_some()) else {
             return Ok(());
         };
-        if mutants::active("wanted-members-forgotten") {
-            return Ok(());
-        }
         let (members, own) = (self.group.members(), self.group.replica());
-        let first = without_the_silent(members, wanted, |member| self.group.is_silent(*member));
-        let next = next_step(members, wanted, own);
-        if self.change_members(first)? {
+        let is_done = members.voters == wanted.replicas && members.learners.is_empty();
+        if is_done || self.group.heir().is_some() || mutants::active("wanted-members-forgotten") {
             return Ok(());
         }
-        match next {
-            None => Ok(()),
-            Some(Step::HandOver(to)) => self.on_hand_over(&to),
-            Some(Step::Change(ways)) => self.change_members(ways).map(drop),
-        }
+        let (silent, mut ready): (BTreeSet<_>, _) =
+            members.members().into_iter().partition(|member| self.group.is_silent(*member));
+        ready.retain(|member| self.group.has_caught_up(*member) && !self.was_asked_in_vain(*member));
+        let mut steps = Sight { members, wanted, own, silent, ready }.steps();
+        // It will be heard in a moment, or be silent.
+        steps.retain(|step| !matches!(step, Step::HandOver(heir) if !self.group.has_heard(*heir)));
+        self.take_first(steps)
     }
 
-    /// Tries these in order; whether one was taken.
-    fn change_members(&mut self, ways: Vec<Vec<MemberChange>>) -> Result<bool, Halt> {
-        for changes in ways {
-            match self.group.step(Input::ChangeMembers(changes)) {
-                Ok(()) => return Ok(true),
+    /// Tries these in order, until one is not refused.
+    fn take_first(&mut self, steps: impl IntoIterator<Item = Step>) -> Result<(), Halt> {
+        for step in steps {
+            let input = match step {
+                Step::Change(changes) => Input::ChangeMembers(changes),
+                Step::HandOver(replica) => Input::TransferTo { replica },
+            };
+            match self.group.step(input) {
+                Ok(()) => break,
                 Err(Error::Refused(_)) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(false)
+        if let (Some(leader), Some(heir)) = (&mut self.leader, self.group.heir()) {
+            leader.heirs_asked.insert(heir, 0);
+        }
+        Ok(())
     }
 }
 
-/// Ways to be rid of a silent voter that is to go, without waiting for all who come: a new witness begins only where
-/// every voter with rows has the log, so it waits for that one. The first learner with rows that is ready takes its
-/// place. If none is to be had, it goes before the witness votes.
-fn without_the_silent(
-    members: &Membership,
-    wanted: &MembersWanted,
-    is_silent: impl Fn(&ReplicaId) -> bool,
-) -> Vec<Vec<MemberChange>> {
-    let old = members.voters.difference(&wanted.replicas).find(|old| !old.is_witness() && is_silent(old));
-    let Some(old) = old.filter(|_| !mutants::active("silent-voter-waits-for-all")) else { return Vec::new() };
-    let is_hindered =
-        |new| wanted.in_the_way.iter().any(|(member, heir)| heir == new && members.contains(*member));
-    let coming = wanted.replicas.difference(&members.voters).filter(|new| !is_hindered(*new));
-    let (witnesses, with_rows): (Vec<ReplicaId>, Vec<_>) = coming.partition(|new| new.is_witness());
-    let is_there = |new: &ReplicaId| members.learners.contains(new) && !is_silent(new);
-    if with_rows.is_empty() && witnesses.iter().any(is_there) {
-        return vec![vec![MemberChange::Remove(*old)]];
+impl Sight<'_> {
+    /// What to try, the best first.
+    fn steps(&self) -> Vec<Step> {
+        // Whoever leads ends a change that is under way.
+        if self.members.is_joint() {
+            return Vec::new();
+        }
+        if mutants::active("gone-before-others-vote")
+            && let Some(gone) = self.leaving().find(|gone| *gone != self.own)
+        {
+            return vec![removal(gone)];
+        }
+        let first = self.in_the_way().min_by_key(|(member, _)| self.members.voters.contains(member));
+        let usual = first.map_or_else(|| self.straight_on(), |(first, _)| self.around(first));
+        self.without_the_silent().into_iter().chain(usual).collect()
     }
-    let instead = |new| vec![MemberChange::Voter(new), MemberChange::Remove(*old)];
-    with_rows.into_iter().filter(is_there).map(instead).collect()
-}
 
-fn next_step(members: &Membership, wanted: &MembersWanted, own: ReplicaId) -> Option<Step> {
-    let MembersWanted { replicas: wanted, in_the_way } = wanted;
-    // Whoever leads ends a change that is under way.
-    if members.is_joint() {
-        return None;
+    /// Who is to vote and does not.
+    fn coming(&self) -> impl Iterator<Item = ReplicaId> {
+        self.wanted.replicas.difference(&self.members.voters).copied()
     }
-    let all = members.members();
-    if mutants::active("gone-before-others-vote")
-        && let Some(gone) = members.voters.difference(wanted).find(|gone| **gone != own)
-    {
-        return Some(Step::Change(vec![vec![MemberChange::Remove(*gone)]]));
+
+    /// Who votes and is not to.
+    fn leaving(&self) -> impl Iterator<Item = ReplicaId> {
+        self.members.voters.difference(&self.wanted.replicas).copied()
     }
-    let hand_over = || Step::HandOver(wanted.iter().map(|heir| heir.0).collect());
-    let in_the_way = || in_the_way.iter().filter(|(member, _)| all.contains(member));
-    if let Some((first, _)) = in_the_way().min_by_key(|(member, _)| members.voters.contains(member)) {
-        let further = |new: &ReplicaId| {
-            vec![if all.contains(new) { MemberChange::Voter(*new) } else { MemberChange::Learner(*new) }]
+
+    /// Members, each with who is to be on its node.
+    fn in_the_way(&self) -> impl Iterator<Item = (ReplicaId, ReplicaId)> {
+        let all = self.wanted.in_the_way.iter().map(|(old, new)| (*old, *new));
+        all.filter(|(old, _)| self.members.contains(*old))
+    }
+
+    fn unhindered(&self) -> impl Iterator<Item = ReplicaId> {
+        self.coming().filter(|new| self.in_the_way().all(|(_, hindered)| hindered != *new))
+    }
+
+    fn hand_overs(&self) -> Vec<Step> {
+        let stay = self.members.voters.intersection(&self.wanted.replicas).copied();
+        stay.filter(|heir| !heir.is_witness() && self.ready.contains(heir)).map(Step::HandOver).collect()
+    }
+
+    /// To be rid of a silent voter that is to go, without waiting for all who come: a new witness begins only where
+    /// every voter with rows has the log, so it waits for that one. The first learner with rows that is ready takes its
+    /// place. If none is to be had, it goes before the witness votes.
+    fn without_the_silent(&self) -> Vec<Step> {
+        let old = self.leaving().find(|old| !old.is_witness() && self.silent.contains(old));
+        let Some(old) = old.filter(|_| !mutants::active("silent-voter-waits-for-all")) else {
+            return Vec::new();
         };
-        let coming = || wanted.difference(&members.voters);
-        let unhindered = coming().filter(|new| in_the_way().all(|(_, heir)| heir != *new));
-        let before: Vec<_> = unhindered.filter(|_| members.voters.contains(first)).map(further).collect();
-        return Some(if !before.is_empty() {
-            Step::Change(before)
-        } else if *first == own {
-            hand_over()
+        let (witnesses, with_rows): (Vec<_>, Vec<_>) = self.unhindered().partition(|new| new.is_witness());
+        let is_there = |new: &ReplicaId| self.members.learners.contains(new) && !self.silent.contains(new);
+        if with_rows.is_empty() && witnesses.iter().any(is_there) {
+            return vec![removal(old)];
+        }
+        with_rows.into_iter().filter(is_there).map(|new| exchange(old, new)).collect()
+    }
+
+    /// Where a member is in the way of another.
+    fn around(&self, member: ReplicaId) -> Vec<Step> {
+        let further = |new| match self.members.contains(new) {
+            true => Step::Change(vec![MemberChange::Voter(new)]),
+            false => Step::Change(vec![MemberChange::Learner(new)]),
+        };
+        if self.members.voters.contains(&member) && self.unhindered().next().is_some() {
+            self.unhindered().map(further).collect()
+        } else if member == self.own {
+            self.hand_overs()
         } else {
             // Where the group cannot spare it, its node may have made room all the same.
-            Step::Change(
-                [vec![MemberChange::Remove(*first)]].into_iter().chain(coming().map(further)).collect(),
-            )
-        });
+            std::iter::once(removal(member)).chain(self.coming().map(further)).collect()
+        }
     }
-    if let Some(missing) = wanted.difference(&all).next() {
-        return Some(Step::Change(vec![vec![MemberChange::Learner(*missing)]]));
+
+    fn straight_on(&self) -> Vec<Step> {
+        if let Some(missing) = self.coming().find(|new| !self.members.contains(*new)) {
+            return vec![Step::Change(vec![MemberChange::Learner(missing)])];
+        }
+        let (learners, leaving): (Vec<_>, Vec<_>) = (self.coming().collect(), self.leaving().collect());
+        let has_heir = !self.hand_overs().is_empty() && !mutants::active("leader-replaced-by-way-of-four");
+        match (&learners[..], &leaving[..]) {
+            // In one change. Four voters in between would need three, and two of them may be at one site.
+            ([new], [old]) if *old != self.own => vec![exchange(*old, *new)],
+            // The leader is likely to be nearest to whoever takes its place, so it sends the rows before.
+            ([new], [_]) if has_heir && !self.ready.contains(new) => Vec::new(),
+            ([_], [_]) if has_heir => self.hand_overs(),
+            ([_, ..], _) => promotions(&learners, self.members.voters.len()),
+            _ if leaving.contains(&self.own) => self.hand_overs(),
+            _ => {
+                let gone = &self.members.members() - &self.wanted.replicas;
+                let all = gone.iter().copied().map(MemberChange::Remove).collect();
+                Vec::from_iter((!gone.is_empty()).then_some(Step::Change(all)))
+            }
+        }
     }
-    let learners: Vec<ReplicaId> = wanted.difference(&members.voters).copied().collect();
-    let leaving: Vec<ReplicaId> = members.voters.difference(wanted).copied().collect();
-    // In one change. Four voters in between would need three, so the new one too where the old one is lost.
-    if let ([new], [old]) = (&learners[..], &leaving[..])
-        && *old != own
-    {
-        return Some(Step::Change(vec![vec![MemberChange::Voter(*new), MemberChange::Remove(*old)]]));
-    }
-    if !learners.is_empty() {
-        return Some(Step::Change(promotions(&learners, members.voters.len())));
-    }
-    if !wanted.contains(&own) {
-        return Some(hand_over());
-    }
-    let gone: Vec<_> = all.difference(wanted).copied().map(MemberChange::Remove).collect();
-    (!gone.is_empty()).then(|| Step::Change(vec![gone]))
+}
+
+fn removal(old: ReplicaId) -> Step {
+    Step::Change(vec![MemberChange::Remove(old)])
+}
+
+fn exchange(old: ReplicaId, new: ReplicaId) -> Step {
+    Step::Change(vec![MemberChange::Voter(new), MemberChange::Remove(old)])
 }
 
 /// All of them at once; or, where some are not ready, each of those that leaves an odd number of
 /// voters: an even one survives no more losses than one less.
-fn promotions(learners: &[ReplicaId], voters: usize) -> Vec<Vec<MemberChange>> {
+fn promotions(learners: &[ReplicaId], voters: usize) -> Vec<Step> {
     let all = learners.iter().copied().map(MemberChange::Voter).collect();
     let single = voters.is_multiple_of(2) && learners.len() > 1;
     let singles = learners.iter().filter(|_| single).map(|learner| vec![MemberChange::Voter(*learner)]);
-    std::iter::once(all).chain(singles).collect()
+    std::iter::once(all).chain(singles).map(Step::Change).collect()
 }
 
 #[cfg(test)]
@@ -249,13 +310,25 @@ mod tests {
         Membership { voters: set(voters), learners: set(learners), ..Membership::default() }
     }
 
-    fn step(voters: &[u64], learners: &[u64], wanted: &[u64]) -> Option<Step> {
-        let wanted = MembersWanted { replicas: set(wanted), ..MembersWanted::default() };
-        next_step(&members(voters, learners), &wanted, ReplicaId(voters[0]))
+    fn only(replicas: &[u64]) -> MembersWanted {
+        MembersWanted { replicas: set(replicas), ..MembersWanted::default() }
     }
 
-    fn change(changes: &[MemberChange]) -> Option<Step> {
-        Some(Step::Change(vec![changes.to_vec()]))
+    /// Replica 1 leads, and all follow.
+    fn sight<'a>(members: &'a Membership, wanted: &'a MembersWanted) -> Sight<'a> {
+        Sight { members, wanted, own: ReplicaId(1), silent: set(&[]), ready: members.members() }
+    }
+
+    fn step(voters: &[u64], learners: &[u64], wanted: &[u64]) -> Vec<Step> {
+        sight(&members(voters, learners), &only(wanted)).steps()
+    }
+
+    fn change(changes: &[MemberChange]) -> Vec<Step> {
+        vec![Step::Change(changes.to_vec())]
+    }
+
+    fn hand_overs(heirs: &[u64]) -> Vec<Step> {
+        set(heirs).into_iter().map(Step::HandOver).collect()
     }
 
     /// The voters after each step that changes them, where replica 1 leads and nothing is refused.
@@ -264,9 +337,9 @@ mod tests {
         let wanted = MembersWanted { replicas: set(wanted), in_the_way };
         let (mut members, mut voters) = (members(&[1, 2, 3], &[]), Vec::new());
         for _ in 0..10 {
-            let Some(Step::Change(ways)) = next_step(&members, &wanted, ReplicaId(1)) else { break };
+            let [Step::Change(changes), ..] = &sight(&members, &wanted).steps()[..] else { break };
             let before = members.voters.clone();
-            for change in &ways[0] {
+            for change in changes {
                 match *change {
                     MemberChange::Learner(new) => members.learners.insert(new),
                     MemberChange::Voter(new) => members.learners.remove(&new) && members.voters.insert(new),
@@ -298,7 +371,7 @@ mod tests {
         assert_eq!(step(&[1], &[], &[1, 2, 3]), change(&[Learner(ReplicaId(2))]));
         assert_eq!(step(&[1], &[2], &[1, 2, 3]), change(&[Learner(ReplicaId(3))]));
         assert_eq!(step(&[1], &[2, 3], &[1, 2, 3]), change(&[Voter(ReplicaId(2)), Voter(ReplicaId(3))]));
-        assert_eq!(step(&[1, 2, 3], &[], &[1, 2, 3]), None);
+        assert_eq!(step(&[1, 2, 3], &[], &[1, 2, 3]), []);
     }
 
     #[test]
@@ -306,11 +379,6 @@ mod tests {
         use MemberChange::{Learner, Remove, Voter};
         assert_eq!(step(&[1, 2, 3], &[], &[1, 2, 4]), change(&[Learner(ReplicaId(4))]));
         assert_eq!(step(&[1, 2, 3], &[4], &[1, 2, 4]), change(&[Voter(ReplicaId(4)), Remove(ReplicaId(3))]));
-        assert_eq!(
-            step(&[1, 2, 3], &[4], &[2, 3, 4]),
-            change(&[Voter(ReplicaId(4))]),
-            "the leader goes later"
-        );
         assert_eq!(step(&[1, 2, 3, 4], &[], &[1, 2, 4]), change(&[Remove(ReplicaId(3))]));
     }
 
@@ -320,12 +388,11 @@ mod tests {
         const OLD: u64 = ReplicaId::WITNESSES_FROM + 3;
         const NEW: u64 = ReplicaId::WITNESSES_FROM + 5;
         let ways = |members: Membership, wanted: &[u64], silent: &[u64]| {
-            let wanted = MembersWanted { replicas: set(wanted), ..MembersWanted::default() };
-            without_the_silent(&members, &wanted, |member| silent.contains(&member.0)).concat()
+            Sight { silent: set(silent), ..sight(&members, &only(wanted)) }.without_the_silent()
         };
         let (comes, goes) = (Voter(ReplicaId(4)), Remove(ReplicaId(2)));
-        assert_eq!(ways(members(&[1, 2, OLD], &[4, NEW]), &[1, 4, NEW], &[2]), [comes, goes]);
-        assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[2]), [goes]);
+        assert_eq!(ways(members(&[1, 2, OLD], &[4, NEW]), &[1, 4, NEW], &[2]), change(&[comes, goes]));
+        assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[2]), change(&[goes]));
         assert_eq!(ways(members(&[1, 2, OLD], &[NEW]), &[1, 4, NEW], &[2]), [], "one with rows will come");
         assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[]), [], "it is heard");
         assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[2, NEW]), [], "nobody waits for it");
@@ -333,14 +400,22 @@ mod tests {
 
     #[test]
     fn a_leader_that_should_go_hands_over_first() {
-        assert_eq!(step(&[1, 2, 3], &[], &[2, 3]), Some(Step::HandOver(vec![2, 3])));
+        assert_eq!(step(&[1, 2, 3], &[], &[2, 3]), hand_overs(&[2, 3]));
+    }
+
+    #[test]
+    fn a_leader_is_replaced_by_way_of_four_voters_only_where_no_other_can_lead() {
+        let (members, wanted) = (members(&[1, 2, 3], &[4]), only(&[2, 3, 4]));
+        let steps = |ready| Sight { ready: set(ready), ..sight(&members, &wanted) }.steps();
+        assert_eq!(steps(&[2, 3]), [], "the fourth gets its rows first");
+        assert_eq!(steps(&[3, 4]), hand_overs(&[3]));
+        assert_eq!(steps(&[4]), change(&[MemberChange::Voter(ReplicaId(4))]));
     }
 
     #[test]
     fn a_change_that_is_under_way_is_left_alone() {
         let joint = Membership { outgoing: set(&[1]), ..members(&[1, 2], &[]) };
-        let wanted = MembersWanted { replicas: set(&[1]), ..MembersWanted::default() };
-        assert_eq!(next_step(&joint, &wanted, ReplicaId(1)), None);
+        assert_eq!(sight(&joint, &only(&[1])).steps(), []);
     }
 
     #[test]
@@ -362,17 +437,17 @@ mod tests {
             MembersWanted { replicas: set(&[2, 3, 5]), in_the_way: [(ReplicaId(1), ReplicaId(5))].into() }
         );
         let members = members(&[1, 2, 3], &[4]);
-        let ways = vec![vec![MemberChange::Remove(ReplicaId(1))], vec![MemberChange::Learner(ReplicaId(5))]];
-        assert_eq!(next_step(&members, &wanted, ReplicaId(2)), Some(Step::Change(ways)));
-        assert_eq!(next_step(&members, &wanted, ReplicaId(1)), Some(Step::HandOver(vec![2, 3, 5])));
+        let ways = [removal(ReplicaId(1)), Step::Change(vec![MemberChange::Learner(ReplicaId(5))])];
+        assert_eq!(Sight { own: ReplicaId(2), ..sight(&members, &wanted) }.steps(), ways);
+        assert_eq!(sight(&members, &wanted).steps(), hand_overs(&[2, 3]));
     }
 
     #[test]
     fn learners_that_are_ready_do_not_wait_for_others_where_the_number_gets_odd() {
         use MemberChange::Voter;
         let both = vec![Voter(ReplicaId(3)), Voter(ReplicaId(4))];
-        let ways = vec![both.clone(), vec![Voter(ReplicaId(3))], vec![Voter(ReplicaId(4))]];
-        assert_eq!(step(&[1, 2], &[3, 4], &[1, 2, 3, 4]), Some(Step::Change(ways)));
-        assert_eq!(step(&[1], &[3, 4], &[1, 3, 4]), Some(Step::Change(vec![both])));
+        let ways = [both.clone(), vec![Voter(ReplicaId(3))], vec![Voter(ReplicaId(4))]];
+        assert_eq!(step(&[1, 2], &[3, 4], &[1, 2, 3, 4]), ways.map(Step::Change));
+        assert_eq!(step(&[1], &[3, 4], &[1, 3, 4]), change(&both));
     }
 }

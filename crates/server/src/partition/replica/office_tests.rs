@@ -3,9 +3,11 @@
 use engine::catalog::{self, DeleteHub};
 use engine::partition::command::RaiseEpoch;
 use engine::partition::feed::command::{ConfigureFeed, LeasePlace, LeaseStands};
+use platform::fault::SimClock;
 
 use super::*;
-use crate::partition::replica::MembersWanted;
+use crate::node::cluster::serving::Serving;
+use crate::partition::replica::{MembersWanted, Pace};
 
 #[test]
 fn a_new_leader_changes_no_members_by_what_it_heard_before() {
@@ -77,4 +79,15 @@ fn an_only_voter_stays_in_office_when_its_node_has_stalled() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.feed(Event::Stalled(true));
     assert!(solo.partition.leads().is_some());
+}
+
+#[test]
+fn an_only_voter_finds_out_by_itself_that_its_node_may_serve_again() {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    solo.partition.tuning.serving = Serving::not_yet(Arc::new(SimClock::new(Duration::ZERO)));
+    solo.feed(Event::Woke);
+    assert_eq!((solo.partition.leads(), solo.partition.pace()), (None, Pace::Usual));
+    solo.partition.tuning.serving.extend(Duration::MAX);
+    solo.feed(Event::Ticked(Duration::ZERO));
+    assert!(solo.partition.leads().is_some() && solo.partition.pace() == Pace::None);
 }
