@@ -145,8 +145,8 @@ pub fn warnings(nodes: &[NodeView], chosen: &[NodeId], wish: Wish) -> Vec<Warnin
             warnings.push(Warning::DomainIsFatal { level, domain, replicas, of: placed });
         }
     }
-    let has_majority = |(domain, replicas): &(&str, usize)| !domain.is_empty() && *replicas > placed / 2;
-    for (domain, replicas) in counts(nodes, chosen, Level::Site).into_iter().filter(has_majority) {
+    let is_needed = |(domain, replicas): &(&str, usize)| !domain.is_empty() && is_fatal(*replicas, placed);
+    for (domain, replicas) in counts(nodes, chosen, Level::Site).into_iter().filter(is_needed) {
         let (level, domain) = (Level::Site, domain.to_owned());
         warnings.push(Warning::DomainIsFatal { level, domain, replicas, of: placed });
     }

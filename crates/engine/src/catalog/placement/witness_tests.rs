@@ -53,6 +53,14 @@ fn a_witness_is_no_second_replica() {
 }
 
 #[test]
+fn half_of_the_replicas_at_each_of_two_sites_is_a_warning_about_both() {
+    let wish = Wish { target: 4, one_domain_is_fine: true, ..WISH };
+    let told = place(&nodes("a a b b"), &Loads::new(), wish, &[]).unwrap().warnings;
+    let of_sites = told.iter().filter(|it| matches!(it, Warning::DomainIsFatal { level: Level::Site, .. }));
+    assert_eq!(of_sites.count(), 2, "{told:?}");
+}
+
+#[test]
 fn of_random_sites_each_group_has_one_witness_at_most_and_only_where_no_site_has_a_majority() {
     let mut with = 0;
     for seed in 0..2_000 {
@@ -66,7 +74,10 @@ fn of_random_sites_each_group_has_one_witness_at_most_and_only_where_no_site_has
         assert!(witnesses <= 1 && chosen.len() > 2 * witnesses, "seed {seed}: {placed:?} of {sites:?}");
         let rows = nodes.iter().filter(|node| !node.witness).count();
         let is_needed = rows < wish.target
-            || !placed.warnings.iter().any(|it| matches!(it, Warning::DomainIsFatal { .. }));
+            || !placed
+                .warnings
+                .iter()
+                .any(|it| matches!(it, Warning::DomainIsFatal { replicas, of, .. } if replicas * 2 > *of));
         assert!(witnesses == 0 || is_needed, "seed {seed}: {placed:?} of {sites:?}");
         with += witnesses;
     }
