@@ -162,7 +162,11 @@ fn heartbeat(raft: &Raft<LogStore>, message: &Message) -> Result<Verdict, Refusa
         return Ok(Verdict::Take);
     }
     from_the_leader(raft, message)?;
-    if message.commit > raft.raft_log.last_index() {
+    // Earlier versions name no term, nor does a leader that has let go of the entry.
+    let has_another = message.commit > raft.raft_log.committed
+        && message.commit_term > 0
+        && !raft.raft_log.match_term(message.commit, message.commit_term);
+    if message.commit > raft.raft_log.last_index() || has_another {
         return Err(Refusal::BeyondTheLog);
     }
     Ok(Verdict::Take)

@@ -40,6 +40,7 @@ impl Driver {
         let mut messages = divided(ready.take_messages(), self.config.limits.message_bytes_max);
         for message in &mut messages {
             self.place_entries(message);
+            self.name_commit(message);
             self.pacing.sent(message, &self.config);
         }
         output.messages.extend(self.outgoing(&messages, reach));
@@ -119,6 +120,14 @@ impl Driver {
             message.index = before;
             // Nobody has an entry of term 0: where it is not known, the follower says how far it is.
             message.log_term = self.node.raft.raft_log.term(before).unwrap_or(0);
+        }
+    }
+
+    /// The library's heartbeat commits by the index alone. A replica whose disk has lied may have there what it has
+    /// replaced since.
+    fn name_commit(&self, message: &mut Message) {
+        if message.get_msg_type() == MessageType::MsgHeartbeat {
+            message.commit_term = self.node.raft.raft_log.term(message.commit).unwrap_or(0);
         }
     }
 

@@ -15,6 +15,11 @@ impl Cluster {
         Ok(replica.suspect.is_some())
     }
 
+    /// A replica as it would start from a copy of its disk that is made now, before any checkpoint. It is no part of the cluster.
+    pub fn copy_of(&self, id: u64) -> Option<Group> {
+        Group::open(self.config(id), self.replicas.get(&id)?.log.durable().cloned(), LogId::default()).ok()
+    }
+
     /// The replicas that are damaged and have not begun blank.
     pub fn suspects(&self) -> Vec<u64> {
         self.replicas.iter().filter(|(_, replica)| replica.suspect.is_some()).map(|(id, _)| *id).collect()

@@ -12,6 +12,8 @@ struct Node {
     group: Group,
     log: MemoryLog,
     given_out: Vec<CommittedEntry>,
+    /// An entry that it took and that nobody else has. While it has that, a leader who counts on another stops it.
+    forged: Option<LogId>,
 }
 
 impl Node {
@@ -20,12 +22,15 @@ impl Node {
         let mut config = Config::new(GroupKey { partition: 9, lineage: 2, replica: id }, voters);
         config.seed = seed;
         let group = Group::open(config, None, LogId::default()).expect("a new group opens");
-        Self { group, log: MemoryLog::default(), given_out: Vec::new() }
+        Self { group, log: MemoryLog::default(), given_out: Vec::new(), forged: None }
     }
 
     /// Lets something happen; a refusal is fine, a stop is not.
     fn step(&mut self, input: &Input) -> Vec<Outgoing> {
         let outcome = self.group.step(input.clone());
+        if self.group.stopped().is_some() && self.forged.is_some_and(|id| self.log.holds_id(id)) {
+            return Vec::new();
+        }
         assert!(!matches!(outcome, Err(Error::Stopped { .. })), "{outcome:?} by {input:?}");
         let mut messages = Vec::new();
         while let Some(output) = self.group.take_output() {
@@ -56,6 +61,9 @@ fn check(seed: u64) -> usize {
     let mut nodes: Vec<_> = (1..=3).map(|id| Node::open(id, seed)).collect();
     let mut network: Vec<(u64, Outgoing)> = Vec::new();
     for round in 0..400u64 {
+        if nodes[0].group.stopped().is_some() {
+            break;
+        }
         for (id, node) in (1..).zip(nodes.iter_mut()) {
             if round % 5 == 0 && node.group.propose(Bytes::from(format!("{seed} {round}"))).is_err() {
                 assert_eq!(node.group.stopped(), None);
@@ -66,7 +74,12 @@ fn check(seed: u64) -> usize {
             let hostile = message.to.0 == 1 && random.percent(50);
             if hostile {
                 let bytes = hostile::twisted(&message.bytes, &mut random);
+                let before = nodes[0].group.last();
                 let sent = nodes[0].step(&Input::Message { from: ReplicaId(from), bytes });
+                let last = nodes[0].group.last();
+                if last != before && nodes[1..].iter().all(|other| !other.log.holds_id(last)) {
+                    nodes[0].forged = Some(last);
+                }
                 network.extend(sent.into_iter().map(|message| (1, message)));
             }
             if !hostile || random.percent(50) {

@@ -4,7 +4,7 @@
 //! printed; running it again is running it the same.
 
 use replication::testing::{Cluster, Faults, Violation};
-use replication::{Input, ReplicaId};
+use replication::{Error, Input, ReplicaId};
 
 /// One run: trouble first, then peace, in which all must agree.
 fn run(seed: u64, voters: u64, faults: Faults) -> Result<Cluster, Violation> {
@@ -243,6 +243,30 @@ fn a_replica_that_lost_what_it_acknowledged_elects_nobody_who_lacks_it() {
     cluster.converge().unwrap();
     assert!(cluster.checks().committed().iter().any(|entry| entry.data == "acknowledged"));
     assert!(!cluster.group(rots).unwrap().is_doubtful());
+}
+
+#[test]
+fn an_older_copy_of_a_replica_commits_nothing_that_was_replaced_since_and_stops() {
+    let mut cluster = Cluster::new(1, 3, Faults::NONE).unwrap();
+    cluster.converge().unwrap();
+    let deposed = cluster.leader().unwrap();
+    cluster.isolate(deposed);
+    let before = cluster.group(deposed).unwrap().last().index;
+    (0..5).for_each(|_| assert!(cluster.propose_at(deposed, "never committed").unwrap()));
+    cluster.rest(200).unwrap();
+    let mut copy = cluster.copy_of(deposed).unwrap();
+    cluster.mend();
+    cluster.rest(200).unwrap();
+
+    let leader = cluster.leader().and_then(|leader| cluster.group(leader)).unwrap();
+    assert!((before + 1..=copy.last().index).contains(&leader.commit()), "the copy's log is long enough");
+    (0..4).for_each(|_| leader.step(Input::Tick).unwrap());
+    let sent = leader.take_output().unwrap().messages;
+    let heartbeat = sent.iter().find(|message| message.to.0 == deposed).unwrap();
+    let mut hear = || copy.step(Input::Message { from: leader.replica(), bytes: heartbeat.bytes.clone() });
+    let heard = [hear(), hear(), hear()];
+    assert!(matches!(heard, [Err(Error::Refused(_)), _, Err(Error::Stopped { .. })]), "{heard:?}");
+    assert!(copy.commit() <= before);
 }
 
 #[test]
