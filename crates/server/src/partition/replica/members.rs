@@ -218,9 +218,13 @@ impl Sight<'_> {
         self.coming().filter(|new| self.in_the_way().all(|(_, hindered)| hindered != *new))
     }
 
+    fn can_lead(&self, voter: &ReplicaId) -> bool {
+        *voter != self.own && !voter.is_witness() && self.ready.contains(voter)
+    }
+
     fn hand_overs(&self) -> Vec<Step> {
         let stay = self.members.voters.intersection(&self.wanted.replicas).copied();
-        stay.filter(|heir| !heir.is_witness() && self.ready.contains(heir)).map(Step::HandOver).collect()
+        stay.filter(|heir| self.can_lead(heir)).map(Step::HandOver).collect()
     }
 
     /// To be rid of a silent voter that is to go, without waiting for all who come: a new witness begins only where
@@ -248,7 +252,10 @@ impl Sight<'_> {
         if self.members.voters.contains(&member) && self.unhindered().next().is_some() {
             self.unhindered().map(further).collect()
         } else if member == self.own {
-            self.hand_overs()
+            // Also to one that is to go later: those that stay may be no voters yet.
+            let mut steps = self.hand_overs();
+            steps.extend(self.leaving().filter(|other| self.can_lead(other)).map(Step::HandOver));
+            steps
         } else {
             // Where the group cannot spare it, its node may have made room all the same.
             std::iter::once(removal(member)).chain(self.coming().map(further)).collect()
@@ -440,6 +447,12 @@ mod tests {
         let ways = [removal(ReplicaId(1)), Step::Change(vec![MemberChange::Learner(ReplicaId(5))])];
         assert_eq!(Sight { own: ReplicaId(2), ..sight(&members, &wanted) }.steps(), ways);
         assert_eq!(sight(&members, &wanted).steps(), hand_overs(&[2, 3]));
+    }
+
+    #[test]
+    fn a_leader_that_is_in_the_way_hands_over_also_where_no_voter_stays() {
+        let wanted = MembersWanted { in_the_way: [(ReplicaId(1), ReplicaId(3))].into(), ..only(&[3]) };
+        assert_eq!(sight(&members(&[1, 2], &[]), &wanted).steps(), hand_overs(&[2]));
     }
 
     #[test]
