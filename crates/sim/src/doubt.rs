@@ -40,10 +40,10 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
     replicas_agree(world)
 }
 
-/// What a person does in a cluster that has lost a node, if it does not go on by itself.
+/// What a person does in a cluster that has lost a node or a replica, if it does not go on by itself.
 pub(crate) fn end_after_a_loss(world: &mut World) -> Result<(), Violation> {
     let is_lost_for_good = !world.lost.is_empty() && world.liar.is_none();
-    if is_lost_for_good {
+    if is_lost_for_good || !world.harmed.is_empty() {
         world.run(world.now + 2 * ELECTION, |_| false)?;
         end_where_nobody_leads(world)?;
     }
@@ -54,7 +54,9 @@ pub(crate) fn end_after_a_loss(world: &mut World) -> Result<(), Violation> {
 fn end_where_nobody_leads(world: &mut World) -> Result<(), Violation> {
     for node in 0..world.nodes.len() {
         let mut residents = world.nodes[node].process.iter().flat_map(|process| &process.residents);
-        if !residents.any(|(of, it)| it.core.group().is_doubtful() && world.leader(*of).is_none()) {
+        if world.harmed.contains(&node)
+            || !residents.any(|(of, it)| it.core.group().is_doubtful() && world.leader(*of).is_none())
+        {
             continue;
         }
         world.marks.reach("doubt ended by a person");

@@ -108,6 +108,7 @@ pub const WHOLE: &[&str] = &[
     "node lost with its disk",
     "voter lost while the witness moves",
     "site lost for good",
+    "another number of replicas wanted",
     "rows rotted under a move",
     "replica moved by hand",
     "replica rebuilt by hand",

@@ -53,6 +53,7 @@ pub fn all() -> Vec<Mutant> {
 /// the search then goes through all of them, and says which to write here.
 const FOUND_BY: &[(&str, u64)] = &[
     ("mailbox-reordered", 162),
+    ("leader-replaced-by-way-of-four", 17),
     ("silent-voter-waits-for-all", 31),
     ("full-witness-becomes-a-voter", 31),
     ("explained-loss-clears-earlier-ones", 44),
@@ -66,8 +67,8 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("placed-where-it-is-barred", 50),
     ("vote-forgotten", 84),
     ("read-without-quorum", 259),
-    ("lost-entries-go-unnoticed", 80),
-    ("lease-looked-at-when-asked", 73),
+    ("lost-entries-go-unnoticed", 42),
+    ("lease-looked-at-when-asked", 25),
     ("decided-before-it-stood-still", 73),
     ("vote-leaves-unvouched", 65),
     ("joined-before-all-know-it", 56),
@@ -77,7 +78,7 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("lease-granted-by-an-older-move", 20),
     ("half-replaced", 354),
     ("full-disk-keeps-the-lead", 157),
-    ("given-up-beside-a-halted-replica", 269),
+    ("given-up-beside-a-halted-replica", 121),
     ("seed-forgets-what-it-granted", 42),
     ("event-dropped-on-continue-as-new", 37),
     ("lease-told-again", 69),

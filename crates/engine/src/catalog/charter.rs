@@ -109,6 +109,7 @@ pub fn since(command: &Command) -> u32 {
 
 fn since_carried_out(command: &Command) -> u32 {
     match command {
+        Command::SetReplication(_) => 4,
         Command::CreateHub(CreateHub { placement: Some(_), .. })
         | Command::SetNodeState(SetNodeState { version: Some(_), .. })
         | Command::SetPlacementPolicy(_)
@@ -153,6 +154,7 @@ pub(super) fn is_planned(command: &Command) -> bool {
             | Command::SetNodeState(_)
             | Command::SetLeasePolicy(_)
             | Command::SetPlacementPolicy(_)
+            | Command::SetReplication(_)
             | Command::SetNodeCapacity(_)
             | Command::SetCharter(_)
     )

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::approvals::Approve;
 use super::charter::{BreakLock, RaiseEdition, SetCharter};
-use super::constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy};
+use super::constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy, SetReplication};
 use super::credentials::{CreateCredential, RemoveCredential};
 use super::deeds::{Audited, NoteDeed};
 use super::health::{About, Report};
@@ -28,7 +28,7 @@ pub struct Entry {
     /// What is asked.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54"
     )]
     pub command: Option<Command>,
 }
@@ -117,6 +117,9 @@ pub enum Command {
     /// Take that back.
     #[prost(message, tag = "53")]
     WithdrawReport(About),
+    /// Say how many replicas a hub is to have, and what it is to survive.
+    #[prost(message, tag = "54")]
+    SetReplication(SetReplication),
 }
 
 /// Creates a hub.

@@ -1,12 +1,13 @@
-//! What operators want of placement: in which fault domains a hub may be, and how much a node may hold.
+//! What operators want of placement: how many replicas a hub has, in which fault domains, and how much a node may hold.
 //!
 //! Not here: choosing nodes by it (`placement`). The one thing to know: `apply` itself refuses a new replica where its
 //! hub may not be, so a move that was decided before the policy changed brings no data there.
 
 use std::fmt;
 
+use crate::catalog::replicas::is_wish;
 use crate::catalog::rows::node_key;
-use crate::catalog::{NodeView, Refusal, Reply, State, is_domain_path};
+use crate::catalog::{HubView, NodeView, Refusal, Reply, State, Survive, is_domain_path};
 use crate::mutants;
 use crate::rows::Loaded;
 
@@ -99,6 +100,46 @@ pub struct SetPlacementPolicy {
     pub policy: PlacementPolicy,
 }
 
+/// Says how many replicas a hub's partitions are to have from now on, and what they are to survive.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SetReplication {
+    /// The hub's name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Which loss it is to survive.
+    #[prost(enumeration = "Survive", tag = "2")]
+    pub survive: i32,
+    /// How many replicas each partition should have.
+    #[prost(uint32, tag = "3")]
+    pub target: u32,
+    /// With how few it can do.
+    #[prost(uint32, tag = "4")]
+    pub min: u32,
+}
+
+impl From<&HubView> for SetReplication {
+    fn from(hub: &HubView) -> Self {
+        Self {
+            name: hub.name.clone(),
+            survive: hub.survive.into(),
+            target: hub.replicas_target,
+            min: hub.replicas_min,
+        }
+    }
+}
+
+/// These words are part of the audit log's hashes and never change.
+impl fmt::Display for SetReplication {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let survive = match self.survive() {
+            Survive::Host => "host",
+            Survive::Zone => "zone",
+            Survive::Region => "region",
+        };
+        write!(f, "replicas={} replicas_min={} survive={survive}", self.target, self.min)
+    }
+}
+
 /// Says how many replicas a node may hold.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct SetNodeCapacity {
@@ -117,6 +158,17 @@ impl State<'_> {
         }
         let Some(mut row) = self.row(&command.name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
         row.placement = Some(command.policy.clone());
+        self.store(&row)?;
+        Ok(Reply::Noted)
+    }
+
+    pub(super) fn set_replication(&mut self, command: &SetReplication) -> Loaded<Reply> {
+        let SetReplication { survive, target, min, .. } = *command;
+        if !is_wish(survive, target, min) {
+            return Ok(Reply::Refused(Refusal::PlacementInvalid));
+        }
+        let Some(mut row) = self.row(&command.name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
+        (row.survive, row.replicas_target, row.replicas_min) = (survive, target, min);
         self.store(&row)?;
         Ok(Reply::Noted)
     }

@@ -32,7 +32,7 @@ pub struct Audited {
     /// What; none that has a name already.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54"
     )]
     pub command: Option<Command>,
     /// By which it is known when it is sent again; a step of a plan has none. From edition 3 on.
@@ -238,6 +238,9 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         }
         Command::SetPlacementPolicy(command) => {
             Some(("set-placement".to_owned(), command.name.clone(), command.policy.to_string()))
+        }
+        Command::SetReplication(command) => {
+            Some(("set-replication".to_owned(), command.name.clone(), command.to_string()))
         }
         Command::SetNodeCapacity(command) => {
             Some(("set-capacity".to_owned(), command.node.to_string(), listed(command.capacity.as_slice())))

@@ -38,7 +38,7 @@ pub use command::{
     Command, CreateHub, DeleteHub, Entry, Mode, NodeState, PlaceReplicas, Placed, RegisterNode, RemoveHub,
     RemoveNode, SetNodeState, Survive, UndeleteHub,
 };
-pub use constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy};
+pub use constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy, SetReplication};
 pub use credentials::{
     CREDENTIALS_MAX, CreateCredential, CredentialView, RemoveCredential, Role, SECRET_HASH_BYTES, credentials,
 };
@@ -171,6 +171,7 @@ impl State<'_> {
             Command::SetNodeState(command) => self.set_node_state(command),
             Command::RemoveNode(command) => self.remove_node(command.node),
             Command::PlaceReplicas(command) => self.place(command),
+            Command::SetReplication(command) => self.set_replication(command),
             Command::SetPlacementPolicy(command) => self.set_placement_policy(command),
             Command::SetNodeCapacity(command) => self.set_node_capacity(*command),
             Command::ReportHealth(report) => self.report(report),

@@ -21,13 +21,13 @@ use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet
 /// Nodes that are kept in mind of those which a partition left.
 const LEFT_MAX: usize = 2;
 
-/// Whether a hub may ask for so many replicas and such a survival.
-pub(super) fn is_wish(command: &CreateHub) -> bool {
+/// Whether a hub may ask for so many replicas and such a survival; 0: as many as is usual.
+pub(super) fn is_wish(survive: i32, target: u32, min: u32) -> bool {
     let or = |said, default| if said == 0 { default } else { said };
-    let target = or(command.replicas_target, REPLICAS_TARGET);
-    let min = or(command.replicas_min, REPLICAS_MIN.min(target));
+    let target = or(target, REPLICAS_TARGET);
+    let min = or(min, REPLICAS_MIN.min(target));
     let targets_max = u32::try_from(REPLICAS_MAX).unwrap_or(u32::MAX);
-    Survive::try_from(command.survive).is_ok() && target <= targets_max && min <= target
+    Survive::try_from(survive).is_ok() && target <= targets_max && min <= target
 }
 
 impl State<'_> {

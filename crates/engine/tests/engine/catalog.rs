@@ -224,6 +224,12 @@ impl<'a> Line<'a> {
             "placement-policy" => {
                 Command::SetPlacementPolicy(SetPlacementPolicy { name, policy: placement::policy(self) })
             }
+            "replication" => Command::SetReplication(SetReplication {
+                name,
+                survive: self.number("survive").try_into().unwrap(),
+                target: self.number("target").try_into().unwrap(),
+                min: self.number("min").try_into().unwrap(),
+            }),
             "capacity" => Command::SetNodeCapacity(SetNodeCapacity {
                 node: name.parse().unwrap(),
                 capacity: self.word(2).parse().ok(),
@@ -381,7 +387,7 @@ pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 20] = [
+pub(crate) const TRANSCRIPTS: [&str; 21] = [
     "nodes.txt",
     "placement.txt",
     "seeds.txt",
@@ -402,6 +408,7 @@ pub(crate) const TRANSCRIPTS: [&str; 20] = [
     "constraints.txt",
     "drains.txt",
     "sent-again.txt",
+    "replication.txt",
 ];
 
 fn path_of(transcript: &str) -> PathBuf {

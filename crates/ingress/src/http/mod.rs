@@ -61,7 +61,7 @@ pub use access::{
     NewCredential,
 };
 pub use backend::{Answer, Backend, Filter, Page, Wanted};
-pub use cluster::constraints::{HubPlacement, NodeCapacity};
+pub use cluster::constraints::{HubPlacement, HubReplication, NodeCapacity};
 pub use cluster::{
     ClusterNode, ClusterNodeList, ClusterPlan, DomainPlan, HubDistance, LevelPlan, Partition, PartitionList,
     PlannedMove, Replica, StuckReplica,

@@ -39,7 +39,7 @@ use super::{queued, singletons};
         cluster::list, cluster::show, cluster::drain, cluster::resume, cluster::remove,
         cluster::partitions, cluster::partition, cluster::move_leader, cluster::plan,
         leases::show, leases::changes, leases::start, leases::give_up, leases::policy, leases::approve,
-        replicas::add, replicas::rebuild, constraints::place, constraints::limit,
+        replicas::add, replicas::rebuild, constraints::place, constraints::replicate, constraints::limit,
         health::show, health::report, health::withdraw, naming::resolve,
         specification::apply, specification::break_lock,
         queued::list, queued::send, queued::drop_write,

@@ -76,6 +76,7 @@ pub(crate) const PERMITS: &[(&str, &str, Need)] = &[
     ("POST", "/api/v1/hubs/{hub}/lease/policy", Hub(Administer)),
     ("POST", "/api/v1/hubs/{hub}/lease/approve", Hub(Administer)),
     ("PUT", "/api/v1/hubs/{hub}/placement", Hub(Administer)),
+    ("PUT", "/api/v1/hubs/{hub}/replication", Hub(Administer)),
     ("GET", "/api/v1/hubs/{hub}/resolve", Hub(Read)),
     ("GET", "/api/v1/hubs/{hub}/partitions", Hub(Read)),
     ("GET", "/api/v1/hubs/{hub}/partitions/{partition}", Hub(Read)),

@@ -63,12 +63,25 @@ pub(crate) enum Hub {
         /// It may be anywhere again
         #[arg(long, conflicts_with = "Domains")]
         anywhere: bool,
-        /// Also where a domain has no node, it survives less, or a replica has nowhere to go and stays
-        #[arg(long)]
-        force: bool,
-        /// Change nothing, only say whether something speaks against it
-        #[arg(long)]
-        dry_run: bool,
+        #[command(flatten)]
+        placing: Placing,
+    },
+    /// Give a task hub more or fewer replicas, or another loss to survive; they come and go while it works
+    #[command(group = ArgGroup::new("how").required(true).multiple(true).args(["replicas", "replicas_min", "survive"]))]
+    Replicate {
+        /// Its name
+        name: String,
+        /// How many replicas each partition should have
+        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
+        replicas: Option<u32>,
+        /// With how few it can do: below that its health is in error
+        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
+        replicas_min: Option<u32>,
+        /// The greatest loss that it is to survive
+        #[arg(long, value_parser = ["host", "zone", "region"])]
+        survive: Option<String>,
+        #[command(flatten)]
+        placing: Placing,
     },
     /// Delete a task hub; until it is removed it can be brought back
     Delete {
@@ -94,6 +107,30 @@ pub(crate) enum Hub {
 
 /// Who places a task hub says one of these at least.
 const PLACES: [&str; 4] = ["required_domain", "invalid_domain", "preferred_leader_domain", "anywhere"];
+
+/// How something is asked for that moves replicas.
+#[derive(Debug, Args)]
+pub(crate) struct Placing {
+    /// Also where it survives less, or there are not the nodes for it; a replica that has nowhere to go stays
+    #[arg(long)]
+    force: bool,
+    /// Change nothing, only say whether something speaks against it
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Placing {
+    async fn put(self, at: String, body: &Value, global: &Global) -> Result<(), Failed> {
+        let at = at + &path::flags(&[("force", self.force), ("dry_run", self.dry_run)]);
+        let hub = Api::of(global).dry_if(self.dry_run).put(&at, body).await?;
+        output::print(&Single { item: &hub, columns: PLACED, id: "name" }.text(&Look::of(global)))?;
+        let moves = "replicas move now where they have to: `outlast cluster plan` shows what is left";
+        if !global.quiet {
+            note(if self.dry_run { "it could be so; nothing was changed" } else { moves });
+        }
+        Ok(())
+    }
+}
 
 /// Where a task hub may be.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
@@ -142,6 +179,14 @@ pub(crate) const COLUMNS: &[Column] = &[
     wide("CREATED", |hub, look| cell::time(&hub["created_at"], look)),
     wide("DELETED", |hub, look| cell::time(&hub["deleted_at"], look)),
     wide("KEPT UNTIL", |hub, look| cell::time(&hub["kept_until"], look)),
+];
+
+/// What is shown of a hub whose replicas are to move.
+const PLACED: &[Column] = &[
+    column("HUB", |hub, _| cell::plain(&hub["name"])),
+    column("SURVIVE", |hub, _| cell::plain(&hub["survive"])),
+    column("REPLICAS", |hub, _| cell::plain(&hub["replicas"])),
+    column("PLACEMENT", |hub, _| placement(&hub["placement"])),
 ];
 
 /// `only in /eu, never in /eu/b, led in /eu/a`.
@@ -204,14 +249,12 @@ impl Hub {
                 set(&mut body, "placement", (domains != Domains::default()).then(|| domains.body()));
                 show(&api.post("/api/v1/hubs", Some(&body)).await?, &look)?;
             }
-            Self::Place { name, domains, anywhere: _, force, dry_run } => {
-                let query = path::flags(&[("force", force), ("dry_run", dry_run)]);
-                let at = path::hub(&name) + "/placement" + &query;
-                show(&api.dry_if(dry_run).put(&at, &domains.body()).await?, &look)?;
-                let moves = "replicas that are elsewhere move now: `outlast cluster plan` shows what is left";
-                if !global.quiet {
-                    note(if dry_run { "it could be so; nothing was changed" } else { moves });
-                }
+            Self::Place { name, domains, anywhere: _, placing } => {
+                placing.put(path::hub(&name) + "/placement", &domains.body(), global).await?;
+            }
+            Self::Replicate { name, replicas, replicas_min, survive, placing } => {
+                let body = json!({ "replicas": replicas, "replicas_min": replicas_min, "survive": survive });
+                placing.put(path::hub(&name) + "/replication", &body, global).await?;
             }
             Self::Delete { name, consent } => {
                 consent.check(&format!("delete task hub {name:?}, whose work stops"))?;

@@ -14,8 +14,12 @@ use crate::violation::{Violation, require};
 #[derive(Debug, Default)]
 pub struct Grants {
     raised: BTreeMap<PartitionId, LeaseEpoch>,
-    /// Partitions that were placed anew for a silent node while a replica was on its way, or without a damaged one.
+    /// Partitions that were placed anew for a silent node while a replica was on its way.
     turned: BTreeSet<PartitionId>,
+    /// And those that were placed without a damaged one.
+    given_up: BTreeSet<PartitionId>,
+    /// Replicas of each partition, at any time.
+    fewest_wanted: Option<u64>,
     /// How far each has grown, and as of which entry.
     most_voters: BTreeMap<PartitionId, (u64, u64)>,
 }
@@ -44,9 +48,14 @@ impl Grants {
         self.turned.insert(partition);
     }
 
+    /// The hub is to have so many replicas of each partition.
+    pub fn on_wanted(&mut self, replicas: u64) {
+        self.fewest_wanted = Some(self.fewest_wanted.unwrap_or(replicas).min(replicas));
+    }
+
     /// A damaged replica is to go before another comes.
     pub fn on_given_up(&mut self, partition: PartitionId) {
-        self.turned.insert(partition);
+        self.given_up.insert(partition);
     }
 
     /// Who takes part in a partition of a cluster, as its leader says. Where nodes are `lost`, a replica may have been
@@ -55,11 +64,11 @@ impl Grants {
         &mut self,
         partition: PartitionId,
         (members, index): (&Membership, u64),
-        wanted: u64,
         lost: usize,
     ) -> Result<(), Violation> {
         let awaits_witness = members.learners.iter().any(|learner| learner.is_witness());
-        let spared = lost.max((awaits_witness || self.turned.contains(&partition)).into());
+        let spared = lost.max((awaits_witness || self.turned.contains(&partition)).into())
+            + usize::from(self.given_up.contains(&partition));
         let voters = members.voters.len() as u64;
         let (most, newest) = self.most_voters.entry(partition).or_insert((voters, index));
         if index < *newest {
@@ -69,7 +78,8 @@ impl Grants {
         *newest = index;
         // An even number may be one that takes another's place.
         *most = (voters - (1 - voters % 2)).max(*most);
-        require(voters + spared as u64 >= wanted.min(*most), "VotersStay", || {
+        let whole = self.fewest_wanted.unwrap_or(0).min(*most);
+        require(voters + (spared as u64).min(whole / 2) >= whole, "VotersStay", || {
             format!("{partition:?} has only {members:?}")
         })
     }

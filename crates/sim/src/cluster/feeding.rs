@@ -467,12 +467,7 @@ impl World {
         }
         if let Some(members) = members.filter(|_| self.setup.sites > 0 && partition != CATALOG) {
             let lost = self.lost.len().max(self.liar.iter().len());
-            self.checkers.grants.on_members(
-                partition,
-                (&members, committed.index),
-                self.setup.voters,
-                lost,
-            )?;
+            self.checkers.grants.on_members(partition, (&members, committed.index), lost)?;
         }
         if let Some(term) = leads.filter(|_| led != leads) {
             self.trace.line(format_args!("{} node {node} leads {partition:?} in term {term}", self.now));

@@ -66,6 +66,7 @@ impl World {
             }
             Fault::BarNext => self.bars_next = Some(self.now),
             Fault::MoveByHand { partition } => self.move_by_hand(PartitionId(partition), None),
+            Fault::Replicate { replicas } => self.replicate(replicas),
             Fault::Drain { node, ms } => {
                 self.marks.reach("node drained");
                 self.drain(node, NodeState::Draining);
@@ -122,6 +123,7 @@ impl World {
             | Fault::StopSeeds { .. }
             | Fault::StopHalf { .. }
             | Fault::BarNext
+            | Fault::Replicate { .. }
             | Fault::MoveByHand { .. }
             | Fault::LoseNode { .. }
             | Fault::HourOff { .. }

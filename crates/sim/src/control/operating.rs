@@ -9,7 +9,7 @@ use engine::catalog::placement::{self, Loads, Wish};
 use engine::catalog::{
     self, Audited, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, Link, MoveLease, NodeState, NodeView,
     PlaceReplicas, Placed, PlacementPolicy, PlacementView, RaiseEdition, RegisterNode, RemoveNode,
-    ReplicaView, SetNodeState, SetPlacementPolicy, Survive,
+    ReplicaView, SetNodeState, SetPlacementPolicy, SetReplication, Survive,
 };
 use engine::id::{NodeId, PartitionId};
 use engine::partition::command::RequestId;
@@ -48,6 +48,7 @@ impl World {
             }
         }
         let nodes = self.catalog_rows().and_then(|rows| catalog::nodes(&rows, None, usize::MAX).ok());
+        self.checkers.grants.on_wanted(self.setup.voters);
         let create = create(&nodes.unwrap_or_default(), &self.setup);
         self.operate(&catalog::Command::CreateHub(create))?;
         let until = self.now + PATIENCE;
@@ -155,6 +156,16 @@ impl World {
         self.tell_catalog(catalog::Command::SetPlacementPolicy(command), Asker::Peer);
     }
 
+    /// The hub is to have so many replicas of each partition, as far as there are nodes.
+    pub(super) fn replicate(&mut self, replicas: u64) {
+        self.setup.voters = replicas.min(self.setup.room_without(&[]));
+        self.marks.reach("another number of replicas wanted");
+        self.checkers.grants.on_wanted(self.setup.voters);
+        let target = u32::try_from(self.setup.voters).unwrap_or(0);
+        let command = SetReplication { name: HUB_NAME.to_owned(), target, ..SetReplication::default() };
+        self.tell_catalog(catalog::Command::SetReplication(command), Asker::Peer);
+    }
+
     /// This replica of a partition, or any, is to be on another node, as with `partition add-replica --instead-of`.
     pub(super) fn move_by_hand(&mut self, partition: PartitionId, replica: Option<u64>) {
         let Some((placement, any)) = self.any_replica(partition) else { return };
@@ -217,7 +228,12 @@ impl World {
         let rows = self.catalog_rows()?;
         let nodes = catalog::nodes(&rows, None, usize::MAX).ok()?;
         let mut left = None;
-        if catalog::hub(&rows, HUB_NAME).ok()??.placement != PlacementPolicy::default() {
+        let hub = catalog::hub(&rows, HUB_NAME).ok()??;
+        if u64::from(hub.replicas_target) != self.setup.voters {
+            left = Some(format!("the hub wants {} replicas", hub.replicas_target));
+            self.replicate(self.setup.voters);
+        }
+        if hub.placement != PlacementPolicy::default() {
             left = Some("the hub is kept off a node".to_owned());
             self.bar(None);
         }

@@ -38,10 +38,12 @@ impl World {
     /// ReplicasAreSpread: a partition is at as many sites, and in as many racks, as there are or as it has replicas.
     pub fn look_at_spread(&self) -> Result<(), Violation> {
         let Some(layout) = self.layout_now() else { return Ok(()) };
+        let sites: BTreeSet<_> = layout.nodes.iter().map(|node| &node.site).collect();
         for placement in layout.placements.iter().filter(|placement| placement.hub == HUB) {
             let holds = |node: &&NodeView| placement.replicas.iter().any(|replica| replica.node == node.id);
             // A partition has one witness at most, and only where it then survives the loss of a site.
-            let counts = |node: &&NodeView| !node.witness || holds(node) || self.setup.voters == 3;
+            let counts =
+                |node: &&NodeView| !node.witness || holds(node) || (self.setup.voters, sites.len()) == (3, 3);
             for level in 1..=2 {
                 let domain =
                     |node: &NodeView| node.fault_domain.split('/').take(level + 1).collect::<String>();

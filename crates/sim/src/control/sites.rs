@@ -36,8 +36,12 @@ impl World {
         let site = self.random.below(self.setup.sites);
         let lost: Vec<_> = (0..self.nodes.len()).filter(|node| self.setup.site_of(*node) == site).collect();
         let can_spare = lost.iter().all(|node| self.can_spare_at_rest(*node));
-        if can_spare && self.can_replace(&lost) && self.groups_that_need_a_site().is_empty() {
+        if can_spare && self.setup.room_without(&lost) >= 3 && self.groups_that_need_a_site().is_empty() {
             self.marks.reach("site lost for good");
+            if !self.can_replace(&lost) {
+                // Whoever tidies up has the hub do with fewer, or the nodes could not be removed.
+                self.setup.voters = 3;
+            }
             lost.into_iter().for_each(|node| self.take_away(node));
         }
         Ok(())

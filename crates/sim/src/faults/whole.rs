@@ -105,6 +105,11 @@ pub enum Fault {
         /// Of this partition.
         partition: u32,
     },
+    /// Whoever runs the cluster wants another number of replicas.
+    Replicate {
+        /// So many, as far as there are nodes.
+        replicas: u64,
+    },
     /// Whoever runs the cluster drains a node for a while.
     Drain {
         /// This one.
@@ -186,7 +191,10 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
         let (node, ms) =
             (usize::try_from(random.below(of.nodes as u64)).unwrap_or(0), 10 + random.below(200));
         // Late, so that it is often back before it is replaced for its silence.
-        plan.push((end - ms * MS - random.below(end / 8), Any::Whole(Fault::LyingDisk { node, ms })));
+        let at = end - ms * MS - random.below(end / 8);
+        plan.push((at, Any::Whole(Fault::LyingDisk { node, ms })));
+        // What it proposes meanwhile is replaced while its disk lies, and is there again afterwards.
+        plan.extend(random.chance(500).then_some((at - 500 * MS, Any::Isolate { node, ms: 500 })));
     }
     vex_placing(&SimEntropy::new(seed ^ 0x706c_6163_6500), (of, end), &mut plan);
     plan.extend(damage::of_one(seed, (of, end), &plan));
@@ -199,6 +207,16 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
     let random = SimEntropy::new(seed ^ 0x7374_6f72_6d00);
     if random.chance(120) {
         plan.extend((0..CHURN).map(|_| (random.below(end), churn(&random, of))));
+    }
+    // Who is left with fewer replicas cannot spare as many.
+    let takes_one = |fault: &Any| {
+        matches!(fault, Any::Whole(Fault::LoseNode { .. } | Fault::LyingDisk { .. } | Fault::Harm(_)))
+    };
+    if random.chance(250) && !plan.iter().any(|(_, fault)| takes_one(fault)) {
+        plan.extend(
+            (0..3)
+                .map(|_| (random.below(end), Any::Whole(Fault::Replicate { replicas: 1 + random.below(6) }))),
+        );
     }
     plan.sort_by_key(|(at, _)| *at);
     plan

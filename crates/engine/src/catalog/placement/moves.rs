@@ -13,7 +13,7 @@ use crate::catalog::placement::refused::{NotPlaced, Warning, barred, warnings};
 use crate::catalog::placement::{
     Absence, Absent, CATALOG, Group, Loads, THIRD, Wish, home, loads, place, seeds_field,
 };
-use crate::catalog::{HubView, NodeState, NodeView, PlacementPolicy, PlacementView};
+use crate::catalog::{HubView, NodeState, NodeView, PlacementView, Survive};
 use crate::id::{HubId, NodeId, PartitionId};
 use crate::mutants;
 
@@ -180,21 +180,27 @@ pub fn weakened_by(cluster: Cluster<'_>, node: NodeId) -> Vec<(HubId, PartitionI
     cluster.placements.iter().filter_map(weakened).collect()
 }
 
-/// What speaks against another policy for a hub, for people: a partition would not find the nodes that it needs, or
-/// no longer survive what it does.
-pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, policy: &PlacementPolicy) -> Option<String> {
+/// What speaks against a hub's becoming as it is `wanted`, for people: a partition would not find the nodes that it
+/// needs, no longer survive what it does, or not what is newly wanted.
+pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Option<String> {
     let mut loads = loads(cluster.placements);
     for placement in cluster.placements.iter().filter(|placement| placement.hub == hub.id) {
         let (partition, now) = (placement.partition, nodes_of(placement));
-        let wish = Wish { policy, min: now.len(), one_domain_is_fine: true, ..Wish::of(hub) };
+        let (before, wish) = (Wish::of(hub), Wish::of(wanted));
+        let min = now.len().min(wish.target).max(if wish.min > before.min { wish.min } else { 0 });
+        let wish = Wish { min, one_domain_is_fine: true, ..wish };
         let mut heard = cluster.nodes.to_vec();
         heard.retain(|node| now.contains(&node.id) || cluster.absent.bars(node.id).is_none());
         let after = match place(&heard, &loads, wish, &now) {
             Ok(after) => after,
             Err(why) => return Some(format!("partition {partition}: {why}")),
         };
-        if let Some(warning) = newly_fatal(&warnings(cluster.nodes, &now, wish), after.warnings) {
-            return Some(format!("partition {partition} would survive less: {warning}"));
+        // One that does not survive what it is to may still survive the loss of a node.
+        let of_hosts = |nodes| warnings(cluster.nodes, nodes, Wish { survive: Survive::Host, ..wish });
+        let fatal = newly_fatal(&warnings(cluster.nodes, &now, before), after.warnings);
+        if let Some(warning) = fatal.or_else(|| newly_fatal(&of_hosts(&now), of_hosts(&after.nodes))) {
+            let than = if wish.survive == before.survive { "" } else { " than that" };
+            return Some(format!("partition {partition} would survive less{than}: {warning}"));
         }
         note(&mut loads, placement, &after.nodes);
     }
@@ -296,13 +302,31 @@ fn may_shrink(field: &Field<'_>, now: usize) -> bool {
     now > field.target()
 }
 
-/// The next step of one group.
+/// The next step of one group. Two that are to go do so at once where an even number would be left in between, of
+/// which half may be at one site.
 fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Option<(Why, Vec<NodeId>)> {
+    let (why, nodes) = single_step(cluster, loads, placement)?;
+    if nodes.len() >= placement.replicas.len() || !nodes.len().is_multiple_of(2) {
+        return Some((why, nodes));
+    }
+    let mut between = placement.clone();
+    between.replicas.retain(|replica| nodes.contains(&replica.node));
+    let fewer =
+        single_step(cluster, loads, &between).map(|(_, next)| next).filter(|next| next.len() < nodes.len());
+    Some((why, fewer.unwrap_or(nodes)))
+}
+
+fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Option<(Why, Vec<NodeId>)> {
     let why = urgency(cluster, loads, placement).ok()??;
     let field = field(cluster, loads, placement)?;
     let now = nodes_of(placement);
     let stays = field.places(&now);
     let kept = field.nodes(&stays);
+    // Of fewer than three none is a witness, whichever node is to be left besides.
+    let witness = placement.replicas.iter().find(|it| it.is_witness());
+    if let Some(witness) = witness.filter(|_| field.target() < THIRD && may_shrink(&field, now.len())) {
+        return Some((Why::TooMany, now.into_iter().filter(|node| *node != witness.node).collect()));
+    }
     match why {
         Why::Leaves => {
             // One that is lost first: there may be no node for a second.
@@ -311,7 +335,7 @@ fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Optio
             let leaves = leave.min_by_key(|node| (!absent.is_replaced(*node), !absent.is_silent(*node)))?;
             let others = now.iter().copied().filter(|node| *node != leaves);
             if may_shrink(&field, now.len()) || mutants::active(mutants::DRAINED_WITHOUT_ANOTHER) {
-                return Some((why, fewer(&field, others.collect())));
+                return Some((why, others.collect()));
             }
             // Where a replica was lost on its way here, the node that it was to leave has one yet, and no room for
             // another of the same partition.
@@ -333,7 +357,7 @@ fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Optio
         // Of two, the one beside the catalog stays: nothing goes on without that.
         Why::TooMany => match home(cluster.nodes, cluster.placements).filter(|home| kept.contains(home)) {
             Some(home) if placement.hub != CATALOG && field.target() == 1 => Some((why, vec![home])),
-            _ => Some((why, fewer(&field, field.nodes(&field.dropped(&stays)?)))),
+            _ => Some((why, field.nodes(&field.dropped(&stays)?))),
         },
         Why::Spread => Some((why, field.nodes(&better(&field, &stays)?))),
         Why::Balance => None,
@@ -345,21 +369,6 @@ fn more(field: &Field<'_>, now: &[usize]) -> Option<Vec<usize>> {
     let next = field.added(now)?;
     let another = (next.len().is_multiple_of(2) && next.len() < field.count()).then(|| field.added(&next));
     Some(another.flatten().unwrap_or(next))
-}
-
-/// What is `left` when one replica has gone; without another where that is too many and an even number, of which half
-/// may be at one site.
-fn fewer(field: &Field<'_>, mut left: Vec<NodeId>) -> Vec<NodeId> {
-    if left.len().is_multiple_of(2) && may_shrink(field, left.len()) {
-        let mut stays = field.places(&left);
-        if stays.len() == left.len() {
-            stays = field.dropped(&stays).unwrap_or(stays);
-        }
-        let kept = field.nodes(&stays);
-        let goes = left.iter().copied().find(|node| !kept.contains(node));
-        left.retain(|node| Some(*node) != goes);
-    }
-    left
 }
 
 /// One replica exchanged so that the layout is better by the hard rules.

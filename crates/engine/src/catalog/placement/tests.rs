@@ -517,7 +517,8 @@ fn a_policy_is_objected_to_that_packs_one_zone_or_counts_on_a_silent_node() {
     let policy = PlacementPolicy { required: vec!["/eu/a".to_owned()], ..PlacementPolicy::default() };
     let told = |absent: &Absent| {
         let cluster = Cluster { nodes: &nodes, hubs, placements, changing: &BTreeSet::new(), absent };
-        obstacle_to(cluster, &hubs[0], &policy).unwrap_or_default()
+        obstacle_to(cluster, &hubs[0], &HubView { placement: policy.clone(), ..hubs[0].clone() })
+            .unwrap_or_default()
     };
     let mut absent = Absent::default();
     assert!(told(&absent).contains("the loss of the zone /eu/a takes 3 of 3"));

@@ -1,4 +1,4 @@
-//! Where a task hub may be and how much a node may hold: shapes and handlers.
+//! How many replicas a task hub has, where they may be, and how much a node may hold: shapes and handlers.
 //!
 //! Not here: moving replicas because of it, which the node that leads the catalog does by itself.
 
@@ -9,7 +9,7 @@ use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::placement::{loads, obstacle_to};
 use engine::catalog::{
-    Command, HubView, PlacementPolicy, Refusal, Reply, SetNodeCapacity, SetPlacementPolicy,
+    Command, HubView, PlacementPolicy, REPLICAS_MIN, Refusal, Reply, SetNodeCapacity, SetPlacementPolicy,
 };
 use serde::{Deserialize, Serialize};
 use server::auth::{Action, Resource};
@@ -19,7 +19,7 @@ use server::observe::codes;
 use utoipa::{IntoParams, ToSchema};
 
 use super::super::extract::{HubPath, Json, Params};
-use super::super::model::{Hub, whole_number};
+use super::super::model::{Hub, HubSurvive, validate_replicas, whole_number};
 use super::super::problem::Problem;
 use super::super::{App, shapes};
 use super::routes::{NodePath, find, find_hub};
@@ -95,10 +95,16 @@ pub(in super::super) fn objection(
     if policy == PlacementPolicy::ANYWHERE {
         return None;
     }
-    mistyped(layout, policy).or_else(|| obstacle_to(layout.cluster(&BTreeSet::new()), hub, policy))
+    let wanted = HubView { placement: policy.clone(), ..hub.clone() };
+    mistyped(layout, policy).or_else(|| obstacle(layout, hub, &wanted))
 }
 
-/// Whether a policy is to hold although something speaks against it.
+/// What speaks against a hub's becoming as it is wanted.
+pub(in super::super) fn obstacle(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<String> {
+    obstacle_to(layout.cluster(&BTreeSet::new()), hub, wanted)
+}
+
+/// Whether it is to be so although something speaks against it.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -130,12 +136,65 @@ pub(in super::super) async fn place(
     }
     let after = HubView { placement: policy.clone(), ..hub.clone() };
     if !dry_run {
-        let command =
-            audited(app.caller()?.name(), Command::SetPlacementPolicy(SetPlacementPolicy { name, policy }));
-        if let Reply::Refused(refusal) = app.backend.change_access(command).await? {
-            let code = if refusal == Refusal::NotFound { &codes::HUB_NOT_FOUND } else { barred(refusal) };
-            return Err(Problem::new(code, refusal.to_string()));
-        }
+        change_hub(&app, Command::SetPlacementPolicy(SetPlacementPolicy { name, policy })).await?;
+    }
+    Ok(JsonBody(shapes::hub(&after, None)))
+}
+
+async fn change_hub(app: &App, command: Command) -> Result<(), Problem> {
+    let reply = app.backend.change_access(audited(app.caller()?.name(), command)).await?;
+    let Reply::Refused(refusal) = reply else { return Ok(()) };
+    let code = if refusal == Refusal::NotFound { &codes::HUB_NOT_FOUND } else { barred(refusal) };
+    Err(Problem::new(code, refusal.to_string()))
+}
+
+/// How many replicas a task hub is to have, and what for. What is not named stays as it is.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct HubReplication {
+    /// The greatest loss that its partitions are to survive.
+    pub survive: Option<HubSurvive>,
+    /// How many replicas each partition should have.
+    #[schema(minimum = 1, maximum = 9)]
+    #[serde(default, deserialize_with = "whole_number")]
+    pub replicas: Option<u32>,
+    /// With how few it can do, at most `replicas`; where absent it falls as far as it has to.
+    #[schema(minimum = 1, maximum = 9)]
+    #[serde(default, deserialize_with = "whole_number")]
+    pub replicas_min: Option<u32>,
+}
+
+impl HubReplication {
+    /// What a hub becomes by it.
+    pub(in super::super) fn applied_to(self, hub: &HubView) -> Result<HubView, Problem> {
+        let replicas_target = self.replicas.unwrap_or(hub.replicas_target);
+        validate_replicas(&hub.name, replicas_target, self.replicas_min)
+            .map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
+        // One of one was nobody's choice.
+        let before = if hub.replicas_target == 1 { REPLICAS_MIN } else { hub.replicas_min };
+        let replicas_min = self.replicas_min.unwrap_or(before.min(replicas_target));
+        let survive = self.survive.map_or(hub.survive, shapes::survive_of);
+        Ok(HubView { survive, replicas_target, replicas_min, ..hub.clone() })
+    }
+}
+
+/// Says how many replicas a task hub is to have from now on, and what it is to survive; they come and go while it works.
+#[utoipa::path(put, path = "/api/v1/hubs/{hub}/replication", tag = "cluster", operation_id = "replicateHub", params(("hub" = String, Path), Placing), request_body = HubReplication, responses((status = 200, body = Hub)))]
+pub(in super::super) async fn replicate(
+    State(app): State<App>,
+    HubPath(name): HubPath,
+    Params(Placing { force, dry_run }): Params<Placing>,
+    Json(wanted): Json<HubReplication>,
+) -> Result<JsonBody<Hub>, Problem> {
+    app.allow(Action::Administer, Resource::Hub(&name))?;
+    let layout = app.backend.layout().await?;
+    let hub = find_hub(&layout, &name)?;
+    let after = wanted.applied_to(hub)?;
+    if !force && let Some(why) = obstacle(&layout, hub, &after) {
+        return Err(refused(why));
+    }
+    if !dry_run {
+        change_hub(&app, Command::SetReplication((&after).into())).await?;
     }
     Ok(JsonBody(shapes::hub(&after, None)))
 }

@@ -178,14 +178,22 @@ pub struct NewHub {
 impl NewHub {
     /// What is wrong with its numbers of replicas.
     pub(in super::super) fn validate_replicas(&self) -> Result<(), String> {
-        let (name, target) = (&self.name, self.replicas.unwrap_or(engine::catalog::REPLICAS_TARGET));
-        match self.replicas_min {
-            _ if !(1..=9).contains(&target) => Err(format!("replicas of {name} is not 1 to 9")),
-            Some(min) if !(1..=target).contains(&min) => {
-                Err(format!("replicas_min of {name} is {min}, and has to be 1 to its {target} replicas"))
-            }
-            Some(_) | None => Ok(()),
+        validate_replicas(
+            &self.name,
+            self.replicas.unwrap_or(engine::catalog::REPLICAS_TARGET),
+            self.replicas_min,
+        )
+    }
+}
+
+/// What is wrong with these numbers of replicas for the hub of this name.
+pub(in super::super) fn validate_replicas(name: &str, target: u32, min: Option<u32>) -> Result<(), String> {
+    match min {
+        _ if !(1..=9).contains(&target) => Err(format!("replicas of {name} is not 1 to 9")),
+        Some(min) if !(1..=target).contains(&min) => {
+            Err(format!("replicas_min of {name} is {min}, and has to be 1 to its {target} replicas"))
         }
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -52,6 +52,7 @@ fn of_the_cluster() -> Vec<Route> {
         ("/api/v1/hubs/{hub}", get(hubs::show).delete(hubs::delete)),
         ("/api/v1/hubs/{hub}/undelete", post(hubs::undelete)),
         ("/api/v1/hubs/{hub}/placement", put(constraints::place)),
+        ("/api/v1/hubs/{hub}/replication", put(constraints::replicate)),
         ("/api/v1/hubs/{hub}/resolve", get(naming::resolve)),
         ("/api/v1/hubs/{hub}/partitions", get(cluster::partitions)),
         ("/api/v1/hubs/{hub}/partitions/{partition}", get(cluster::partition)),

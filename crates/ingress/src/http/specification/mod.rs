@@ -42,13 +42,13 @@ pub struct WantedHub {
     pub partitions: Option<u32>,
     /// When its activities may run, for all its life.
     pub mode: Option<HubMode>,
-    /// The greatest loss that it is to survive, for all its life.
+    /// The greatest loss that it is to survive.
     pub survive: Option<HubSurvive>,
-    /// How many replicas each partition should have, for all its life.
+    /// How many replicas each partition should have.
     #[schema(minimum = 1, maximum = 9)]
     #[serde(default, deserialize_with = "whole_number")]
     pub replicas: Option<u32>,
-    /// With how few it can do, for all its life.
+    /// With how few it can do.
     #[schema(minimum = 1, maximum = 9)]
     #[serde(default, deserialize_with = "whole_number")]
     pub replicas_min: Option<u32>,
@@ -136,8 +136,8 @@ pub struct Planned {
 /// One change.
 #[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct PlannedChange {
-    /// `create-hub`, `delete-hub`, `undelete-hub`, `set-lease-policy`, `set-placement`, `drain-node`, `resume-node`,
-    /// `set-capacity` or `set-charter`.
+    /// `create-hub`, `delete-hub`, `undelete-hub`, `set-lease-policy`, `set-placement`, `set-replication`,
+    /// `drain-node`, `resume-node`, `set-capacity` or `set-charter`.
     pub verb: &'static str,
     /// The task hub or the node, or `cluster`.
     pub on: String,

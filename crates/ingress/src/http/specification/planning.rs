@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 use engine::catalog::{
     Charter, Command, DeleteHub, HubView, LeasePolicy, Lock, NodeState, NodeView, Ownership, PlacementPolicy,
-    SetCharter, SetLeasePolicy, SetNodeCapacity, SetNodeState, SetPlacementPolicy, UndeleteHub, WorkerGrant,
+    SetCharter, SetLeasePolicy, SetNodeCapacity, SetNodeState, SetPlacementPolicy, SetReplication,
+    UndeleteHub, WorkerGrant,
 };
 use engine::time::Timestamp;
 use server::node::access::deed;
@@ -14,7 +15,7 @@ use server::node::layout::Layout;
 use server::observe::codes;
 
 use super::super::App;
-use super::super::cluster::constraints::objection;
+use super::super::cluster::constraints::{HubPlacement, HubReplication, objection, obstacle};
 use super::super::cluster::routes::{find, has_room};
 use super::super::extract::parse_time;
 use super::super::leases::{NewLeasePolicy, PAUSE_MAX, check_site, merged};
@@ -76,10 +77,24 @@ async fn plan_hub(
     } else if let Some(lease) = &wanted.lease {
         steps.extend(plan_lease(app, layout, (name, lease)).await?);
     }
-    if let Some(placement) = &wanted.placement {
-        steps.extend(plan_placement(layout, known, placement.parse()?));
-    }
+    let WantedHub { survive, replicas, replicas_min, .. } = *wanted;
+    let replicated = HubReplication { survive, replicas, replicas_min }.applied_to(known)?;
+    let policy =
+        wanted.placement.as_ref().map_or_else(|| Ok(known.placement.clone()), HubPlacement::parse)?;
+    // Each is judged with the other: fewer replicas fit in fewer domains.
+    steps.extend(plan_placement(layout, &replicated, policy.clone()));
+    steps.extend(plan_replication(layout, known, &HubView { placement: policy, ..replicated }));
     Ok(steps)
+}
+
+fn plan_replication(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<Step> {
+    let set = Some(SetReplication::from(wanted)).filter(|set| *set != hub.into())?;
+    Some(step(
+        ("set-replication", &hub.name),
+        set.to_string(),
+        obstacle(layout, hub, wanted),
+        Command::SetReplication(set),
+    ))
 }
 
 fn plan_placement(layout: &Layout, hub: &HubView, policy: PlacementPolicy) -> Option<Step> {
@@ -132,14 +147,11 @@ fn to_every_site(hub: &str, (mut change, mut commands): Step) -> Step {
     (change, commands)
 }
 
-/// A hub keeps for all its life what it was created with.
+/// A hub keeps these for all its life.
 fn stays_as_made(known: &HubView, wanted: &WantedHub) -> Result<(), Problem> {
     let others = [
         ("partitions", wanted.partitions.is_some_and(|wanted| wanted != known.partitions)),
-        ("replicas", wanted.replicas.is_some_and(|wanted| wanted != known.replicas_target)),
-        ("replicas_min", wanted.replicas_min.is_some_and(|wanted| wanted != known.replicas_min)),
         ("mode", wanted.mode.is_some_and(|wanted| shapes::mode_of(wanted) != known.mode)),
-        ("survive", wanted.survive.is_some_and(|wanted| shapes::survive_of(wanted) != known.survive)),
     ];
     let others: Vec<&str> = others.into_iter().filter(|(_, is)| *is).map(|(what, _)| what).collect();
     if others.is_empty() {

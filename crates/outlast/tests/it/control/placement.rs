@@ -1,4 +1,4 @@
-//! A task hub is kept to fault domains, and nodes to what they may hold.
+//! A task hub is kept to fault domains and to a number of replicas, and nodes to what they may hold.
 //!
 //! Not here: the arithmetic on many layouts (`engine`).
 
@@ -11,7 +11,7 @@ use crate::until::until_it_is;
 const DOMAIN: &str = "OUTLAST_LOCATION__FAULT_DOMAIN";
 
 /// Waits until each partition has its voters on these nodes alone, and is led by one.
-fn is_on(cluster: &Cluster, nodes: [u64; 3], leader: u64) {
+fn is_on<const N: usize>(cluster: &Cluster, nodes: [u64; N], leader: u64) {
     let is_there = |partition: &Value| {
         let (Some(replicas), Some(voters)) =
             (partition["replicas"].as_array(), partition["voters"].as_array())
@@ -61,6 +61,37 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
     ask("node capacity n4 --unlimited");
     ask(elsewhere);
     is_on(&cluster, [1, 3, 4], 4);
+    shop.close();
+}
+
+#[test]
+fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
+    let cluster = Cluster::of_each(&[&[(DOMAIN, "/eu/a")], &[(DOMAIN, "/eu/b")], &[(DOMAIN, "/eu/c")]]);
+    cluster.is_at_rest();
+    let ask = |line: &str| cluster.ask(0, &line.split(' ').collect::<Vec<_>>());
+    let why_not = |line: &str, exit| cluster.ask_in_vain(0, &line.split(' ').collect::<Vec<_>>(), exit);
+    ask("hub create default --partitions 2 --replicas 1 --preferred-leader-domain /eu/b");
+    let mut shop = Shop::open(&cluster, (0, 0));
+    shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
+    let grown = ask("hub replicate default --replicas 3 --survive zone");
+    assert!(grown["replicas"] == 3 && grown["survive"] == "zone", "{grown}");
+    is_on(&cluster, [1, 2, 3], 2);
+
+    assert!(why_not("hub replicate default --replicas 1", 1).contains("would survive less"));
+    assert!(why_not("hub replicate default --survive region", 1).contains("/eu takes 3 of 3"));
+    assert!(why_not("hub replicate default --replicas 5 --replicas-min 4", 1).contains("4 replicas need"));
+    assert!(why_not("hub replicate default --replicas-min 4", 2).contains("1 to its 3 replicas"));
+
+    let scratch = Scratch::new();
+    let file = scratch.join("cluster.toml");
+    std::fs::write(&file, "[hubs.default]\nreplicas = 1\n").expect("it is written");
+    let plan =
+        || cluster.ask(0, &["cluster", "apply", file.to_str().expect("a path of text")])["changes"].clone();
+    let changes = plan();
+    assert!(changes[0]["verb"] == "set-replication" && changes[0]["danger"].is_string(), "{changes}");
+    ask("hub replicate default --replicas 1 --force");
+    is_on(&cluster, [2], 2);
+    assert_eq!(plan().as_array().map(Vec::len), Some(0));
     shop.close();
 }
 

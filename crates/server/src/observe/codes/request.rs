@@ -216,7 +216,7 @@ super::codes! { REQUEST_CODES
     Error NODE_CANNOT_DRAIN "OL-2062" "the node is needed" {
         "A node was to be drained, but for some of its replicas there is no other node, or none that lets them survive what they are to. The message names the first of them."
         "Nothing was changed; the node goes on as before."
-        "Add a node, or resume one that is draining. With `--force` it is drained all the same; what has nowhere to go stays on it."
+        "Add a node, resume one that is draining, or want fewer replicas (`outlast hub replicate`). With `--force` it is drained all the same; what has nowhere to go stays on it."
     }
     Error HUB_NOT_PLACEABLE "OL-2063" "the task hub cannot be placed" {
         "There are not the nodes that the task hub's replicas need. The message counts those that are left and says why others are not."
@@ -294,7 +294,7 @@ super::codes! { REQUEST_CODES
         "Make a new one with `outlast cluster apply FILE`, look at it again, and carry that out."
     }
     Error SPECIFICATION_CONTRADICTED "OL-2082" "the cluster cannot become as it is wanted" {
-        "The file wants something of a task hub that it keeps for all its life: its partitions, mode, replicas, or what it survives."
+        "The file wants something of a task hub that it keeps for all its life: its partitions or its mode."
         "Nothing was changed."
         "Write what it has, or nothing; or create another task hub."
     }
@@ -323,10 +323,10 @@ super::codes! { REQUEST_CODES
         "Nothing was changed."
         "List what this node has with `outlast node queued list`; name another one with `--server URL`."
     }
-    Error PLACEMENT_POLICY_REFUSED "OL-2088" "the task hub cannot be kept to these domains" {
-        "A task hub was to be only in some fault domains, never in some, or led in one. One of them is no path or has no node, too few nodes would be left, or a partition would survive less. The message says which."
+    Error PLACEMENT_POLICY_REFUSED "OL-2088" "the task hub cannot be placed as it is wanted" {
+        "A task hub was to be only in some fault domains, never in some, or led in one; or to have another number of replicas, or survive another loss. A domain is no path or has no node, too few nodes would be left, or a partition would survive less. The message says which."
         "Nothing was changed."
-        "`outlast node list` shows the domains. Correct the name or add nodes. `outlast hub place` takes `--force`: then what has nowhere to go stays until there is a node for it."
+        "`outlast node list` shows the domains. Correct the name or add nodes. `outlast hub place` and `outlast hub replicate` take `--force`: then what has nowhere to go stays until there is a node for it."
     }
     Error REPORT_REFUSED "OL-2089" "the report of health was not taken" {
         "A name, the description or the time of a report is not allowed, a later report has come before it, or the cluster keeps as many as it may. The message says which."
