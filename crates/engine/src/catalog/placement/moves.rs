@@ -333,7 +333,11 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
             let leave = now.iter().copied().filter(|node| !kept.contains(node));
             let absent = cluster.absent;
             let leaves = leave.min_by_key(|node| (!absent.is_replaced(*node), !absent.is_silent(*node)))?;
-            let others = now.iter().copied().filter(|node| *node != leaves);
+            // Two get their third first. Were the newcomer lost on its way, the replica that it was to replace
+            // would have to make room for another on its own node, and one copy would be left.
+            let waits = now.len() == 2 && field.target() >= THIRD && !absent.is_silent(leaves);
+            let is_kept = |node: &NodeId| waits || *node != leaves;
+            let others = now.iter().copied().filter(is_kept);
             if may_shrink(&field, now.len()) || mutants::active(mutants::DRAINED_WITHOUT_ANOTHER) {
                 return Some((why, others.collect()));
             }
@@ -341,7 +345,7 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
             // another of the same partition.
             let left = if cluster.absent.is_silent(leaves) { &placement.left[..] } else { &[] };
             // A witness that is to leave later is one still, and a hub's partition has no two.
-            let witnessed = placement.replicas.iter().any(|it| it.is_witness() && it.node != leaves);
+            let witnessed = placement.replicas.iter().any(|it| it.is_witness() && is_kept(&it.node));
             let second: Vec<NodeId> =
                 cluster.nodes.iter().filter(|it| witnessed && it.witness).map(|it| it.id).collect();
             let field = field.without(&second);
@@ -351,7 +355,7 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
                 None => field.nodes(&field.added(&field.places(&now))?),
             };
             let comes = next.into_iter().find(|node| !kept.contains(node))?;
-            Some((why, others.chain([comes]).collect()))
+            Some((if waits { Why::Missing } else { why }, others.chain([comes]).collect()))
         }
         Why::Missing => Some((why, field.nodes(&more(&field, &stays)?))),
         // Of two, the one beside the catalog stays: nothing goes on without that.
