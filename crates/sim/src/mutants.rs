@@ -78,7 +78,7 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("lease-granted-by-an-older-move", 20),
     ("half-replaced", 354),
     ("full-disk-keeps-the-lead", 157),
-    ("given-up-beside-a-halted-replica", 121),
+    ("given-up-beside-a-halted-replica", 301),
     ("seed-forgets-what-it-granted", 42),
     ("event-dropped-on-continue-as-new", 37),
     ("lease-told-again", 69),

@@ -20,6 +20,8 @@ pub struct Grants {
     given_up: BTreeSet<PartitionId>,
     /// Replicas of each partition, at any time.
     fewest_wanted: Option<u64>,
+    /// The most nodes that a move was to put each on.
+    most_placed: BTreeMap<PartitionId, u64>,
     /// How far each has grown, and as of which entry.
     most_voters: BTreeMap<PartitionId, (u64, u64)>,
 }
@@ -53,6 +55,12 @@ impl Grants {
         self.fewest_wanted = Some(self.fewest_wanted.unwrap_or(replicas).min(replicas));
     }
 
+    /// A move to so many nodes is asked for.
+    pub fn on_moved(&mut self, partition: PartitionId, nodes: usize) {
+        let most = self.most_placed.entry(partition).or_default();
+        *most = (nodes as u64).max(*most);
+    }
+
     /// A damaged replica is to go before another comes.
     pub fn on_given_up(&mut self, partition: PartitionId) {
         self.given_up.insert(partition);
@@ -76,8 +84,9 @@ impl Grants {
             return Ok(());
         }
         *newest = index;
-        // An even number may be one that takes another's place.
-        *most = (voters - (1 - voters % 2)).max(*most);
+        // It has not grown by one that takes another's place: to an even number, or beyond what was placed.
+        let placed = self.most_placed.get(&partition).copied().unwrap_or(0);
+        *most = (voters - (1 - voters % 2)).min(placed).max(*most);
         let whole = self.fewest_wanted.unwrap_or(0).min(*most);
         require(voters + (spared as u64).min(whole / 2) >= whole, "VotersStay", || {
             format!("{partition:?} has only {members:?}")

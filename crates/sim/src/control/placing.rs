@@ -89,6 +89,9 @@ impl World {
             self.bar(usize::try_from(next - 1).ok());
         }
         for step in &moves {
+            if step.hub == HUB {
+                self.checkers.grants.on_moved(step.partition, step.nodes.len());
+            }
             let command = catalog::Command::PlaceReplicas(place(step));
             self.trace.line(format_args!("{} node {} asks for {step:?}", self.now, life.node));
             self.ask_group(life, CATALOG, Asked::Request(Request::Catalog(command)), Call::Change);
