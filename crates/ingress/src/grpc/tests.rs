@@ -16,6 +16,8 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
+#[path = "suites/answers.rs"]
+mod answers;
 #[path = "workers/dialects_tests.rs"]
 mod dialects;
 #[path = "suites/gateways.rs"]

@@ -22,12 +22,13 @@ use platform::clock::Clock;
 use tokio::sync::{Notify, mpsc};
 
 use self::delivery::SharedBacklog;
+use self::delivery::narrowing::Narrowing;
 use super::board::{Action, Board, Fitness, GivenBack, Load, Standing};
 use super::filter::{Filter, Taker, Whose};
 use super::lanes::StreamId;
 use super::offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 use super::options::Options;
-use super::token::{Invalid, Token, TokenKey};
+use super::token::{Invalid, Task, Token, TokenKey};
 use super::work_item::{Counts, Past};
 use crate::observe::metrics::HubMetrics;
 use crate::partition::owner::Owner;
@@ -80,6 +81,7 @@ impl Measure {
 #[derive(Debug, Default)]
 struct Inner {
     board: Board,
+    narrowing: Narrowing,
     routes: BTreeMap<StreamId, Route>,
     closed: bool,
 }
@@ -328,6 +330,9 @@ impl Dispatch {
     /// An answer cannot be used: the item goes to another worker, or to this one again.
     pub fn spoilt(&self, token: &Token) {
         let work = token.work();
+        if let Task::Batch { delivered, .. } = token.task {
+            self.lock().narrowing.spoilt(work.clone(), delivered as usize);
+        }
         self.change(|board| board.spoilt(token.hand_out, &work, token.epoch));
     }
 

@@ -23,7 +23,7 @@ use crate::grpc::call::Call;
 use crate::grpc::status;
 
 /// Of what a worker said, so much stands in a refusal, which travels in a header.
-const SAID_CHARS_MAX: usize = 1_000;
+pub(super) const SAID_CHARS_MAX: usize = 1_000;
 
 /// An activity's outcome.
 pub(in crate::grpc) async fn complete_activity(

@@ -1,8 +1,8 @@
 //! Workers' answers to entity batches, and batches given back.
 //!
-//! What an operation's code can cause (values that are too large, names that are none) fails its
-//! operations: doing the batch again would not change it. Not here: whether an answer counts, and
-//! which operation a result belongs to, which the partition knows.
+//! What an operation's code can cause (values that are too large, names that are none) fails it: doing it again
+//! would not change that. Where the answer does not say which of several it was, they come again in shorter batches.
+//! Not here: whether an answer counts, and which operation a result belongs to, which the partition knows.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,13 @@ use outlast_proto::durable_task as proto;
 use prost::Message;
 use proto::operation_action::OperationActionType;
 use proto::operation_result::ResultType;
-use server::dispatch::Task;
+use server::dispatch::{Task, Token};
 use server::hex;
 use server::node::Hub;
 use server::observe::codes;
 use tonic::Status;
 
-use super::answers::{abandon as give_back, answer_with, give_up, token};
+use super::answers::{SAID_CHARS_MAX, abandon as give_back, answer_with, give_up, token};
 use super::{lacking, turn};
 use crate::grpc::call::Call;
 use crate::grpc::{check, convert, status};
@@ -40,10 +40,7 @@ pub(in crate::grpc) async fn complete(
 /// Brings a batch's outcome to its partition; returns once it is durable.
 pub(super) async fn settle(hub: &Hub, answer: proto::EntityBatchResult) -> Result<(), Status> {
     let token = token(hub, &answer.completion_token)?;
-    let Task::Batch { turn: number, delivered } = token.task else {
-        let told = "the completion token is not an entity batch's";
-        return Err(status::invalid(&codes::TOKEN_INVALID, told));
-    };
+    let (_, delivered) = handed_out(&token)?;
     let count = u32::try_from(answer.results.len()).unwrap_or(u32::MAX);
     if count > delivered {
         return Err(give_up(hub, &token, &format!("{count} results for {delivered} operations")));
@@ -61,15 +58,48 @@ pub(super) async fn settle(hub: &Hub, answer: proto::EntityBatchResult) -> Resul
         lacking::pass_on(hub, &token, name);
         return Ok(());
     }
+    match kept(answer) {
+        Ok(outcome) => bring(hub, &token, outcome).await,
+        Err(failure) => fail(hub, &token, failure).await,
+    }
+}
+
+/// Nothing of a batch's answer can be kept.
+async fn fail(hub: &Hub, token: &Token, mut failure: FailureDetails) -> Result<(), Status> {
+    if let (_, count @ 2..) = handed_out(token)? {
+        let why = failure.error_message.chars().take(SAID_CHARS_MAX).collect::<String>();
+        return Err(give_up(
+            hub,
+            token,
+            &format!("{why}; its {count} operations come again, fewer at a time"),
+        ));
+    }
+    // It may quote what was too long.
+    turn::fit(&mut failure);
+    let results = vec![OperationResult { output: None, failure: Some(failure) }];
+    bring(hub, token, CompleteEntityBatch { results, keeps_state: true, ..CompleteEntityBatch::default() })
+        .await
+}
+
+async fn bring(hub: &Hub, token: &Token, outcome: CompleteEntityBatch) -> Result<(), Status> {
+    let (turn, delivered) = handed_out(token)?;
     let command = CompleteEntityBatch {
         entity: token.instance.as_str().to_owned(),
         execution: token.execution.clone(),
         epoch: token.token_epoch(),
-        turn: number,
+        turn,
         delivered,
-        ..kept(answer)
+        ..outcome
     };
-    answer_with(hub, &token, Box::new(Command::CompleteEntityBatch(command))).await
+    answer_with(hub, token, Box::new(Command::CompleteEntityBatch(command))).await
+}
+
+/// The number of a token's batch, and how many operations it had.
+fn handed_out(token: &Token) -> Result<(u64, u32), Status> {
+    let Task::Batch { turn, delivered } = token.task else {
+        return Err(status::invalid(&codes::TOKEN_INVALID, "the completion token is not an entity batch's"));
+    };
+    Ok((turn, delivered))
 }
 
 /// Takes a batch back.
@@ -81,22 +111,14 @@ pub(in crate::grpc) async fn abandon(
     Ok(proto::AbandonEntityTaskResponse {})
 }
 
-/// What of the answer is kept: all of it, or the failure of all its operations.
-fn kept(answer: proto::EntityBatchResult) -> CompleteEntityBatch {
-    let (bytes, count) = (answer.encoded_len(), answer.results.len());
-    match actions(&answer, bytes) {
-        Ok(actions) => CompleteEntityBatch {
-            results: answer.results.into_iter().map(result).collect(),
-            state: answer.entity_state,
-            actions,
-            ..CompleteEntityBatch::default()
-        },
-        Err(failure) => CompleteEntityBatch {
-            results: vec![OperationResult { output: None, failure: Some(failure) }; count],
-            keeps_state: true,
-            ..CompleteEntityBatch::default()
-        },
-    }
+/// The answer as it is kept, or why it cannot be.
+fn kept(answer: proto::EntityBatchResult) -> Result<CompleteEntityBatch, FailureDetails> {
+    Ok(CompleteEntityBatch {
+        actions: actions(&answer, answer.encoded_len())?,
+        results: answer.results.into_iter().map(result).collect(),
+        state: answer.entity_state,
+        ..CompleteEntityBatch::default()
+    })
 }
 
 /// What the operations asked for, or why the answer cannot be kept.
@@ -224,16 +246,14 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_is_too_large_fails_the_operations_and_stays_as_it_was() {
-        let largest = kept(answer(VALUE_BYTES_MAX, Vec::new()));
+    fn a_state_that_is_too_large_is_not_kept() {
+        let largest = kept(answer(VALUE_BYTES_MAX, Vec::new())).unwrap();
         assert!(failures(&largest).is_empty() && !largest.keeps_state);
-        let larger = kept(answer(VALUE_BYTES_MAX + 1, Vec::new()));
-        assert_eq!(failures(&larger), ["PayloadTooLarge", "PayloadTooLarge"]);
-        assert!(larger.keeps_state && larger.state.is_none());
+        assert_eq!(kept(answer(VALUE_BYTES_MAX + 1, Vec::new())).unwrap_err().error_type, "PayloadTooLarge");
     }
 
     #[test]
-    fn an_action_that_cannot_be_done_fails_the_operations() {
+    fn an_action_that_cannot_be_done_is_not_kept() {
         let signal = |to: &str, name: &str| {
             OperationActionType::SendSignal(proto::SendSignalAction {
                 instance_id: to.to_owned(),
@@ -249,14 +269,15 @@ mod tests {
             })
         };
         let done =
-            kept(answer(1, vec![signal("@Counter@b", "add"), start("", "order"), start("x", "order")]));
+            kept(answer(1, vec![signal("@Counter@b", "add"), start("", "order"), start("x", "order")]))
+                .unwrap();
         assert!(failures(&done).is_empty());
         assert_eq!(done.actions.len(), 3);
         let Some(OperationActionKind::Signal(sent)) = &done.actions[0].kind else { panic!("no signal") };
         let Some(EventKind::EntityOperationSignaled(sent)) = &sent.event.kind else { panic!("no signal") };
         assert_eq!(sent.request_id.len(), 32, "a .NET worker loses its stream with a signal that has no id");
         for bad in [signal("nobody", "add"), signal("@a@b", ""), start("@a@b", "order"), start("x", "")] {
-            assert_eq!(failures(&kept(answer(1, vec![bad]))), ["InvalidAction", "InvalidAction"]);
+            assert_eq!(kept(answer(1, vec![bad])).unwrap_err().error_type, "InvalidAction");
         }
     }
 
@@ -264,7 +285,7 @@ mod tests {
     fn a_result_that_is_too_large_fails_its_operation_only() {
         let mut large = answer(1, Vec::new());
         large.results[0] = success(&"x".repeat(VALUE_BYTES_MAX + 1));
-        let kept = kept(large);
+        let kept = kept(large).unwrap();
         assert_eq!(failures(&kept), ["PayloadTooLarge"]);
         assert_eq!(kept.results[1].output.as_deref(), Some("2"));
     }

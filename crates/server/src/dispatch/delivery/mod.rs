@@ -3,6 +3,7 @@
 //! Not here: whose slot it is (`board`), and how an item is encoded (`work_item`).
 
 pub(super) mod backlog;
+pub(super) mod narrowing;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
@@ -86,14 +87,17 @@ impl Grant {
     /// Sends the work to the worker. `Some`: this item can be handed to nobody, because it is too
     /// large or failed too often; it was not sent, and the partition proposes this instead.
     #[must_use = "an item that is not handed out must be marked as stuck"]
-    #[expect(clippy::needless_pass_by_value, reason = "an item is delivered once, and is of no use after")]
-    pub fn deliver(mut self, item: Item) -> Option<Command> {
+    pub fn deliver(mut self, mut item: Item) -> Option<Command> {
         self.open = false;
         let shell = &self.dispatch.0;
         let attempt = self.assignment.attempt;
         if attempt > shell.options.attempts_max {
             let reason = work_item::failed_too_often(attempt - 1);
             return Some(self.refuse(&item, &codes::REDELIVERED_TOO_OFTEN, reason));
+        }
+        if let Item::Batch(batch, _) = &mut item {
+            let taken = self.dispatch.lock().narrowing.take(&self.assignment.work, batch.operations.len());
+            batch.operations.truncate(taken);
         }
         let token = item.token(shell.hub, &self.assignment);
         let past = match self.route.as_ref().map_or(Past::Inline, |route| route.past) {

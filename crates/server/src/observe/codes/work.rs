@@ -39,9 +39,9 @@ super::codes! { WORK_CODES
         "Let the orchestration schedule less in one step, and pass references instead of data."
     }
     Error TURN_INVALID "OL-3008" "a worker's answer cannot be used" {
-        "A worker's answer lacks a field, has an action that this version does not know, or names things in a form that is not allowed. The message says which."
-        "The answer was not accepted and the work item is handed out again."
-        "Compare the SDK's version with the supported ones in the documentation; if it is one of them, this is a defect to report."
+        "A worker's answer lacks a field, has an action that this version does not know, or names things in a form that is not allowed; or the outcome of an entity's batch is too large. The message says which."
+        "The answer was not accepted and the work item is handed out again; an entity's operations in shorter batches, until one is left to fail alone."
+        "For an entity, look at its code. Otherwise compare the SDK's version with the supported ones in the documentation; if it is one of them, this is a defect to report."
     }
     Warning INSTANCE_STUCK "OL-3009" "an instance is stuck" {
         "A turn of the instance could not be given to any worker. The instance carries the reason."

@@ -1,0 +1,86 @@
+//! An entity whose batch was answered with what cannot be kept gets shorter batches for a while.
+//!
+//! The answer is one for all operations, and does not say which of them is at fault; where it is only too large, none
+//! need be. Each such answer quarters the batch, until it passes or one operation is left to fail alone. Not here:
+//! what can be kept (`ingress`). What is forgotten here is learnt again in the same way.
+
+use std::collections::BTreeMap;
+
+use engine::limits::BATCH_OPERATIONS_MAX;
+
+use crate::dispatch::offer::Work;
+
+/// The longest batch is down to one operation with the fourth attempt.
+const SHORTER_BY: usize = 4;
+/// Entities that are kept in mind.
+const ENTITIES_MAX: usize = 4_096;
+
+/// See the file's header.
+#[derive(Debug, Default)]
+pub(in crate::dispatch) struct Narrowing {
+    entities: BTreeMap<Work, Narrow>,
+    answers: u64,
+}
+
+#[derive(Debug)]
+struct Narrow {
+    /// Operations in a batch.
+    width: usize,
+    /// Operations until batches are as long as ever.
+    left: usize,
+    /// Which answer said so, counted over all entities.
+    since: u64,
+}
+
+impl Narrowing {
+    /// The answer to a batch of so many operations cannot be used.
+    pub(in crate::dispatch) fn spoilt(&mut self, work: Work, operations: usize) {
+        self.answers += 1;
+        let width = (operations / SHORTER_BY).max(1);
+        self.entities.insert(work, Narrow { width, left: BATCH_OPERATIONS_MAX, since: self.answers });
+        if self.entities.len() > ENTITIES_MAX {
+            let recent = self.answers - ENTITIES_MAX as u64 / 2;
+            self.entities.retain(|_, narrow| narrow.since > recent);
+        }
+    }
+
+    /// How many are handed out now, of the operations that would make a batch.
+    pub(super) fn take(&mut self, work: &Work, operations: usize) -> usize {
+        let Some(narrow) = self.entities.get_mut(work) else { return operations };
+        let taken = operations.min(narrow.width);
+        narrow.left = narrow.left.saturating_sub(taken);
+        if narrow.left == 0 {
+            self.entities.remove(work);
+        }
+        taken
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::id::EntityId;
+
+    use super::*;
+
+    fn entity(key: usize) -> Work {
+        Work::Batch { entity: EntityId::parse(&format!("@counter@{key}")).expect("an id") }
+    }
+
+    #[test]
+    fn batches_shrink_to_one_operation_and_are_long_again_a_hundred_later() {
+        let mut narrowing = Narrowing::default();
+        for width in [100, 25, 6, 1] {
+            assert_eq!(narrowing.take(&entity(0), 100), width);
+            narrowing.spoilt(entity(0), width);
+        }
+        assert_eq!(narrowing.take(&entity(1), 100), 100, "others go on as ever");
+        assert_eq!((0..200).position(|_| narrowing.take(&entity(0), 100) > 1), Some(100));
+    }
+
+    #[test]
+    fn of_too_many_entities_the_earliest_are_forgotten() {
+        let mut narrowing = Narrowing::default();
+        (0..=ENTITIES_MAX).for_each(|key| narrowing.spoilt(entity(key), 8));
+        assert_eq!([0, ENTITIES_MAX].map(|key| narrowing.take(&entity(key), 8)), [8, 2]);
+    }
+}
