@@ -318,6 +318,8 @@ impl Listening {
 
 /// A caller that has begun a call sends its message at once; one whose line is slow sends some of it.
 const MESSAGE_WAIT: Duration = Duration::from_secs(30);
+/// As much as a node has on its way to partitions.
+const ARRIVING_BYTES_MAX: usize = 256 << 20;
 
 async fn serve_grpc(node: Arc<Node>, listener: TcpListener, phase: watch::Receiver<Phase>, door: Door) {
     let settings = &node.config().grpc;
@@ -325,6 +327,7 @@ async fn serve_grpc(node: Arc<Node>, listener: TcpListener, phase: watch::Receiv
         message_bytes_max: settings.message_bytes_max,
         keepalive: settings.keepalive,
         message_wait: MESSAGE_WAIT,
+        arriving_bytes_max: ARRIVING_BYTES_MAX,
         reflection: settings.reflection,
     };
     if let Err(error) = grpc::serve(node, listener, options, phase, door).await {

@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 
 use super::rpc::Rpc;
 use super::serve::Shared;
-use super::unary;
+use super::unary::{self, Refused};
 use super::workers::Latest;
 use super::{check, status};
 use crate::door::Visitor;
@@ -79,8 +79,11 @@ impl Call {
     }
 
     /// Its message. That may take as long as the caller likes, so he has to be known afterwards too.
-    pub(super) async fn read<In: Message + Default>(&self, body: Incoming) -> Result<In, Status> {
-        let message = unary::read(body, &self.shared, self.rpc).await?;
+    pub(super) async fn read<In: Message + Default>(
+        &self,
+        body: Incoming,
+    ) -> Result<Result<In, Box<Refused>>, Status> {
+        let message = unary::read(body, &self.shared, self.rpc).await;
         self.is_still_known().map(|()| message)
     }
 

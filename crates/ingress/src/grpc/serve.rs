@@ -22,7 +22,7 @@ use super::connection;
 use super::rpc::Handled;
 use super::service::TaskHubService;
 use super::status;
-use super::unary::{ARRIVING_BYTES_MAX, SHORT_BYTES_MAX};
+use super::unary::SHORT_BYTES_MAX;
 use super::workers::parts::Parts;
 use crate::door::Door;
 use crate::unread::Room;
@@ -39,6 +39,8 @@ const LOOKS_UNSERVED: u32 = 10;
 pub struct Options {
     /// The largest message that is read.
     pub message_bytes_max: usize,
+    /// Bytes of clients' large messages that have come in part, and as many of workers'.
+    pub arriving_bytes_max: usize,
     /// How often a silent connection is asked whether it is there.
     pub keepalive: Duration,
     /// How long a call's message may stand still on its way.
@@ -81,7 +83,9 @@ pub(super) struct Shared {
     /// For large answers until they are read.
     pub(super) room: Room,
     /// Bytes that clients' large messages may still take until they are whole.
-    pub(super) arriving: Semaphore,
+    pub(super) from_clients: Semaphore,
+    /// The same of workers': no client shall make them do their work again.
+    pub(super) from_workers: Semaphore,
 }
 
 impl Shared {
@@ -123,7 +127,6 @@ pub async fn serve(
         add_reflection(&mut others)?;
     }
     let handled = Handled::new(&node.metrics().requests);
-    let (room, arriving) = (Room::new(SHORT_BYTES_MAX), Semaphore::new(ARRIVING_BYTES_MAX));
     let shared = Arc::new(Shared {
         node,
         options,
@@ -131,8 +134,9 @@ pub async fn serve(
         sends_away: Notify::new(),
         handled,
         parts: Parts::default(),
-        room,
-        arriving,
+        room: Room::new(SHORT_BYTES_MAX),
+        from_clients: Semaphore::new(options.arriving_bytes_max),
+        from_workers: Semaphore::new(options.arriving_bytes_max),
     });
     let service = TaskHubService {
         shared: Arc::clone(&shared),

@@ -28,7 +28,7 @@ use super::codec::{Copy, Spliced};
 use super::rpc::Rpc;
 use super::serve::Shared;
 use super::unary::{self, AnswerBody};
-use super::workers::{FromWorker, Latest, answers, batch, batched, stream};
+use super::workers::{FromWorker, Latest, answers, batch, batched, skimming, stream};
 use super::{again, deadline, entities, history, hubs, instances, looks, query, queued, status};
 use crate::door::Visitor;
 use crate::unread::Unread;
@@ -200,7 +200,12 @@ impl Caller {
             // Pinned, because each hand that a future goes through keeps room for a copy of it.
             let answered = pin!(async {
                 let call = Call::begin(asker, metadata).await?;
-                let message = call.read(body).await?;
+                let message = match call.read(body).await? {
+                    Ok(message) => message,
+                    Err(refused) => {
+                        return Ok((Box::pin(skimming::settle(call, refused)).await?, None, None));
+                    }
+                };
                 // In boxes: most calls ask the leader, and do not carry these around.
                 if let Some(wish) = call.wish()? {
                     let answered = queued::answered(wish, handler(call, message));
@@ -241,7 +246,7 @@ impl Caller {
             // As for one answer: nothing is read of who may not ask, and nobody keeps half a message here.
             let begun = async {
                 let call = Call::begin(asker, metadata).await?;
-                let message = call.read(body).await?;
+                let message = call.read(body).await?.map_err(|refused| refused.status)?;
                 handler(call, message).await
             };
             let answer = begun.await.map_or_else(Status::into_http, |body| {

@@ -46,6 +46,14 @@ mod batched;
 
 type Client = TaskHubSidecarServiceClient<Channel>;
 
+const OPTIONS: Options = Options {
+    message_bytes_max: 17 << 20,
+    arriving_bytes_max: 256 << 20,
+    keepalive: Duration::from_secs(30),
+    message_wait: Duration::from_secs(30),
+    reflection: true,
+};
+
 /// A node with one gRPC listener.
 struct Bench {
     node: Arc<Node>,
@@ -63,11 +71,10 @@ impl Bench {
 
     /// As a node that others reach by `gateway`.
     async fn among(gateway: Arc<server::peers::gateway::Gateway>) -> Self {
-        Self::with(gateway, Duration::from_secs(30)).await
+        Self::with(gateway, OPTIONS).await
     }
 
-    /// `message_wait`: how long a message may stand still.
-    async fn with(gateway: Arc<server::peers::gateway::Gateway>, message_wait: Duration) -> Self {
+    async fn with(gateway: Arc<server::peers::gateway::Gateway>, options: Options) -> Self {
         let config = Loader::new(Profile::Dev)
             .flag("--data", "node.data_dir", "/data")
             .flag("--partitions", "hubs.partitions", "2")
@@ -88,8 +95,6 @@ impl Bench {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (phase, phases) = watch::channel(Phase::Serving);
-        let keepalive = Duration::from_secs(30);
-        let options = Options { message_bytes_max: 17 << 20, keepalive, message_wait, reflection: true };
         tick(&node);
         let serving = tokio::spawn(serve(Arc::clone(&node), listener, options, phases, Door::Open));
         let channel = Channel::from_shared(format!("http://{address}")).expect("an address");

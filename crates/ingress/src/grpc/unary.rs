@@ -26,42 +26,47 @@ use super::status;
 use super::workers::crowding;
 
 /// Bytes before a message: whether it is compressed, and its length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 /// Messages up to this length are limited only by their number, in both directions.
 pub(super) const SHORT_BYTES_MAX: usize = 16 << 10;
-/// Bytes of clients' longer messages that have come in part, at one listener. Who sends more is refused: left waiting, he
-/// would fill the window of his connection, through which the rest of the others has to come.
-pub(super) const ARRIVING_BYTES_MAX: usize = 256 << 20;
+
+/// A request whose message is not taken.
+pub(super) struct Refused {
+    pub(super) status: Status,
+    /// What has come of its body, and what is still to come.
+    pub(super) begun: Bytes,
+    pub(super) rest: Incoming,
+}
 
 /// The one message of a request.
 pub(super) async fn read<In: Message + Default>(
     mut body: Incoming,
-    Shared { options, arriving, .. }: &Shared,
+    shared: &Shared,
     rpc: Rpc,
-) -> Result<In, Status> {
-    let (mut gathered, mut room) = (Gathered::default(), None);
-    while !body.is_end_stream() {
-        // Mostly it has come with its headers, and needs no timer.
-        let frame = match body.frame().now_or_never() {
-            Some(frame) => frame,
-            None => Box::pin(in_time(body.frame(), options)).await?,
-        };
-        let Some(frame) = frame else { break };
-        let frame = frame.map_err(|error| {
-            status::coded(&codes::UNAVAILABLE, Code::Unavailable, format!("the request broke off: {error}"))
-        })?;
-        if let Ok(data) = frame.into_data() {
-            gathered.add(data);
-            gathered.check(options.message_bytes_max)?;
-            // A worker does not answer twice, and unless its answer is read nobody knows what to hand out again.
-            if gathered.bytes().len() > SHORT_BYTES_MAX && rpc.action() != Action::Work {
-                room = Some(grown(room, gathered.bytes().len(), arriving)?);
-            }
-        }
+) -> Result<In, Box<Refused>> {
+    let mut gathered = Gathered::default();
+    let whole = gathered.fill(&mut body, shared, rpc).await;
+    let message = whole.and_then(|()| gathered.message()).and_then(|message| {
+        crowding::check_call(message, rpc)?;
+        In::decode(message).map_err(|error| unreadable(&format!("decode the request: {error}")))
+    });
+    message.map_err(|status| Box::new(Refused { status, begun: gathered.into_bytes(), rest: body }))
+}
+
+/// The next bytes of a body; `None`: it has ended.
+pub(super) async fn next(body: &mut Incoming, options: &Options) -> Result<Option<Bytes>, Status> {
+    if body.is_end_stream() {
+        return Ok(None);
     }
-    let message = gathered.message()?;
-    crowding::check_call(&message, rpc)?;
-    In::decode(message.as_ref()).map_err(|error| unreadable(&format!("decode the request: {error}")))
+    // Mostly it has come with its headers, and needs no timer.
+    let frame = match body.frame().now_or_never() {
+        Some(frame) => frame,
+        None => Box::pin(in_time(body.frame(), options)).await?,
+    };
+    let frame = frame.transpose().map_err(|error| {
+        status::coded(&codes::UNAVAILABLE, Code::Unavailable, format!("the request broke off: {error}"))
+    })?;
+    Ok(frame.and_then(|frame| frame.into_data().ok()))
 }
 
 /// The room of a message of which so many bytes have come.
@@ -100,6 +105,22 @@ struct Gathered {
 }
 
 impl Gathered {
+    /// Takes all of a body in. Who finds no room is refused: left waiting, he would fill the window of his connection,
+    /// through which the rest of the others has to come.
+    async fn fill(&mut self, body: &mut Incoming, shared: &Shared, rpc: Rpc) -> Result<(), Status> {
+        let mut room = None;
+        while let Some(data) = next(body, &shared.options).await? {
+            self.add(data);
+            self.check(shared.options.message_bytes_max)?;
+            if self.bytes().len() > SHORT_BYTES_MAX {
+                let of =
+                    if rpc.action() == Action::Work { &shared.from_workers } else { &shared.from_clients };
+                room = Some(grown(room, self.bytes().len(), of)?);
+            }
+        }
+        Ok(())
+    }
+
     fn add(&mut self, data: Bytes) {
         if self.first.is_empty() {
             self.first = data;
@@ -113,6 +134,10 @@ impl Gathered {
 
     fn bytes(&self) -> &[u8] {
         if self.rest.is_empty() { &self.first } else { &self.rest }
+    }
+
+    fn into_bytes(self) -> Bytes {
+        if self.rest.is_empty() { self.first } else { self.rest.freeze() }
     }
 
     /// Refuses what can never become a message, before more of it is taken in.
@@ -136,8 +161,8 @@ impl Gathered {
     }
 
     /// The encoded message; `check` has found nothing against it.
-    fn message(self) -> Result<Bytes, Status> {
-        let mut bytes = if self.rest.is_empty() { self.first } else { self.rest.freeze() };
+    fn message(&self) -> Result<&[u8], Status> {
+        let mut bytes = self.bytes();
         if bytes.len() < PREFIX_BYTES {
             return Err(unreadable("the request has no message"));
         }
@@ -238,7 +263,7 @@ mod tests {
             gathered.add(Bytes::copy_from_slice(piece));
             gathered.check(BYTES_MAX).map_err(|status| status.code())?;
         }
-        gathered.message().map_err(|status| status.code())
+        gathered.message().map(Bytes::copy_from_slice).map_err(|status| status.code())
     }
 
     #[test]

@@ -28,6 +28,13 @@ fn values_of_three_mebibytes_go_wherever_values_go_in_javascript() {
 }
 
 #[test]
+fn what_is_more_than_a_message_fails_and_holds_up_nothing_in_python() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    Program::start(python("payloads.py").args(["beyond", &server.grpc()])).succeeded();
+}
+
+#[test]
 fn who_asks_for_hundreds_of_large_values_at_once_gets_them_in_turn_and_ends_no_session() {
     let mut cluster = Cluster::of_three_with(&[]);
     cluster.is_at_rest();

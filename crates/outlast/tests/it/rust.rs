@@ -417,7 +417,7 @@ fn a_worker_that_has_stopped_is_handed_nothing_while_its_process_lives() {
 fn a_failure_that_is_too_large_to_be_told_fails_its_activity_all_the_same() {
     with(async |client| {
         let ended = client.start(listens, TOO_MUCH).await?.wait(DEADLINE).await?;
-        assert!(matches!(&ended, Ended::Failed(failure) if failure.kind == "ResultRefused"), "{ended:?}");
+        assert!(matches!(&ended, Ended::Failed(failure) if failure.kind == "PayloadTooLarge"), "{ended:?}");
         Ok(())
     });
 }

@@ -305,7 +305,8 @@ async fn half_open(channel: Channel, path: &'static str) -> Status {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_calls_whose_message_never_comes_are_ended_and_hold_up_nobody() {
-    let bench = Bench::with(server::peers::gateway::Gateway::alone(""), Duration::from_secs(2)).await;
+    let options = Options { message_wait: Duration::from_secs(2), ..OPTIONS };
+    let bench = Bench::with(server::peers::gateway::Gateway::alone(""), options).await;
     let mut silent = tokio::task::JoinSet::new();
     for path in ["/TaskHubSidecarService/StartInstance", "/TaskHubSidecarService/GetWorkItems"] {
         (0..5_000).for_each(|_| drop(silent.spawn(half_open(bench.channel.clone(), path))));

@@ -112,7 +112,11 @@ pub(in crate::grpc) async fn complete_turn(
     told(&call, &hub, settled)
 }
 
-fn told(call: &Call, hub: &Hub, settled: Result<(), Status>) -> Result<proto::CompleteTaskResponse, Status> {
+pub(super) fn told(
+    call: &Call,
+    hub: &Hub,
+    settled: Result<(), Status>,
+) -> Result<proto::CompleteTaskResponse, Status> {
     let told = if settled.is_err() && java::speaks(call) { java::told(hub, settled) } else { settled };
     told.map(|()| proto::CompleteTaskResponse {})
 }

@@ -65,7 +65,7 @@ pub(super) async fn settle(hub: &Hub, answer: proto::EntityBatchResult) -> Resul
 }
 
 /// Nothing of a batch's answer can be kept.
-async fn fail(hub: &Hub, token: &Token, mut failure: FailureDetails) -> Result<(), Status> {
+pub(super) async fn fail(hub: &Hub, token: &Token, mut failure: FailureDetails) -> Result<(), Status> {
     if let (_, count @ 2..) = handed_out(token)? {
         let why = failure.error_message.chars().take(SAID_CHARS_MAX).collect::<String>();
         return Err(give_up(

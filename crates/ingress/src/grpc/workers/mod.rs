@@ -1,8 +1,8 @@
 //! Workers' calls: their stream of work items, and their answers.
 //!
-//! - `stream`: the stream, its pings and its end · `strangers`: who is not let in
-//! - `batched`: the same with answers in lists
+//! - `stream`: the stream, its pings and its end · `strangers`: who is not let in · `batched`: answers in lists
 //! - `answers`: completions and items given back · `wire`: how they are read · `crowding`: which are not
+//! - `skimming`: what becomes of the work whose answer is not read
 //! - `tokenless`: what the SDKs need that know of no tokens, Java's and Go's
 //! - `lacking`: answers of workers that have not registered what they were handed
 //! - `batch`: completions of entity batches · `older_form`: batches for workers that want trace contexts
@@ -19,6 +19,7 @@ pub(super) mod dotnet;
 mod lacking;
 mod older_form;
 pub(super) mod parts;
+pub(super) mod skimming;
 mod strangers;
 pub(super) mod stream;
 mod tokenless;

@@ -145,7 +145,8 @@ fn cut(text: &mut String, bytes_max: usize) {
     }
 }
 
-fn failed(failure: FailureDetails) -> Action {
+/// The action by which an orchestration fails.
+pub(super) fn failed(failure: FailureDetails) -> Action {
     let completion = CompleteOrchestration {
         orchestration_status: OrchestrationStatus::Failed as i32,
         failure_details: Some(failure),

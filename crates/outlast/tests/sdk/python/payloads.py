@@ -1,6 +1,7 @@
 """Values of 3 MiB wherever the published Python SDK has values.
 
     payloads.py everywhere HOST:PORT     moves them through everything once
+    payloads.py beyond HOST:PORT         answers that are more than a message may be
     payloads.py kills HOST:PORT ORDERS   orders of large values, whatever happens to the server
 
 A value is text made from a seed; what arrives is compared by its digest. Not here: what is refused
@@ -44,6 +45,10 @@ def answer_activity(_, text: str) -> str:
     return value("answer " + digest(text))
 
 
+def too_much(_, __):
+    return "x" * (6 * BYTES)
+
+
 def keeper(ctx: EntityContext, text):
     """Keeps what it is given, and gives back what it had."""
     before = ctx.get_state(str, "")
@@ -65,6 +70,7 @@ class Server:
         for orchestrator in orchestrators:
             worker.add_orchestrator(orchestrator)
         worker.add_activity(answer_activity)
+        worker.add_activity(too_much)
         worker.add_entity(keeper)
         worker.start()
         try:
@@ -134,6 +140,23 @@ def everywhere(server):
     print("ok everywhere", flush=True)
 
 
+def asks_too_much(ctx: task.OrchestrationContext, _):
+    try:
+        yield ctx.call_activity(too_much)
+    except task.TaskFailedError as error:
+        return error.details.error_type
+
+
+def beyond(server):
+    # They wait together, and each answers with the state.
+    entity = EntityInstanceId("keeper", "read")
+    for operation, text in [("put", value("a")), *[("get", None)] * 7, ("put", "last")]:
+        server.client.signal_entity(entity, operation, input=text)
+    with server.working(asks_too_much):
+        assert server.output(server.client.schedule_new_orchestration(asks_too_much)) == "PayloadTooLarge"
+        eventually("the entity's state", lambda: (state_of(server, entity) or "")[:9], "last")
+
+
 def kills(server, orders):
     wrong = []
     with server.working(order, child):
@@ -154,6 +177,8 @@ def main(what, address, orders="0"):
     server = Server(address)
     if what == "everywhere":
         everywhere(server)
+    elif what == "beyond":
+        beyond(server)
     else:
         kills(server, int(orders))
 

@@ -83,6 +83,11 @@ super::codes! { WORK_CODES
         "The entity is held: calls of it fail with `EntityStuck`, its state and its signals are kept. Others are not affected."
         "`outlast entity list --stuck` names them with their reasons. Remove the reason (OL-3003 and OL-3004 are the usual ones), then `outlast entity resume ID`."
     }
+    Warning ANSWER_LOST "OL-3017" "a worker's answer is lost" {
+        "An answer broke off, was malformed or too large, and what came of it does not say which work item it is for."
+        "Nothing was changed. A turn or a batch is handed out again within five minutes; an activity when its worker goes away, unless that answers again."
+        "If `outlast instance show ID` goes on waiting for an activity that has ended, restart its worker."
+    }
     Warning EVENTS_WAIT "OL-3020" "lifecycle events are not configured yet" {
         "A partition did not answer when its feed of lifecycle events was to be set up as the settings say."
         "Nothing was changed; it is tried again every second. Events of this partition are not kept until then, unless they were before."
