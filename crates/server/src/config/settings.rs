@@ -356,6 +356,12 @@ pub const SETTINGS: &[Setting] = &[
         "After so long in one write, sync or other step the node has stalled (OL-S016), and lets others lead. Calls are held for 15 seconds, and the change of leaders takes up to four more than this.",
     ),
     setting(
+        "work.activity_timeout",
+        span(0, 7 * 24 * HOUR),
+        "0s",
+        "After so long without an answer an activity is handed out again, although its worker is still connected; `0s`: never. The first run is not stopped and keeps its slot, and the first answer counts. The same on all nodes.",
+    ),
+    setting(
         "work.item_bytes_max",
         Kind::Bytes { min: 4 * MIB, max: 256 * MIB },
         "4MiB",

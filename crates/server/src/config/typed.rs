@@ -271,6 +271,8 @@ pub struct Storage {
 /// `[work]`
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Work {
+    /// `work.activity_timeout`
+    pub activity_timeout: Duration,
     /// `work.item_bytes_max`
     pub item_bytes_max: usize,
     /// `work.redeliveries_max`
@@ -336,6 +338,7 @@ impl Config {
                 subscriptions: Vec::new(),
             },
             work: Work {
+                activity_timeout: read.time("work.activity_timeout"),
                 item_bytes_max: read.size("work.item_bytes_max"),
                 redeliveries_max: read.count("work.redeliveries_max"),
                 termination_wait: read.time("work.termination_wait"),

@@ -405,7 +405,7 @@ impl Board {
             self.next_check = self.now + self.options.check_every;
             let now = self.now;
             self.forget_keepers(|keeper| keeper.until <= now);
-            self.recall_slow_turns();
+            self.recall_slow_work();
         }
         self.refill();
     }
@@ -421,16 +421,16 @@ impl Board {
         }
     }
 
-    fn recall_slow_turns(&mut self) {
-        let Some(turn_max) = self.options.turn_max else { return };
-        let now = self.now;
+    fn recall_slow_work(&mut self) {
+        let Options { turn_max, activity_max, .. } = self.options;
         let slow = |out: &HandOut| {
-            out.kind != Kind::Activity && out.out.is_some_and(|(_, since)| since + turn_max <= now)
+            let max = if out.kind == Kind::Activity { activity_max } else { turn_max };
+            out.out.zip(max).is_some_and(|((_, since), max)| since + max <= self.now)
         };
         let slow: Vec<HandOutId> =
             self.hand_outs.iter().filter(|(_, out)| slow(out)).map(|(id, _)| *id).collect();
         for hand_out in slow {
-            // The worker keeps its slot: it may be busy with this turn for ever.
+            // The worker keeps its slot: it may be busy with this for ever.
             let stream = self.hand_outs.get(&hand_out).map(|out| out.stream);
             if let Some(id) = self.held(hand_out) {
                 self.again(id, stream);

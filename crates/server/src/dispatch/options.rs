@@ -25,9 +25,11 @@ pub struct Options {
     pub item_bytes_max: usize,
     /// How often in a row an item is handed out again at once when its worker goes away.
     pub attempts_at_once: u32,
-    /// How long a worker may take for an orchestrator turn. Activities have no such bound.
+    /// How long a worker may take for an orchestrator turn or an entity's batch.
     pub turn_max: Option<Duration>,
-    /// How often slow turns are looked for.
+    /// The same for an activity.
+    pub activity_max: Option<Duration>,
+    /// How often slow work is looked for.
     pub check_every: Duration,
     /// The wait after an item was given back for the first time; it doubles each time.
     pub backoff_min: Duration,
@@ -45,6 +47,7 @@ impl Default for Options {
             item_bytes_max: engine::limits::WORK_ITEM_BYTES_MAX,
             attempts_at_once: 3,
             turn_max: Some(Duration::from_secs(300)),
+            activity_max: None,
             check_every: Duration::from_secs(1),
             backoff_min: Duration::from_millis(200),
             backoff_max: Duration::from_secs(30),

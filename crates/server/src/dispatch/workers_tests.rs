@@ -353,3 +353,20 @@ fn names_that_come_and_go_keep_no_other_waiting() {
     }
     assert!(done.contains(&turn("a1")), "{done:?}");
 }
+
+#[test]
+fn an_activity_goes_to_another_worker_when_the_time_is_over_that_an_operator_has_set() {
+    let mut table =
+        Table::with(Options { activity_max: Some(Duration::from_secs(60)), ..Options::default() });
+    table.worker(1, 2);
+    table.offer(&activity("a", 0));
+    table.one();
+    let other = table.worker(1, 2);
+    table.wait(59_000);
+    assert_eq!(table.works(), []);
+    table.wait(1_000);
+    let again = table.one();
+    assert_eq!((again.stream, again.attempt), (other, 2));
+    table.wait(59_000);
+    assert_eq!(table.works(), [], "the second has its own time");
+}

@@ -503,6 +503,7 @@ impl Node {
         let routes: Arc<[Route]> = keys.map(|key| self.gateway().route(key)).collect();
         let signing = TokenKey { id: FIRST_KEY, secret: key };
         let options = dispatch::Options {
+            activity_max: Some(self.config.work.activity_timeout).filter(|time| !time.is_zero()),
             attempts_max: self.config.work.redeliveries_max,
             item_bytes_max: self.config.work.item_bytes_max,
             ..Default::default()

@@ -19,7 +19,7 @@ super::codes! { WORK_CODES
         "Let the workers accept more (`max_receive_message_length` of their gRPC channel) and raise `work.item_bytes_max`; or let the orchestration use continue-as-new and pass references instead of data. A worker that asks for history in chunks can take an instance as it is. Then `outlast instance resume ID`, or `outlast entity resume ID`."
     }
     Warning REDELIVERED_TOO_OFTEN "OL-3004" "a work item failed with too many workers" {
-        "Each worker that took the work item went away before it answered, `work.redeliveries_max` times."
+        "Each worker that took the work item went away, took too long or gave an answer that cannot be used, `work.redeliveries_max` times."
         "An instance is held as stuck (OL-3009). So is an entity, and calls of it fail (OL-3016). An activity is failed with this reason. Others are not affected."
         "Look at the workers' logs for what stops them (memory, a crash in the code that it runs), then `outlast instance resume ID`, or `outlast entity resume ID`."
     }
@@ -85,7 +85,7 @@ super::codes! { WORK_CODES
     }
     Warning ANSWER_LOST "OL-3017" "a worker's answer is lost" {
         "An answer broke off, was malformed or too large, and what came of it does not say which work item it is for."
-        "Nothing was changed. A turn or a batch is handed out again within five minutes; an activity when its worker goes away, unless that answers again."
+        "Nothing was changed. A turn or a batch is handed out again within five minutes; an activity when its worker goes away, or after `work.activity_timeout`."
         "If `outlast instance show ID` goes on waiting for an activity that has ended, restart its worker."
     }
     Warning EVENTS_WAIT "OL-3020" "lifecycle events are not configured yet" {
