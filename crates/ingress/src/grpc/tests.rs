@@ -18,7 +18,7 @@ use tonic::{Code, Request, Status, Streaming};
 
 #[path = "suites/answers.rs"]
 mod answers;
-#[path = "workers/dialects_tests.rs"]
+#[path = "suites/dialects.rs"]
 mod dialects;
 #[path = "suites/gateways.rs"]
 mod gateways;
