@@ -23,7 +23,7 @@ use tonic::{Code, Status};
 use super::rpc::Rpc;
 use super::serve::{Options, Shared};
 use super::status;
-use super::workers::crowding;
+use super::workers::{crowding, garbled};
 
 /// Bytes before a message: whether it is compressed, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -48,7 +48,9 @@ pub(super) async fn read<In: Message + Default>(
     let whole = gathered.fill(&mut body, shared, rpc).await;
     let message = whole.and_then(|()| gathered.message()).and_then(|message| {
         crowding::check_call(message, rpc)?;
-        In::decode(message).map_err(|error| unreadable(&format!("decode the request: {error}")))
+        In::decode(message)
+            .or_else(|error| In::decode(garbled::mended(message, rpc).ok_or(error)?.as_slice()))
+            .map_err(|error| unreadable(&format!("decode the request: {error}")))
     });
     message.map_err(|status| Box::new(Refused { status, begun: gathered.into_bytes(), rest: body }))
 }

@@ -20,7 +20,7 @@ use crate::grpc::status;
 /// Messages within one: a turn's actions, or a whole inbox that is carried over, and all that is in them.
 const MESSAGES_MAX: usize = 500_000;
 /// Levels of messages: the decoder takes no more.
-const DEPTH_MAX: usize = 100;
+pub(super) const DEPTH_MAX: usize = 100;
 
 /// A turn's answer, as the protobuf files name it.
 pub(super) const TURN: &str = ".OrchestratorResponse";
@@ -57,9 +57,19 @@ fn counted(field: &FieldDescriptorProto) -> Option<(u32, String)> {
     (field.r#type() == Type::Message && !is_text).then(|| (field.number().cast_unsigned(), name.to_owned()))
 }
 
+/// The name of the answer that a call brings.
+pub(super) fn answer_of(rpc: Rpc) -> Option<&'static str> {
+    ANSWERS.into_iter().find(|(of, _)| *of == rpc).map(|(_, name)| name)
+}
+
+/// The name of the message in a field of another, unless it is a text or a tag.
+pub(super) fn within(name: &str, tag: u32) -> Option<&'static str> {
+    FIELDS.get(name)?.get(&tag).map(String::as_str)
+}
+
 /// [`check`] for the message of a call, if that is an answer.
 pub(in crate::grpc) fn check_call(bytes: &[u8], rpc: Rpc) -> Result<(), Status> {
-    ANSWERS.iter().find(|(of, _)| *of == rpc).map_or(Ok(()), |(_, name)| check(bytes, name))
+    answer_of(rpc).map_or(Ok(()), |name| check(bytes, name))
 }
 
 /// Refuses a message of this name that has too many within it.

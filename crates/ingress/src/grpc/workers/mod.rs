@@ -2,7 +2,7 @@
 //!
 //! - `stream`: the stream, its pings and its end · `strangers`: who is not let in · `batched`: answers in lists
 //! - `answers`: completions and items given back · `wire`: how they are read · `crowding`: which are not
-//! - `skimming`: what becomes of the work whose answer is not read
+//! - `skimming`: what becomes of the work whose answer is not read · `garbled`: failures that are no UTF-8
 //! - `tokenless`: what the SDKs need that know of no tokens, Java's and Go's
 //! - `lacking`: answers of workers that have not registered what they were handed
 //! - `batch`: completions of entity batches · `older_form`: batches for workers that want trace contexts
@@ -16,6 +16,7 @@ pub(super) mod batch;
 pub(super) mod batched;
 pub(super) mod crowding;
 pub(super) mod dotnet;
+pub(super) mod garbled;
 mod lacking;
 mod older_form;
 pub(super) mod parts;

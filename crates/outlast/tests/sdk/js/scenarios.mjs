@@ -209,7 +209,8 @@ scenarios.failures_are_retried_and_then_told = async (server) => {
     flaky(context, succeedsAt) {
       const id = context.orchestrationId;
       attempts[id] = (attempts[id] ?? 0) + 1;
-      if (attempts[id] < succeedsAt) throw new TypeError(`attempt ${attempts[id]}`);
+      // Half a character is no UTF-8 on the wire.
+      if (attempts[id] < succeedsAt) throw new TypeError(`attempt ${attempts[id]} ${"🙂"[0]}`);
       return attempts[id];
     },
   };

@@ -1,0 +1,75 @@
+//! A failure whose words are no UTF-8 is still that failure.
+//!
+//! JavaScript cuts texts within a character, and its SDK sends the half as it is. Refused, the activity would run
+//! again and again. Not here: values and names, in which nothing is ever changed.
+
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+
+use super::crowding::{DEPTH_MAX, answer_of, within};
+use crate::grpc::rpc::Rpc;
+
+const FAILURE: &str = ".TaskFailureDetails";
+/// The only `StringValue` that is looked into.
+const STACK_TRACE: &str = "stack trace";
+
+/// An answer with `?` for each byte that is none of a text, in its failures' types, messages and stack traces. `None`:
+/// it is no answer, or no protobuf.
+pub(in crate::grpc) fn mended(message: &[u8], rpc: Rpc) -> Option<Vec<u8>> {
+    let (name, mut message) = (answer_of(rpc)?, message.to_vec());
+    mend(&mut message, name, DEPTH_MAX).map(|()| message)
+}
+
+fn mend(mut bytes: &mut [u8], name: &str, depth: usize) -> Option<()> {
+    while !bytes.is_empty() {
+        let mut rest = &*bytes;
+        let (tag, wire_type) = decode_key(&mut rest).ok()?;
+        let length = match wire_type == WireType::LengthDelimited {
+            true => usize::try_from(decode_varint(&mut rest).ok()?).ok()?,
+            false => skip_field(wire_type, tag, &mut rest, DecodeContext::default()).ok().and(Some(0))?,
+        };
+        let read = bytes.len() - rest.len();
+        let (content, after) = bytes[read..].split_at_mut_checked(length)?;
+        match (name, tag, within(name, tag)) {
+            (FAILURE, 1 | 2, _) | (STACK_TRACE, 1, _) => mend_text(content),
+            (FAILURE, 3, _) => mend(content, STACK_TRACE, depth)?,
+            (_, _, Some(inner)) => mend(content, inner, depth.checked_sub(1)?)?,
+            (_, _, None) => {}
+        }
+        bytes = after;
+    }
+    Some(())
+}
+
+fn mend_text(mut text: &mut [u8]) {
+    while let Err(error) = std::str::from_utf8(text) {
+        text = &mut text[error.valid_up_to()..];
+        text[0] = b'?';
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use outlast_proto::durable_task::{ActivityResponse, TaskFailureDetails};
+    use prost::Message as _;
+
+    use super::*;
+
+    /// An answer in which each `~` is a byte of no text.
+    fn answer(result: &str, words: &str) -> Vec<u8> {
+        let failure = |cause: Option<_>| TaskFailureDetails {
+            error_type: words.into(),
+            error_message: words.into(),
+            stack_trace: Some(words.into()),
+            inner_failure: cause.map(Box::new),
+            ..Default::default()
+        };
+        let (result, failure_details) = (Some(result.into()), Some(failure(Some(failure(None)))));
+        let answer = ActivityResponse { task_id: -1, result, failure_details, ..Default::default() };
+        answer.encode_to_vec().into_iter().map(|byte| if byte == b'~' { 0xed } else { byte }).collect()
+    }
+
+    #[test]
+    fn the_words_of_a_failure_and_its_causes_are_mended_and_a_result_is_not() {
+        assert_eq!(mended(&answer("a~", "~ü~~"), Rpc::CompleteActivityTask), Some(answer("a~", "?ü??")));
+    }
+}
