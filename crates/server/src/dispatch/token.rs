@@ -23,7 +23,7 @@ const EXECUTION_HEX: u8 = 1;
 const EXECUTION_TEXT: u8 = 0;
 const MAC_BYTES: usize = 16;
 /// Longer than any token we make: an instance id of 400 bytes and an execution id of 1 KiB.
-const TEXT_BYTES_MAX: usize = 4_096;
+pub(super) const TEXT_BYTES_MAX: usize = 4_096;
 
 /// The key that signs a hub's tokens, and its number.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -17,7 +17,7 @@ use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
 use super::board::Assignment;
-use super::token::{Task, Token};
+use super::token::{TEXT_BYTES_MAX, Task, Token};
 use crate::hex;
 
 // Field numbers of `orchestrator_service.proto`.
@@ -238,6 +238,13 @@ impl Item {
         debug_assert_eq!(out.len(), bytes, "a work item's length was foretold");
         add(&counts.bytes, bytes);
         Encoded::Bytes(out.into())
+    }
+}
+
+/// Leaves those operations to the next batch that do not fit beside the entity's state and any token; never the first.
+pub(super) fn shorten(batch: &mut view::Batch, bytes_max: usize) {
+    while batch.operations.len() > 1 && batch_len(batch) + TEXT_BYTES_MAX > bytes_max {
+        batch.operations.pop();
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Not here: what a turn may ask for (`workers::turn`).
 
-use engine::limits::VALUE_BYTES_MAX;
+use engine::limits::{VALUE_BYTES_MAX, WORK_ITEM_BYTES_MAX};
 use server::peers::gateway::Gateway;
 
 use super::*;
@@ -101,6 +101,22 @@ async fn an_activity_whose_answer_finds_no_room_comes_again() {
     assert_eq!(refusal.code(), Code::Unavailable);
     let (_, token) = worker.activity().await;
     worker.answer_activity(&token, &"x".repeat(1_000_000)).await.expect("the room is free again");
+    drop(worker);
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_has_only_as_many_operations_as_fit_beside_its_entitys_state() {
+    let (bench, name) = (Bench::new().await, "n".repeat(1_000));
+    let mut worker = bench.worker(everything()).await;
+    signal(&bench, &["!"]).await;
+    append(&mut worker, WORK_ITEM_BYTES_MAX - 20_000).await;
+    // All have come before another worker asks; this one may take the first along.
+    drop(worker);
+    signal(&bench, &[name.as_str(); 30]).await;
+    let mut worker = bench.worker(everything()).await;
+    let (Work::EntityRequestV2(batch), _) = worker.next().await else { panic!("no batch") };
+    assert!((10..20).contains(&batch.operation_requests.len()), "{}", batch.operation_requests.len());
     drop(worker);
     bench.stop().await;
 }

@@ -95,7 +95,9 @@ impl Grant {
             let reason = work_item::failed_too_often(attempt - 1);
             return Some(self.refuse(&item, &codes::REDELIVERED_TOO_OFTEN, reason));
         }
+        let bytes_max = shell.options.item_bytes_for(self.route.as_ref().and_then(|route| route.node));
         if let Item::Batch(batch, _) = &mut item {
+            work_item::shorten(batch, bytes_max);
             let taken = self.dispatch.lock().narrowing.take(&self.assignment.work, batch.operations.len());
             batch.operations.truncate(taken);
         }
@@ -105,7 +107,6 @@ impl Grant {
             Past::Kept if self.assignment.goes_on && item.is_kept(Past::Kept) => Past::Known,
             past => past,
         };
-        let bytes_max = shell.options.item_bytes_for(self.route.as_ref().and_then(|route| route.node));
         let bytes = match item.encode(&token.sign(&shell.key), (past, bytes_max), &shell.counts) {
             Encoded::Bytes(bytes) => bytes,
             Encoded::TooLarge { bytes } => {
