@@ -102,6 +102,10 @@ const COLUMNS: &[Column] = &[
 /// How often it is tried to remove a node that is not empty yet.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
+/// Only a node itself knows whether it has the authority's key, and it may be the last that does.
+const REMOVED: &str = "is removed for good: its process can be stopped. If its data directory has cluster/ca.key, \
+                       copy that to a node that stays: without it no other can join";
+
 /// What may be put on it; of a witness: that it is one.
 fn state(node: &Value) -> String {
     let is_witness = node["witness"] == true && node["state"] == "active";
@@ -145,7 +149,7 @@ impl Node {
                 api.post(&(at(&node) + "/drain"), None).await?;
                 let removal = at(&node) + &path::flags(&[("force", force)]);
                 let removed = remove_when_empty(&api, &removal, Duration::from_secs(within.into())).await?;
-                tell(global, &removed, "is removed for good: its process can be stopped");
+                tell(global, &removed, REMOVED);
                 removed
             }
             Self::Capacity { node, replicas, unlimited: _ } => {
@@ -156,7 +160,7 @@ impl Node {
                 consent.check(&format!("remove node {node:?} from the cluster for good"))?;
                 let query = path::flags(&[("force", force)]);
                 let removed = api.delete(&(at(&node) + &query)).await?;
-                tell(global, &removed, "is removed for good");
+                tell(global, &removed, REMOVED);
                 removed
             }
         };
