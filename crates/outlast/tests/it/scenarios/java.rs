@@ -51,6 +51,7 @@ scenarios! {
     a_child_is_retried,
     a_failure_keeps_its_type_and_message_through_a_child,
     all_failures_of_a_fan_out_are_told,
+    a_result_that_is_more_than_a_message_fails_its_activity,
     continue_as_new_keeps_events_in_flight,
     custom_status_is_seen_while_it_runs,
     events_are_held_while_suspended,

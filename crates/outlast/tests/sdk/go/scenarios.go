@@ -4,6 +4,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -157,10 +158,15 @@ func failures(s *server) {
 		"fail": func(ctx *task.OrchestrationContext) (any, error) {
 			return nil, ctx.CallActivity("broken").Await(nil)
 		},
+		"hoard": func(task.ActivityContext) (any, error) { return strings.Repeat("x", 18<<20), nil },
+		"greed": func(ctx *task.OrchestrationContext) (any, error) {
+			return strings.Contains(ctx.CallActivity("hoard").Await(nil).Error(), "too large"), nil
+		},
 		"tell": func(ctx *task.OrchestrationContext) (any, error) {
 			return ctx.CallSubOrchestrator("fail").Await(nil).Error(), nil
 		},
 	})()
+	same(s.output(s.start("greed")), "true")
 	same(s.output(s.start("retry")), `"at last"`)
 	s.ends(s.start("fail"), api.RUNTIME_STATUS_FAILED)
 	same(s.output(s.start("tell")), `"task failed with an error: task failed with an error: no money"`)

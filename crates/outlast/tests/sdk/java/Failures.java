@@ -18,6 +18,7 @@ final class Failures {
         all.put("a_child_is_retried", Failures::retriedChild);
         all.put("a_failure_keeps_its_type_and_message_through_a_child", Failures::types);
         all.put("all_failures_of_a_fan_out_are_told", Failures::fanOut);
+        all.put("a_result_that_is_more_than_a_message_fails_its_activity", Failures::tooLarge);
     }
 
     /** As many attempts as a worker needs that knows what it does. */
@@ -93,6 +94,15 @@ final class Failures {
                 .start();
         var told = List.of("child", "java.lang.UnsupportedOperationException", "/ by zero");
         Hub.same(hub.output(hub.start("parent", null), List.class), told);
+    }
+
+    private static void tooLarge(Hub hub) throws Exception {
+        hub.worker()
+                .orchestration("greed", context -> context.callActivity("hoard").await())
+                .activity("hoard", context -> "x".repeat(18 << 20))
+                .start();
+        var failure = hub.ended(hub.start("greed", null), FAILED).getFailureDetails();
+        Hub.same(failure.getErrorMessage().contains("too large"), true);
     }
 
     private static void fanOut(Hub hub) throws Exception {
