@@ -66,14 +66,16 @@ pub(super) async fn settle(hub: &Hub, answer: proto::EntityBatchResult) -> Resul
 
 /// Nothing of a batch's answer can be kept.
 pub(super) async fn fail(hub: &Hub, token: &Token, mut failure: FailureDetails) -> Result<(), Status> {
+    let why = failure.error_message.chars().take(SAID_CHARS_MAX).collect::<String>();
     if let (_, count @ 2..) = handed_out(token)? {
-        let why = failure.error_message.chars().take(SAID_CHARS_MAX).collect::<String>();
         return Err(give_up(
             hub,
             token,
             &format!("{why}; its {count} operations come again, fewer at a time"),
         ));
     }
+    // Of a signal's failure nobody else hears.
+    tracing::warn!(code = codes::TURN_INVALID.id, hub = hub.name(), entity = %token.instance, why, "an entity's operation fails");
     // It may quote what was too long.
     turn::fit(&mut failure);
     let results = vec![OperationResult { output: None, failure: Some(failure) }];
