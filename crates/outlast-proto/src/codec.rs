@@ -9,7 +9,7 @@ use std::marker::PhantomData;
 use prost::Message;
 use prost::bytes::Buf as _;
 use tonic::Status;
-use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
+use tonic::codec::{DecodeBuf, Decoder};
 use tonic_prost::ProstEncoder;
 
 /// Protobuf in both directions.
@@ -33,20 +33,13 @@ impl<Out: Message + 'static, In: Message + Default + 'static> tonic::codec::Code
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        Reader::new(BufferSettings::default())
+        Reader(PhantomData)
     }
 }
 
 /// Reads messages.
 #[derive(Debug, Clone)]
-pub struct Reader<In>(BufferSettings, PhantomData<In>);
-
-impl<In> Reader<In> {
-    /// With buffers of its own sizes.
-    pub fn new(settings: BufferSettings) -> Self {
-        Self(settings, PhantomData)
-    }
-}
+pub struct Reader<In>(PhantomData<In>);
 
 impl<In: Message + Default> Decoder for Reader<In> {
     type Item = In;
@@ -56,9 +49,5 @@ impl<In: Message + Default> Decoder for Reader<In> {
         let message = message.copy_to_bytes(message.remaining());
         let read = In::decode(message.as_ref());
         read.map(Some).map_err(|error| Status::internal(format!("decode a message: {error}")))
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        self.0
     }
 }

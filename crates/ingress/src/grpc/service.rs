@@ -19,16 +19,15 @@ use tokio_stream::Stream;
 use tonic::body::Body;
 use tonic::codec::{EncodeBody, SingleMessageCompressionOverride};
 use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataMap};
-use tonic::server::{Grpc, StreamingService};
 use tonic::service::Routes;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Status};
 
 use super::call::{Asker, Call};
-use super::codec::{Copy, Spliced};
+use super::codec::Copy;
 use super::rpc::Rpc;
 use super::serve::Shared;
 use super::unary::{self, AnswerBody};
-use super::workers::{FromWorker, Latest, answers, batch, batched, skimming, stream};
+use super::workers::{Latest, answers, batch, batched, skimming, stream};
 use super::{again, deadline, entities, history, hubs, instances, looks, query, queued, status};
 use crate::door::Visitor;
 use crate::unread::Unread;
@@ -62,7 +61,9 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
         let path = request.uri().path();
         if path == batched::PATH {
             // It is what `GetWorkItems` is, and takes the same permission.
-            return self.caller(Rpc::GetWorkItems, request).both_ways();
+            return self
+                .caller(Rpc::GetWorkItems, request)
+                .streamed_by(|call, said| batched::work(call, said).map_ok(body));
         }
         match path.strip_prefix(PREFIX).map(Rpc::parse) {
             Some(Some(rpc)) => route(self.caller(rpc, request)),
@@ -238,39 +239,31 @@ impl Caller {
         In: Message + Default + 'static,
         Answering: Future<Output = Result<Body, Status>> + Send + 'static,
     {
+        self.streamed_by(move |call, body| async move {
+            let message = call.read(body).await?.map_err(|refused| refused.status)?;
+            handler(call, message).await
+        })
+    }
+
+    fn streamed_by<Answering>(
+        self,
+        handler: impl FnOnce(Call, Incoming) -> Answering + Send + 'static,
+    ) -> Answer
+    where
+        Answering: Future<Output = Result<Body, Status>> + Send + 'static,
+    {
         let Self { asker, request } = self;
         let (counting, rpc) = (Arc::clone(&asker.shared), asker.rpc);
         Box::pin(async move {
             let (head, body) = request.into_parts();
             let metadata = MetadataMap::from_headers(head.headers);
             // As for one answer: nothing is read of who may not ask, and nobody keeps half a message here.
-            let begun = async {
-                let call = Call::begin(asker, metadata).await?;
-                let message = call.read(body).await?.map_err(|refused| refused.status)?;
-                handler(call, message).await
-            };
+            let begun = async { handler(Call::begin(asker, metadata).await?, body).await };
             let answer = begun.await.map_or_else(Status::into_http, |body| {
                 let mut answer = http::Response::new(body);
                 answer.headers_mut().insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
                 answer
             });
-            Ok(counted(&counting, rpc, answer).map(AnswerBody::Other))
-        })
-    }
-
-    fn both_ways(self) -> Answer {
-        let Self { asker, request } = self;
-        let (counting, rpc) = (Arc::clone(&asker.shared), asker.rpc);
-        Box::pin(async move {
-            let mut grpc =
-                Grpc::new(Spliced).max_decoding_message_size(asker.shared.options.message_bytes_max);
-            let answer = move |request: Request<Streaming<FromWorker>>| {
-                let ((metadata, _, incoming), asker) = (request.into_parts(), asker.clone());
-                async move {
-                    batched::work(Call::begin(asker, metadata).await?, incoming).await.map(Response::new)
-                }
-            };
-            let answer = grpc.streaming(Handler(answer), request.map(Body::new)).await;
             Ok(counted(&counting, rpc, answer).map(AnswerBody::Other))
         })
     }
@@ -295,24 +288,6 @@ fn counted(shared: &Shared, rpc: Rpc, answer: http::Response<Body>) -> http::Res
 
 fn count_refused(shared: &Shared, rpc: Rpc, code: Code) {
     shared.node.metrics().requests.grpc_handled(rpc.name(), status::code_name(code)).inc();
-}
-
-/// A function that answers a request with a stream.
-struct Handler<F>(F);
-
-impl<F, In, Items, Answering> StreamingService<In> for Handler<F>
-where
-    F: FnMut(Request<Streaming<In>>) -> Answering,
-    Answering: Future<Output = Result<Response<Items>, Status>>,
-    Items: Stream<Item = Result<Bytes, Status>>,
-{
-    type Response = Bytes;
-    type ResponseStream = Items;
-    type Future = Answering;
-
-    fn call(&mut self, request: Request<Streaming<In>>) -> Answering {
-        (self.0)(request)
-    }
 }
 
 #[cfg(test)]

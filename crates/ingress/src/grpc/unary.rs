@@ -1,8 +1,8 @@
 //! One message in, one message out: a call's body as bytes.
 //!
 //! A message is five bytes (compressed or not, length) and its encoding. Nearly always it arrives in
-//! one piece, which is decoded where it lies; its answer leaves in one piece. Not here: streams, which
-//! `tonic` reads and writes.
+//! one piece, which is decoded where it lies; its answer leaves in one piece. The messages of a worker's stream
+//! are read the same way, one after the other. Not here: streams of answers, which `tonic` writes.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -23,7 +23,7 @@ use tonic::{Code, Status};
 use super::rpc::Rpc;
 use super::serve::{Options, Shared};
 use super::status;
-use super::workers::{crowding, garbled};
+use super::workers::{FromWorker, crowding, garbled};
 
 /// Bytes before a message: whether it is compressed, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -55,16 +55,48 @@ pub(super) async fn read<In: Message + Default>(
     message.map_err(|status| Box::new(Refused { status, begun: gathered.into_bytes(), rest: body }))
 }
 
+/// The next message of a worker's stream; `None`: it has ended. `ahead`: what has come beyond the one before. A worker
+/// may be silent between messages, and not within one.
+pub(super) async fn read_on(
+    body: &mut Incoming,
+    ahead: &mut Bytes,
+    shared: &Shared,
+) -> Result<Option<FromWorker>, Status> {
+    while ahead.is_empty() {
+        let Some(data) = data_of(body.frame().await)? else { return Ok(None) };
+        *ahead = data;
+    }
+    let (mut gathered, mut room) = (Gathered::default(), None);
+    loop {
+        let is_whole = gathered.take_from(ahead);
+        gathered.check(shared.options.message_bytes_max)?;
+        if is_whole {
+            break;
+        }
+        if gathered.bytes().len() > SHORT_BYTES_MAX {
+            room = Some(grown(room, gathered.bytes().len(), &shared.from_workers)?);
+        }
+        let Some(data) = next(body, &shared.options).await? else { break };
+        *ahead = data;
+    }
+    let message = gathered.message()?;
+    crowding::check(message, crowding::FROM_WORKER)?;
+    FromWorker::decode(message).map(Some).map_err(|error| unreadable(&format!("decode a message: {error}")))
+}
+
 /// The next bytes of a body; `None`: it has ended.
 pub(super) async fn next(body: &mut Incoming, options: &Options) -> Result<Option<Bytes>, Status> {
     if body.is_end_stream() {
         return Ok(None);
     }
     // Mostly it has come with its headers, and needs no timer.
-    let frame = match body.frame().now_or_never() {
+    data_of(match body.frame().now_or_never() {
         Some(frame) => frame,
         None => Box::pin(in_time(body.frame(), options)).await?,
-    };
+    })
+}
+
+fn data_of(frame: Option<hyper::Result<Frame<Bytes>>>) -> Result<Option<Bytes>, Status> {
     let frame = frame.transpose().map_err(|error| {
         status::coded(&codes::UNAVAILABLE, Code::Unavailable, format!("the request broke off: {error}"))
     })?;
@@ -99,6 +131,12 @@ pub(super) fn in_time<T>(
     tokio::time::timeout(options.message_wait, awaited).map_err(late)
 }
 
+/// The length of the message that begins with these bytes, once its prefix is there.
+fn announced(mut begun: impl Buf) -> Option<usize> {
+    let length = begun.try_get_u8().and_then(|_compressed| begun.try_get_u32()).ok()?;
+    Some(usize::try_from(length).unwrap_or(usize::MAX))
+}
+
 /// What has arrived of a body. Invariant: `rest` is empty or holds everything.
 #[derive(Default)]
 struct Gathered {
@@ -123,6 +161,14 @@ impl Gathered {
         Ok(())
     }
 
+    /// Takes as much of `ahead` as belongs to this message; whether that is whole then.
+    fn take_from(&mut self, ahead: &mut Bytes) -> bool {
+        let announced = announced(self.bytes().chain(&ahead[..])).unwrap_or(usize::MAX);
+        let whole = announced.saturating_add(PREFIX_BYTES);
+        self.add(ahead.split_to(ahead.len().min(whole - self.bytes().len())));
+        self.bytes().len() == whole
+    }
+
     fn add(&mut self, data: Bytes) {
         if self.first.is_empty() {
             self.first = data;
@@ -144,13 +190,12 @@ impl Gathered {
 
     /// Refuses what can never become a message, before more of it is taken in.
     fn check(&self, bytes_max: usize) -> Result<(), Status> {
-        let Some(mut prefix) = self.bytes().get(..PREFIX_BYTES) else { return Ok(()) };
-        if prefix.get_u8() != 0 {
+        let Some(announced) = announced(self.bytes()) else { return Ok(()) };
+        if self.bytes()[0] != 0 {
             // What the protocol says for this; INTERNAL would be tried again.
             let told = "the message is compressed, and no compression was agreed on";
             return Err(status::coded(&codes::CONTENT_TYPE, Code::Unimplemented, told));
         }
-        let announced = usize::try_from(prefix.get_u32()).unwrap_or(usize::MAX);
         if announced > bytes_max {
             let told =
                 format!("the message has {announced} bytes, more than the {bytes_max} that are accepted");
@@ -164,12 +209,8 @@ impl Gathered {
 
     /// The encoded message; `check` has found nothing against it.
     fn message(&self) -> Result<&[u8], Status> {
-        let mut bytes = self.bytes();
-        if bytes.len() < PREFIX_BYTES {
-            return Err(unreadable("the request has no message"));
-        }
-        let announced = usize::try_from((&bytes[1..]).get_u32()).unwrap_or(usize::MAX);
-        bytes.advance(PREFIX_BYTES);
+        let announced = announced(self.bytes()).ok_or_else(|| unreadable("the request has no message"))?;
+        let bytes = &self.bytes()[PREFIX_BYTES..];
         if bytes.len() < announced {
             return Err(unreadable("the request ended within its message"));
         }
@@ -275,6 +316,20 @@ mod tests {
         let single: Vec<&[u8]> = framed.chunks(1).collect();
         assert_eq!(gathered(&single).unwrap(), "abc");
         assert_eq!(gathered(&[b"\0\0\0\0\0"]).unwrap(), "");
+    }
+
+    #[test]
+    fn the_messages_of_a_stream_are_the_same_however_it_is_cut() {
+        let stream = b"\0\0\0\0\x03abc\0\0\0\0\0\0\0\0\0\x01d";
+        for size in 1..=stream.len() {
+            let (mut gathered, mut found) = (Gathered::default(), Vec::new());
+            for mut ahead in stream.chunks(size).map(Bytes::from_static) {
+                while gathered.take_from(&mut ahead) {
+                    found.push(Bytes::copy_from_slice(std::mem::take(&mut gathered).message().unwrap()));
+                }
+            }
+            assert_eq!(found, ["abc", "", "d"], "{size}");
+        }
     }
 
     #[test]

@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{BoxStream, FuturesUnordered, try_unfold};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use hyper::body::Incoming;
 use outlast_proto::durable_task::EntityBatchResult;
 use outlast_proto::worker::{Refusal, ToWorker};
 use prost::Message as _;
@@ -20,7 +21,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use server::node::Hub;
 use server::observe::codes;
 use tokio_stream::Stream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::stream::{self, WorkItems};
 use super::wire::{ActivityAnswer, FromWorker, TurnAnswer};
@@ -40,8 +41,9 @@ const BATCH_BYTES: usize = 256 << 10;
 const ANSWERING_MAX: usize = 20_000;
 
 /// Opens a worker's stream.
-pub(in crate::grpc) async fn work(call: Call, mut incoming: Streaming<FromWorker>) -> Result<Work, Status> {
-    let first = unary::in_time(incoming.message(), &call.shared.options).await??;
+pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Work, Status> {
+    let mut incoming = messages(body, Arc::clone(&call.shared));
+    let first = unary::in_time(incoming.try_next(), &call.shared.options).await??;
     call.is_still_known()?;
     let Some((opening, keeps)) = first.and_then(|first| Some((first.opening?, first.keeps))) else {
         return Err(status::invalid(&codes::METADATA_INVALID, "a worker's first message is its opening"));
@@ -62,6 +64,14 @@ pub(in crate::grpc) async fn work(call: Call, mut incoming: Streaming<FromWorker
     })
 }
 
+fn messages(body: Incoming, shared: Arc<Shared>) -> Messages {
+    Box::pin(try_unfold((body, Bytes::new(), shared), async |(mut body, mut ahead, shared)| {
+        let message = unary::read_on(&mut body, &mut ahead, &shared).await?;
+        Ok(message.map(|message| (message, (body, ahead, shared))))
+    }))
+}
+
+type Messages = BoxStream<'static, Result<FromWorker, Status>>;
 type Answering = Pin<Box<dyn Future<Output = (u64, Option<Refusal>)> + Send>>;
 
 /// One worker's stream.
@@ -70,7 +80,7 @@ pub(in crate::grpc) struct Work {
     /// Where the worker is.
     site: String,
     /// `None`: the worker says no more.
-    incoming: Option<Streaming<FromWorker>>,
+    incoming: Option<Messages>,
     hub: Arc<Hub>,
     shared: Arc<Shared>,
     answering: FuturesUnordered<Answering>,

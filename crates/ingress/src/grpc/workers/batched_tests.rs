@@ -224,3 +224,27 @@ async fn a_worker_that_has_the_code_is_sent_what_is_new_and_the_past_if_it_asks_
     drop(worker);
     bench.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_whose_message_finds_no_room_ends_and_its_work_goes_to_the_next() {
+    let options = Options { arriving_bytes_max: 1 << 20, ..OPTIONS };
+    let bench = Bench::with(server::peers::gateway::Gateway::alone(""), options).await;
+    let answer = async |worker: &mut Lister, bytes| {
+        let answer =
+            proto::ActivityResponse { result: Some("x".repeat(bytes)), ..result(&worker.next().await.1) };
+        worker.say(FromWorker { activities: vec![answer], ..Default::default() }).await;
+    };
+    let mut first = Lister::connect(&bench).await;
+    bench.start("a", "hello").await;
+    let (_, token) = first.next().await;
+    first.say(turn(&token, vec![task("x")])).await;
+    first.all_settled().await;
+    answer(&mut first, 3 << 20).await;
+    assert_eq!(first.hear().await.expect_err("there is no room").code(), Code::Unavailable);
+    let mut second = Lister::connect(&bench).await;
+    answer(&mut second, 1_000_000).await;
+    second.all_settled().await;
+    assert_eq!(second.refused, [], "the room is free again");
+    drop((first, second));
+    bench.stop().await;
+}
