@@ -180,9 +180,15 @@ impl Group {
     }
 
     /// Whether another voter has come to another [sum](Input::Applied), and no majority says which is right; or the
-    /// log of this leader contradicts what a follower has as committed, or the other way round.
+    /// logs [have forked](Self::is_forked).
     pub fn is_disputed(&self) -> bool {
         self.driver.is_disputed()
+    }
+
+    /// Whether the log of this leader contradicts what a follower has as committed, or the other way round. It is found
+    /// out anew in each term.
+    pub fn is_forked(&self) -> bool {
+        self.driver.is_forked()
     }
 
     /// Whether this is a witness that holds as many entries as it may for voters that lack them, but for a reserve.

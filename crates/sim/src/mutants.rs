@@ -131,6 +131,7 @@ const ELSEWHERE: &[&str] = &[
     "older-leader-comes-back",
     "lost-node-still-leads",
     "same-heir-asked-for-ever",
+    "forked-replica-replaced",
     "worker-has-more-than-its-slots",
     "queued-write-sent-unmarked",
     "queued-write-forgets-its-first-attempt",

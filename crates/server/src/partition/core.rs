@@ -25,6 +25,7 @@ use super::owner::Owner;
 use super::proposing::joins;
 use super::replica::backpressure::Waiting;
 use super::replica::committing::Committing;
+use super::replica::timeline::Timeline;
 pub use super::replica::tuning::Tuning;
 use super::replica::{MembersWanted, freshness::Freshness};
 use crate::node::budget::Share;
@@ -50,6 +51,8 @@ pub struct Partition {
     pub(super) applied: LogId,
     /// The last entry known to be committed and applied.
     pub(super) committed: LogId,
+    /// Up to `committed`.
+    pub(super) timeline: Timeline,
     /// The last entry durably in the tables.
     pub(super) stored: u64,
     pub(super) storing: Storing,
@@ -204,6 +207,7 @@ impl Partition {
             lineage,
             applied,
             committed: applied,
+            timeline: Timeline::of(&stored),
             committing: Committing::default(),
             stored: stored.index,
             storing: Storing::Idle,

@@ -22,6 +22,7 @@ pub const ALL: &[&str] = &[
     "own-entry-applied-again",
     "messages-sent-without-their-payloads",
     "rows-kept-when-replaced",
+    "forked-replica-replaced",
     "wanted-members-forgotten",
     "gone-before-others-vote",
     "silent-voter-waits-for-all",

@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use engine::id::LogId;
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
@@ -19,6 +18,7 @@ use super::messages::{Event, Outputs, StoreOutput};
 use super::mutants;
 use super::overlay::Overlay;
 use super::replica::committing::Committing;
+use super::replica::timeline::Timeline;
 
 impl Partition {
     pub(super) fn on_stored(&mut self, upto: u64) -> Result<(), Halt> {
@@ -75,8 +75,7 @@ impl Partition {
                 applied: storage::tables::Applied {
                     index: self.committed.index,
                     term: self.committed.term,
-                    // The voters are in the log's own state until membership can change.
-                    meta: Bytes::new(),
+                    meta: self.timeline.encoded(),
                 },
             },
             upto: self.committed.index,
@@ -121,6 +120,10 @@ impl Partition {
 
     pub(super) fn on_brought(&mut self, tables: Arc<Tables>, members: Membership) -> Result<(), Halt> {
         let applied = tables.applied()?;
+        if self.timeline.forks_from(&applied) && !mutants::active("forked-replica-replaced") {
+            self.feed(Input::Forked)?;
+            return Ok(());
+        }
         let id = replication::LogId { term: applied.term, index: applied.index };
         match self.group.step(Input::Install { id, membership: members }) {
             Ok(()) => self.brought = Some(tables),
@@ -136,6 +139,7 @@ impl Partition {
         let Some(tables) = self.brought.take() else {
             return Err(Halt::Storage(format!("the log begins after {id}, and no rows were brought")));
         };
+        self.timeline = Timeline::of(&tables.applied()?);
         self.tables = tables;
         if !mutants::active("rows-kept-when-replaced") {
             self.rows = WorkingSet::new();

@@ -45,7 +45,7 @@ pub struct Applied {
     pub index: u64,
     /// The `term` of its log position.
     pub term: u64,
-    /// Bytes that only the owner understands (membership).
+    /// Bytes that only the owner understands.
     pub meta: Bytes,
 }
 

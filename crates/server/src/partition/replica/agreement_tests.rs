@@ -227,6 +227,27 @@ fn replicas_that_all_differ_go_on_and_say_so() {
 }
 
 #[test]
+fn a_copy_replaces_a_replica_only_if_it_has_what_that_one_has() {
+    // The same epochs and indexes in both clusters; an hour later they are other commands.
+    for (later, forks) in [(Duration::ZERO, false), (Duration::from_hours(1), true)] {
+        let [mut ours, mut theirs] =
+            [Duration::ZERO, later].map(|later| [1, 2, 3].map(|it| Replica { later, ..Replica::open(it) }));
+        grow(&mut ours, 5);
+        grow(&mut theirs, 10);
+        let Replica { core, tables, .. } = &theirs[0];
+        tables.store(core.last_store().unwrap().batch, Durability::Checkpoint).unwrap();
+        let members = replication::Membership::of_voters([1, 2, 3].map(ReplicaId));
+        let follower = &mut ours[(leader(&ours).unwrap() + 1) % 3];
+        let kept = if forks { &follower.core } else { core };
+        let wanted = (kept.committed(), kept.timeline.clone());
+        follower.events.push_back(Event::Brought { tables: Arc::clone(tables), members });
+        (0..3).for_each(|_| drop(follower.turn()));
+        assert_eq!((follower.core.committed(), follower.core.timeline.clone()), wanted);
+        assert_eq!(follower.core.group().is_disputed(), forks);
+    }
+}
+
+#[test]
 fn what_nobody_waits_for_is_durable_in_the_end() {
     let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
     grow(&mut replicas, 5);
@@ -277,13 +298,14 @@ fn a_leader_that_is_to_go_asks_another_when_one_declines_to_take_over() {
 
 #[cfg(feature = "mutants")]
 #[test]
-fn the_seeded_bugs_of_hand_overs_are_found() {
+fn the_seeded_bugs_of_hand_overs_and_forks_are_found() {
     let finds = |mutant, test: fn()| {
         crate::partition::mutants::set(Some(mutant));
         let found = std::panic::catch_unwind(test).is_err();
         crate::partition::mutants::set(None);
         found
     };
+    assert!(finds("forked-replica-replaced", a_copy_replaces_a_replica_only_if_it_has_what_that_one_has));
     assert!(finds("refused-work-forgotten", a_leader_whose_heir_does_not_answer_still_does_what_is_due));
     assert!(finds(
         "same-heir-asked-for-ever",

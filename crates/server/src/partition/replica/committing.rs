@@ -83,6 +83,7 @@ impl Partition {
             self.apply_committed(id, data)?;
         }
         self.committed = id;
+        self.timeline.add(id, data);
         Ok(())
     }
 

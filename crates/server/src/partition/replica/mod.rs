@@ -13,6 +13,7 @@ pub mod looking;
 mod members;
 mod office;
 mod seat;
+pub(super) mod timeline;
 pub(super) mod tuning;
 
 pub use self::members::{MembersWanted, Pace};

@@ -44,6 +44,7 @@ pub struct Seat {
     brought: AtomicBool,
     damaged: AtomicBool,
     halted: AtomicBool,
+    forked: AtomicBool,
     /// Who should take part, as the replica was told last.
     wanted: Mutex<MembersWanted>,
     /// The open file of its rows.
@@ -74,6 +75,7 @@ impl Seat {
             brought: AtomicBool::new(false),
             damaged: AtomicBool::new(false),
             halted: AtomicBool::new(false),
+            forked: AtomicBool::new(false),
             wanted: Mutex::default(),
             tables: Mutex::default(),
             rot: AtomicBool::new(false),
@@ -192,7 +194,14 @@ impl Seat {
 
     /// Rows lie beside this replica's from now on; `false`: others do already, or it has halted and would not take them.
     pub fn begin_bringing(&self) -> bool {
-        !self.has_halted() && !self.brought.swap(true, Ordering::AcqRel)
+        !self.has_halted()
+            && !self.forked.load(Ordering::Acquire)
+            && !self.brought.swap(true, Ordering::AcqRel)
+    }
+
+    /// Whether it has what its leader has lost. Meanwhile no copy is begun for it, only to be thrown away.
+    pub fn set_forked(&self, is_forked: bool) {
+        self.forked.store(is_forked, Ordering::Release);
     }
 
     /// They have taken the place of this replica's.

@@ -97,6 +97,7 @@ impl Resident {
         partition.settle(now, outputs);
         outside.metrics.partitions.rows_read.inc_by(partition.take_rows_read());
         self.waits = Waits { wake_at: outputs.wake_at.take(), pace: partition.pace() };
+        outside.seat.set_forked(partition.group().is_forked());
         if self.rows == Rows::Brought {
             outside.replace(partition, outputs.replaced.take());
             self.rows = if partition.is_replaced() { Rows::Brought } else { Rows::Own };
