@@ -199,14 +199,6 @@ impl Copies {
         }
         self.copies += 1;
         let (copy, heard) = (self.copies, self.clock.monotonic());
-        tracing::info!(
-            hub = send.seat.hub.0,
-            partition = send.seat.partition.0,
-            replica = send.to,
-            node = node.0,
-            rows = send.rows.totals().rows,
-            "a replica is brought up to date with a copy of all rows"
-        );
         let sending =
             Sending { node, send, next: 0, ahead: VecDeque::new(), ended: false, heard, asked: heard };
         self.sending.insert(copy, sending);
@@ -239,6 +231,18 @@ impl Copies {
             return;
         };
         sending.heard = heard;
+        // Not before the first part is taken: one that takes none is offered a copy every second.
+        if !taken.refused && sending.ahead.front().is_some_and(|part| part.begin.is_some()) {
+            let Send { seat, to, rows, .. } = &sending.send;
+            tracing::info!(
+                hub = seat.hub.0,
+                partition = seat.partition.0,
+                replica = to,
+                node = from.0,
+                rows = rows.totals().rows,
+                "a replica is brought up to date with a copy of all rows"
+            );
+        }
         sending.ahead.retain(|part| part.part > taken.part);
         if taken.refused || (sending.ended && sending.ahead.is_empty()) {
             return self.end(taken.copy);
@@ -423,7 +427,7 @@ impl Sending {
 }
 
 impl Receiving {
-    /// `None`: other rows are about to take the place of this replica's, it has halted, or there is no room.
+    /// `None`: other rows are about to take the place of this replica's, it has halted or forked, or there is no room.
     fn begin(
         from: NodeId,
         copy: u64,
