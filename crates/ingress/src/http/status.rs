@@ -17,8 +17,8 @@ use super::node::NodeApi;
 use super::queued::of_queue;
 use super::shapes;
 use super::warnings::{
-    catalog_silent, clock_wrong, degraded, ending, in_doubt, not_serving, of_locks, of_work, one_domain,
-    owner_missed, removed, silent, slow, stuck, stuck_entities, warning,
+    catalog_silent, clock_wrong, degraded, ending, in_doubt, not_serving, of_locks, of_others, of_work,
+    one_domain, owner_missed, removed, silent, slow, stuck, stuck_entities, warning,
 };
 
 /// How long one part of the status may take; there are two, one after the other.
@@ -31,11 +31,12 @@ impl NodeApi {
         let Ok(node) = self.node() else { return Default::default() };
         let mut warnings = Vec::new();
         // All at once: each may take its time.
-        let (views, leases, charter, credentials) = tokio::join!(
+        let (views, leases, charter, credentials, reports) = tokio::join!(
             soon(node.hubs()),
             soon(node.leases()),
             soon(node.charter()),
-            soon(node.credentials())
+            soon(node.credentials()),
+            soon(node.reports())
         );
         let views = match views {
             Some(views) => views,
@@ -64,6 +65,7 @@ impl NodeApi {
             warnings.push(warning(&codes::LOCK_BROKEN, "the audit log says who and why".to_owned()));
         }
         let now = self.wall();
+        warnings.extend(of_others(&reports.unwrap_or_default(), &nodes.nodes, node.gateway().me(), now));
         warnings.extend(credentials.iter().flatten().filter_map(|credential| ending(credential, now)));
         let leases = leases.unwrap_or_default();
         warnings.extend(leases.iter().flat_map(|lease| {

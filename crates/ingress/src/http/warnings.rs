@@ -5,8 +5,10 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use engine::catalog::health::{self, Health, Report};
 use engine::catalog::placement::{Absence, Absent, all_in_one};
 use engine::catalog::{CredentialView, HubView, Lease, NodeView, Ownership, Party};
+use engine::id::NodeId;
 use engine::time::Timestamp;
 use server::dispatch::{GivenBack, Kind, Queue};
 use server::node::{Hub, Node};
@@ -92,6 +94,26 @@ fn given_back(hub: &str, returned: &GivenBack) -> Warning {
     let what = work_of(*items, *kind, name, version);
     let detail = format!("hub {hub}: workers gave back {what}, up to {most} times");
     warning(&codes::GIVEN_BACK, detail)
+}
+
+/// Errors that are reported of other nodes than `me`: behind a balancer nobody chooses which one he asks.
+pub(super) fn of_others(
+    reports: &[Report],
+    nodes: &[NodeView],
+    me: NodeId,
+    now: Timestamp,
+) -> Option<Warning> {
+    let errors =
+        reports.iter().filter(|report| report.health() == Health::Error && !report.is_forgotten(now));
+    let mut named = errors.filter_map(|Report { about, .. }| {
+        let node =
+            nodes.iter().find(|node| node.id != me && about.subject.kind() == health::Kind::Node(node.id))?;
+        Some(format!("{} ({})", node.name, about.property))
+    });
+    let first = named.by_ref().take(NAMES_MAX).collect::<Vec<_>>().join(", ");
+    let more = if named.next().is_some() { " and more" } else { "" };
+    (!first.is_empty())
+        .then(|| warning(&codes::OTHERS_IN_ERROR, format!("errors are reported of {first}{more}")))
 }
 
 /// That instances of a hub are stuck, if any are.
@@ -233,8 +255,6 @@ fn work_of(count: usize, kind: Kind, name: &str, version: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use engine::id::NodeId;
-
     use super::super::cluster::tests::layout;
     use super::*;
 

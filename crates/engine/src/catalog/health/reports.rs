@@ -71,7 +71,8 @@ impl Report {
         Timestamp::from(self.at).plus(Duration::from_secs(self.ttl_seconds))
     }
 
-    pub(super) fn is_forgotten(&self, now: Timestamp) -> bool {
+    /// Whether it counts for nothing any more.
+    pub fn is_forgotten(&self, now: Timestamp) -> bool {
         self.remove_when_expired && self.expires() <= now
     }
 

@@ -31,6 +31,10 @@ fn any_node_tells_of_watchdogs_lost_nodes_and_a_lost_majority() {
     tell("health report node/n3 warning worn --source smart --property disk");
     becomes(&cluster, "node/n3", "warning", "worn");
     cluster.ask_in_vain(0, &words("health show --warning-is-error"), NOT_PASSED);
+    let is_named_by = |node| cluster.ask(node, &["status"]).to_string().contains("reported of n3 (disk)");
+    assert!(!is_named_by(0), "a warning is no error");
+    tell("health report node/n3 error gone --source smart --property disk");
+    until(|| is_named_by(0).then_some(()).ok_or_else(|| "the status does not name n3".to_owned()));
     tell("health report node/n3 ok --source smart --property disk --ttl 1s");
     becomes(&cluster, "node/n3", "error", "not reported again");
     tell("health withdraw node/n3 --source smart --property disk");

@@ -114,4 +114,9 @@ super::codes! { AVAILABILITY_CODES
         "Its open calls have failed, as when a cable is pulled. Nothing that was acknowledged is lost."
         "Look for clients that stand still, or ask for many large values at once over a slow line. Ask without inputs and outputs where they are not needed."
     }
+    Warning OTHERS_IN_ERROR "OL-4034" "other nodes are in error" {
+        "Another node, or a watchdog, has reported an error of that node: a full disk, a halted partition, a replica that differs."
+        "This node may serve as always, while the cluster survives less than it should. What a node says of itself stands for up to 25 seconds after it is over."
+        "`outlast health show` says what was reported."
+    }
 }
