@@ -103,8 +103,7 @@ pub(super) fn of_others(
     me: NodeId,
     now: Timestamp,
 ) -> Option<Warning> {
-    let errors =
-        reports.iter().filter(|report| report.health() == Health::Error && !report.is_forgotten(now));
+    let errors = reports.iter().filter(|report| report.health_at(now) == Health::Error);
     let mut named = errors.filter_map(|Report { about, .. }| {
         let node =
             nodes.iter().find(|node| node.id != me && about.subject.kind() == health::Kind::Node(node.id))?;

@@ -76,6 +76,15 @@ impl Report {
         self.remove_when_expired && self.expires() <= now
     }
 
+    /// What it counts as: an error once its source has fallen silent, unless it is forgotten then.
+    pub fn health_at(&self, now: Timestamp) -> Health {
+        match (self.expires() <= now, self.remove_when_expired) {
+            (false, _) => self.health(),
+            (true, false) => Health::Error,
+            (true, true) => Health::Ok,
+        }
+    }
+
     fn is_allowed(&self) -> bool {
         is_node_name(&self.about.source)
             && is_node_name(&self.about.property)

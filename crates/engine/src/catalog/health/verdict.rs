@@ -49,10 +49,10 @@ impl Finding {
     }
 
     fn of(report: Report, now: Timestamp) -> Self {
-        let expires = report.expires();
-        let (health, description) = match expires <= now {
-            true => (Health::Error, format!("not reported again within {} s", report.ttl_seconds)),
-            false => (report.health(), report.description),
+        let (expires, health) = (report.expires(), report.health_at(now));
+        let description = match expires <= now {
+            true => format!("not reported again within {} s", report.ttl_seconds),
+            false => report.description,
         };
         let (source, property) = (report.about.source, report.about.property);
         Self { source, property, health, description, expires: Some(expires) }

@@ -37,6 +37,7 @@ fn any_node_tells_of_watchdogs_lost_nodes_and_a_lost_majority() {
     until(|| is_named_by(0).then_some(()).ok_or_else(|| "the status does not name n3".to_owned()));
     tell("health report node/n3 ok --source smart --property disk --ttl 1s");
     becomes(&cluster, "node/n3", "error", "not reported again");
+    until(|| is_named_by(0).then_some(()).ok_or_else(|| "the status misses the silent watchdog".to_owned()));
     tell("health withdraw node/n3 --source smart --property disk");
     becomes(&cluster, "cluster", "ok", "");
     let forged = cluster.ask_in_vain(0, &words("health report cluster ok --source outlast --property x"), 1);
