@@ -66,16 +66,14 @@ pub(super) async fn read_on(
         let Some(data) = data_of(body.frame().await)? else { return Ok(None) };
         *ahead = data;
     }
-    let (mut gathered, mut room) = (Gathered::default(), None);
+    let (mut gathered, mut room) = (Gathered::default(), Room::of(&shared.from_workers));
     loop {
         let is_whole = gathered.take_from(ahead);
         gathered.check(shared.options.message_bytes_max)?;
         if is_whole {
             break;
         }
-        if gathered.bytes().len() > SHORT_BYTES_MAX {
-            room = Some(grown(room, gathered.bytes().len(), &shared.from_workers)?);
-        }
+        room.hold(gathered.bytes().len())?;
         let Some(data) = next(body, &shared.options).await? else { break };
         *ahead = data;
     }
@@ -103,17 +101,30 @@ fn data_of(frame: Option<hyper::Result<Frame<Bytes>>>) -> Result<Option<Bytes>, 
     Ok(frame.and_then(|frame| frame.into_data().ok()))
 }
 
-/// The room of a message of which so many bytes have come.
-fn grown<'a>(
-    room: Option<SemaphorePermit<'a>>,
-    bytes: usize,
-    of: &'a Semaphore,
-) -> Result<SemaphorePermit<'a>, Status> {
-    let lacking = bytes - room.as_ref().map_or(0, SemaphorePermit::num_permits);
-    let more = of.try_acquire_many(u32::try_from(lacking).unwrap_or(u32::MAX));
-    let mut more = more.map_err(|_| status::unavailable(&Unavailable::Overloaded))?;
-    room.into_iter().for_each(|room| more.merge(room));
-    Ok(more)
+/// What one message holds of the bytes that may be arriving at once.
+struct Room<'a> {
+    all: &'a Semaphore,
+    held: Option<SemaphorePermit<'a>>,
+}
+
+impl<'a> Room<'a> {
+    fn of(all: &'a Semaphore) -> Self {
+        Self { all, held: None }
+    }
+
+    /// So many bytes of it have come. Who finds no room is refused: left waiting, he would fill the window of his
+    /// connection, through which the rest of the others has to come.
+    fn hold(&mut self, bytes: usize) -> Result<(), Status> {
+        if bytes <= SHORT_BYTES_MAX {
+            return Ok(());
+        }
+        let held = self.held.take();
+        let lacking = bytes - held.as_ref().map_or(0, SemaphorePermit::num_permits);
+        let more = self.all.try_acquire_many(u32::try_from(lacking).unwrap_or(u32::MAX));
+        let more = self.held.insert(more.map_err(|_| status::unavailable(&Unavailable::Overloaded))?);
+        held.into_iter().for_each(|held| more.merge(held));
+        Ok(())
+    }
 }
 
 /// INTERNAL is what the protocol says for this.
@@ -145,18 +156,14 @@ struct Gathered {
 }
 
 impl Gathered {
-    /// Takes all of a body in. Who finds no room is refused: left waiting, he would fill the window of his connection,
-    /// through which the rest of the others has to come.
+    /// Takes all of a body in.
     async fn fill(&mut self, body: &mut Incoming, shared: &Shared, rpc: Rpc) -> Result<(), Status> {
-        let mut room = None;
+        let mut room =
+            Room::of(if rpc.action() == Action::Work { &shared.from_workers } else { &shared.from_clients });
         while let Some(data) = next(body, &shared.options).await? {
             self.add(data);
             self.check(shared.options.message_bytes_max)?;
-            if self.bytes().len() > SHORT_BYTES_MAX {
-                let of =
-                    if rpc.action() == Action::Work { &shared.from_workers } else { &shared.from_clients };
-                room = Some(grown(room, self.bytes().len(), of)?);
-            }
+            room.hold(self.bytes().len())?;
         }
         Ok(())
     }
@@ -334,11 +341,14 @@ mod tests {
 
     #[test]
     fn a_message_that_finds_no_more_room_is_refused_and_leaves_its_own_to_others() {
-        let arriving = Semaphore::new(100);
-        let [first, second] = [60, 30].map(|bytes| grown(None, bytes, &arriving).ok());
-        let refusal = grown(second, 41, &arriving).unwrap_err();
+        let arriving = Semaphore::new(100_000);
+        let [mut first, mut second] = [&arriving; 2].map(Room::of);
+        first.hold(60_000).and(second.hold(30_000)).unwrap();
+        let refusal = second.hold(40_001).unwrap_err();
         assert_eq!(refusal.metadata().get(status::CODE).unwrap().to_str().unwrap(), "OL-4006");
-        assert_eq!(grown(first, 100, &arriving).unwrap().num_permits(), 100);
+        first.hold(100_000).unwrap();
+        assert_eq!(arriving.available_permits(), 0);
+        assert!(second.hold(SHORT_BYTES_MAX).is_ok(), "a short one needs none");
     }
 
     #[test]

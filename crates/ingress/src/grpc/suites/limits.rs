@@ -10,7 +10,7 @@ fn start(id: &str) -> proto::CreateInstanceRequest {
     proto::CreateInstanceRequest { instance_id: id.into(), name: "n".into(), ..Default::default() }
 }
 
-fn code_of(refused: &Status) -> &str {
+pub(super) fn code_of(refused: &Status) -> &str {
     refused.metadata().get(status::CODE).and_then(|code| code.to_str().ok()).unwrap_or("none")
 }
 

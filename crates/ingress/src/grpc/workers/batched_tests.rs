@@ -248,3 +248,38 @@ async fn a_stream_whose_message_finds_no_room_ends_and_its_work_goes_to_the_next
     drop((first, second));
     bench.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_that_stands_still_within_a_message_ends_and_its_work_goes_to_another() {
+    use http_body_util::{BodyExt as _, StreamBody};
+    use tokio_stream::StreamExt as _;
+    use tonic::client::GrpcService as _;
+
+    let options = Options { message_wait: Duration::from_secs(2), ..OPTIONS };
+    let bench = Bench::with(server::peers::gateway::Gateway::alone(""), options).await;
+    let opening = unary::framed(&FromWorker { opening: Some(everything()), ..Default::default() });
+    let (say, mut said) = mpsc::channel(2);
+    say.send(opening.clone()).await.expect("there is room");
+    let said = futures_util::stream::poll_fn(move |context| said.poll_recv(context));
+    let body = StreamBody::new(said.map(|bytes| Ok::<_, Status>(hyper::body::Frame::data(bytes))));
+    let request = http::Request::post(workers::batched::PATH).header("content-type", "application/grpc");
+    let request = request.body(tonic::body::Body::new(body)).expect("a request");
+    let mut channel = bench.channel.clone();
+    std::future::poll_fn(|context| channel.poll_ready(context)).await.expect("it is connected");
+    let mut heard = channel.call(request).await.expect("a stream").into_body();
+    bench.start("order-17", "n").await;
+    let is_the_turn = |data: &bytes::Bytes| String::from_utf8_lossy(data).contains("order-17");
+    while !heard.frame().await.expect("it goes on").expect("it lives").data_ref().is_some_and(is_the_turn) {}
+
+    // Silent for longer than the first, but between two messages.
+    let mut other = Lister::connect(&bench).await;
+    say.send(opening.slice(..opening.len() - 1)).await.expect("it is read");
+    let rest = heard.collect().await.expect("it ends in order");
+    let ended = rest.trailers().and_then(Status::from_header_map).expect("it says why");
+    assert_eq!((ended.code(), limits::code_of(&ended)), (Code::DeadlineExceeded, "OL-2034"));
+    assert!(
+        matches!(other.next().await.0, Work::OrchestratorRequest(turn) if turn.instance_id == "order-17")
+    );
+    drop((say, other));
+    bench.stop().await;
+}

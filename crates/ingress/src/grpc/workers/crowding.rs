@@ -4,11 +4,12 @@
 //! files say. Not here: what an answer may ask for (`turn`, `batch`), which is far less.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use outlast_proto::durable_task::FILE_DESCRIPTOR_SET;
 use prost::Message as _;
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 use server::observe::codes;
@@ -67,6 +68,22 @@ pub(super) fn within(name: &str, tag: u32) -> Option<&'static str> {
     FIELDS.get(name)?.get(&tag).map(String::as_str)
 }
 
+/// The number of the field that these bytes begin with, and where its content lies, which may be beyond them; it ends
+/// with the field, and a scalar has none. `None`: more bytes are needed, or they are no field of proto3.
+pub(super) fn first_field(bytes: &[u8]) -> Option<(u32, Range<usize>)> {
+    let mut rest = bytes;
+    let (tag, wire_type) = decode_key(&mut rest).ok()?;
+    let (scalar, content) = match wire_type {
+        WireType::Varint => decode_varint(&mut rest).ok().and(Some((0, 0)))?,
+        WireType::ThirtyTwoBit => (4, 0),
+        WireType::SixtyFourBit => (8, 0),
+        WireType::LengthDelimited => (0, usize::try_from(decode_varint(&mut rest).ok()?).ok()?),
+        WireType::StartGroup | WireType::EndGroup => return None,
+    };
+    let start = bytes.len() - rest.len() + scalar;
+    Some((tag, start..start.checked_add(content)?))
+}
+
 /// [`check`] for the message of a call, if that is an answer.
 pub(in crate::grpc) fn check_call(bytes: &[u8], rpc: Rpc) -> Result<(), Status> {
     answer_of(rpc).map_or(Ok(()), |name| check(bytes, name))
@@ -86,14 +103,11 @@ pub(in crate::grpc) fn check(bytes: &[u8], name: &str) -> Result<(), Status> {
 fn count(mut bytes: &[u8], name: &str, depth: usize, mut left: usize) -> Option<usize> {
     let fields = FIELDS.get(name)?;
     while !bytes.is_empty() {
-        let (tag, wire_type) = decode_key(&mut bytes).ok()?;
-        let Some(inner) = fields.get(&tag).filter(|_| wire_type == WireType::LengthDelimited) else {
-            skip_field(wire_type, tag, &mut bytes, DecodeContext::default()).ok()?;
-            continue;
-        };
-        let length = usize::try_from(decode_varint(&mut bytes).ok()?).ok()?;
-        let (within, rest) = bytes.split_at_checked(length)?;
-        left = count(within, inner, depth.checked_sub(1)?, left.checked_sub(1)?)?;
+        let (tag, content) = first_field(bytes)?;
+        let (field, rest) = bytes.split_at_checked(content.end)?;
+        if let Some(inner) = fields.get(&tag) {
+            left = count(&field[content], inner, depth.checked_sub(1)?, left.checked_sub(1)?)?;
+        }
         bytes = rest;
     }
     Some(left)

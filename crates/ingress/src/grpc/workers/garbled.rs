@@ -3,9 +3,7 @@
 //! JavaScript cuts texts within a character, and its SDK sends the half as it is. Refused, the activity would run
 //! again and again. Not here: values and names, in which nothing is ever changed.
 
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-
-use super::crowding::{DEPTH_MAX, answer_of, within};
+use super::crowding::{DEPTH_MAX, answer_of, first_field, within};
 use crate::grpc::rpc::Rpc;
 
 const FAILURE: &str = ".TaskFailureDetails";
@@ -21,14 +19,9 @@ pub(in crate::grpc) fn mended(message: &[u8], rpc: Rpc) -> Option<Vec<u8>> {
 
 fn mend(mut bytes: &mut [u8], name: &str, depth: usize) -> Option<()> {
     while !bytes.is_empty() {
-        let mut rest = &*bytes;
-        let (tag, wire_type) = decode_key(&mut rest).ok()?;
-        let length = match wire_type == WireType::LengthDelimited {
-            true => usize::try_from(decode_varint(&mut rest).ok()?).ok()?,
-            false => skip_field(wire_type, tag, &mut rest, DecodeContext::default()).ok().and(Some(0))?,
-        };
-        let read = bytes.len() - rest.len();
-        let (content, after) = bytes[read..].split_at_mut_checked(length)?;
+        let (tag, content) = first_field(bytes)?;
+        let (field, after) = bytes.split_at_mut_checked(content.end)?;
+        let content = &mut field[content];
         match (name, tag, within(name, tag)) {
             (FAILURE, 1 | 2, _) | (STACK_TRACE, 1, _) => mend_text(content),
             (FAILURE, 3, _) => mend(content, STACK_TRACE, depth)?,

@@ -7,11 +7,11 @@
 use bytes::Bytes;
 use engine::id::InstanceId;
 use outlast_proto::durable_task::CompleteTaskResponse;
-use prost::encoding::{WireType, decode_key, decode_varint};
 use server::node::Hub;
 use server::observe::codes;
 use tonic::{Code, Status};
 
+use super::crowding::first_field;
 use super::wire::{ActivityAnswer, TurnAnswer};
 use super::{answers, batch, tokenless, turn};
 use crate::grpc::call::Call;
@@ -117,20 +117,12 @@ impl Skimmed {
 
     /// The length of the field that these bytes begin with. `None`: more of them are needed, or it is none.
     fn field(&mut self, bytes: &[u8]) -> Option<usize> {
-        let mut rest = bytes;
-        let (tag, wire_type) = decode_key(&mut rest).ok()?;
-        let length = match wire_type {
-            WireType::Varint => decode_varint(&mut rest).ok().and(Some(0))?,
-            WireType::ThirtyTwoBit => 4,
-            WireType::SixtyFourBit => 8,
-            WireType::LengthDelimited => usize::try_from(decode_varint(&mut rest).ok()?).ok()?,
-            WireType::StartGroup | WireType::EndGroup => return None,
-        };
+        let (tag, content) = first_field(bytes)?;
         let mut names = self.tags.into_iter().zip([&mut self.instance, &mut self.token]);
-        if let Some((_, name)) = names.find(|(of, _)| *of == tag && length <= NAME_BYTES_MAX) {
-            *name = String::from_utf8_lossy(rest.get(..length)?).into_owned();
+        if let Some((_, name)) = names.find(|(of, _)| *of == tag && content.len() <= NAME_BYTES_MAX) {
+            *name = String::from_utf8_lossy(bytes.get(content.clone())?).into_owned();
         }
-        length.checked_add(bytes.len() - rest.len())
+        Some(content.end)
     }
 }
 
