@@ -125,6 +125,20 @@ async fn without_a_catalog_what_was_heard_last_is_listed_with_its_time() {
 }
 
 #[tokio::test]
+async fn a_plan_judges_a_drain_by_the_replicas_that_it_wants() {
+    let danger = async |hubs: Value| {
+        let body = json!({"specification": {"hubs": hubs, "nodes": {"n3": {"state": "draining"}}}});
+        let request = request("POST", "/api/v1/cluster/apply").header("content-type", "application/json");
+        let request = request.body(Body::from(body.to_string())).expect("a request");
+        let planned = Api::new(Fake::default()).send(request).await.json();
+        let drain = planned["changes"].as_array().and_then(|all| all.last());
+        drain.unwrap_or_else(|| panic!("{planned}"))["danger"].to_string()
+    };
+    assert!(danger(json!({})).await.contains("could not leave n3"));
+    assert!(!danger(json!({"orders": {"replicas": 1}})).await.contains("could not leave n3"));
+}
+
+#[tokio::test]
 async fn a_node_is_drained_only_where_all_that_it_holds_can_leave() {
     let (status, problem) = ask("POST", "/api/v1/nodes/n3/drain").await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2062")));

@@ -36,14 +36,16 @@ pub(super) async fn plan(app: &App, layout: &Layout, wanted: &Specification) -> 
         of_nodes.extend(plan_capacity(known, capacity.replicas));
         after.nodes.iter_mut().filter(|it| it.id == known.id).for_each(|it| it.capacity = capacity.replicas);
     }
+    let mut states = Vec::new();
     for (name, node) in &wanted.nodes {
         let (known, Some(state)) = (find(layout, name)?, node.state) else { continue };
-        of_nodes.extend(plan_state(&after, known, state));
+        states.push((known, state));
         after.nodes.iter_mut().filter(|it| it.id == known.id).for_each(|it| it.state = state_of(state).0);
     }
     for (name, hub) in &wanted.hubs {
         steps.extend(plan_hub(app, &mut after, (name, hub)).await?);
     }
+    of_nodes.extend(states.into_iter().filter_map(|(node, state)| plan_state(&after, node, state)));
     steps.extend(of_nodes);
     steps.extend(plan_charter(&layout.charter, wanted));
     Ok(steps)
@@ -83,7 +85,9 @@ async fn plan_hub(
         wanted.placement.as_ref().map_or_else(|| Ok(known.placement.clone()), HubPlacement::parse)?;
     // Each is judged with the other: fewer replicas fit in fewer domains.
     steps.extend(plan_placement(layout, &replicated, policy.clone()));
-    steps.extend(plan_replication(layout, known, &HubView { placement: policy, ..replicated }));
+    let after = HubView { placement: policy, ..replicated };
+    steps.extend(plan_replication(layout, known, &after));
+    layout.hubs.iter_mut().filter(|hub| hub.id == after.id).for_each(|hub| hub.clone_from(&after));
     Ok(steps)
 }
 
