@@ -301,7 +301,7 @@ fn a_purge_by_age_is_read_as_it_was_written() {
 #[test]
 fn a_schedule_that_was_triggered_is_read_as_it_was_written() {
     const SCHEDULE: u8 = 0x48;
-    let mut machine = Machine::led(Memory::Keeps);
+    let mut machine = Machine::led(Memory::Forgets);
     // Each at a time of its own, so that no field passes for another.
     for (seconds, text) in [(1_001, "schedule a create"), (1_002, "trigger a"), (1_003, "pause a")] {
         machine.at = Timestamp::new(seconds, 0);
@@ -310,8 +310,8 @@ fn a_schedule_that_was_triggered_is_read_as_it_was_written() {
     let (key, value) = machine.store.iter().find(|(key, _)| key[0] == SCHEDULE).unwrap();
     let written = golden("rows-schedules-triggered.txt", &format!("{} {}\n", hex(key), hex(value)));
     let (key, value) = written.trim_end().split_once(' ').unwrap();
-    let mut rows = WorkingSet::new();
-    rows.load(Key::from_bytes(Bytes::from(unhex(key))), Some(Bytes::from(unhex(value)))).unwrap();
-    let view = engine::partition::schedules::schedule(&rows, "a").unwrap().unwrap();
+    machine.store.insert(unhex(key).into(), unhex(value).into());
+    let view = machine.ask(|rows| engine::partition::schedules::schedule(rows, "a")).unwrap();
+    assert!(!view.has_last_arrived, "its start is in the outbox");
     assert_eq!(view.triggered, Some(Timestamp::new(1_002, 0)));
 }

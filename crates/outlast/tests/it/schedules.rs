@@ -111,6 +111,7 @@ fn a_schedule_that_cannot_be_is_refused_with_the_field_that_is_wrong() {
         (["--cron", "0 24 * * *"], "cron: field 2, hour: \"24\""),
         (["--cron", "0 0 * *"], "cron: \"0 0 * *\" has 4 fields"),
         (["--cron", "0 0 31 2 *"], "cron: \"0 0 31 2 *\" names no day"),
+        (["--every=2s", "--grace=900ms"], "grace: with less than 1s"),
         (["--every", "1ms"], "every: \"1ms\""),
     ] {
         let create = ["schedule", "create", "wrong", "--orchestration", "report"];

@@ -186,6 +186,7 @@ mod tests {
             triggered: None,
             behind_at: None,
             as_of: None,
+            has_last_arrived: false,
             last_instance: String::new(),
             started: 0,
             skipped: 0,

@@ -4,16 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::id::PartitionId;
-use engine::partition::command::{Command, Terminate};
+use engine::partition::command::{Command, Purge, Terminate};
 use engine::partition::effect::Reply;
 use engine::partition::schedules::ScheduleView;
-use engine::partition::schedules::command::{CatchUp, Change, ChangeSchedule, Overlap, PutSchedule, Spec};
+use engine::partition::schedules::command::{
+    CatchUp, Change, ChangeSchedule, Overlap, PutSchedule, Run, Spec,
+};
 use engine::time::Timestamp;
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
 use crate::node::Hub;
-use crate::testing::cluster::{Member, Net, instance, three, until};
+use crate::testing::cluster::{Member, Net, instance, start, three, until};
 
 const PARTITION: PartitionId = PartitionId(0);
 /// Of each schedule, all long ago.
@@ -99,4 +101,23 @@ async fn a_tick_that_waits_hears_that_its_schedule_is_changed_or_deleted() {
     let delete = ChangeSchedule { name: "deleted".to_owned(), change, ..ChangeSchedule::default() };
     assert_eq!(hub.ask_partition(PARTITION, Command::ChangeSchedule(delete)).await, Ok(Reply::Done));
     until(async || watchers(&members).await == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_that_was_purged_holds_up_no_tick() {
+    let net = Net::new();
+    let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let hub = member.hub().await;
+    put(&hub, "report", Overlap::Skip).await;
+    let run = Run { instance: "by-hand".to_owned(), execution: "e".repeat(32), ..Run::default() };
+    let trigger =
+        ChangeSchedule { name: "report".to_owned(), change: Some(Change::Trigger(run)), request: None };
+    assert_eq!(hub.ask_partition(PARTITION, Command::ChangeSchedule(trigger)).await, Ok(Reply::Done));
+    end_last_run(&hub, "report").await;
+    let purge = Command::Purge(Purge { instance: "by-hand".to_owned(), ..Purge::default() });
+    assert_eq!(hub.ask(&instance("by-hand"), purge).await, Ok(Reply::Purged { count: 1 }));
+    until(async || shown(&hub, "report").await.is_some_and(|view| view.has_last_arrived)).await;
+    let _tickers = tickers(std::slice::from_ref(&member));
+    has_started(&hub, "report", 2).await;
+    assert_eq!(shown(&hub, "report").await.map(|view| view.skipped), Some(0));
 }

@@ -146,7 +146,9 @@ impl Ticks {
             let Ok(instance) = InstanceId::parse(name) else { continue };
             let since_sent =
                 plan::sent_at(view, name).map(|sent| view.as_of.unwrap_or(self.now()).since(sent));
-            let on_its_way = since_sent.and_then(|since| ON_ITS_WAY.checked_sub(since));
+            let has_arrived = view.has_last_arrived && *name == view.last_instance;
+            let on_its_way =
+                since_sent.filter(|_| !has_arrived).and_then(|since| ON_ITS_WAY.checked_sub(since));
             let partition = instance.partition(self.hub.partitions());
             match (self.in_turn(partition, || self.hub.instance(&instance, false)).await?, on_its_way) {
                 (Some(run), _) if run.status.is_terminal() => {

@@ -30,8 +30,7 @@ pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
     let is_paused = before.paused.is_some();
     let next = command.next.filter(|_| !is_paused).map(|next| behind(next, before.last));
     // The command's is the first tick from now on: an earlier one may still wait for its run.
-    let waiting =
-        before.next.filter(|tick| has_same_ticks(&before.spec, spec) && is_later(next, Some(*tick)));
+    let waiting = before.next.filter(|tick| spec.has_same_ticks(&before.spec) && is_later(next, Some(*tick)));
     let row = ScheduleRow {
         spec: spec.clone(),
         generation: state.id.index,
@@ -45,9 +44,12 @@ pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
     Ok(Reply::Done)
 }
 
-fn has_same_ticks(one: &Spec, other: &Spec) -> bool {
-    (&one.cron, &one.zone, one.every) == (&other.cron, &other.zone, other.every)
-        && (one.start_at, one.end_at) == (other.start_at, other.end_at)
+impl Spec {
+    /// Whether both say the same of when, whatever they start.
+    pub fn has_same_ticks(&self, other: &Self) -> bool {
+        (&self.cron, &self.zone, self.every) == (&other.cron, &other.zone, other.every)
+            && (self.start_at, self.end_at) == (other.start_at, other.end_at)
+    }
 }
 
 pub(crate) fn change(state: &mut State, command: &ChangeSchedule) -> Loaded<Reply> {

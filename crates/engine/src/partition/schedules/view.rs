@@ -2,12 +2,19 @@
 //!
 //! Not here: any change. As in `partition::view`, an answer may hold what is not committed yet.
 
-use crate::partition::command::Moment;
+use crate::id::InstanceId;
+use crate::partition::command::{Message, MessageBody, Moment};
 use crate::partition::schedules::command::Spec;
 use crate::partition::schedules::rows::{self, DUE, DueRow, SCHEDULE, ScheduleRow};
+use crate::partition::state::keys;
+use crate::partition::state::meta::MetaRow;
+use crate::partition::state::outbox::OutboxCursor;
 use crate::partition::state::payloads::put_in_place;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
+
+/// Messages among which the start of a run is looked for.
+const SEARCHED_MAX: u64 = 32;
 
 /// A schedule as it stands.
 #[derive(Debug, Clone, PartialEq)]
@@ -42,6 +49,8 @@ pub struct ScheduleView {
     pub updated: Timestamp,
     /// The time in its log when it was read, where its partition was asked for it by name.
     pub as_of: Option<Timestamp>,
+    /// The start of `last_instance` is known to have arrived, so one that is not there was purged. Only by name, too.
+    pub has_last_arrived: bool,
 }
 
 fn shown(tx: &Transaction, name: &str, mut row: ScheduleRow) -> Loaded<ScheduleView> {
@@ -66,6 +75,7 @@ fn as_stored(name: &str, row: ScheduleRow) -> ScheduleView {
         created: time(row.created).unwrap_or_default(),
         updated: time(row.updated).unwrap_or_default(),
         as_of: None,
+        has_last_arrived: false,
         spec: row.spec,
     }
 }
@@ -73,8 +83,28 @@ fn as_stored(name: &str, row: ScheduleRow) -> ScheduleView {
 /// One schedule.
 pub fn schedule(rows: &WorkingSet, name: &str) -> Result<Option<ScheduleView>, Needs> {
     let tx = Transaction::new(rows);
-    let row = tx.get::<ScheduleRow>(&rows::schedule(name))?;
-    row.map(|row| shown(&tx, name, row)).transpose()
+    let Some(row) = tx.get::<ScheduleRow>(&rows::schedule(name))? else { return Ok(None) };
+    let has_last_arrived = has_arrived(&tx, &row.last_instance)?;
+    Ok(Some(ScheduleView { has_last_arrived, ..shown(&tx, name, row)? }))
+}
+
+/// Whether the start of a run has left the outbox; `false` also where that is too long to be searched.
+fn has_arrived(tx: &Transaction, run: &str) -> Loaded<bool> {
+    let Ok(id) = InstanceId::parse(run) else { return Ok(false) };
+    let to = id.partition(tx.get::<MetaRow>(&keys::meta())?.unwrap_or_default().partitions);
+    let cursor: OutboxCursor = tx.get(&keys::outbox_cursor(to))?.unwrap_or_default();
+    if cursor.last - cursor.acknowledged > SEARCHED_MAX {
+        return Ok(false);
+    }
+    let waiting = (cursor.acknowledged + 1..=cursor.last).map(|sequence| keys::outbox(to, sequence));
+    tx.want(waiting.clone())?;
+    for key in waiting {
+        let body = tx.get::<Message>(&key)?.and_then(|message| message.body);
+        if matches!(body, Some(MessageBody::StartDetached(start)) if start.instance == run) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Schedules after the one named, in order of their names.

@@ -54,13 +54,26 @@ pub(in super::super) async fn list(
 pub(in super::super) async fn put(hub: &Hub, now: Timestamp, command: PutSchedule) -> Result<(), Problem> {
     let invalid = |why: &str| Problem::new(&codes::SCHEDULE_INVALID, why);
     let name = command.name.clone();
-    let next = command.spec.as_ref().and_then(|spec| plan::next_after(spec, now));
+    let next = match command.spec.as_ref().and_then(|spec| plan::next_after(spec, now)) {
+        None if !command.create => still_waiting(hub, &command).await?,
+        next => next,
+    };
     let next = next.ok_or_else(|| invalid("end_at: it would have no tick, its end has come"))?;
     if next > now.plus(HORIZON) {
         return Err(invalid("start_at: its first tick would be more than ten years from now"));
     }
     let command = PutSchedule { next: Some(next.into()), ..command };
     asked(hub, &name, Command::PutSchedule(command)).await
+}
+
+/// The tick that still waits for its run after a schedule's end, unless this is a change to when it ticks.
+async fn still_waiting(
+    hub: &Hub,
+    PutSchedule { name, spec, .. }: &PutSchedule,
+) -> Result<Option<Timestamp>, Problem> {
+    let found = hub.schedule(home(hub, name)?, name.clone()).await.map_err(unavailable)?;
+    let found = found.ok_or_else(|| not_found(name))?;
+    Ok(found.next.filter(|_| spec.as_ref().is_some_and(|spec| spec.has_same_ticks(&found.spec))))
 }
 
 /// Does something to a schedule.
@@ -96,5 +109,31 @@ async fn asked(hub: &Hub, name: &str, command: Command) -> Result<(), Problem> {
         Reply::Refused(Refusal::InstanceNotFound) => Err(not_found(name)),
         Reply::Refused(refusal) => Err(refused(refusal, &id)),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::partition::schedules::command::Spec;
+    use server::testing::cluster::{Net, start};
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn ticks_that_wait_beyond_the_end_of_their_schedule_still_get_a_change() {
+        let net = Net::new();
+        let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+        let (hub, at) = (member.hub().await, |seconds| Timestamp::new(seconds, 0));
+        let put_at = async |now, orchestration: &str, every| {
+            let (orchestration, end_at) = (orchestration.to_owned(), Some(at(10).into()));
+            let spec = Some(Box::new(Spec { orchestration, every: Some(every), end_at, ..Spec::default() }));
+            let command =
+                PutSchedule { name: "beat".to_owned(), spec, create: now == 0, ..Default::default() };
+            put(&hub, at(now), command).await.is_ok()
+        };
+        assert!(put_at(0, "old", 1).await && put_at(20, "new", 1).await);
+        assert!(!put_at(20, "new", 2).await, "other ticks would go on from now");
+        let view = hub.schedule(home(&hub, "beat").unwrap(), "beat".to_owned()).await.unwrap().unwrap();
+        assert_eq!((view.spec.orchestration.as_str(), view.next), ("new", Some(at(1))));
     }
 }

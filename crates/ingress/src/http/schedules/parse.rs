@@ -63,6 +63,9 @@ pub(super) fn spec(new: NewSchedule) -> Result<Spec, Problem> {
         text.map(|text| parse_time(field, &text).map(Into::into)).transpose()
     };
     let grace = new.grace.as_deref().map_or(Ok(GRACE), |text| parse_span("grace", text, GRACE_MAX))?;
+    if grace.as_secs() == 0 {
+        return Err(invalid("grace: with less than 1s every tick would be missed"));
+    }
     Ok(Spec {
         orchestration: parse_name("orchestration", &new.orchestration)?,
         version: new.version.map(|version| parse_name("version", &version)).transpose()?,

@@ -42,6 +42,8 @@ pub(super) struct WireSchedule {
     updated: Moment,
     #[prost(message, optional, tag = "15")]
     as_of: Option<Moment>,
+    #[prost(bool, tag = "16")]
+    has_last_arrived: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -121,6 +123,7 @@ impl From<&ScheduleView> for WireSchedule {
             triggered: moment(view.triggered),
             behind_at: moment(view.behind_at),
             as_of: moment(view.as_of),
+            has_last_arrived: view.has_last_arrived,
             last_instance: view.last_instance.clone(),
             started: view.started,
             skipped: view.skipped,
@@ -143,6 +146,7 @@ impl From<WireSchedule> for ScheduleView {
             triggered: time(wire.triggered),
             behind_at: time(wire.behind_at),
             as_of: time(wire.as_of),
+            has_last_arrived: wire.has_last_arrived,
             last_instance: wire.last_instance,
             started: wire.started,
             skipped: wire.skipped,
