@@ -26,6 +26,9 @@ pub struct Entry {
     /// When the leader proposed it: `max(previous at, leader's clock)`.
     #[prost(message, required, tag = "1")]
     pub at: Moment,
+    /// The edition that all nodes knew then, by whose rules it is applied for ever; 0: one before 4.
+    #[prost(uint32, tag = "2")]
+    pub edition: u32,
     /// What is asked.
     #[prost(
         oneof = "Command",

@@ -34,12 +34,12 @@ use crate::partition::state::meta::MetaRow;
 use crate::rows::{Kept, Needs, Transaction, WorkingSet};
 use crate::time::Timestamp;
 
-/// Which rows must be loaded before `command` can be applied at `at`. Asked again after loading
+/// Which rows must be loaded before `command` can be applied at `at`, in this edition. Asked again after loading
 /// them, until nothing is missing: what is needed depends on what is found.
 pub fn needs(command: &Command, at: Timestamp, rows: &WorkingSet) -> Needs {
     // The position only names new rows, which never need loading; any other does as well.
     let id = next_id(rows);
-    id.and_then(|id| apply::run(rows, id, at, command)).err().unwrap_or_default()
+    id.and_then(|id| apply::run(rows, id, at, crate::catalog::EDITION, command)).err().unwrap_or_default()
 }
 
 fn next_id(rows: &WorkingSet) -> Result<LogId, Needs> {
@@ -71,7 +71,7 @@ fn replies_max(entry: &Entry) -> usize {
 /// in one pass.
 pub fn try_apply(rows: &mut WorkingSet, id: LogId, entry: &Entry) -> Result<Effects, Needs> {
     let (changes, effects) = match &entry.command {
-        Some(command) => apply::run(rows, id, entry.at.into(), command)?,
+        Some(command) => apply::run(rows, id, entry.at.into(), entry.edition, command)?,
         // A command of a later version: nothing happens, on every replica alike.
         None => (state::State::begin(rows, id, entry.at.into())?.finish().0, Effects::none()),
     };

@@ -280,7 +280,7 @@ fn a_purge_with_a_filter_is_read_as_it_was_written() {
         ended_for_seconds: 0,
     };
     let purge = Purge { instance: "a".to_owned(), request: None, recursive: true, only: Some(only) };
-    let entry = Entry { at: at(3), command: Some(Command::Purge(purge)) };
+    let entry = Entry { at: at(3), edition: 0, command: Some(Command::Purge(purge)) };
     let now = format!("{}\n", hex(&entry.encode_to_vec()));
     let written = golden("entries-purge-filter.txt", &now);
     assert_eq!(written, now);
@@ -291,7 +291,7 @@ fn a_purge_with_a_filter_is_read_as_it_was_written() {
 fn a_purge_by_age_is_read_as_it_was_written() {
     let only = PurgeFilter { ended_for_seconds: 3_600, ..PurgeFilter::default() };
     let purge = Purge { instance: "a".to_owned(), only: Some(only), ..Purge::default() };
-    let entry = Entry { at: Timestamp::new(3, 7).into(), command: Some(Command::Purge(purge)) };
+    let entry = Entry { at: Timestamp::new(3, 7).into(), edition: 0, command: Some(Command::Purge(purge)) };
     let now = format!("{}\n", hex(&entry.encode_to_vec()));
     let written = golden("entries-purge-age.txt", &now);
     assert_eq!(written, now);

@@ -16,7 +16,6 @@ use engine::partition::effect::{Effect, Effects, Reply};
 use engine::partition::feed::command::ConfigureFeed;
 use engine::partition::view::{self, Batch, EntitiesFilter, InstanceView, InstancesFilter, Turn, Waiting};
 use engine::rows::WriteSet;
-use engine::time::Timestamp;
 
 use crate::support::{Dice, LINEAGE, Machine, Memory, raise_epoch};
 
@@ -529,7 +528,7 @@ fn bytes_that_decode_as_entries_never_crash_the_machine() {
         world.step();
     }
     for command in world.answered.drain(..) {
-        seeds.push(Entry { at: Moment::from(Timestamp::ZERO), command: Some(command) }.encode_to_vec());
+        seeds.push(Entry { command: Some(command), ..Entry::default() }.encode_to_vec());
     }
     let mut machine = world.forgotten;
     machine.memory = Memory::Keeps;

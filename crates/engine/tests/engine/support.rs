@@ -119,7 +119,7 @@ impl Machine {
                 if needs.is_empty() { Ok(()) } else { Err(needs) }
             });
         }
-        let entry = Entry { at: self.at.into(), command };
+        let entry = Entry { at: self.at.into(), edition: engine::catalog::EDITION, command };
         let effects = partition::apply(&mut self.rows, self.id, &entry);
         self.log.push((self.id, entry));
         let writes = self.rows.take_writes();

@@ -76,10 +76,10 @@ impl Machine {
         }
     }
 
-    pub(super) fn entry(self, at: Timestamp, request: Request) -> Entry {
+    pub(super) fn entry(self, at: Timestamp, edition: u32, request: Request) -> Entry {
         match request {
             Request::Partition(command) => {
-                Entry::Partition(partition::command::Entry { at: at.into(), command: Some(command) })
+                Entry::Partition(partition::command::Entry { at: at.into(), edition, command: Some(command) })
             }
             Request::Catalog(command) => {
                 Entry::Catalog(catalog::Entry { at: at.into(), command: Some(command) })

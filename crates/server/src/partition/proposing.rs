@@ -156,7 +156,7 @@ impl Partition {
             return Ok(());
         }
         let at = self.last_at.max(now);
-        let entry = self.machine.entry(at, request);
+        let entry = self.machine.entry(at, self.tuning.agreed.edition(), request);
         let data = entry.encode();
         if data.len() > limits::ENTRY_BYTES_MAX {
             let why = Unavailable::TooLarge { bytes: data.len(), bytes_max: limits::ENTRY_BYTES_MAX };

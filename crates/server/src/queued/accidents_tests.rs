@@ -66,7 +66,7 @@ impl World {
         self.index += 1;
         let id = LogId { term: 1, index: self.index };
         let seconds = i64::try_from(self.clock.wall().as_secs()).expect("a time of day");
-        let entry = Entry { at: Moment { seconds, nanos: 0 }, command: Some(command) };
+        let entry = Entry { at: Moment { seconds, nanos: 0 }, edition: 0, command: Some(command) };
         loop {
             let needs = match try_apply(&mut self.partition, id, &entry) {
                 Ok(effects) => {

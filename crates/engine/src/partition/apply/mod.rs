@@ -40,9 +40,11 @@ pub(crate) fn run(
     rows: &WorkingSet,
     id: LogId,
     at: Timestamp,
+    edition: u32,
     command: &Command,
 ) -> Loaded<(Outcome, Effects)> {
     let mut state = State::begin(rows, id, at)?;
+    state.edition = edition;
     dispatch(&mut state, command)?;
     if state.count_references()? == Named::Missing {
         // Nothing has happened but the refusal, and nobody remembers it: the same request may come again.

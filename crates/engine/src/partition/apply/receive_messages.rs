@@ -24,6 +24,8 @@ use crate::partition::state::keys::TaskKey;
 use crate::rows::Loaded;
 
 const EXISTS: &str = "SubOrchestrationExists";
+/// The edition from which on a purge takes a child along whose worker has not confirmed its termination yet.
+const TERMINATING_PURGED_SINCE: u32 = 4;
 
 pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> {
     let from = PartitionId(command.from);
@@ -173,10 +175,11 @@ fn terminate_instance(state: &mut State, message: &TerminateInstance) -> Loaded<
 
 fn purge_instance(state: &mut State, message: &PurgeInstance) -> Loaded<()> {
     let instance = state.instance_named(&message.instance)?;
-    let meant =
-        instance.filter(|found| found.is_ended() && found.row.parent.as_ref() == Some(&message.parent));
-    match meant {
-        Some(instance) => lifecycle::remove_for_parent(state, &instance, Reach::Children),
-        None => Ok(()),
+    let meant = instance.filter(|found| found.row.parent.as_ref() == Some(&message.parent));
+    let Some(mut instance) = meant else { return Ok(()) };
+    // Its parent is gone, so no other purge would find it.
+    if state.edition >= TERMINATING_PURGED_SINCE {
+        terminate::finish(state, &mut instance)?;
     }
+    if instance.is_ended() { lifecycle::remove_for_parent(state, &instance, Reach::Children) } else { Ok(()) }
 }

@@ -188,7 +188,7 @@ fn grow(replicas: &mut [Replica], entries: u64) {
 
 /// Rows of a replica change although its log says nothing of it.
 fn spoil(replica: &mut Replica, how: usize) {
-    let entry = replica.core.machine.entry(now(), Request::Partition(start(1_000_000 + how)));
+    let entry = replica.core.machine.entry(now(), 0, Request::Partition(start(1_000_000 + how)));
     replica.core.apply_at(replica.core.applied(), &entry).unwrap();
     drop(replica.core.rows.take_writes());
 }
