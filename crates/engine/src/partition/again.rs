@@ -30,6 +30,9 @@ pub struct Rewind {
     /// Why, for people.
     #[prost(string, optional, tag = "3")]
     pub reason: Option<String>,
+    /// Also those that it met in silence before it went on, and may have caught; not so its children. From edition 4 on.
+    #[prost(bool, tag = "4")]
+    pub all_failures: bool,
 }
 
 /// A rewound parent waits again for a child that had failed, or that it had stopped waiting for.

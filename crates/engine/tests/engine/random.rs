@@ -145,7 +145,7 @@ impl World {
                 let execution = format!("{:032x}", self.dice.next());
                 Command::Restart(Restart { instance, request, execution })
             }
-            _ => Command::Rewind(Rewind { instance, request, reason: text }),
+            _ => Command::Rewind(Rewind { instance, request, all_failures: text.is_some(), reason: text }),
         }
     }
 

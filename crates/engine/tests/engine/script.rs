@@ -188,7 +188,7 @@ impl Script {
                 let execution = words.get("execution").unwrap_or_else(|| "f".repeat(32));
                 Command::Restart(Restart { instance, request, execution })
             }
-            "rewind" => Command::Rewind(Rewind { instance, request, reason: words.get("reason") }),
+            "rewind" => rewind(instance, request, words),
             "answer" => self.answer(words, line),
             "activity" => self.activity(words),
             "stuck" => self.stuck(words),
@@ -517,6 +517,10 @@ fn hold(words: &Words) -> Command {
         holder: words.get("by").unwrap_or_default(),
         seconds: u32::try_from(words.number("for", 0)).unwrap(),
     })
+}
+
+fn rewind(instance: String, request: Option<RequestId>, words: &Words) -> Command {
+    Command::Rewind(Rewind { instance, request, reason: words.get("reason"), all_failures: words.has("all") })
 }
 
 fn purge(instance: String, request: Option<RequestId>, words: &Words) -> Command {

@@ -66,6 +66,7 @@ pub(super) async fn rewind(
         instance: instance.as_str().to_owned(),
         request: call.request_id(&instance)?,
         reason: check::short_reason(request.reason)?,
+        all_failures: false,
     });
     match call.ask(&instance, command).await? {
         Reply::Done | Reply::Unchanged => Ok(proto::RewindInstanceResponse {}),

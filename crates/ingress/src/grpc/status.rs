@@ -117,7 +117,7 @@ pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
         Refusal::UsedEntities => not_allowed(
             &codes::REWIND_IMPOSSIBLE,
             instance,
-            "failed while it held locks on entities or waited for one",
+            "held locks on entities in its last turn, or waited for one",
             "rewind",
         ),
         Refusal::PayloadMissing => invalid(&codes::TEXT_RESERVED, text_reserved()),

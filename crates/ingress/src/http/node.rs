@@ -17,7 +17,6 @@ use engine::partition::schedules::command::{ChangeSchedule, PutSchedule};
 use engine::partition::singletons::Singleton;
 use engine::partition::view::InstanceView;
 use platform::Clock;
-use prost::Message as _;
 use server::auth::access::Access;
 use server::config::Config;
 use server::node::cluster::leases::prospect::Prospect;
@@ -528,13 +527,7 @@ impl Backend for NodeApi {
                 return Ok(None);
             };
             let numbered = (before + 1..).zip(&page.events);
-            let events: Vec<_> = numbered
-                .map(|(number, recorded)| {
-                    let event =
-                        engine::event::HistoryEvent::decode(recorded.event.clone()).unwrap_or_default();
-                    shapes::event(number, event)
-                })
-                .collect();
+            let events: Vec<_> = numbered.map(|(number, event)| shapes::recorded(number, event)).collect();
             let seen = events.last().map_or(before, |event| event.number);
             let next = page.next.map(|place| format!("{place} {seen}"));
             let execution = page.execution;

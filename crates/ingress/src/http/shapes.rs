@@ -217,6 +217,13 @@ fn number(value: f64) -> serde_json::Value {
     if value.fract() == 0.0 && value.abs() <= WHOLE_MAX { (value as i64).into() } else { value.into() }
 }
 
+/// An event as it is stored. One that came too late for the turn that failed is not shown as if that had read it.
+pub(super) fn recorded(number: u64, stored: &engine::partition::view::RecordedEvent) -> HistoryEvent {
+    let shown = event(number, prost::Message::decode(stored.event.clone()).unwrap_or_default());
+    let is_unread = !stored.visible && shown.kind == "EventRaised";
+    if is_unread { HistoryEvent { kind: "EventUnread", ..shown } } else { shown }
+}
+
 /// An event of a history; `number` is its place, from 1.
 pub(super) fn event(number: u64, event: Event) -> HistoryEvent {
     let task = (event.event_id >= 0).then_some(event.event_id);

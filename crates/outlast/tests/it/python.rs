@@ -69,6 +69,7 @@ scenarios!(with_kills python "lives.py", every_other_life_has_a_test:
     a_rewind_reaches_the_children,
     a_rewind_creates_a_purged_child_again,
     a_rewound_orchestration_hears_events_again,
+    a_rewind_keeps_an_event_that_came_during_the_failing_turn,
 );
 
 scenarios!(with_kills python "versions.py", every_choice_of_a_worker_has_a_test:

@@ -200,7 +200,7 @@ impl Client {
                 Command::SignalEntity(SignalEntity { entity: instance, request, event })
             }
             // A repeat that comes late must not be answered by what was true at the first try.
-            Deed::Rewind => Command::Rewind(Rewind { instance, request: None, reason: None }),
+            Deed::Rewind => Command::Rewind(Rewind { instance, ..Rewind::default() }),
             Deed::Restart => Command::Restart(Restart {
                 execution: execution(&format!("{instance} anew")),
                 instance,

@@ -24,6 +24,8 @@ use crate::rows::Loaded;
 
 /// The error type of a child that was terminated: it has no failure of its own.
 const TERMINATED: &str = "OrchestrationTerminated";
+/// The edition from which on a failed instance keeps the events that it has not read, for a rewind.
+const UNREAD_KEPT_SINCE: u32 = 4;
 
 /// Creates an instance of an id that is free.
 pub(super) fn create(
@@ -119,6 +121,9 @@ pub(super) fn end(state: &mut State, instance: &mut Instance, end: End) -> Loade
         failure_details: failure.clone(),
     };
     let mut addition = Addition::default();
+    if ending == Ending::Failed && state.edition >= UNREAD_KEPT_SINCE {
+        state.unread_events(instance)?.iter().for_each(|raised| addition.push_hidden(raised));
+    }
     addition.push_hidden(&event(state.at, EventKind::ExecutionCompleted(completed)));
     state.append_history(instance, addition)?;
     state.set_value(instance, Value::Output, output.clone())?;

@@ -7,14 +7,14 @@
 use crate::event::{EventKind, ExecutionRewound, HistoryEvent, SubOrchestrationInstanceCreated};
 use crate::id::InstanceId;
 use crate::limits;
-use crate::partition::apply::unfail::{History, Kept, unfail};
+use crate::partition::apply::unfail::{History, Kept, Passed, unfail};
 use crate::partition::apply::{event, lifecycle, receive_messages};
 use crate::partition::command::{MessageBody, Parent, Rewind, RewindChild, StartChild};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::feed::Lifecycle;
 use crate::partition::state::State;
 use crate::partition::state::children::{ChildRow, Standing};
-use crate::partition::state::history::Addition;
+use crate::partition::state::history::{Addition, Audience};
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::keys::TaskKey;
@@ -23,11 +23,15 @@ use crate::partition::state::sweeps::SweepRow;
 use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 
+/// The edition from which on a rewind that is in doubt leaves a failure in.
+const CAUTIOUS_SINCE: u32 = 4;
+
 pub(super) fn apply(state: &mut State, command: &Rewind) -> Loaded<Reply> {
     let Some(instance) = state.instance_named(&command.instance)? else {
         return Ok(Reply::Refused(Refusal::InstanceNotFound));
     };
-    let rewound = rewind(state, instance, command.reason.as_deref())?;
+    let passed = if command.all_failures { Passed::All } else { Passed::IfTheCause };
+    let rewound = rewind(state, instance, command.reason.as_deref(), passed)?;
     Ok(rewound.map_or_else(Reply::Refused, |()| Reply::Done))
 }
 
@@ -40,7 +44,12 @@ fn for_children(instance: &Instance, reason: Option<&str>) -> u64 {
 }
 
 /// `Err`: it cannot be, and nothing has changed.
-fn rewind(state: &mut State, mut instance: Instance, reason: Option<&str>) -> Loaded<Result<(), Refusal>> {
+fn rewind(
+    state: &mut State,
+    mut instance: Instance,
+    reason: Option<&str>,
+    passed: Passed,
+) -> Loaded<Result<(), Refusal>> {
     if !matches!(instance.status(), Status::Failed(_)) {
         return Ok(Err(Refusal::NotFailed));
     }
@@ -50,7 +59,8 @@ fn rewind(state: &mut State, mut instance: Instance, reason: Option<&str>) -> Lo
     }
     let children = state.children(&instance)?;
     let rows: Vec<ChildRow> = children.iter().map(|(_, row)| row.clone()).collect();
-    let Kept { history, awaited } = match unfail(state.whole_history(&instance)?, &rows) {
+    let passed = if state.edition >= CAUTIOUS_SINCE { passed } else { Passed::IfSuspected };
+    let Kept { mut history, awaited } = match unfail(state.whole_history(&instance)?, &rows, passed) {
         Ok(kept) => kept,
         Err(refusal) => return Ok(Err(refusal)),
     };
@@ -58,16 +68,26 @@ fn rewind(state: &mut State, mut instance: Instance, reason: Option<&str>) -> Lo
     begin_again(state, &mut instance)?;
     let rewound = ExecutionRewound { reason: reason.map(str::to_owned), ..ExecutionRewound::default() };
     let rewound = event(state.at, EventKind::ExecutionRewound(rewound));
+    let unread = take_unread(&mut history);
     write_history(state, &mut instance, history, &rewound)?;
     for (place, (task, row)) in children.into_iter().enumerate() {
         await_child(state, &mut instance, (task, row), awaited.get(&place), reason)?;
     }
     state.push_inbox(&mut instance, Addressee::Nobody, &rewound)?;
+    unread.iter().try_for_each(|raised| state.push_inbox(&mut instance, Addressee::Instance, raised))?;
     state.tell(Lifecycle::Rewound, &instance, reason.unwrap_or(""))?;
     state.store(&mut instance)?;
     state.changed(&instance);
     state.offer_turn(&instance);
     Ok(Ok(()))
+}
+
+/// The events that had come when it failed, and that no worker has seen.
+fn take_unread(history: &mut History) -> Vec<HistoryEvent> {
+    let unread = history.extract_if(.., |(audience, event)| {
+        *audience == Audience::People && matches!(event.kind, Some(EventKind::EventRaised(_)))
+    });
+    unread.map(|(_, event)| event).collect()
 }
 
 /// Another execution, and another life: what the old ones left is still being swept.
@@ -147,15 +167,17 @@ pub(super) fn receive(state: &mut State, message: &RewindChild) -> Loaded<()> {
     child.row.parent = Some(start.parent.clone());
     match child.status() {
         Status::Terminated(_) => receive_messages::start_child(state, start),
-        Status::Failed(_) => match rewind(state, child.clone(), message.reason.as_deref())? {
-            Ok(()) => Ok(()),
-            // From its beginning it would do everything again that it has done.
-            Err(_) => {
-                let failure = state.failure(&child)?;
-                state.store(&mut child)?;
-                lifecycle::tell_parent(state, &child, Ending::Failed, None, failure)
+        Status::Failed(_) => {
+            match rewind(state, child.clone(), message.reason.as_deref(), Passed::IfTheCause)? {
+                Ok(()) => Ok(()),
+                // From its beginning it would do everything again that it has done.
+                Err(_) => {
+                    let failure = state.failure(&child)?;
+                    state.store(&mut child)?;
+                    lifecycle::tell_parent(state, &child, Ending::Failed, None, failure)
+                }
             }
-        },
+        }
         Status::Completed(_) => {
             let output = state.text(&child, Value::Output)?;
             state.store(&mut child)?;

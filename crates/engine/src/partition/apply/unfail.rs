@@ -7,6 +7,7 @@
 //! it may have caught the failure at a join, or another branch went on: what it failed of tells which.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 use crate::event::{EventKind, FailureDetails, HistoryEvent, SubOrchestrationInstanceCreated};
 use crate::mutants;
@@ -26,6 +27,18 @@ pub(super) struct Kept {
     pub(super) history: History,
     /// The children to wait for again, by their place among the execution's children.
     pub(super) awaited: BTreeMap<usize, SubOrchestrationInstanceCreated>,
+}
+
+/// Whether the failures go that the orchestration has passed: it met them in silence, and asked for more in a later turn.
+/// One that stays wrongly costs another rewind. One that goes although it was caught spoils the history for good.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Passed {
+    /// Where its own failure quotes one of them, and none of those that go in any case.
+    IfTheCause,
+    /// A person says so.
+    All,
+    /// As until edition 3: where it quotes any that it met in silence, or a rewind was in vain.
+    IfSuspected,
 }
 
 /// What a step is called by its outcome.
@@ -172,18 +185,14 @@ fn child_of(event: &HistoryEvent, children: &[ChildRow], next: &mut usize) -> Op
 }
 
 /// See the file's header. `Err`: it cannot be rewound.
-pub(super) fn unfail(history: History, children: &[ChildRow]) -> Result<Kept, Refusal> {
+pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) -> Result<Kept, Refusal> {
     let reading = read(&history, children);
     let last = reading.turns.len().saturating_sub(1);
     let last_at = reading.turns.last().copied().unwrap_or(0);
     let mut gone: BTreeSet<usize> = BTreeSet::new();
     let mut awaited = BTreeMap::new();
-    let went_on_until =
-        if fails_of_an_earlier_failure(&history, &reading) || was_rewound_in_vain(&history, &reading) {
-            0
-        } else {
-            reading.asking.range(..last).next_back().copied().unwrap_or(0)
-        };
+    let asked_last = reading.asking.range(..last).next_back().copied().unwrap_or(0);
+    let went_on_until = if passed.go(&history, &reading, asked_last) { 0 } else { asked_last };
     for step in &reading.steps {
         let asked = history.get(step.asked).and_then(|(_, event)| event.kind.as_ref());
         if matches!((step.standing, asked), (Standing::Open, Some(EventKind::EntityOperationCalled(_)))) {
@@ -225,20 +234,36 @@ pub(super) fn unfail(history: History, children: &[ChildRow]) -> Result<Kept, Re
     Ok(Kept { history: kept.map(|(_, event)| event).collect(), awaited })
 }
 
-/// Whether the failure of the whole quotes one that it had met in silence before its last turn.
-fn fails_of_an_earlier_failure(history: &History, reading: &Reading) -> bool {
-    let own = history.last().and_then(|(_, event)| failure(event));
-    let texts = || std::iter::successors(own, |failure| failure.inner_failure.as_deref());
-    let in_silence = reading.steps.iter().filter_map(|step| match step.standing {
-        Standing::Failed { at, turn }
-            if turn + 1 < reading.turns.len() && !reading.asking.contains(&turn) =>
-        {
+impl Passed {
+    /// `asked_last`: the last turn, before that of the end, in which something was asked for.
+    fn go(self, history: &History, reading: &Reading, asked_last: usize) -> bool {
+        let last = reading.turns.len().saturating_sub(1);
+        let own = history.last().and_then(|(_, event)| failure(event));
+        let quotes_one_of = |turns: Range<usize>| {
+            let mut quotes = unanswered(history, reading, turns);
+            // Every text has the empty one in it.
+            quotes.retain(|quote| !quote.is_empty() || self == Self::IfSuspected);
+            let causes = std::iter::successors(own, |failure| failure.inner_failure.as_deref());
+            quotes_any(causes.map(|cause| cause.error_message.as_str()), quotes)
+        };
+        match self {
+            Self::IfTheCause => quotes_one_of(0..asked_last) && !quotes_one_of(asked_last..last + 1),
+            Self::All => true,
+            Self::IfSuspected => quotes_one_of(0..last) || was_rewound_in_vain(history, reading),
+        }
+    }
+}
+
+/// How the texts of the failures begin that it met in these turns, in silence or at its end.
+fn unanswered(history: &History, reading: &Reading, turns: Range<usize>) -> Vec<String> {
+    let is_unanswered = |turn| turn + 1 == reading.turns.len() || !reading.asking.contains(&turn);
+    let met = reading.steps.iter().filter_map(|step| match step.standing {
+        Standing::Failed { at, turn } if turns.contains(&turn) && is_unanswered(turn) => {
             failure(&history.get(at)?.1)
         }
         Standing::Failed { .. } | Standing::Open | Standing::Succeeded => None,
     });
-    let quotes = in_silence.map(|met| met.error_message.chars().take(QUOTED_CHARS).collect()).collect();
-    quotes_any(texts().map(|own| own.error_message.as_str()), quotes)
+    met.map(|met| met.error_message.chars().take(QUOTED_CHARS).collect()).collect()
 }
 
 /// Whether any text has any of the quotes in it, without going through the texts once for each.
@@ -253,7 +278,7 @@ fn quotes_any<'a>(mut texts: impl Iterator<Item = &'a str>, mut quotes: Vec<Stri
     texts.any(|text| (0..=text.len()).filter_map(|at| text.get(at..)).any(is_quote))
 }
 
-/// Whether it has failed in its first turn after a rewind: then it was of one that was left, though it does not say so.
+/// Whether it has failed in its first turn after a rewind.
 fn was_rewound_in_vain(history: &History, reading: &Reading) -> bool {
     let before = reading.turns.last().and_then(|last| history.get(last.checked_sub(1)?));
     before.is_some_and(|(_, event)| matches!(event.kind, Some(EventKind::ExecutionRewound(_))))

@@ -7,7 +7,8 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::event::HistoryEvent;
+use crate::event::{EventKind, HistoryEvent};
+use crate::limits::REWIND_BYTES_MAX;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::queue::{Look, Queue, QueueChunk};
 use crate::partition::state::{State, keys};
@@ -124,6 +125,20 @@ impl State<'_> {
             Look::Further
         })?;
         Ok(items)
+    }
+
+    /// The external events that wait, in order, within as many bytes of the inbox as a rewind may read.
+    pub(crate) fn unread_events(&self, instance: &Instance) -> Loaded<Vec<HistoryEvent>> {
+        let (mut events, mut bytes) = (Vec::new(), 0);
+        instance.inbox_queue().look(&self.tx, instance.row.inbox, |item| {
+            bytes += item.len() as u64;
+            // Outcomes, of which a fan-out leaves many, are meant for one execution and need not be decoded.
+            let item = Some(InboxItem::read(item)).filter(|item| item.execution == 0);
+            let event = item.and_then(|item| HistoryEvent::decode(item.event).ok());
+            events.extend(event.filter(|event| matches!(event.kind, Some(EventKind::EventRaised(_)))));
+            if bytes > REWIND_BYTES_MAX { Look::Enough } else { Look::Further }
+        })?;
+        Ok(events)
     }
 
     /// Takes the first `count` events out and gives back those meant for the present execution.

@@ -354,7 +354,7 @@ async fn a_rewound_instance_hands_its_workers_the_safe_events_only() {
     assert_eq!(bench.wait("a").await.orchestration_status, Shown::Failed as i32);
     let hub = bench.node.hub("default").await.expect("the hub");
     let id = engine::id::InstanceId::parse("a").expect("an id");
-    let rewind = Rewind { instance: "a".into(), request: None, reason: None };
+    let rewind = Rewind { instance: "a".into(), ..Rewind::default() };
     hub.ask(&id, Command::Rewind(rewind)).await.expect("an answer");
     let (turn, token) = worker.turn().await;
     use proto::history_event::EventType;

@@ -83,7 +83,7 @@ pub(super) async fn resume(State(app): State<App>, call: Call) -> Result<StatusC
 pub(super) async fn rewind(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
-    let command = Command::Rewind(Rewind { instance, request: None, reason: call.reason()? });
+    let command = Command::Rewind(Rewind { instance, reason: call.reason()?, ..Rewind::default() });
     accepted(&app, &call, id, command).await
 }
 

@@ -110,7 +110,7 @@ fn told(events: Vec<HistoryItem>, status: Status) -> Vec<HistoryItem> {
     for mut item in events {
         let (kind, task) = (item.event_type, item.task);
         match kind {
-            "OrchestratorStarted" | "OrchestratorCompleted" => continue,
+            "OrchestratorStarted" | "OrchestratorCompleted" | "EventUnread" => continue,
             "TaskScheduled" | "SubOrchestrationInstanceCreated" => {
                 open.insert((kind, task), items.len());
             }

@@ -95,11 +95,23 @@ pub(in super::super) async fn restart(
     done(&app, path, command).await
 }
 
+/// Which steps are tried again.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in super::super) struct Rewinding {
+    /// Also those that failed while other branches went on. If one of them was caught, only a restart helps afterwards.
+    #[serde(default)]
+    #[param(required = false)]
+    all_failures: bool,
+}
+
 /// Lets a failed instance try its failed steps again; what succeeded is not done again.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/rewind", tag = "instances", operation_id = "rewindInstance", params(("hub" = String, Path), ("id" = String, Path), Idempotency), request_body = Option<Reason>, responses((status = 200, body = Done)))]
+#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/rewind", tag = "instances", operation_id = "rewindInstance", params(("hub" = String, Path), ("id" = String, Path), Rewinding, Idempotency), request_body = Option<Reason>, responses((status = 200, body = Done)))]
 pub(in super::super) async fn rewind(
     State(app): State<App>,
     path: InstancePath,
+    Params(Rewinding { all_failures }): Params<Rewinding>,
     repeat: Repeat,
     OptionalJson(body): OptionalJson<Option<Reason>>,
 ) -> Result<JsonBody<Done>, Problem> {
@@ -107,6 +119,7 @@ pub(in super::super) async fn rewind(
         instance: path.id.as_str().to_owned(),
         request: repeat.request,
         reason: parse_reason(body)?,
+        all_failures,
     });
     done(&app, path, command).await
 }
@@ -215,7 +228,7 @@ pub(in super::super) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
             Problem::new(&codes::INSTANCE_NOT_FAILED, format!("instance {id:?} has not failed"))
         }
         Refusal::UsedEntities => {
-            let why = format!("instance {id:?} failed while it held locks on entities or waited for one");
+            let why = format!("instance {id:?} held locks on entities in its last turn, or waited for one");
             Problem::new(&codes::REWIND_IMPOSSIBLE, why)
         }
         Refusal::PayloadMissing => Problem::new(

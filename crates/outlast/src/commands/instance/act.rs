@@ -47,6 +47,16 @@ pub(crate) struct Held {
     reason: Option<String>,
 }
 
+/// Arguments of `outlast instance rewind`.
+#[derive(Debug, Args)]
+pub(crate) struct Rewind {
+    #[command(flatten)]
+    held: Held,
+    /// Also steps that failed while other branches went on; if one of them was caught, only a restart helps afterwards
+    #[arg(long)]
+    all_failures: bool,
+}
+
 /// Arguments of `outlast instance restart`.
 #[derive(Debug, Args)]
 pub(crate) struct Restart {
@@ -126,6 +136,12 @@ async fn stuck(call: &Call<'_>, id: &str) -> Option<String> {
     let instance = call.api.get(&path::instance(call.hub, id)).await.ok()?;
     let waits = &instance["waiting_for"];
     (waits["kind"] == "stuck").then(|| cell::plain(&waits["detail"]))
+}
+
+impl Rewind {
+    pub(super) async fn run(self, call: &Call<'_>) -> Result<Exit, Failed> {
+        self.held.run(call, if self.all_failures { "rewind?all_failures=true" } else { "rewind" }).await
+    }
 }
 
 impl Restart {

@@ -47,7 +47,7 @@ pub(crate) enum Instance {
     /// Begin ended instances anew: same id, name, version, input and tags
     Restart(act::Restart),
     /// Let failed instances try their failed steps again
-    Rewind(act::Held),
+    Rewind(act::Rewind),
     /// End instances now
     Terminate(act::Terminate),
     /// Delete ended instances and their histories
@@ -93,7 +93,7 @@ impl Instance {
             Self::Suspend(patient) => patient.held.run(&call, "suspend").await,
             Self::Resume(patient) => patient.held.run(&call, "resume").await,
             Self::Restart(restart) => restart.run(&call).await,
-            Self::Rewind(held) => held.run(&call, "rewind").await,
+            Self::Rewind(rewind) => rewind.run(&call).await,
             Self::Terminate(terminate) => terminate.run(&call).await,
             Self::Purge(purge) => purge.run(&call).await,
         }

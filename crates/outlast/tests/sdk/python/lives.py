@@ -234,6 +234,24 @@ def a_rewound_orchestration_hears_events_again(server):
         assert server.output(instance) == [1, 2]
 
 
+@scenario
+def a_rewind_keeps_an_event_that_came_during_the_failing_turn(server):
+    mended, large = threading.Event(), "x" * 700_000
+
+    def overtaken(ctx: task.OrchestrationContext, _):
+        if not mended.is_set():
+            server.client.raise_orchestration_event(ctx.instance_id, "paid", data=large)
+            raise ValueError("not yet")
+        return (yield ctx.wait_for_external_event("paid")) == large
+
+    with server.worker(overtaken):
+        instance = server.start(overtaken)
+        failed(server, instance)
+        mended.set()
+        server.client.rewind_orchestration(instance)
+        assert server.output(instance) is True
+
+
 if __name__ == "__main__":
     scenarios.SCENARIOS = SCENARIOS
     scenarios.main(sys.argv[1], sys.argv[2] if len(sys.argv) > 2 else "")

@@ -154,7 +154,7 @@ super::codes! { REQUEST_CODES
         "Look at its status (`outlast instance show ID`)."
     }
     Error REWIND_IMPOSSIBLE "OL-2042" "the instance cannot be rewound" {
-        "The orchestration failed while it held locks on entities, which have been given to others; or while it waited for an entity, which would do the operation twice; or its history has more than 16 MiB; or more than 32 MiB would be written for its children, each with a copy of the reason."
+        "The orchestration failed in a turn in which it held locks on entities, which have been given to others; or while it waited for an entity, which would do the operation twice; or its history has more than 16 MiB; or more than 32 MiB would be written for its children, each with a copy of the reason."
         "Nothing was changed; the instance stays failed."
         "Restart it (`outlast instance restart ID`): it begins again with its input, and every step runs again."
     }
