@@ -257,8 +257,13 @@ impl Sight<'_> {
             steps.extend(self.leaving().filter(|other| self.can_lead(other)).map(Step::HandOver));
             steps
         } else {
-            // Where the group cannot spare it, its node may have made room all the same.
-            std::iter::once(removal(member)).chain(self.coming().map(further)).collect()
+            // Where the group cannot spare it, its node may have made room all the same. Or a voter that is
+            // silent and to go anyway is the reason.
+            let silent = self.leaving().filter(|old| *old != member && self.silent.contains(old));
+            std::iter::once(removal(member))
+                .chain(self.coming().map(further))
+                .chain(silent.map(removal))
+                .collect()
         }
     }
 
@@ -453,6 +458,16 @@ mod tests {
     fn a_leader_that_is_in_the_way_hands_over_also_where_no_voter_stays() {
         let wanted = MembersWanted { in_the_way: [(ReplicaId(1), ReplicaId(3))].into(), ..only(&[3]) };
         assert_eq!(sight(&members(&[1, 2], &[]), &wanted).steps(), hand_overs(&[2]));
+    }
+
+    #[test]
+    fn a_silent_voter_goes_first_where_the_one_in_the_way_cannot_be_spared_beside_it() {
+        let wanted = MembersWanted { in_the_way: [(ReplicaId(3), ReplicaId(4))].into(), ..only(&[4]) };
+        let steps = Sight { silent: set(&[2]), ..sight(&members(&[1, 2, 3], &[4]), &wanted) }.steps();
+        assert_eq!(
+            (steps.first(), steps.last()),
+            (Some(&removal(ReplicaId(3))), Some(&removal(ReplicaId(2))))
+        );
     }
 
     #[test]
