@@ -180,9 +180,6 @@ pub enum Input {
         /// Who took part as of that position.
         membership: Membership,
     },
-    /// The leader's state lacks entries that are committed here, so the caller does not install it. See
-    /// [`crate::Group::is_forked`].
-    Forked,
     /// The caller has applied committed entries, and this is what they have come to. The others hear of
     /// it; [`Event::Differs`] says if it is wrong.
     Applied(Sum),
@@ -194,7 +191,7 @@ impl Input {
         match self {
             Self::Campaign | Self::TransferTo { .. } | Self::ChangeMembers(_) | Self::Install { .. } => true,
             Self::Tick | Self::Stir | Self::Message { .. } | Self::Persisted { .. } => false,
-            Self::Compact { .. } | Self::Carrying { .. } | Self::Forked | Self::Applied(_) => false,
+            Self::Compact { .. } | Self::Carrying { .. } | Self::Applied(_) => false,
             // Answered without any tick, as long as no message is lost.
             Self::ReadIndex { .. } | Self::AskHowFar { .. } => false,
         }

@@ -60,14 +60,9 @@ impl Driver {
         self.is_forked() || self.agreement.is_disputed(self.replica(), &self.members().voters)
     }
 
-    /// See [`crate::Group::is_forked`]. The leader may have become a member after the fork.
+    /// See [`crate::Group::is_forked`].
     pub(crate) fn is_forked(&self) -> bool {
-        self.forked.iter().any(|other| self.members().contains(*other) || self.leader() == Some(*other))
-    }
-
-    pub(super) fn forked_from_leader(&mut self) -> Result<(), Refusal> {
-        self.forked.insert(self.leader().ok_or(Refusal::NoLeader)?);
-        Ok(())
+        self.forked.iter().any(|other| self.members().contains(*other))
     }
 
     /// A fork stands from the message that shows it until one shows that the logs match.

@@ -163,7 +163,6 @@ impl Driver {
             Input::TransferTo { replica } => self.transfer_to(replica),
             Input::ChangeMembers(changes) => self.change_members(changes),
             Input::Install { id, membership } => self.install(id, &membership),
-            Input::Forked => self.forked_from_leader(),
             Input::Applied(sum) => {
                 self.applied(sum);
                 Ok(())

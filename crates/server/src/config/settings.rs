@@ -263,6 +263,12 @@ pub const SETTINGS: &[Setting] = &[
         "How long no node may hear another one before its replicas are made anew on others. Nothing is replaced while half of all nodes or more are silent. Longer, where machines are away for longer and come back; the same on all nodes.",
     ),
     setting(
+        "placement.discard_forked",
+        Kind::Flag,
+        "false",
+        "Whether a replica that is replaced, moved or rebuilt is removed from this node although it has acknowledged steps that the others have lost (OL-4013). For one start, after the data directory was copied.",
+    ),
+    setting(
         "hubs.partitions",
         Kind::Count { min: 1, max: 1_024 },
         "8",

@@ -166,6 +166,8 @@ impl Serving {
 pub struct Placement {
     /// `placement.replace_after`
     pub replace_after: Duration,
+    /// `placement.discard_forked`
+    pub discard_forked: bool,
 }
 
 /// `[events]`
@@ -323,7 +325,7 @@ impl Config {
             },
             lease: Lease { silence_max: read.time("lease.silence_max") },
             serving: read_serving(&read),
-            placement: Placement { replace_after: read.time("placement.replace_after") },
+            placement: read_placement(&read),
             hubs: Hubs::read(&read),
             log: read_log(&read),
             runner: Runner { threads: usize::try_from(read.count("runner.threads")).unwrap_or(0) },
@@ -458,6 +460,13 @@ fn read_serving(read: &Read<'_>) -> Serving {
         lease: read.time("serving.lease"),
         renew: read.time("serving.renew"),
         margin: read.time("serving.margin"),
+    }
+}
+
+fn read_placement(read: &Read<'_>) -> Placement {
+    Placement {
+        replace_after: read.time("placement.replace_after"),
+        discard_forked: read.flag("placement.discard_forked"),
     }
 }
 

@@ -60,6 +60,15 @@ pub enum Delivery {
         /// Where it may go.
         grant: Grant,
     },
+    /// See [`Partition::is_spare`].
+    Compare {
+        /// Which partition.
+        slot: u64,
+        /// Its leader's position.
+        leaders: storage::Applied,
+        /// Told the outcome.
+        is_spare: oneshot::Sender<bool>,
+    },
     /// A partition to run from now on.
     Adopt {
         /// Its slot, unique in this runner.
@@ -95,7 +104,7 @@ impl Delivery {
             Self::Event { slot, event } => event.can_wait().then_some(MailFlow::Work(*slot)),
             Self::Claim { slot, .. } => Some(MailFlow::Work(*slot)),
             Self::Question { slot, .. } => Some(MailFlow::Reads(*slot)),
-            Self::Adopt { .. } | Self::Release { .. } | Self::Stop => None,
+            Self::Compare { .. } | Self::Adopt { .. } | Self::Release { .. } | Self::Stop => None,
         }
     }
 }
@@ -172,6 +181,13 @@ impl Address {
     /// Claims offered work for a worker that is free now.
     pub fn claim(&self, work: Work, grant: Grant) {
         self.tray.post(Delivery::Claim { slot: self.slot, work, grant });
+    }
+
+    /// Has the replica compared with its leader. Whoever waits hears whether it [is spare](Partition::is_spare).
+    pub fn compare(&self, leaders: storage::Applied) -> oneshot::Receiver<bool> {
+        let (is_spare, outcome) = oneshot::channel();
+        self.tray.post(Delivery::Compare { slot: self.slot, leaders, is_spare });
+        outcome
     }
 
     /// Hands a partition over to the runner.

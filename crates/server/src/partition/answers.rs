@@ -193,7 +193,7 @@ impl Partition {
         let lags = lags.chain([(self.group.replica().0, 0)]).collect();
         let unheard =
             others().filter(|member| !self.group.has_heard(*member)).map(|member| member.0).collect();
-        Answer::Members(members, Following { lags, unheard })
+        Answer::Members(members, Following { lags, unheard, position: self.position() })
     }
 
     pub(super) fn load_meta(&mut self) -> Result<view::Meta, Halt> {

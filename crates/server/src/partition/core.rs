@@ -53,6 +53,8 @@ pub struct Partition {
     pub(super) committed: LogId,
     /// Up to `committed`.
     pub(super) timeline: Timeline,
+    /// The log's commit index when a leader was found to lack commands that are committed here.
+    pub(super) forked_at: Option<u64>,
     /// The last entry durably in the tables.
     pub(super) stored: u64,
     pub(super) storing: Storing,
@@ -208,6 +210,7 @@ impl Partition {
             applied,
             committed: applied,
             timeline: Timeline::of(&stored),
+            forked_at: None,
             committing: Committing::default(),
             stored: stored.index,
             storing: Storing::Idle,

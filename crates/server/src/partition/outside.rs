@@ -407,10 +407,11 @@ pub(super) enum Trouble {
 impl Trouble {
     pub(super) const ALL: [Self; 3] = [Self::WitnessFull, Self::Disputed, Self::InDoubt];
 
-    pub(super) fn stands(self, group: &replication::Group) -> bool {
+    pub(super) fn stands(self, partition: &Partition) -> bool {
+        let group = partition.group();
         match self {
             Self::WitnessFull => group.is_full(),
-            Self::Disputed => group.is_disputed(),
+            Self::Disputed => partition.is_disputed(),
             Self::InDoubt => group.is_doubtful() && !group.is_lone_voter(),
         }
     }

@@ -72,11 +72,7 @@ impl Partition {
         StoreOutput {
             batch: storage::tables::Batch {
                 writes: writes.into_iter().map(|(key, value)| (key.into_bytes(), value)).collect(),
-                applied: storage::tables::Applied {
-                    index: self.committed.index,
-                    term: self.committed.term,
-                    meta: self.timeline.encoded(),
-                },
+                applied: self.position(),
             },
             upto: self.committed.index,
         }
@@ -120,8 +116,7 @@ impl Partition {
 
     pub(super) fn on_brought(&mut self, tables: Arc<Tables>, members: Membership) -> Result<(), Halt> {
         let applied = tables.applied()?;
-        if self.timeline.forks_from(&applied) && !mutants::active("forked-replica-replaced") {
-            self.feed(Input::Forked)?;
+        if self.compare(&applied) && !mutants::active("forked-replica-replaced") {
             return Ok(());
         }
         let id = replication::LogId { term: applied.term, index: applied.index };

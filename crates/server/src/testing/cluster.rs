@@ -19,6 +19,7 @@ use crate::config::{Loader, Profile};
 use crate::node::cluster::{Place, following};
 use crate::node::{Hub, Node, Platform, StartError};
 use crate::observe::metrics::Metrics;
+use crate::partition::messages::Unavailable;
 use crate::peers::gateway::Gateway;
 
 /// What must come true does so within this time, or the test fails.
@@ -35,6 +36,8 @@ pub struct Net {
     pub cache: &'static str,
     /// Their `storage.scrub_interval`.
     pub scrub: &'static str,
+    /// Their `placement.discard_forked`.
+    pub discard_forked: bool,
 }
 
 impl Default for Net {
@@ -49,7 +52,14 @@ impl Net {
     }
 
     pub fn with_leases(lease: Duration) -> Self {
-        Self { cable: Cable::new(), there: Mutex::default(), lease, cache: "16MiB", scrub: "24h" }
+        Self {
+            cable: Cable::new(),
+            there: Mutex::default(),
+            lease,
+            cache: "16MiB",
+            scrub: "24h",
+            discard_forked: false,
+        }
     }
 
     pub fn join(&self, id: NodeId, gateway: Arc<Gateway>) {
@@ -94,6 +104,7 @@ pub async fn try_open(
         .flag("--site", "location.site", site)
         .flag("--silence", "lease.silence_max", "1s")
         .flag("--replace", "placement.replace_after", "1s")
+        .flag("--discard", "placement.discard_forked", &net.discard_forked.to_string())
         .flag("--lease", "serving.lease", &format!("{}s", net.lease.as_secs()))
         .flag("--renew", "serving.renew", "100ms")
         .flag("--margin", "serving.margin", "50ms")
@@ -136,6 +147,17 @@ pub fn about(id: NodeId) -> RegisterNode {
         address: format!("127.0.0.1:{}", 7000 + id.0),
         join: vec![7; 16].into(),
         ..RegisterNode::default()
+    }
+}
+
+impl Node {
+    /// Who takes part in a partition's group, as its leader says.
+    pub(crate) async fn members(
+        &self,
+        hub: HubId,
+        partition: PartitionId,
+    ) -> Result<Membership, Unavailable> {
+        Ok(self.members_following((hub, partition)).await?.0)
     }
 }
 

@@ -454,7 +454,7 @@ impl World {
         let members = leads.map(|_| resident.core.group().members().clone());
         // Its own empty entry is the last one; what is before it and not committed was inherited.
         let inherited = resident.core.group().last().index > resident.core.group().commit() + 1;
-        let is_disputed = resident.core.group().is_disputed();
+        let is_disputed = resident.core.is_disputed();
         require(!is_disputed, "NothingIsDisputed", || format!("node {node} disputes {partition:?}"))?;
         if doubt_is_over {
             self.marks.reach("doubt is over");

@@ -10,14 +10,14 @@ use replication::Membership;
 use server::node::cluster::following::{has_left, kept_or_placed, others, stays};
 use server::node::cluster::serving::seeds;
 use server::node::layout::Layout;
-use server::partition::messages::{Answer, Event, Question};
+use server::partition::messages::{Answer, Event, Following, Question};
 use server::partition::replica::MembersWanted;
 
 use super::{Asked, Call, group};
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, LogWriter, Process, StartError, node_id};
 use crate::cluster::queue::{Happening, Life, MS};
-use crate::violation::Violation;
+use crate::violation::{Violation, require};
 
 /// After so long others take a silent node's place.
 const REPLACE_AFTER: Duration = Duration::from_millis(1_500);
@@ -177,12 +177,25 @@ impl World {
     }
 
     /// A replica that is to be elsewhere goes, once its group has no part for it any more.
-    pub(super) fn leave(&mut self, life: Life, partition: PartitionId, members: &Membership) {
-        let Some(process) = self.process(life) else { return };
+    pub(super) fn leave(
+        &mut self,
+        life: Life,
+        partition: PartitionId,
+        members: &Membership,
+        following: &Following,
+    ) -> Result<(), Violation> {
+        let Some(process) = self.process(life) else { return Ok(()) };
+        if let Some(resident) = process.residents.get_mut(&partition)
+            && !resident.core.is_spare(&following.position)
+        {
+            let kept = || format!("node {} keeps {partition:?}", life.node);
+            return require(!resident.core.is_disputed(), "NothingIsDisputed", kept);
+        }
         let open = process.residents.get(&partition).map(|resident| resident.replica);
         if let Some(replica) = open.or_else(|| process.held(partition)).filter(|it| has_left(members, *it)) {
             self.remove(life, (partition, replica));
         }
+        Ok(())
     }
 
     /// A replica has no part in its group any more.

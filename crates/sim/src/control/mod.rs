@@ -32,7 +32,6 @@ use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::clocks::Clocks;
 use engine::serving::lease::Lease;
 use engine::serving::seed::Seed;
-use replication::Membership;
 use server::node::cluster::leases::steps::Watch;
 use server::node::layout::Layout;
 use server::partition::messages::{Answer, Outcome, Question, Request, Settled};
@@ -189,9 +188,8 @@ impl World {
             (Some(Call::Leases), Settled::Answer(Ok(Answer::Leases(leases)))) => {
                 self.leases_told(life, leases)
             }
-            (Some(Call::Leaves(partition)), Settled::Answer(Ok(Answer::Members(members, _)))) => {
-                self.leave(life, partition, &members);
-                Ok(())
+            (Some(Call::Leaves(partition)), Settled::Answer(Ok(Answer::Members(members, following)))) => {
+                self.leave(life, partition, &members, &following)
             }
             (Some(Call::Mends(partition)), Settled::Answer(Ok(Answer::Members(members, following)))) => {
                 self.mends(life, partition, &members, &following);
@@ -204,11 +202,11 @@ impl World {
                 Ok(())
             }
             (Some(Call::Settles(partition)), Settled::Answer(answer)) => {
-                let members: Option<Membership> = match answer {
-                    Ok(Answer::Members(members, _)) => Some(members),
+                let told = match &answer {
+                    Ok(Answer::Members(members, following)) => Some((members, following)),
                     Ok(_) | Err(_) => None,
                 };
-                self.settles(life, partition, members.as_ref())
+                self.settles(life, partition, told)
             }
             (Some(Call::Raise(partition)), Settled::Reply(reply)) => {
                 let reply = match reply {

@@ -9,9 +9,9 @@ use engine::catalog::placement::{Move, Why};
 use engine::catalog::{self, NodeState, NodeView};
 use engine::id::{HubId, NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
-use server::node::cluster::placing::{has_settled, leads_nowhere, moves, place};
+use server::node::cluster::placing::{has_settled, leads_nowhere, moves, place, shrinks_to_the_unheard};
 use server::node::layout::Layout;
-use server::partition::messages::{Question, Request};
+use server::partition::messages::{Following, Question, Request};
 
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;
@@ -50,8 +50,9 @@ impl World {
         &mut self,
         life: Life,
         partition: PartitionId,
-        members: Option<&Membership>,
+        told: Option<(&Membership, &Following)>,
     ) -> Result<(), Violation> {
+        let (members, following) = told.unzip();
         self.trace.line(format_args!("{} node {} hears of {partition:?}: {members:?}", self.now, life.node));
         let leader = self.leader(partition).map(node_id);
         let Some(control) = self.control(life) else { return Ok(()) };
@@ -66,7 +67,9 @@ impl World {
             members.is_some_and(|members| placed.any(|it| !members.voters.contains(&ReplicaId(it.replica))));
         placing.turned.extend((settled && lacks_one).then_some(partition));
         let step = placing.moves.iter().find(|step| (step.hub, step.partition) == group(partition));
-        if !settled || step.is_some_and(|step| leads_nowhere(&control.layout, step, leader)) {
+        let is_stuck =
+            step.zip(following).is_some_and(|(step, it)| shrinks_to_the_unheard(&control.layout, step, it));
+        if !settled || is_stuck || step.is_some_and(|step| leads_nowhere(&control.layout, step, leader)) {
             placing.changing.insert(group(partition));
             placing.is_over = true;
         }

@@ -300,6 +300,10 @@ impl Copies {
         if receiving.from != from || receiving.copy != copy || receiving.next != number {
             return;
         }
+        if seat.is_forked() {
+            let _lost = seat.links.send(from, Lane::Urgent, answer(true));
+            return self.drop_received(place);
+        }
         receiving.heard = heard;
         receiving.next += 1;
         let bytes: usize = part.rows.iter().map(|row| row.key.len() + row.value.len()).sum();
@@ -436,12 +440,14 @@ impl Receiving {
         room: &Room,
     ) -> Option<Self> {
         let members = Membership::decode(begin.members.clone())?;
+        let applied = Applied { index: begin.index, term: begin.term, meta: begin.meta.clone() };
+        // This thread waits for no runner: the seat says what has come of it, a few parts later.
+        drop(address.compare(applied.clone()));
         if !room.admits(seat, begin.bytes) || !seat.begin_bringing() {
             return None;
         }
         match Copy::begin(Arc::clone(&seat.disk), &seat.path, seat.options.clone()) {
             Ok(file) => {
-                let applied = Applied { index: begin.index, term: begin.term, meta: begin.meta.clone() };
                 let (seat, heard) = (Arc::clone(seat), Duration::ZERO);
                 Some(Self { from, copy, seat, address, file, applied, members, next: 0, heard })
             }

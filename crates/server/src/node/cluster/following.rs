@@ -20,6 +20,7 @@ pub use crate::node::opening::Seated;
 use crate::node::opening::{CATALOG, stays_closed};
 use crate::node::{HubError, Node, StartError};
 use crate::observe::codes;
+use crate::partition::address::Address;
 use crate::partition::machine::Machine;
 use crate::partition::messages::{Answer, Event, Following, Question, Unavailable};
 use crate::partition::mutants;
@@ -252,13 +253,14 @@ impl Node {
 
     /// Takes leave of replicas that are placed elsewhere and no member of their group any more.
     async fn leave_unplaced(&self, layout: &Layout) {
-        for (seat, _) in self.seats.all() {
+        for (seat, address) in self.seats.all() {
             let replica = seat.key.replica;
             if stays(layout, (seat.hub, seat.partition), replica) {
                 continue;
             }
-            if let Some(members) = self.members_soon((seat.hub, seat.partition)).await
+            if let Some((members, following)) = self.members_soon((seat.hub, seat.partition)).await
                 && has_left(&members, replica)
+                && self.can_spare(&address, following).await
             {
                 tracing::info!(hub = seat.hub.0, partition = seat.partition.0, replica, "a replica has left");
                 self.leave_seat((seat.hub, seat.partition)).await;
@@ -276,22 +278,18 @@ impl Node {
         }
     }
 
-    /// [`Self::members`], where there is a leader that answers at once: nobody here waits for an election.
-    pub(super) async fn members_soon(&self, group: (HubId, PartitionId)) -> Option<Membership> {
+    /// Whether a replica that has left may be removed: one that has what its leader has lost waits for a person.
+    async fn can_spare(&self, replica: &Address, following: Following) -> bool {
+        self.config.placement.discard_forked || replica.compare(following.position).await == Ok(true)
+    }
+
+    /// [`Self::members_following`], where there is a leader that answers at once: nobody here waits for an election.
+    pub(super) async fn members_soon(&self, group: (HubId, PartitionId)) -> Option<(Membership, Following)> {
         self.leader_of(group)?;
-        tokio::time::timeout(MEMBERS_WAIT, self.members(group.0, group.1)).await.ok()?.ok()
+        tokio::time::timeout(MEMBERS_WAIT, self.members_following(group)).await.ok()?.ok()
     }
 
-    /// Who takes part in a partition's group, as its leader says.
-    pub(crate) async fn members(
-        &self,
-        hub: HubId,
-        partition: PartitionId,
-    ) -> Result<Membership, Unavailable> {
-        Ok(self.members_following((hub, partition)).await?.0)
-    }
-
-    /// The same, and how they follow.
+    /// Who takes part in a partition's group and how they follow, as its leader says.
     pub(crate) async fn members_following(
         &self,
         (hub, partition): (HubId, PartitionId),

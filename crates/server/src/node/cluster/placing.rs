@@ -14,7 +14,7 @@ use replication::{Membership, ReplicaId};
 
 use crate::node::Node;
 use crate::node::layout::Layout;
-use crate::partition::messages::Unavailable;
+use crate::partition::messages::{Following, Unavailable};
 
 /// Moves that are begun at once.
 const MOVES_MAX: usize = 16;
@@ -39,7 +39,9 @@ impl Node {
             for (step, members) in moves.iter().zip(told) {
                 let group = (step.hub, step.partition);
                 if leads_nowhere(layout, step, self.leader_of(group))
-                    || !members.is_some_and(|it| has_settled(layout, group, &it))
+                    || !members.is_some_and(|(it, following)| {
+                        has_settled(layout, group, &it) && !shrinks_to_the_unheard(layout, step, &following)
+                    })
                 {
                     still_changing.push((step.hub, step.partition));
                 }
@@ -113,6 +115,15 @@ pub fn leads_nowhere(layout: &Layout, step: &Move, leader: Option<NodeId>) -> bo
     let [only] = step.nodes[..] else { return false };
     let mut placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
     leader == Some(only) && placed.all(|it| it.node != only)
+}
+
+/// Whether a step only takes replicas away, and leaves no majority that the leader hears. It would never come to its end,
+/// and a replica that has halted is made anew only in a group that has.
+pub fn shrinks_to_the_unheard(layout: &Layout, step: &Move, following: &Following) -> bool {
+    let placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
+    let kept = placed.filter(|it| step.nodes.contains(&it.node));
+    let heard = kept.clone().filter(|it| !following.unheard.contains(&it.replica));
+    kept.count() == step.nodes.len() && heard.count() * 2 <= step.nodes.len()
 }
 
 /// Whether a node counts as lost: it is silent for too long, or silent and drained. Where half of all nodes are
@@ -225,6 +236,19 @@ mod tests {
         let is_kept_back = |node, leader| leads_nowhere(&layout, &to(node), Some(NodeId(leader)));
         assert!(is_kept_back(3, 3) && !is_kept_back(5, 3));
         assert!(!is_kept_back(1, 1), "that replica stays what it is");
+    }
+
+    #[test]
+    fn a_group_does_not_shrink_to_a_replica_that_has_halted() {
+        let ((layout, _), (hub, partition)) = (group(&[1, 2, 4], &[], &[]), GROUP);
+        let following = Following { unheard: [1].into(), ..Following::default() };
+        let waits = |nodes: &[u64]| {
+            let nodes = nodes.iter().copied().map(NodeId).collect();
+            let step = Move { hub, partition, version: 1, nodes, why: Why::TooMany };
+            shrinks_to_the_unheard(&layout, &step, &following)
+        };
+        assert!(waits(&[1]) && waits(&[1, 2]));
+        assert!(!waits(&[2]) && !waits(&[2, 4]) && !waits(&[1, 2, 5]));
     }
 
     #[test]

@@ -121,7 +121,7 @@ impl Node {
             let Some(step) = self.elsewhere(layout, key) else { continue };
             let members = self.members_soon(place_of(key)).await;
             // The report first: this node would be chosen again.
-            if members.is_some_and(|it| has_no_vote(&it, key.replica)) && self.report().await.is_ok() {
+            if members.is_some_and(|(it, _)| has_no_vote(&it, key.replica)) && self.report().await.is_ok() {
                 tracing::warn!(
                     code = codes::ROWS_TOO_LARGE.id,
                     hub = step.hub.0,

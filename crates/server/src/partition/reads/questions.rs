@@ -293,4 +293,6 @@ pub struct Following {
     pub lags: BTreeMap<u64, u64>,
     /// Those that have not answered it lately; for a moment now and then also such as do.
     pub unheard: BTreeSet<u64>,
+    /// How far the leader has committed, with its timeline. Older nodes do not say: nothing forks from that.
+    pub position: storage::Applied,
 }

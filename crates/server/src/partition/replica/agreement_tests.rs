@@ -243,8 +243,23 @@ fn a_copy_replaces_a_replica_only_if_it_has_what_that_one_has() {
         follower.events.push_back(Event::Brought { tables: Arc::clone(tables), members });
         (0..3).for_each(|_| drop(follower.turn()));
         assert_eq!((follower.core.committed(), follower.core.timeline.clone()), wanted);
-        assert_eq!(follower.core.group().is_disputed(), forks);
+        assert_eq!(follower.core.is_disputed(), forks);
     }
+}
+
+#[test]
+fn a_fork_stands_until_a_leader_has_what_this_replica_has() {
+    let [mut ours, mut theirs] = [Duration::ZERO, Duration::from_hours(1)]
+        .map(|later| [1, 2, 3].map(|it| Replica { later, ..Replica::open(it) }));
+    grow(&mut ours, 5);
+    grow(&mut theirs, 10);
+    let (same, other) = (ours[leader(&ours).unwrap()].core.position(), theirs[0].core.position());
+    let forgetful = storage::Applied { meta: Default::default(), ..other.clone() };
+    let found =
+        [&forgetful, &other, &forgetful, &same, &other].map(|leaders| !ours[0].core.is_spare(leaders));
+    assert_eq!(found, [false, true, true, false, true]);
+    grow(&mut ours, 10);
+    assert!(!ours[0].core.is_disputed(), "it commits again");
 }
 
 #[test]

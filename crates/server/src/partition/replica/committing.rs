@@ -31,6 +31,10 @@ impl Committing {
         self.entries.is_empty()
     }
 
+    pub(super) fn entries(&self) -> impl Iterator<Item = &CommittedEntry> {
+        self.entries.iter()
+    }
+
     pub(in crate::partition) fn add(&mut self, entries: Vec<CommittedEntry>) {
         match self.is_empty() {
             true => self.entries = entries.into(),

@@ -192,16 +192,19 @@ impl Seat {
         self.rot.load(Ordering::Acquire)
     }
 
-    /// Rows lie beside this replica's from now on; `false`: others do already, or it has halted and would not take them.
+    /// Rows lie beside this replica's from now on; `false`: others do already, or it has halted or forked.
     pub fn begin_bringing(&self) -> bool {
-        !self.has_halted()
-            && !self.forked.load(Ordering::Acquire)
-            && !self.brought.swap(true, Ordering::AcqRel)
+        !self.has_halted() && !self.is_forked() && !self.brought.swap(true, Ordering::AcqRel)
     }
 
     /// Whether it has what its leader has lost. Meanwhile no copy is begun for it, only to be thrown away.
     pub fn set_forked(&self, is_forked: bool) {
         self.forked.store(is_forked, Ordering::Release);
+    }
+
+    /// Whether that is so.
+    pub fn is_forked(&self) -> bool {
+        self.forked.load(Ordering::Acquire)
     }
 
     /// They have taken the place of this replica's.

@@ -1,12 +1,14 @@
 //! Which epochs the committed commands were of: what is still known of a log that has been let go.
 //!
 //! Consensus trusts that a leader's rows have all that a follower has committed. After most nodes were put back to older
-//! copies they do not, and the follower's may be the last. So checkpoints and copies carry a timeline, and a copy whose
-//! timeline lacks a replica's commands does not replace it. Not here: forks that entries show (`replication`).
+//! copies they do not, and the follower's may be the last. So a replica is compared with its leader's timeline before a
+//! copy replaces it, and before it is removed. Not here: forks that entries show (`replication`).
 
 use bytes::Bytes;
 use engine::id::LogId;
 use prost::Message;
+
+use crate::partition::core::{Partition, Room};
 
 /// Epochs with commands that are kept. Of a replica that has missed more nothing is known.
 const SPANS_MAX: usize = 32;
@@ -33,6 +35,50 @@ struct Span {
     digest: u64,
 }
 
+impl Partition {
+    /// How far this replica has committed, with its timeline.
+    pub(in crate::partition) fn position(&self) -> storage::Applied {
+        let LogId { term, index } = self.committed;
+        storage::Applied { index, term, meta: self.timeline.encoded() }
+    }
+
+    /// Whether this replica has commands that a leader at that position has lost. Once found, that stands until a
+    /// leader has them: those that lack them forget in the end where they parted.
+    pub(in crate::partition) fn compare(&mut self, leaders: &storage::Applied) -> bool {
+        let mut own = self.timeline.clone();
+        for entry in self.committing.entries() {
+            own.add(LogId { term: entry.id.term, index: entry.id.index }, &entry.data);
+        }
+        let is_forked =
+            own.forks_from(leaders) || (self.has_what_leaders_lack() && !own.ends_within(leaders));
+        self.forked_at = is_forked.then(|| self.group.commit());
+        is_forked
+    }
+
+    /// Whether nothing is lost with this replica, given its leader's position.
+    pub fn is_spare(&mut self, leaders: &storage::Applied) -> bool {
+        // After a start its log tells what is committed only behind a sync. Where none will come, what is known has to do.
+        let known = self.committing.entries().last().map_or(self.committed.index, |entry| entry.id.index);
+        let is_judged = known >= self.group.commit() || self.halted.is_some() || self.room == Room::None;
+        !self.compare(leaders) && !self.group.is_forked() && is_judged
+    }
+
+    /// Whether entries or a [comparison](Self::compare) have shown a fork.
+    pub(in crate::partition) fn is_forked(&self) -> bool {
+        self.has_what_leaders_lack() || self.group.is_forked()
+    }
+
+    /// Whether it has forked, or its rows differ from another's with no majority to say which are right.
+    pub fn is_disputed(&self) -> bool {
+        self.has_what_leaders_lack() || self.group.is_disputed()
+    }
+
+    /// A leader that commits more here has all that came before.
+    fn has_what_leaders_lack(&self) -> bool {
+        self.forked_at.is_some_and(|commit| commit == self.group.commit())
+    }
+}
+
 impl Timeline {
     /// That of a checkpoint; empty where a version that keeps none has written it.
     pub(in crate::partition) fn of(stored: &storage::Applied) -> Self {
@@ -40,7 +86,7 @@ impl Timeline {
     }
 
     /// For a checkpoint's `meta`.
-    pub(in crate::partition) fn encoded(&self) -> Bytes {
+    fn encoded(&self) -> Bytes {
         self.encode_to_vec().into()
     }
 
@@ -61,7 +107,7 @@ impl Timeline {
     }
 
     /// Whether it is certain that a copy has other entries where these commands are. To be older is no fork.
-    pub(in crate::partition) fn forks_from(&self, copy: &storage::Applied) -> bool {
+    fn forks_from(&self, copy: &storage::Applied) -> bool {
         let theirs = Self::of(copy).spans;
         let is_known =
             |index| theirs.first().is_some_and(|oldest| (oldest.first..=copy.index).contains(&index));
@@ -73,6 +119,14 @@ impl Timeline {
             let ends_in_another_term = own.contains(copy.index) && own.term != copy.term;
             lacks(own.first) || lacks(own.last) || begins_otherwise || ends_in_another_term
         })
+    }
+
+    /// Whether a copy has a command of the same epoch where the last of these is.
+    fn ends_within(&self, copy: &storage::Applied) -> bool {
+        let theirs = Self::of(copy).spans;
+        self.spans
+            .last()
+            .is_none_or(|own| theirs.iter().any(|it| it.term == own.term && it.contains(own.last)))
     }
 }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use engine::time::Timestamp;
 
-use self::resident::{Company, Resident, Rows, Waiter, Waits};
+use self::resident::{Company, Resident, Waiter, Waits};
 use self::slices::Slices;
 use super::address::{Delivery, MailFlow};
 use super::clock::{AgreedTime, StampClock};
@@ -186,8 +186,7 @@ impl Runner {
             Delivery::Adopt { slot, resident } => {
                 let (partition, outside) = *resident;
                 residents.insert(slot, Box::new(Resident::new(partition, outside)));
-                let resident = residents.get_mut(&slot)?;
-                resident.partition.step(Event::Woke, now, &mut resident.outputs);
+                residents.get_mut(&slot)?.hear(Event::Woke, now);
                 Some(slot)
             }
             Delivery::Release { slot, done } => {
@@ -200,13 +199,7 @@ impl Runner {
                 None
             }
             Delivery::Event { slot, event } => {
-                let resident = residents.get_mut(&slot)?;
-                if let Event::Brought { .. } = event {
-                    resident.rows = Rows::Brought;
-                } else if let Event::Wanted(wanted) = &event {
-                    resident.outside.seat.has_heard(wanted);
-                }
-                resident.partition.step(event, now, &mut resident.outputs);
+                residents.get_mut(&slot)?.hear(event, now);
                 Some(slot)
             }
             Delivery::Ask { slot, request, waiting } => match residents.get_mut(&slot) {
@@ -246,6 +239,10 @@ impl Runner {
                     Some(slot)
                 }
             },
+            Delivery::Compare { slot, leaders, is_spare } => {
+                let _gone = is_spare.send(residents.get_mut(&slot)?.partition.is_spare(&leaders));
+                Some(slot)
+            }
             Delivery::Stop => None,
         }
     }

@@ -23,7 +23,7 @@ pub(super) enum Waiter {
 
 /// Whose rows a replica has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rows {
+enum Rows {
     /// Its own.
     Own,
     /// Its own; and another replica's are here, about which the log has not decided.
@@ -60,7 +60,7 @@ pub(super) struct Resident {
     waiters: BTreeMap<Ticket, Waiter>,
     next_ticket: u64,
     pub(super) waits: Waits,
-    pub(super) rows: Rows,
+    rows: Rows,
     /// Which of them stand, as it was told last.
     troubles: [bool; Trouble::ALL.len()],
     /// Somebody waits for records that were not given to the log yet.
@@ -89,6 +89,16 @@ impl Resident {
         ticket
     }
 
+    /// Gives the partition an event for which nobody waits.
+    pub(super) fn hear(&mut self, event: Event, now: Timestamp) {
+        if let Event::Brought { .. } = event {
+            self.rows = Rows::Brought;
+        } else if let Event::Wanted(wanted) = &event {
+            self.outside.seat.has_heard(wanted);
+        }
+        self.partition.step(event, now, &mut self.outputs);
+    }
+
     /// Ends a batch. Records of a partition that is alone leave first, so that the disk works while effects are
     /// performed; or it writes them by itself, after the effects. True: they are durable, and what follows from that is
     /// to be settled too.
@@ -97,12 +107,12 @@ impl Resident {
         partition.settle(now, outputs);
         outside.metrics.partitions.rows_read.inc_by(partition.take_rows_read());
         self.waits = Waits { wake_at: outputs.wake_at.take(), pace: partition.pace() };
-        outside.seat.set_forked(partition.group().is_forked());
+        outside.seat.set_forked(partition.is_forked());
         if self.rows == Rows::Brought {
             outside.replace(partition, outputs.replaced.take());
             self.rows = if partition.is_replaced() { Rows::Brought } else { Rows::Own };
         }
-        tell_troubles(outside, &mut self.troubles, partition.group());
+        tell_troubles(outside, &mut self.troubles, partition);
         let urgent = outside.gather(outputs.log.drain(..), std::mem::take(&mut outputs.flush));
         let writes = urgent && company == Company::Idle && outside.may_write(partition.persisted());
         self.is_urgent = urgent && matches!(company, Company::Few | Company::Many);
@@ -180,9 +190,9 @@ fn say(outside: &Outside, outputs: &mut Outputs) {
     }
 }
 
-fn tell_troubles(outside: &Outside, told: &mut [bool], group: &replication::Group) {
+fn tell_troubles(outside: &Outside, told: &mut [bool], partition: &Partition) {
     for (trouble, told) in Trouble::ALL.into_iter().zip(told) {
-        if std::mem::replace(told, trouble.stands(group)) != *told {
+        if std::mem::replace(told, trouble.stands(partition)) != *told {
             outside.tell_trouble(trouble, *told);
         }
     }

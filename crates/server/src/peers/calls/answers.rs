@@ -36,6 +36,13 @@ struct WireAnswer {
     /// Beside `Members`: those that the leader does not hear. Nor do they say this.
     #[prost(uint64, repeated, tag = "61")]
     unheard: Vec<u64>,
+    /// Beside `Members`: the leader's last committed entry, and its timeline. Nor these.
+    #[prost(uint64, tag = "62")]
+    index: u64,
+    #[prost(uint64, tag = "63")]
+    term: u64,
+    #[prost(bytes = "bytes", tag = "64")]
+    meta: Bytes,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -170,9 +177,10 @@ pub fn answer(answer: &Result<Answer, Unavailable>) -> Bytes {
         Ok(Answer::Approvals(approvals)) => Kind::Approvals(List { items: approvals.clone() }),
         Ok(Answer::Deeds(page)) => Kind::Deeds(page.into()),
     };
-    let Following { lags, unheard } =
+    let Following { lags, unheard, position: storage::Applied { index, term, meta } } =
         if let Ok(Answer::Members(_, following)) = answer { following.clone() } else { Following::default() };
-    WireAnswer { kind: Some(kind), lags, unheard: unheard.into_iter().collect() }.encode_to_vec().into()
+    let unheard = unheard.into_iter().collect();
+    WireAnswer { kind: Some(kind), lags, unheard, index, term, meta }.encode_to_vec().into()
 }
 
 /// See [`answer`].
@@ -212,7 +220,9 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<Answer, Unavailable>> {
         Kind::Deeds(page) => Answer::Deeds(page.read()?),
         Kind::Members(members) => {
             let members = replication::Membership::decode(members);
-            let following = Following { lags: wire.lags, unheard: wire.unheard.into_iter().collect() };
+            let position = storage::Applied { index: wire.index, term: wire.term, meta: wire.meta };
+            let following =
+                Following { lags: wire.lags, unheard: wire.unheard.into_iter().collect(), position };
             Answer::Members(members.ok_or(Malformed("members that may not be"))?, following)
         }
     }))

@@ -275,7 +275,8 @@ fn standing() -> Standing {
 }
 
 fn members() -> Answer {
-    let following = Following { lags: [(3, 17)].into(), unheard: [3].into() };
+    let position = storage::Applied { index: 40, term: 2, meta: "timeline".into() };
+    let following = Following { lags: [(3, 17)].into(), unheard: [3].into(), position };
     Answer::Members(replication::Membership::of_voters([replication::ReplicaId(3)]), following)
 }
 

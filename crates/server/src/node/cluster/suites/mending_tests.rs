@@ -37,7 +37,7 @@ impl Member {
     }
 
     /// Waits until the replicas of a node lack nothing, as their leaders say.
-    async fn has_caught_up(&self, node: NodeId) {
+    pub(super) async fn has_caught_up(&self, node: NodeId) {
         let caught_up = async {
             let mut often = tokio::time::interval(Duration::from_millis(20));
             loop {

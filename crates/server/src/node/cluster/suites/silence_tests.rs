@@ -75,6 +75,43 @@ async fn a_lost_node_is_replaced_and_comes_back_as_one_like_any_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_node_keeps_what_the_others_have_lost_until_a_person_gives_it_up() {
+    let orders = async |member: &Member, numbers: std::ops::Range<u32>| {
+        let hub = member.hub().await;
+        for number in numbers {
+            assert!(matches!(begin(&hub, &format!("order-{number}")).await, Reply::Started { .. }));
+        }
+    };
+    let mut net = Net::new();
+    let ([first, second, third], _) = leading::three(&net).await;
+    orders(&first, 0..8).await;
+    let older = (first.disk.fork(1), second.disk.fork(2));
+    orders(&first, 8..40).await;
+    first.has_caught_up(third.id).await;
+    let keys = |member: &Member| -> BTreeSet<_> {
+        member.node.seats.all().iter().filter(|(seat, _)| seat.hub.0 > 0).map(|(seat, _)| seat.key).collect()
+    };
+    let had = keys(&third);
+    let (newer, ..) = tokio::join!(third.end(&net), first.end(&net), second.end(&net));
+    let (first, second) = tokio::join!(start(&net, 1, older.0), start(&net, 2, older.1));
+    let fourth = first.with_another(&net, 4).await;
+    first.sees_replaced(NodeId(3)).await;
+
+    let third = start(&net, 3, newer).await;
+    let is_forked = |it| third.node.seats.all().iter().any(|(seat, _)| seat.key == it && seat.is_forked());
+    until(async || had.iter().copied().all(is_forked)).await;
+    until(async || third.node.metrics().partitions.disputed.get() >= 2).await;
+    orders(&third, 40..48).await;
+    assert_eq!(keys(&third), had);
+
+    net.discard_forked = true;
+    let third = start(&net, 3, third.end(&net).await).await;
+    until(async || third.node.is_ready() && keys(&third).is_disjoint(&had)).await;
+    tokio::join!(first.end(&net), second.end(&net), third.end(&net), fourth.end(&net));
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_log_has_failed_is_replaced_while_it_runs_and_counts_again_after_a_start() {
     let net = Net::new();
     let ([first, second, third], hub) = leading::three(&net).await;
