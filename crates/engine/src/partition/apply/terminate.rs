@@ -1,8 +1,8 @@
 //! A client, a parent or the leader ends an instance.
 //!
 //! Not here: the worker's confirmation (`complete_orchestration_turn`). What no worker has begun,
-//! or no worker can take, ends at once; otherwise the worker is asked, and the leader forces the
-//! end if no answer comes.
+//! no worker can take, or is suspended, ends at once; otherwise the worker is asked, and the leader
+//! forces the end if no answer comes.
 
 use crate::event::{EventKind, ExecutionTerminated};
 use crate::partition::apply::event;
@@ -15,6 +15,9 @@ use crate::partition::state::instances::Instance;
 use crate::partition::state::status::{Ending, Status, StatusName};
 use crate::partition::state::values::Value;
 use crate::rows::Loaded;
+
+/// The edition from which on a suspended instance gets no last turn, in which it would act on all that was held.
+const HELD_STAYS_HELD_SINCE: u32 = 4;
 
 pub(super) fn apply(state: &mut State, command: &Terminate) -> Loaded<Reply> {
     let Some(mut instance) = state.instance_named(&command.instance)? else {
@@ -40,7 +43,9 @@ pub(super) fn terminate(
             Ok(Reply::Unchanged)
         }
         Status::Pending(_) | Status::Stuck(_) => end_now(state, instance, output, recursive),
-        Status::Suspended(held) if held.pending.is_some() => end_now(state, instance, output, recursive),
+        Status::Suspended(held) if held.pending.is_some() || state.edition >= HELD_STAYS_HELD_SINCE => {
+            end_now(state, instance, output, recursive)
+        }
         Status::Running(_) | Status::Suspended(_) => ask(state, instance, output, recursive),
     }
 }

@@ -5,7 +5,8 @@
 //! Pending     --(first turn)--------------> Running
 //! Pending, Running --(suspend)------------> Suspended --(resume)--> as before
 //! Pending, Running --(no worker can)------> Stuck     --(resume)--> as before
-//! Running, Suspended --(terminate)--------> Terminating
+//! Running     --(terminate)---------------> Terminating
+//! Suspended   --(terminate)---------------> Terminated
 //! Running, Terminating --(turn says so)---> Completed | Failed | Terminated
 //! any open    --(forced, or never began)--> Terminated
 //! Failed      --(rewind)------------------> Running
