@@ -216,6 +216,8 @@ fn sweep_of_children(instance: &Instance) -> Option<SweepRow> {
 pub(super) enum Reach {
     Instance,
     Children,
+    /// They go to its family, for another attempt to inherit.
+    Bequeathed,
 }
 
 /// Removes an ended instance and tells its parent, which need not find it any more.
@@ -240,8 +242,10 @@ pub(super) fn remove_for_parent(state: &mut State, instance: &Instance, reach: R
     let row = &instance.row;
     let (execution, values, family) = (row.number, row.life, row.family);
     let mut sweep = SweepRow { execution, history: true, values, family, ..SweepRow::default() };
-    if reach == Reach::Children && instance.has_children() {
-        sweep.set_children(ChildrenFate::Purged);
+    match reach {
+        Reach::Children if instance.has_children() => sweep.set_children(ChildrenFate::Purged),
+        Reach::Bequeathed => sweep.set_children(ChildrenFate::Kept),
+        Reach::Instance | Reach::Children => {}
     }
     state.leave_to_sweep(instance, sweep);
     state.effect(Effect::InstanceChanged { instance: instance.id.clone(), status: None });

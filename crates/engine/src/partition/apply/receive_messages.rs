@@ -24,8 +24,11 @@ use crate::partition::state::keys::TaskKey;
 use crate::rows::Loaded;
 
 const EXISTS: &str = "SubOrchestrationExists";
-/// The edition from which on a purge takes a child along whose worker has not confirmed its termination yet.
-const TERMINATING_PURGED_SINCE: u32 = 4;
+/// The edition from which on a parent that purges a child, or starts it again, does not wait for a worker to confirm the
+/// child's termination.
+const TERMINATION_HASTENED_SINCE: u32 = 4;
+/// The edition from which on a child that is started again has the children of its earlier attempts.
+const FAMILY_INHERITED_SINCE: u32 = 4;
 
 pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> {
     let from = PartitionId(command.from);
@@ -88,7 +91,11 @@ fn receive(state: &mut State, body: &MessageBody) -> Loaded<()> {
 
 pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()> {
     let Ok(id) = InstanceId::parse(&message.instance) else { return Ok(()) };
-    if let Some(existing) = state.instance(&id)? {
+    let mut family = None;
+    if let Some(mut existing) = state.instance(&id)? {
+        if is_child_of(&existing, &message.parent) && state.edition >= TERMINATION_HASTENED_SINCE {
+            terminate::finish(state, &mut existing)?;
+        }
         // Retries start the same child again after it ended.
         if !(existing.is_ended() && is_child_of(&existing, &message.parent)) {
             let text =
@@ -97,7 +104,10 @@ pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()>
             lifecycle::send_child_ended(state, message.parent.clone(), None, Some(failure))?;
             return lifecycle::send_forget_child(state, message.parent.clone());
         }
-        lifecycle::remove(state, &existing, Reach::Instance)?;
+        // Its children may run on, and whoever ends or removes the whole finds them only through this id.
+        let inherits = existing.has_children() && state.edition >= FAMILY_INHERITED_SINCE;
+        family = inherits.then(|| state.family(&mut existing));
+        lifecycle::remove(state, &existing, if inherits { Reach::Bequeathed } else { Reach::Instance })?;
     }
     let birth = Birth {
         name: message.name.clone(),
@@ -108,7 +118,14 @@ pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()>
         parent: Some(message.parent.clone()),
         scheduled_start: None,
     };
-    lifecycle::create(state, &id, birth, message.input.clone())
+    lifecycle::create(state, &id, birth, message.input.clone())?;
+    if let Some(family) = family
+        && let Some(mut heir) = state.instance(&id)?
+    {
+        heir.row.family = family;
+        state.store(&mut heir)?;
+    }
+    Ok(())
 }
 
 /// Whichever of the parent's executions it was that started it.
@@ -178,7 +195,7 @@ fn purge_instance(state: &mut State, message: &PurgeInstance) -> Loaded<()> {
     let meant = instance.filter(|found| found.row.parent.as_ref() == Some(&message.parent));
     let Some(mut instance) = meant else { return Ok(()) };
     // Its parent is gone, so no other purge would find it.
-    if state.edition >= TERMINATING_PURGED_SINCE {
+    if state.edition >= TERMINATION_HASTENED_SINCE {
         terminate::finish(state, &mut instance)?;
     }
     if instance.is_ended() { lifecycle::remove_for_parent(state, &instance, Reach::Children) } else { Ok(()) }
