@@ -11,7 +11,7 @@ super::codes! { AVAILABILITY_CODES
     }
     Error OUTCOME_UNKNOWN "OL-4002" "the outcome is not known" {
         "The request was on its way into the log when the partition stopped, changed its leader or ran out of time."
-        "It may or may not take effect. A retry with the same id (an instance's id, or for ten minutes an `Idempotency-Key`) is never carried out twice, unless it or the first attempt may be queued: what is queued can be sent after its key is forgotten."
+        "It may or may not take effect. A retry with the same id (an instance's id, or for ten minutes an `Idempotency-Key`, which the API of Durable Functions does not read) is never carried out twice, unless it or the first attempt may be queued: what is queued can be sent after its key is forgotten."
         "Retry with the same id, or look at the instance before sending something that must not happen twice."
     }
     Error STOPPING "OL-4003" "the node is stopping" {

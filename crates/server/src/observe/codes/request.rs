@@ -124,7 +124,7 @@ super::codes! { REQUEST_CODES
         "Look at the release notes for the version that brings it."
     }
     Error IDEMPOTENCY_KEY_INVALID "OL-2031" "the idempotency key cannot be used" {
-        "An `Idempotency-Key` has 1 to 128 printable ASCII characters and belongs to one request for one instance id."
+        "An `Idempotency-Key` has 1 to 128 printable ASCII characters and belongs to one request for one instance id. A repeat gets the first answer, also a refusal."
         "Nothing was changed."
         "Send a fresh random key with each new request, and the same key with its retries. It is remembered for 10 minutes."
     }
