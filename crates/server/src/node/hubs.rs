@@ -10,7 +10,6 @@ use bytes::Bytes;
 use engine::catalog::placement::NotPlaced;
 use engine::catalog::{self, HubView, LeasePolicy, Lock, Mode, NodeView};
 use engine::id::{HubId, NodeId, PartitionId};
-use storage::tables::copy;
 use storage::{GroupKey, Record};
 use tokio::sync::watch;
 
@@ -426,24 +425,6 @@ impl Node {
             }
         }
         Ok(())
-    }
-
-    /// Removes the tables and the log of partitions that are not to come back. Where the tables stay, the
-    /// log does too, so that the next start tries again.
-    pub(super) fn forget(&self, groups: &[GroupKey]) {
-        let mut gone = Vec::new();
-        for group in groups {
-            self.recovered.lock().unwrap_or_else(PoisonError::into_inner).remove(group);
-            let (hub, partition) = place_of(*group);
-            let path = self.tables_path(hub, partition);
-            match copy::remove(&*self.platform.disk, &path) {
-                Ok(()) => gone.push(*group),
-                Err(error) => {
-                    tracing::warn!(code = "OL-1004", path = %path.display(), %error, "a removed hub's table stays");
-                }
-            }
-        }
-        self.note_destroyed(gone);
     }
 
     pub(super) fn note_destroyed(&self, groups: Vec<GroupKey>) {

@@ -7,6 +7,7 @@
 //! finding damage (`storage`, `partition`, `scrubber`), and where replicas should be (`placing`).
 
 use std::collections::BTreeSet;
+use std::sync::PoisonError;
 
 use engine::catalog::placement::{Absent, is_short};
 use engine::catalog::{self, PlaceReplicas, PlacementView};
@@ -96,6 +97,24 @@ impl Node {
         }
         self.forget(&groups);
         self.metrics.partitions.halted.dec_by(i64::try_from(halted).unwrap_or(0));
+    }
+
+    /// Removes the tables and the log of partitions that are not to come back. Where the tables stay, the
+    /// log does too, so that the next start tries again.
+    pub(super) fn forget(&self, groups: &[GroupKey]) {
+        let mut gone = Vec::new();
+        for group in groups {
+            self.recovered.lock().unwrap_or_else(PoisonError::into_inner).remove(group);
+            let (hub, partition) = place_of(*group);
+            let path = self.tables_path(hub, partition);
+            match copy::remove(&*self.platform.disk, &path) {
+                Ok(()) => gone.push(*group),
+                Err(error) => {
+                    tracing::warn!(code = "OL-1004", path = %path.display(), %error, "a removed hub's table stays");
+                }
+            }
+        }
+        self.note_destroyed(gone);
     }
 
     async fn give_up(&self, key: GroupKey, step: PlaceReplicas) {
