@@ -334,8 +334,11 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
             let absent = cluster.absent;
             let leaves = leave.min_by_key(|node| (!absent.is_replaced(*node), !absent.is_silent(*node)))?;
             // Two get their third first. Were the newcomer lost on its way, the replica that it was to replace
-            // would have to make room for another on its own node, and one copy would be left.
-            let waits = now.len() == 2 && field.target() >= THIRD && !absent.is_silent(leaves);
+            // would have to make room for another on its own node, and one copy would be left. For the same reason
+            // one that is lost already, after a move by hand, is not sent back.
+            let untried = self::field(cluster, loads, placement)?.without(&placement.left);
+            let has_other = untried.open(&untried.places(&now)).next().is_some();
+            let waits = now.len() == 2 && field.target() >= THIRD && !(absent.is_silent(leaves) && has_other);
             let is_kept = |node: &NodeId| waits || *node != leaves;
             let others = now.iter().copied().filter(is_kept);
             if may_shrink(&field, now.len()) || mutants::active(mutants::DRAINED_WITHOUT_ANOTHER) {

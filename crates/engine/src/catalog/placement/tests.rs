@@ -388,6 +388,23 @@ fn one_replica_becomes_three_when_a_third_node_is_heard_and_two_stay_while_it_is
 }
 
 #[test]
+fn one_of_two_that_is_lost_on_its_way_does_not_push_out_its_predecessor() {
+    let nodes: Vec<NodeView> = (1..=4).map(|id| node(id, "", "", "")).collect();
+    let (hubs, changing) = (&[hub(1, Survive::Host, 3)], &BTreeSet::new());
+    let mut absent = Absent::default();
+    absent.nodes.insert(NodeId(3), Absence { since: absent.at, replaced_at: Some(absent.at) });
+    let next = |now: &[u64], nodes: &[NodeView]| {
+        let placements = &[PlacementView { left: ids(&[2]), ..placement(1, 0, &ids(now)) }];
+        let mut plan = next_moves(Cluster { nodes, hubs, placements, changing, absent: &absent }, 9);
+        plan.moves.pop().map(|step| step.nodes)
+    };
+    assert_eq!(next(&[1, 3], &nodes), Some(ids(&[1, 4])));
+    assert_eq!(next(&[1, 3], &nodes[..3]), Some(ids(&[1, 3, 2])));
+    assert_eq!(next(&[1, 2, 3], &nodes[..3]), None, "both copies stay until there is a third node");
+    assert_eq!(next(&[1, 2, 3], &nodes), Some(ids(&[1, 2, 4])));
+}
+
+#[test]
 fn what_nodes_hold_is_evened_out() {
     let nodes: Vec<NodeView> = (1..=6).map(|id| node(id, &format!("/eu/{}", id % 3), "", "")).collect();
     let hubs = [hub(1, Survive::Zone, 3)];
