@@ -115,6 +115,11 @@ impl SimDisk {
         self.world().faults.lies = true;
     }
 
+    /// The next `count` files are not removed, with an error.
+    pub fn fail_removals(&self, count: u64) {
+        self.world().faults.removals_to_fail = count;
+    }
+
     /// The next `count` writes fail half-way.
     pub fn fail_writes(&self, count: u64) {
         self.world().faults.writes_to_fail = count;

@@ -22,6 +22,7 @@ pub(super) struct Faults {
     pub(super) crash_at: Option<u64>,
     pub(super) syncs_to_fail: u64,
     pub(super) writes_to_fail: u64,
+    pub(super) removals_to_fail: u64,
     pub(super) slow_sync: Option<(u64, Duration)>,
     /// Syncs of files do nothing, and say that all is well.
     pub(super) lies: bool,
@@ -293,6 +294,10 @@ impl World {
     pub(super) fn remove(&mut self, path: &Path) -> io::Result<()> {
         let doing = self.io_perhaps()?;
         self.names.get(path).ok_or_else(|| missing(path))?;
+        if self.faults.removals_to_fail > 0 {
+            self.faults.removals_to_fail -= 1;
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         if doing {
             self.names.unlink(path);
         }

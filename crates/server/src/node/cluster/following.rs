@@ -269,8 +269,10 @@ impl Node {
                     // Until its rows are out of the way.
                     self.metrics.partitions.halted.inc();
                     self.put_aside((seat.hub, seat.partition), seat.key);
-                } else {
-                    tokio::task::block_in_place(|| self.forget(&[seat.key]));
+                } else if !tokio::task::block_in_place(|| self.forget(&[seat.key])) {
+                    // The next replica here would open them as its own. `mend` tries again.
+                    self.metrics.partitions.halted.inc();
+                    self.hearing.broke((seat.hub, seat.partition), Broken::Failed(seat.key));
                 }
                 // Another one may be placed here by now.
                 self.hearing.moved.notify_one();

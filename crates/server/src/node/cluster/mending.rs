@@ -100,8 +100,8 @@ impl Node {
     }
 
     /// Removes the tables and the log of partitions that are not to come back. Where the tables stay, the
-    /// log does too, so that the next start tries again.
-    pub(super) fn forget(&self, groups: &[GroupKey]) {
+    /// log does too, so that the next start tries again. Whether all are gone.
+    pub(super) fn forget(&self, groups: &[GroupKey]) -> bool {
         let mut gone = Vec::new();
         for group in groups {
             self.recovered.lock().unwrap_or_else(PoisonError::into_inner).remove(group);
@@ -110,11 +110,13 @@ impl Node {
             match copy::remove(&*self.platform.disk, &path) {
                 Ok(()) => gone.push(*group),
                 Err(error) => {
-                    tracing::warn!(code = "OL-1004", path = %path.display(), %error, "a removed hub's table stays");
+                    tracing::warn!(code = "OL-1004", path = %path.display(), %error, "the rows of a replica do not go");
                 }
             }
         }
+        let are_gone = gone.len() == groups.len();
         self.note_destroyed(gone);
+        are_gone
     }
 
     async fn give_up(&self, key: GroupKey, step: PlaceReplicas) {
@@ -144,7 +146,9 @@ impl Node {
             tracing::warn!(code = error.code(), %error, "the rows of a damaged replica do not go");
             return self.hearing.broke(place, Broken::Damaged(key));
         }
-        self.forget(&[key]);
+        if !self.forget(&[key]) {
+            return self.hearing.broke(place, Broken::Damaged(key));
+        }
         self.hearing.mended(place);
         self.metrics.partitions.halted.dec();
     }

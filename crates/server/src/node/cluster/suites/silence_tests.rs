@@ -227,3 +227,23 @@ async fn of_two_processes_of_a_node_that_nobody_meets_both_one_is_refused() {
     }
     net.cable.unplug();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_that_cannot_be_removed_are_put_out_of_the_next_replicas_way() {
+    let net = Net::new();
+    let ([first, second, third], _) = leading::three(&net).await;
+    first.has_caught_up(third.id).await;
+    let (hub, partition) = (first.hub().await.id(), PartitionId(0));
+    let aside = third.node.tables_path(hub, partition).with_extension("damaged");
+    third.disk.fail_removals(u64::MAX);
+    let version = first.node.known().borrow().placement(hub, partition).expect("it is placed").version;
+    let rebuild = catalog::PlaceReplicas { hub: hub.0, partition: 0, version, nodes: vec![1, 2] };
+    let placed = first.node.change_layout(catalog::Command::PlaceReplicas(rebuild)).await;
+    assert!(matches!(placed, Ok(catalog::Reply::Placement(_))), "{placed:?}");
+    until(async || third.disk.contents(&aside).is_some()).await;
+    third.disk.fail_removals(0);
+    first.has_voters(3).await;
+    until(async || third.node.metrics().partitions.halted.get() == 0).await;
+    tokio::join!(first.end(&net), second.end(&net), third.end(&net));
+    net.cable.unplug();
+}
