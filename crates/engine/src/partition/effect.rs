@@ -186,6 +186,10 @@ pub enum Refusal {
     MailboxFull,
     /// The partition has as many schedules as it may ([`crate::limits::SCHEDULES_MAX`]).
     TooManySchedules,
+    /// The schedule is no longer of the generation that the change was meant for.
+    ScheduleChanged,
+    /// The caller's key is remembered for a request with another name or input.
+    KeyReused,
     /// The entry names a large text that is not here, or not wholly: it is to be brought again first.
     PayloadMissing,
 }

@@ -2,6 +2,8 @@
 //!
 //! Not here: giving them (`server::peers::numbering`), and what was answered (`state::requests`).
 
+use crate::event::EventKind;
+use crate::id::{fmix64, fnv1a64};
 use crate::partition::command::Command;
 
 /// The id a gateway gave a client call before its first attempt, and uses again on every retry.
@@ -27,6 +29,26 @@ impl RequestId {
 }
 
 impl Command {
+    /// A digest of the name and the input of a start, event or signal that has a caller's key. It tells a repeat from
+    /// another request with the same key (IETF, "The Idempotency-Key HTTP Header Field", section 2.4), so what a gateway
+    /// makes anew for each attempt is not in it. Against mistakes, not against forgery. Stored: never to be changed.
+    pub fn fingerprint(&self) -> Option<u64> {
+        let (request, name, input) = if let Self::StartOrchestration(start) = self {
+            (&start.request, &start.name, &start.input)
+        } else if let Self::RaiseEvent(event) = self {
+            (&event.request, &event.name, &event.input)
+        } else if let Self::SignalEntity(command) = self
+            && let Some(EventKind::EntityOperationSignaled(signal)) = &command.event.kind
+        {
+            (&command.request, &signal.operation, &signal.input)
+        } else {
+            return None;
+        };
+        let has_key = !request.as_ref()?.is_of_gateway();
+        let input = input.as_deref().unwrap_or_default();
+        has_key.then(|| fmix64(fnv1a64(name.as_bytes())) ^ fnv1a64(input.as_bytes()))
+    }
+
     /// The place of a request id, where the command is a client's.
     pub fn request_mut(&mut self) -> Option<&mut Option<RequestId>> {
         match self {

@@ -36,6 +36,7 @@ pub(crate) fn command(words: &Words, known: Option<&ScheduleView>, now: Moment) 
                 spec,
                 next,
                 create: words.has("create"),
+                generation: words.get("generation").map(|number| number.parse().unwrap()),
             });
         }
         "tick" => {

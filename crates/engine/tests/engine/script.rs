@@ -500,7 +500,7 @@ impl Script {
     }
 }
 
-/// Its gateway's number, or what a start that is sent again says.
+/// Its gateway's number (0: a caller's key), or what a start that is sent again says.
 fn request(words: &Words) -> Option<RequestId> {
     if words.has("again") {
         return words.get("execution").map(|execution| RequestId::of_start(&execution));

@@ -106,6 +106,13 @@ pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
         Refusal::TooManySchedules => {
             coded(&codes::SCHEDULES_FULL, Code::ResourceExhausted, "there are too many schedules")
         }
+        Refusal::ScheduleChanged => {
+            coded(&codes::SCHEDULE_CHANGED, Code::Aborted, "it was changed meanwhile")
+        }
+        Refusal::KeyReused => {
+            let told = format!("this key was used for another name or input at {instance:?}");
+            coded(&codes::IDEMPOTENCY_KEY_REUSED, Code::InvalidArgument, told)
+        }
         Refusal::StaleWorkItem => stale(),
         Refusal::EpochOver => {
             coded(&codes::UNAVAILABLE, Code::Unavailable, "the partition has changed hands; try again")

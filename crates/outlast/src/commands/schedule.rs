@@ -4,12 +4,16 @@
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use server::observe::codes;
 
 use crate::api::{Api, note, path};
 use crate::cli::Global;
 use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, Single, cell, column, wide};
+
+/// So many updates of one schedule at the same moment all get through.
+const UPDATE_ATTEMPTS: u32 = 8;
 
 /// The verbs of `outlast schedule`.
 #[derive(Debug, Subcommand)]
@@ -137,6 +141,19 @@ impl Spec {
         }
         Ok(body)
     }
+
+    /// Reads the schedule and writes it whole; anew, where somebody else has come between.
+    async fn update(&self, api: &Api, at: &str) -> Result<Value, Failed> {
+        let mut attempts = 1..UPDATE_ATTEMPTS;
+        loop {
+            let before = api.get(at).await?;
+            let query = path::query(&[("generation", before.get("generation").map(Value::to_string))]);
+            match api.put(&format!("{at}{query}"), &self.body(spec_of(&before))?).await {
+                Err(failed) if failed.is(&codes::SCHEDULE_CHANGED) && attempts.next().is_some() => {}
+                outcome => return outcome,
+            }
+        }
+    }
 }
 
 /// A schedule as it would be asked for.
@@ -206,10 +223,7 @@ impl Schedule {
         let at = |name: &str| format!("{base}/{}", path::encoded(name));
         let schedule = match self {
             Self::Create(spec) => api.post(&at(&spec.name), Some(&spec.body(json!({}))?)).await?,
-            Self::Update(spec) => {
-                let before = api.get(&at(&spec.name)).await?;
-                api.put(&at(&spec.name), &spec.body(spec_of(&before))?).await?
-            }
+            Self::Update(spec) => spec.update(&api, &at(&spec.name)).await?,
             Self::Show { name } => api.get(&at(&name)).await?,
             Self::Pause { name, reason } => {
                 api.post(&(at(&name) + "/pause"), Some(&json!({ "reason": reason }))).await?

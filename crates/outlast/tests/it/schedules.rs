@@ -120,3 +120,23 @@ fn a_schedule_that_cannot_be_is_refused_with_the_field_that_is_wrong() {
     }
     assert_eq!(server.ask(&["schedule", "list"])["schedules"], json!([]));
 }
+
+#[test]
+fn updates_at_the_same_moment_all_count() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    server.ask(&["schedule", "create", "beat", "--orchestration", "ship", "--every", "1h"]);
+    for round in 101..=105 {
+        let changes = [("--every", "s"), ("--grace", "s"), ("--input", "")];
+        let update =
+            |(flag, unit)| server.outlast(&["schedule", "update", "beat", flag, &format!("{round}{unit}")]);
+        for running in changes.map(update) {
+            running.succeeded();
+        }
+        let shown = server.ask(&["schedule", "show", "beat"]);
+        assert!(
+            ["every_seconds", "grace_seconds", "input"].iter().all(|field| shown[field] == round),
+            "{shown}"
+        );
+    }
+}

@@ -136,7 +136,9 @@ fn why(refusal: Refusal) -> &'static str {
         Refusal::InstanceExists => "there is an instance of this id already",
         Refusal::InboxFull | Refusal::MailboxFull => "it takes no more for now",
         Refusal::PayloadMissing => "a text in it is reserved for large values",
+        Refusal::KeyReused => "its idempotency key was used for another request",
         Refusal::StaleWorkItem
+        | Refusal::ScheduleChanged
         | Refusal::EpochOver
         | Refusal::NotEnded
         | Refusal::NotFailed

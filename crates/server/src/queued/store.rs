@@ -76,6 +76,9 @@ pub struct Write {
     /// By which a caller's repeat of it is known.
     #[prost(message, optional, tag = "12")]
     pub request: Option<RequestId>,
+    /// And by which another write with the same key is not.
+    #[prost(fixed64, optional, tag = "13")]
+    pub fingerprint: Option<u64>,
 }
 
 /// How a write has ended. Numbers are never used again.
@@ -259,7 +262,11 @@ impl Store {
             }
             Standing::Ended(Ended::Refused | Ended::Dropped) => false,
         };
-        let is_same = |write: &Write| write.hub == new.hub && write.request.as_ref() == Some(request);
+        let is_same = |write: &Write| {
+            write.hub == new.hub
+                && write.request.as_ref() == Some(request)
+                && write.fingerprint.is_none_or(|it| new.fingerprint == Some(it))
+        };
         self.writes
             .iter()
             .find(|(_, write)| is_same(write) && stands_for_it(write))
@@ -269,6 +276,7 @@ impl Store {
     /// Queues a write durably, and gives it a number; a repeat has that of its first time.
     pub(super) fn push(&mut self, mut write: Write, mut command: Command) -> Result<u64, Trouble> {
         write.request = command.request_mut().and_then(|request| request.clone());
+        write.fingerprint = command.fingerprint();
         if let Some(number) = self.repeated(&write) {
             return Ok(number);
         }
@@ -520,6 +528,9 @@ mod tests {
         assert_eq!(store.push(write("a"), keyed("two")), Ok(3), "it was not carried out");
         world.clock.advance(Duration::from_secs(REQUEST_WINDOW_SECONDS));
         assert_eq!(store.push(write("a"), keyed("one")), Ok(4), "the key is free again");
+        let Command::RaiseEvent(same) = keyed("one") else { panic!("it is an event") };
+        let other = Command::RaiseEvent(RaiseEvent { input: Some("2".to_owned()), ..same });
+        assert_eq!(store.push(write("a"), other), Ok(5), "its partition will refuse it, for all to see");
     }
 
     #[test]

@@ -36,7 +36,13 @@ async fn put(hub: &Hub, name: &str, overlap: Overlap) {
     };
     let create = shown(hub, name).await.is_none();
     let next = Some(Timestamp::new(if create { 1 } else { 3 }, 0).into());
-    let put = PutSchedule { name: name.to_owned(), request: None, spec: Some(Box::new(spec)), next, create };
+    let put = PutSchedule {
+        name: name.to_owned(),
+        spec: Some(Box::new(spec)),
+        next,
+        create,
+        ..PutSchedule::default()
+    };
     assert_eq!(hub.ask_partition(PARTITION, Command::PutSchedule(put)).await, Ok(Reply::Done));
 }
 

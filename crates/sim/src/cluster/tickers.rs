@@ -51,7 +51,13 @@ fn put(partition: PartitionId) -> Command {
         ..Spec::default()
     };
     let (spec, next) = (Some(Box::new(spec)), Some(at(1).into()));
-    Command::PutSchedule(PutSchedule { name: name(partition), request: None, spec, next, create: true })
+    Command::PutSchedule(PutSchedule {
+        name: name(partition),
+        spec,
+        next,
+        create: true,
+        ..PutSchedule::default()
+    })
 }
 
 /// Its last tick was run when it was due, by the time of the log that the schedule is in: another

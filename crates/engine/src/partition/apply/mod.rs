@@ -54,31 +54,32 @@ pub(crate) fn run(
     Ok(state.finish())
 }
 
-fn dispatch(state: &mut State, command: &Command) -> Loaded<()> {
+fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
+    let call = |request: &'a Option<RequestId>| Some((request.as_ref()?, command.fingerprint()));
     match command {
         Command::StartOrchestration(c) => {
-            client(state, c.request.as_ref(), |s| start_orchestration::apply(s, c))
+            client(state, call(&c.request), |s| start_orchestration::apply(s, c))
         }
-        Command::RaiseEvent(c) => client(state, c.request.as_ref(), |s| raise_event::apply(s, c)),
-        Command::Suspend(c) => client(state, c.request.as_ref(), |s| suspend::apply(s, c)),
-        Command::Resume(c) => client(state, c.request.as_ref(), |s| suspend::apply_resume(s, c)),
-        Command::Terminate(c) => client(state, c.request.as_ref(), |s| terminate::apply(s, c)),
-        Command::Purge(c) => client(state, c.request.as_ref(), |s| purge::apply(s, c)),
-        Command::Restart(c) => client(state, c.request.as_ref(), |s| restart::apply(s, c)),
-        Command::Rewind(c) => client(state, c.request.as_ref(), |s| rewind::apply(s, c)),
-        Command::ResendEvents(c) => client(state, c.request.as_ref(), |s| feed::apply::resend(s, c)),
-        Command::SignalEntity(c) => client(state, c.request.as_ref(), |s| entities::requests::signal(s, c)),
-        Command::DeleteEntity(c) => client(state, c.request.as_ref(), |s| entities::requests::delete(s, c)),
+        Command::RaiseEvent(c) => client(state, call(&c.request), |s| raise_event::apply(s, c)),
+        Command::Suspend(c) => client(state, call(&c.request), |s| suspend::apply(s, c)),
+        Command::Resume(c) => client(state, call(&c.request), |s| suspend::apply_resume(s, c)),
+        Command::Terminate(c) => client(state, call(&c.request), |s| terminate::apply(s, c)),
+        Command::Purge(c) => client(state, call(&c.request), |s| purge::apply(s, c)),
+        Command::Restart(c) => client(state, call(&c.request), |s| restart::apply(s, c)),
+        Command::Rewind(c) => client(state, call(&c.request), |s| rewind::apply(s, c)),
+        Command::ResendEvents(c) => client(state, call(&c.request), |s| feed::apply::resend(s, c)),
+        Command::SignalEntity(c) => client(state, call(&c.request), |s| entities::requests::signal(s, c)),
+        Command::DeleteEntity(c) => client(state, call(&c.request), |s| entities::requests::delete(s, c)),
         Command::ReleaseLock(c) => {
-            client(state, c.request.as_ref(), |s| entities::requests::release_lock(s, c))
+            client(state, call(&c.request), |s| entities::requests::release_lock(s, c))
         }
-        Command::ResumeEntity(c) => client(state, c.request.as_ref(), |s| entities::requests::resume(s, c)),
+        Command::ResumeEntity(c) => client(state, call(&c.request), |s| entities::requests::resume(s, c)),
         Command::StorePayload(c) => answer(state, |s| s.store_part(c)),
         Command::CompleteEntityBatch(c) => answer(state, |s| entities::batch::complete(s, c)),
         Command::MarkEntityStuck(c) => answer(state, |s| entities::batch::mark_stuck(s, c)),
         Command::AdvanceEntity(c) => entities::batch::advance(state, c),
-        Command::PutSchedule(c) => client(state, c.request.as_ref(), |s| schedules::apply::put(s, c)),
-        Command::ChangeSchedule(c) => client(state, c.request.as_ref(), |s| schedules::apply::change(s, c)),
+        Command::PutSchedule(c) => client(state, call(&c.request), |s| schedules::apply::put(s, c)),
+        Command::ChangeSchedule(c) => client(state, call(&c.request), |s| schedules::apply::change(s, c)),
         Command::CompleteOrchestrationTurn(c) => answer(state, |s| complete_orchestration_turn::apply(s, c)),
         Command::CompleteActivity(c) => answer(state, |s| complete_activity::apply(s, c)),
         Command::CompleteActivities(c) => complete_activity::apply_all(state, c),
@@ -89,7 +90,7 @@ fn dispatch(state: &mut State, command: &Command) -> Loaded<()> {
         Command::Sweep(c) => sweep::apply(state, c),
         Command::MarkStuck(c) => answer(state, |s| mark_stuck::apply(s, c)),
         Command::ForceTerminate(c) => answer(state, |s| terminate::apply_force(s, c)),
-        Command::HoldSingleton(c) => client(state, c.request.as_ref(), |s| singletons::hold(s, c)),
+        Command::HoldSingleton(c) => client(state, call(&c.request), |s| singletons::hold(s, c)),
         Command::TellOfLease(c) => answer(state, |s| feed::lease::tell(s, c)),
         Command::ConfigureFeed(c) => answer(state, |s| feed::apply::configure(s, c)),
         Command::FireSchedule(c) => answer(state, |s| schedules::apply::fire(s, c)),
@@ -100,14 +101,15 @@ fn dispatch(state: &mut State, command: &Command) -> Loaded<()> {
 /// Answers a client: as before where the request was answered already, otherwise by doing it.
 fn client<'a>(
     state: &mut State<'a>,
-    request: Option<&RequestId>,
+    call: Option<(&RequestId, Option<u64>)>,
     act: impl FnOnce(&mut State<'a>) -> Loaded<Reply>,
 ) -> Loaded<()> {
-    let reply = match state.answered(request)? {
+    let Some((request, fingerprint)) = call else { return answer(state, act) };
+    let reply = match state.answered(request, fingerprint)? {
         Some(reply) => reply,
         None => {
             let reply = act(state)?;
-            state.remember(request, &reply)?;
+            state.remember(request, fingerprint, &reply)?;
             reply
         }
     };

@@ -15,6 +15,9 @@ use crate::rows::Loaded;
 use crate::time::Timestamp;
 use crate::{limits, mutants};
 
+/// The edition from which on an update undoes nothing that came since it was decided on: another one, or a tick.
+const UPDATES_CHECKED_SINCE: u32 = 4;
+
 pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
     let Some(spec) = command.spec.as_deref() else { return Ok(Reply::Unchanged) };
     let known: Option<ScheduleRow> = state.tx.get(&rows::schedule(&command.name))?;
@@ -27,14 +30,20 @@ pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
         (Some(_), false) | (None, true) => {}
     }
     let before = known.clone().unwrap_or_default();
+    let is_checked = state.edition >= UPDATES_CHECKED_SINCE && !command.create;
+    if is_checked && command.generation.is_some_and(|meant| meant != before.generation) {
+        return Ok(Reply::Refused(Refusal::ScheduleChanged));
+    }
     let is_paused = before.paused.is_some();
     let next = command.next.filter(|_| !is_paused).map(|next| behind(next, before.last));
-    // The command's is the first tick from now on: an earlier one may still wait for its run.
-    let waiting = before.next.filter(|tick| spec.has_same_ticks(&before.spec) && is_later(next, Some(*tick)));
+    // The command's was the first tick to come when it was made: an earlier one may still wait for its run, or that
+    // one have been passed over since.
+    let waits = before.next.is_some() && is_later(next, before.next);
+    let stays = spec.has_same_ticks(&before.spec) && (is_checked || waits);
     let row = ScheduleRow {
         spec: spec.clone(),
         generation: state.id.index,
-        next: waiting.or(next),
+        next: if stays { before.next } else { next },
         created: before.created.or(Some(state.at.into())),
         updated: Some(state.at.into()),
         ..before

@@ -89,6 +89,9 @@ pub struct PutSchedule {
     /// Refuse one that exists; otherwise one that does not.
     #[prost(bool, tag = "5")]
     pub create: bool,
+    /// Only if the schedule is still of this generation.
+    #[prost(uint64, optional, tag = "6")]
+    pub generation: Option<u64>,
 }
 
 /// Does something to a schedule.

@@ -21,6 +21,9 @@ const CLEARED_MAX: usize = 64;
 /// How far past the window the oldest answer may be before clearing begins: many at once, seldom.
 const CLEARING_SLACK: Duration = Duration::from_secs(60);
 
+/// The edition from which on answers are kept with the fingerprint of their request.
+const FINGERPRINTS_SINCE: u32 = 4;
+
 /// The stored answer.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct RequestRow {
@@ -34,6 +37,9 @@ pub(crate) struct RequestRow {
     index: u64,
     #[prost(uint32, tag = "5")]
     count: u32,
+    /// See [`crate::partition::command::Command::fingerprint`].
+    #[prost(fixed64, optional, tag = "6")]
+    fingerprint: Option<u64>,
 }
 
 impl Row for RequestRow {}
@@ -50,19 +56,24 @@ pub(crate) struct RequestAgeRow {
 impl Row for RequestAgeRow {}
 
 impl State<'_> {
-    /// What this request was answered before.
-    pub(crate) fn answered(&self, request: Option<&RequestId>) -> Loaded<Option<Reply>> {
-        let Some(request) = request else { return Ok(None) };
+    /// What this request was answered before; a refusal where that was another one with the same key.
+    pub(crate) fn answered(&self, request: &RequestId, fingerprint: Option<u64>) -> Loaded<Option<Reply>> {
         let row: Option<RequestRow> = self.tx.get(&keys::request(request))?;
         if mutants::active(mutants::REQUEST_ID_IGNORED) {
             return Ok(None);
         }
-        Ok(row.map(RequestRow::into_reply))
+        let is_another = |row: &RequestRow| row.fingerprint.is_some() && row.fingerprint != fingerprint;
+        Ok(row
+            .map(|row| if is_another(&row) { Reply::Refused(Refusal::KeyReused) } else { row.into_reply() }))
     }
 
     /// Remembers an answer.
-    pub(crate) fn remember(&mut self, request: Option<&RequestId>, reply: &Reply) -> Loaded<()> {
-        let Some(request) = request else { return Ok(()) };
+    pub(crate) fn remember(
+        &mut self,
+        request: &RequestId,
+        fingerprint: Option<u64>,
+        reply: &Reply,
+    ) -> Loaded<()> {
         self.clear_old_requests()?;
         let key = keys::request(request);
         if self.tx.bytes(&key)?.is_some() {
@@ -72,7 +83,8 @@ impl State<'_> {
         let oldest = self.meta.requests_since.map_or(since, |oldest| since.min(oldest.into()));
         self.meta.requests_since = Some(oldest.into());
         let age = RequestAgeRow { request: request.clone(), at: since.into() };
-        self.tx.put(key, &RequestRow::from_reply(reply))?;
+        let fingerprint = fingerprint.filter(|_| self.edition >= FINGERPRINTS_SINCE);
+        self.tx.put(key, &RequestRow { fingerprint, ..RequestRow::from_reply(reply) })?;
         self.tx.insert(keys::request_age(since, request), &age);
         Ok(())
     }
@@ -86,7 +98,7 @@ impl State<'_> {
             return Ok(());
         }
         let request = RequestId::of_start(instance.first_execution());
-        self.remember(Some(&request), &Reply::Started { instance: instance.id.clone(), by: instance.begun() })
+        self.remember(&request, None, &Reply::Started { instance: instance.id.clone(), by: instance.begun() })
     }
 
     /// When a request that comes now is taken to have come, so that all are forgotten in one order: one of
@@ -148,6 +160,8 @@ impl RequestRow {
                     Refusal::HistoryTooLarge => 18,
                     Refusal::MailboxFull => 20,
                     Refusal::TooManySchedules => 21,
+                    Refusal::ScheduleChanged => 22,
+                    Refusal::KeyReused => 23,
                     Refusal::PayloadMissing => 29,
                 }
             }
@@ -174,6 +188,8 @@ impl RequestRow {
             18 => Reply::Refused(Refusal::HistoryTooLarge),
             20 => Reply::Refused(Refusal::MailboxFull),
             21 => Reply::Refused(Refusal::TooManySchedules),
+            22 => Reply::Refused(Refusal::ScheduleChanged),
+            23 => Reply::Refused(Refusal::KeyReused),
             29 => Reply::Refused(Refusal::PayloadMissing),
             _ => Reply::Unchanged,
         }

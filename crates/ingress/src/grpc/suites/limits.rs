@@ -210,6 +210,26 @@ async fn the_same_idempotency_key_at_another_call_or_instance_is_another_wish() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_event_with_the_key_of_an_earlier_one_is_refused() {
+    let bench = Bench::new().await;
+    bench.client.clone().start_instance(start("a")).await.expect("it starts");
+    let raise = async |key: &str, name: &str, input: String| {
+        let event =
+            proto::RaiseEventRequest { instance_id: "a".into(), name: name.into(), input: Some(input) };
+        let mut request = Request::new(event);
+        request.metadata_mut().insert("idempotency-key", key.parse().expect("a header"));
+        bench.client.clone().raise_event(request).await.map_or_else(|status| status.code(), |_| Code::Ok)
+    };
+    for (key, digits) in [("small", 1), ("held-apart", 1 << 20)] {
+        assert_eq!(raise(key, "paid", "1".repeat(digits)).await, Code::Ok);
+        assert_eq!(raise(key, "shipped", "1".repeat(digits)).await, Code::InvalidArgument);
+        assert_eq!(raise(key, "paid", "2".repeat(digits)).await, Code::InvalidArgument);
+        assert_eq!(raise(key, "paid", "1".repeat(digits)).await, Code::Ok, "a repeat");
+    }
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_purge_stops_at_its_time_and_goes_on_when_it_is_asked_again() {
     let bench = Bench::new().await;
     let mut client = bench.client.clone();

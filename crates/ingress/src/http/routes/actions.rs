@@ -220,6 +220,13 @@ pub(in super::super) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
             &codes::SCHEDULES_FULL,
             format!("a partition keeps at most {SCHEDULES_MAX} schedules, and that of {id:?} has them"),
         ),
+        Refusal::ScheduleChanged => {
+            Problem::new(&codes::SCHEDULE_CHANGED, format!("schedule {id:?} was changed since it was read"))
+        }
+        Refusal::KeyReused => Problem::new(
+            &codes::IDEMPOTENCY_KEY_REUSED,
+            format!("this key was used for another name or input at {id:?}"),
+        ),
         Refusal::EpochOver => Problem::new(&codes::UNAVAILABLE, "the partition has a new owner"),
         Refusal::NotEnded => {
             Problem::new(&codes::INSTANCE_RUNNING, format!("instance {id:?} has not finished"))

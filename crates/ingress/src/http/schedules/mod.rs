@@ -141,6 +141,8 @@ pub struct Schedule {
     pub created_at: String,
     /// When it was last changed, other than by ticks.
     pub updated_at: String,
+    /// Rises with each such change; an update may name it, so as to undo none.
+    pub generation: u64,
 }
 
 /// Whether a schedule has ticks to come.

@@ -119,6 +119,7 @@ pub(super) fn shown(view: ScheduleView) -> Schedule {
     let moment = |moment: Option<engine::partition::command::Moment>| moment.map(|at| time(at.into()));
     Schedule {
         name: view.name,
+        generation: view.generation,
         orchestration: spec.orchestration,
         version: spec.version,
         input: spec.input.map(|text| stored_json(&text)),

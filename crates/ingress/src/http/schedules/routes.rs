@@ -38,6 +38,15 @@ pub(in super::super) struct Paging {
     limit: Option<usize>,
 }
 
+/// What must hold for an update.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in super::super) struct Precondition {
+    /// As the schedule was read: where it has another by now, nothing is changed and the status is 409.
+    generation: Option<u64>,
+}
+
 /// A task hub's schedules.
 #[utoipa::path(get, path = "/api/v1/hubs/{hub}/schedules", tag = "schedules", operation_id = "listSchedules", params(("hub" = String, Path), Paging), responses((status = 200, body = ScheduleList)))]
 pub(in super::super) async fn list(
@@ -96,23 +105,29 @@ pub(in super::super) async fn create(
 }
 
 /// Changes what a schedule starts and when; what it has done so far stays.
-#[utoipa::path(put, path = "/api/v1/hubs/{hub}/schedules/{name}", tag = "schedules", operation_id = "updateSchedule", params(("hub" = String, Path), ("name" = String, Path), Idempotency), request_body = NewSchedule, responses((status = 200, body = Schedule)))]
+#[utoipa::path(put, path = "/api/v1/hubs/{hub}/schedules/{name}", tag = "schedules", operation_id = "updateSchedule", params(("hub" = String, Path), ("name" = String, Path), Precondition, Idempotency), request_body = NewSchedule, responses((status = 200, body = Schedule)))]
 pub(in super::super) async fn update(
     State(app): State<App>,
-    HubPath(hub): HubPath,
-    NamePath(name): NamePath,
+    (HubPath(hub), NamePath(name)): (HubPath, NamePath),
+    Params(Precondition { generation }): Params<Precondition>,
     repeat: Repeat,
     Json(new): Json<NewSchedule>,
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
-    let command = put_command(&name, repeat, new, false)?;
+    let command = PutSchedule { generation, ..put_command(&name, repeat, new, false)? };
     app.backend.put_schedule(hub.clone(), command).await?;
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
 fn put_command(name: &str, repeat: Repeat, new: NewSchedule, create: bool) -> Result<PutSchedule, Problem> {
     let (name, request) = (parse::name(name)?, repeat.request);
-    Ok(PutSchedule { name, request, spec: Some(Box::new(parse::spec(new)?)), next: None, create })
+    Ok(PutSchedule {
+        name,
+        request,
+        spec: Some(Box::new(parse::spec(new)?)),
+        create,
+        ..PutSchedule::default()
+    })
 }
 
 /// Removes a schedule; instances that it started go on.

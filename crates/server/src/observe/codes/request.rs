@@ -338,4 +338,14 @@ super::codes! { REQUEST_CODES
         "Nothing was changed."
         "`outlast health show -o wide` lists every subject, with source and property of each report."
     }
+    Error SCHEDULE_CHANGED "OL-2091" "the schedule was changed meanwhile" {
+        "An update was meant for a `generation` of the schedule that is no longer the current one."
+        "Nothing was changed; what the other caller did stays."
+        "Read the schedule again, and repeat the update with the generation that it has now."
+    }
+    Error IDEMPOTENCY_KEY_REUSED "OL-2092" "the idempotency key belongs to another request" {
+        "A start, event or signal came with the key of an earlier one, but with another name or input."
+        "This one was not carried out. The earlier one stands as it was answered."
+        "If this is a new request, give it a new key. If it is a retry, send exactly what was sent the first time."
+    }
 }

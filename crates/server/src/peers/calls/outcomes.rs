@@ -24,6 +24,8 @@ numbered!(Refusal:
     MailboxFull = 10,
     TooManySchedules = 11,
     PayloadMissing = 12,
+    ScheduleChanged = 13,
+    KeyReused = 14,
 );
 
 #[derive(Clone, PartialEq, Message)]

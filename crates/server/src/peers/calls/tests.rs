@@ -484,7 +484,7 @@ fn every_answer_is_read_as_it_was_given() {
 #[test]
 fn every_outcome_is_read_as_it_was_given() {
     assert_eq!(Refusal::of(12), Some(Refusal::PayloadMissing));
-    assert_eq!(outcomes().len(), 17 + 12 + 30, "each reason and each refusal once");
+    assert_eq!(outcomes().len(), 17 + 14 + 30, "each reason and each refusal once");
     for given in outcomes() {
         assert_eq!(read_outcome(outcome(&given)), Ok(given));
     }

@@ -26,7 +26,7 @@ pub(in crate::partition::apply) fn complete(
 ) -> Loaded<Reply> {
     let found = state.entity_named(&command.entity)?;
     let Some(mut entity) = found.filter(|entity| entity.row.execution == command.execution) else {
-        let repeated = state.answered(Some(&answer_of(command)))?;
+        let repeated = state.answered(&answer_of(command), None)?;
         return Ok(repeated.unwrap_or(Reply::Refused(Refusal::StaleWorkItem)));
     };
     let again = mutants::active(mutants::BATCH_APPLIED_TWICE);
@@ -52,7 +52,7 @@ pub(in crate::partition::apply) fn complete(
     state.settle(entity)?;
     if state.entity(&id)?.is_none() {
         // The row that tells a repeat from a stale answer has gone with the entity.
-        state.remember(Some(&answer_of(command)), &Reply::Unchanged)?;
+        state.remember(&answer_of(command), None, &Reply::Unchanged)?;
     }
     Ok(Reply::Done)
 }
