@@ -17,7 +17,7 @@ import grpc
 import scenarios
 from durabletask import task
 from durabletask.client import OrchestrationStatus
-from scenarios import DEADLINE, refused
+from scenarios import DEADLINE, reached, refused
 
 SCENARIOS = {}
 
@@ -236,16 +236,21 @@ def a_rewound_orchestration_hears_events_again(server):
 
 @scenario
 def a_rewind_keeps_an_event_that_came_during_the_failing_turn(server):
-    mended, large = threading.Event(), "x" * 700_000
+    in_turn, raised, mended = threading.Event(), threading.Event(), threading.Event()
+    large = "x" * 700_000
 
     def overtaken(ctx: task.OrchestrationContext, _):
         if not mended.is_set():
-            server.client.raise_orchestration_event(ctx.instance_id, "paid", data=large)
+            in_turn.set()
+            reached(raised, "the event is raised")
             raise ValueError("not yet")
         return (yield ctx.wait_for_external_event("paid")) == large
 
     with server.worker(overtaken):
         instance = server.start(overtaken)
+        reached(in_turn, "the first turn")
+        server.client.raise_orchestration_event(instance, "paid", data=large)
+        raised.set()
         failed(server, instance)
         mended.set()
         server.client.rewind_orchestration(instance)

@@ -53,6 +53,7 @@ class Killing:
         self.calls = self.kills = 0
 
     def __getattr__(self, name):
+        assert threading.current_thread() is threading.main_thread(), "a kill would cut off another thread's call"
         if self.calls in self.before:
             self.kill()
         self.calls += 1
