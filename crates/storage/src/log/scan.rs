@@ -3,6 +3,7 @@
 //! Not here: conclusions (`recovery`). Behind a damaged frame the search goes on at every position
 //! where a frame can begin; only frames of the segment's own generation are seen at all.
 
+use super::segment::{PAGE, is_zero};
 use crate::format::v1::{ALIGN, Header, frame_len};
 use crate::mutants;
 
@@ -36,6 +37,10 @@ pub(super) fn scan(bytes: &[u8], ordinal: u64) -> Vec<Found> {
                 let frame = Found { header, ordinal, offset };
                 offset = frame.end();
                 found.push(frame);
+            }
+            // No frame begins with a zero.
+            None if offset.is_multiple_of(PAGE) && bytes.get(offset..offset + PAGE).is_some_and(is_zero) => {
+                offset += PAGE
             }
             None => offset += ALIGN,
         }
@@ -92,6 +97,17 @@ mod tests {
         }
         drop(log);
         open().ok().map(|(_, found)| found)
+    }
+
+    #[test]
+    fn a_frame_among_zeros_is_found_wherever_it_is() {
+        let (frame, size) = (forged().slice(..HEADER_LEN), 3 * PAGE + 2 * HEADER_LEN);
+        for offset in (0..=size - HEADER_LEN).step_by(ALIGN) {
+            let mut bytes = vec![0; size];
+            bytes[offset..offset + HEADER_LEN].copy_from_slice(&frame);
+            assert!(!is_zero(&bytes) && is_zero(&bytes[..offset]));
+            assert_eq!(scan(&bytes, 1).iter().map(|found| found.offset).collect::<Vec<_>>(), [offset]);
+        }
     }
 
     #[test]

@@ -17,6 +17,8 @@ use crate::error::Error;
 
 /// Bytes read with one call.
 const PIECE: usize = 256 << 10;
+/// Bytes that are found to be zero with one comparison.
+pub(super) const PAGE: usize = 4 << 10;
 
 /// The segment that is written to.
 #[derive(Debug)]
@@ -78,11 +80,17 @@ pub(super) fn read(segment: &Segment) -> Result<Vec<u8>, Error> {
     for start in (0..size).step_by(PIECE) {
         let piece = &mut piece[..PIECE.min(size - start)];
         segment.file.read_at(piece, len_u64(start)).map_err(Error::io("read", &segment.path))?;
-        if piece.iter().any(|byte| *byte != 0) {
+        if !is_zero(piece) {
             bytes[start..start + piece.len()].copy_from_slice(piece);
         }
     }
     Ok(bytes)
+}
+
+/// Whether all bytes are zero. Slices are compared many bytes at a time, which a loop that may end early is not.
+pub(super) fn is_zero(bytes: &[u8]) -> bool {
+    static ZEROS: [u8; PAGE] = [0; PAGE];
+    bytes.chunks(PAGE).all(|page| *page == ZEROS[..page.len()])
 }
 
 /// Finds the spare file or makes one. `Full` promises nothing and breaks nothing.
