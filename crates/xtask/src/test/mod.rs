@@ -69,6 +69,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 }
 
 fn report(times: &[(&str, Duration, u64, u64)], total: &Tally, took: Duration) {
+    // Often only the end of a log is kept, or read.
+    total.reasons.iter().for_each(|reason| println!("\n{reason}"));
     println!("\n=== result");
     for (name, took, passed, failed) in times {
         println!("{name:<12} {:>7.1} s  {passed:>5} passed  {failed:>3} failed", took.as_secs_f64());

@@ -111,6 +111,9 @@ mod tests {
         drop(news);
         let mut tally = Tally::default();
         assert!(Running(told).finish(&mut tally).is_err());
-        assert_eq!(tally, Tally { passed: 1, failures: vec!["mutant a/c: not found".into()] });
+        assert_eq!(
+            tally,
+            Tally { passed: 1, failures: vec!["mutant a/c: not found".into()], ..Tally::default() }
+        );
     }
 }
