@@ -38,22 +38,14 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let chosen = SECTIONS.iter().filter(|section| is_chosen(section.name));
     let began = Instant::now();
     let (mut total, mut times) = (Tally::default(), Vec::new());
-    let mut simulation = None;
+    let mut simulation = is_chosen("simulation").then(simulation::begin);
     for section in chosen {
         println!("\n=== {}: {} (after {} s)", section.name, section.about, began.elapsed().as_secs());
         let began = Instant::now();
         let mut tally = Tally::default();
         let outcome = match section.run {
-            Run::Early(run) => run(&mut tally),
-            Run::Beside(run) => {
-                if is_chosen("simulation") {
-                    simulation.get_or_insert_with(simulation::begin);
-                }
-                run(&mut tally)
-            }
-            Run::Simulation => {
-                simulation.take().unwrap_or_else(simulation::begin).and_then(|it| it.finish(&mut tally))
-            }
+            Run::InTurn(run) => run(&mut tally),
+            Run::Simulation => simulation.take().unwrap_or_else(simulation::begin).finish(&mut tally),
         };
         if let Err(error) = outcome {
             tally.fail(format!("{}: {error:#}", section.name));

@@ -22,46 +22,44 @@ pub(super) struct Section {
     pub(super) run: Run,
 }
 
-/// What a section does, and whether the simulation runs meanwhile.
+/// What a section does.
 pub(super) enum Run {
-    /// It tells of most mistakes, so it does not wait until the simulation is built.
-    Early(fn(&mut Tally) -> Result<()>),
     /// The simulation has what it leaves of the processors.
-    Beside(fn(&mut Tally) -> Result<()>),
+    InTurn(fn(&mut Tally) -> Result<()>),
     /// What is left of the simulation.
     Simulation,
 }
 
 pub(super) const SECTIONS: &[Section] = &[
-    Section { name: "tidy", about: "the rules about the sources", run: Run::Early(tidy_rules) },
-    Section { name: "format", about: "as rustfmt would write it", run: Run::Early(format) },
-    Section { name: "clippy", about: "no warning anywhere", run: Run::Early(clippy) },
-    Section { name: "unit", about: "unit, integration and documentation tests", run: Run::Beside(unit) },
+    Section { name: "tidy", about: "the rules about the sources", run: Run::InTurn(tidy_rules) },
+    Section { name: "format", about: "as rustfmt would write it", run: Run::InTurn(format) },
+    Section { name: "clippy", about: "no warning anywhere", run: Run::InTurn(clippy) },
+    Section { name: "unit", about: "unit, integration and documentation tests", run: Run::InTurn(unit) },
     Section {
         name: "alerts",
         about: "Prometheus reads the alert rules, and they fire",
-        run: Run::Beside(alerts::run),
+        run: Run::InTurn(alerts::run),
     },
-    Section { name: "build", about: "the server that the next four run", run: Run::Beside(build) },
+    Section { name: "build", about: "the server that the next four run", run: Run::InTurn(build) },
     Section {
         name: "demo",
         about: "orders through lost nodes and a lost region, a verdict",
-        run: Run::Beside(demo),
+        run: Run::InTurn(demo),
     },
     Section {
         name: "blackbox",
         about: "the published SDKs against the real server",
-        run: Run::Beside(black_box),
+        run: Run::InTurn(black_box),
     },
     Section {
         name: "counts",
         about: "benchmarks whose commits and bytes do not depend on the machine's pace",
-        run: Run::Beside(counts),
+        run: Run::InTurn(counts),
     },
     Section {
         name: "namespaces",
         about: "nodes on hosts with networks and clocks of their own",
-        run: Run::Beside(namespaces),
+        run: Run::InTurn(namespaces),
     },
     Section {
         name: "simulation",
@@ -71,7 +69,7 @@ pub(super) const SECTIONS: &[Section] = &[
 ];
 
 /// A section that hangs is ended after this, far over what it needs on two busy cores.
-pub(super) const LIMIT: Duration = Duration::from_secs(30 * 60);
+pub(super) const LIMIT: Duration = Duration::from_secs(45 * 60);
 /// Always both packages: for other features cargo builds all dependencies again.
 const PROGRAMS: &[&str] =
     &["build", "--profile=ci", "--package=outlast", "--package=sim", "--features=sim/mutants"];

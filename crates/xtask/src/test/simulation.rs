@@ -40,20 +40,26 @@ enum News {
     Done,
 }
 
-/// Builds it, and lets it run.
-pub(super) fn begin() -> Result<Running> {
-    let sim = built("sim")?;
+/// Builds it and lets it run, both beside the caller: its crates are built one after the other, which leaves cores idle.
+pub(super) fn begin() -> Running {
     let (news, told) = sync_channel(KEPT_MAX);
     std::thread::spawn(move || {
-        let began = Instant::now();
-        part(&sim, "simulation", &["--seeds", SEEDS], &news);
-        part(&sim, "seeded bugs", &["--mutants", "--seeds", MUTANT_SEEDS], &news);
-        let left = TIME.saturating_sub(began.elapsed()).as_secs().to_string();
-        let clusters = ["--clusters", "--seeds", CLUSTER_SEEDS, "--seconds", &left];
-        part(&sim, "simulation of whole clusters", &clusters, &news);
+        match built("sim") {
+            Ok(sim) => all_parts(&sim, &news),
+            Err(error) => drop(news.send(News::Check("simulation".to_owned(), Err(error)))),
+        }
         let _nobody_listens = news.send(News::Done);
     });
-    Ok(Running(told))
+    Running(told)
+}
+
+fn all_parts(sim: &Path, news: &SyncSender<News>) {
+    let began = Instant::now();
+    part(sim, "simulation", &["--seeds", SEEDS], news);
+    part(sim, "seeded bugs", &["--mutants", "--seeds", MUTANT_SEEDS], news);
+    let left = TIME.saturating_sub(began.elapsed()).as_secs().to_string();
+    let clusters = ["--clusters", "--seeds", CLUSTER_SEEDS, "--seconds", &left];
+    part(sim, "simulation of whole clusters", &clusters, news);
 }
 
 impl Running {
