@@ -93,12 +93,13 @@ async fn plan_hub(
 
 fn plan_replication(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<Step> {
     let set = Some(SetReplication::from(wanted)).filter(|set| *set != hub.into())?;
-    Some(step(
-        ("set-replication", &hub.name),
-        set.to_string(),
-        obstacle(layout, hub, wanted),
-        Command::SetReplication(set),
-    ))
+    let mut detail = set.to_string();
+    let active = layout.nodes.iter().filter(|node| node.state == NodeState::Active).count();
+    if u32::try_from(active).is_ok_and(|active| active < wanted.replicas_target) {
+        detail += &format!("; not reached until there are more active nodes than {active}");
+    }
+    let danger = obstacle(layout, hub, wanted);
+    Some(step(("set-replication", &hub.name), detail, danger, Command::SetReplication(set)))
 }
 
 fn plan_placement(layout: &Layout, hub: &HubView, policy: PlacementPolicy) -> Option<Step> {

@@ -92,6 +92,12 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
     ask("hub replicate default --replicas 1 --force");
     is_on(&cluster, [2], 2);
     assert_eq!(plan().as_array().map(Vec::len), Some(0));
+    for (state, is_short) in [("active", false), ("draining", true)] {
+        let wanted = format!("hubs.default.replicas = 3\nnodes.n3.state = {state:?}\n");
+        std::fs::write(&file, wanted).expect("it is written");
+        let detail = plan()[0]["detail"].to_string();
+        assert_eq!(detail.contains("not reached until there are more active nodes"), is_short, "{detail}");
+    }
     shop.close();
 }
 
