@@ -241,18 +241,7 @@ impl Outside {
                     hub.schedule_moves(self.partition).into_iter().for_each(ScheduleMoves::of_any);
                 }
             }
-            (Perform::LeadingEnded, hub) => {
-                self.lead.ended();
-                if let Some(hub) = hub {
-                    hub.dispatch.reset(self.partition);
-                    // Or it is said when the next leader is heard.
-                    if route(&hub.routes, self.partition).is_some_and(|route| route.is_at().is_some()) {
-                        hub.dispatch.led_elsewhere(self.partition);
-                    }
-                    let count = u32::try_from(hub.routes.len()).unwrap_or(u32::MAX);
-                    hub.watchers.not_led(|instance| instance.partition(count) == self.partition);
-                }
-            }
+            (Perform::LeadingEnded, hub) => self.leading_ended(hub),
             (Perform::OwnedBy(owner), Some(hub)) => hub.dispatch.owned_by(self.partition, owner),
             // The catalog has no work, no peers and no watchers.
             (_, None) => {}
@@ -300,6 +289,19 @@ impl Outside {
             (Perform::TimersFired { late }, Some(hub)) => {
                 hub.metrics.timer_lateness_seconds.observe(late.as_secs_f64());
             }
+        }
+    }
+
+    fn leading_ended(&self, hub: Option<&HubLinks>) {
+        self.lead.ended();
+        if let Some(hub) = hub {
+            hub.dispatch.reset(self.partition);
+            // Or it is said when the next leader is heard.
+            if route(&hub.routes, self.partition).is_some_and(|route| route.is_at().is_some()) {
+                hub.dispatch.led_elsewhere(self.partition);
+            }
+            let count = u32::try_from(hub.routes.len()).unwrap_or(u32::MAX);
+            hub.watchers.not_led(|instance| instance.partition(count) == self.partition);
         }
     }
 
