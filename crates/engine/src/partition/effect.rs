@@ -97,6 +97,9 @@ pub enum Effect {
     FeedGrew(Growth),
     /// The schedule of this name has changed, and this is its next tick: [`Durability::Committed`].
     ScheduleMoved(String, Option<Timestamp>),
+    /// An entity or a schedule has started nothing, since this id is in use; neither waits for an answer:
+    /// [`Durability::Committed`].
+    StartDropped(InstanceId),
     /// The next bounded step of a cascade, for the leader to propose: [`Durability::Proposed`].
     FollowUp(Box<Command>),
 }
@@ -132,6 +135,7 @@ impl Effect {
             | Self::Acknowledge { .. }
             | Self::InstanceChanged { .. }
             | Self::FeedGrew(_)
+            | Self::StartDropped(_)
             | Self::ScheduleMoved(..) => Durability::Committed,
         }
     }

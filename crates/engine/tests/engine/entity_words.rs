@@ -91,6 +91,7 @@ pub(crate) fn operation_action(text: &str, now: Timestamp) -> command::Operation
             name: words.get("name").unwrap_or_else(|| "order".to_owned()),
             input: words.get("input"),
             scheduled_start: words.get("at").map(|at| words::moment(&at)),
+            replaces_finished: words.has("replacing"),
             ..Default::default()
         })),
         verb => panic!("unknown action {verb:?}"),

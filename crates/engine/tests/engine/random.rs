@@ -99,6 +99,7 @@ impl World {
                 | Effect::WakeAt(_)
                 | Effect::FeedGrew(_)
                 | Effect::ScheduleMoved(..)
+                | Effect::StartDropped(_)
                 | Effect::AwaitTermination { .. } => {}
             }
         }
@@ -466,8 +467,7 @@ impl World {
                 self.apply(Command::FireTimers(FireTimers {}));
             }
             Effect::AwaitTermination { instance, execution } => {
-                let instance = instance.as_str().to_owned();
-                let execution = execution.clone();
+                let (instance, execution) = (instance.as_str().to_owned(), execution.clone());
                 self.apply(Command::ForceTerminate(ForceTerminate { instance, execution }));
             }
             Effect::FollowUp(command) => {
@@ -486,6 +486,7 @@ impl World {
             | Effect::Acknowledge { .. }
             | Effect::FeedGrew(_)
             | Effect::ScheduleMoved(..)
+            | Effect::StartDropped(_)
             | Effect::InstanceChanged { .. } => {}
         }
     }

@@ -59,6 +59,7 @@ impl World {
             OperationActionKind::Start(Box::new(StartDetached {
                 instance,
                 name: "order".to_owned(),
+                replaces_finished: self.dice.chance(50),
                 ..Default::default()
             }))
         };

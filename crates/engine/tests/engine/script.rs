@@ -74,6 +74,10 @@ impl Script {
                 self.machine.at = self.machine.at.plus(std::time::Duration::from_millis(ahead));
                 String::new()
             }
+            "edition" => {
+                self.machine.edition = words.at(1).parse().unwrap();
+                String::new()
+            }
             "lead" => self.lead(),
             "follow" => self.follow(),
             "deliver" => self.deliver(&words),
@@ -140,6 +144,7 @@ impl Script {
             | Effect::InstanceChanged { .. }
             | Effect::FeedGrew(_)
             | Effect::ScheduleMoved(..)
+            | Effect::StartDropped(_)
             | Effect::WakeAt(_)
             | Effect::AwaitTermination { .. } => {}
         }

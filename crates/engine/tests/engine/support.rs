@@ -28,6 +28,8 @@ pub(crate) struct Machine {
     pub(crate) memory: Memory,
     pub(crate) id: LogId,
     pub(crate) at: Timestamp,
+    /// What its entries say that all nodes know.
+    pub(crate) edition: u32,
     /// What this one has applied.
     pub(crate) log: Vec<(LogId, Entry)>,
 }
@@ -38,16 +40,16 @@ pub(crate) const LEASE: u64 = 1;
 impl Clone for Machine {
     /// The same partition with nothing in memory.
     fn clone(&self) -> Self {
-        let Self { rows: _, store, memory, id, at, log: _ } = self;
-        Self { store: store.clone(), id: *id, at: *at, ..Self::new(*memory) }
+        let Self { rows: _, store, memory, id, at, edition, log: _ } = self;
+        Self { store: store.clone(), id: *id, at: *at, edition: *edition, ..Self::new(*memory) }
     }
 }
 
 impl Machine {
     pub(crate) fn new(memory: Memory) -> Self {
         let id = LogId { term: 1, index: 0 };
-        let at = Timestamp::new(1_000, 0);
-        Self { rows: WorkingSet::new(), store: BTreeMap::new(), memory, id, at, log: Vec::new() }
+        let (at, edition) = (Timestamp::new(1_000, 0), engine::catalog::EDITION);
+        Self { rows: WorkingSet::new(), store: BTreeMap::new(), memory, id, at, edition, log: Vec::new() }
     }
 
     /// With its first entry applied: partition 0 of 1.
@@ -119,7 +121,7 @@ impl Machine {
                 if needs.is_empty() { Ok(()) } else { Err(needs) }
             });
         }
-        let entry = Entry { at: self.at.into(), edition: engine::catalog::EDITION, command };
+        let entry = Entry { at: self.at.into(), edition: self.edition, command };
         let effects = partition::apply(&mut self.rows, self.id, &entry);
         self.log.push((self.id, entry));
         let writes = self.rows.take_writes();

@@ -258,6 +258,7 @@ pub(crate) fn effect(effect: &Effect) -> String {
         }
         Effect::ScheduleMoved(name, Some(next)) => format!("schedule {name} moved to {next}"),
         Effect::ScheduleMoved(name, None) => format!("schedule {name} has no tick"),
+        Effect::StartDropped(instance) => format!("start of {instance} dropped"),
         Effect::FeedGrew(Growth::Events) => "the feed grew".to_owned(),
         Effect::FeedGrew(Growth::Letters) => "letters are wanted".to_owned(),
         Effect::WakeAt(at) => format!("wake at {at}"),

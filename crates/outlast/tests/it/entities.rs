@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::program::{Program, python};
 use crate::scenarios::{listed, run, scenarios};
 use crate::scratch::Scratch;
-use crate::server::Server;
+use crate::server::{Server, Settings};
 
 scenarios!(with_kills python "entities.py", every_scenario_has_a_test:
     signals_are_done_once_and_in_order,
@@ -36,6 +36,19 @@ fn every_scenario_runs_on_the_older_form_of_batches_too() {
     };
     for scenario in listed(older()) {
         run(older, &scenario);
+    }
+}
+
+#[test]
+fn an_entitys_start_replaces_a_finished_instance_only_if_told_to_and_a_dropped_one_is_logged() {
+    const IN_ORDER: (&str, &str) = ("OUTLAST_HUBS__PARTITIONS", "1");
+    let replacing: Settings = &[IN_ORDER, ("OUTLAST_HUBS__ID_REUSE_POLICY", "replace_finished")];
+    for (settings, outputs) in [(replacing, "outputs [1, 3]"), (&[IN_ORDER], "outputs [1, 1]")] {
+        let scratch = Scratch::new();
+        let mut server = Server::start_with(&scratch.join("data"), settings);
+        let said = Program::start(python("entities.py").args(["jobs", &server.grpc()])).succeeded();
+        assert!(said.contains(outputs), "{said}");
+        server.says("OL-3018");
     }
 }
 

@@ -284,7 +284,7 @@ pub const SETTINGS: &[Setting] = &[
         "hubs.id_reuse_policy",
         Kind::Choice(&["reject", "replace_finished"]),
         "reject",
-        "What a client's start does over gRPC where its id is that of a finished instance and it brings no policy of its own. `reject`: it is refused. `replace_finished`: the finished one is replaced, as with Microsoft's scheduler and Durable Functions. The same on all nodes.",
+        "What an entity's start, or a client's over gRPC, does where its id is that of a finished instance and it brings no policy of its own. `reject`: the client is refused, the entity's start dropped (OL-3018). `replace_finished`: the finished one is replaced, as with Microsoft's scheduler and Durable Functions. The same on all nodes.",
     ),
     setting(
         "hubs.retention",

@@ -333,6 +333,8 @@ pub enum Perform {
     InstanceChanged(InstanceId, Option<StatusName>),
     /// The leader has ended this instance, since no worker confirmed its termination in time.
     TerminationForced(String),
+    /// An entity or a schedule has started nothing, since this id is in use.
+    StartDropped(InstanceId),
     /// The schedule of this name has changed, and this is its next tick.
     ScheduleMoved(String, Option<Timestamp>),
     /// The feed has something new to deliver.

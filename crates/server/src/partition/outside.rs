@@ -277,7 +277,10 @@ impl Outside {
                 count_ended(&hub.metrics, status);
                 hub.watchers.changed(&instance, status);
             }
-            (Perform::TerminationForced(instance), Some(_)) => self.forced(&instance),
+            (Perform::TerminationForced(instance), Some(_)) => {
+                self.warn(&codes::TERMINATION_FORCED, &instance)
+            }
+            (Perform::StartDropped(id), Some(_)) => self.warn(&codes::START_DROPPED, id.as_str()),
             (Perform::FeedGrew(by), Some(hub)) => {
                 wake(&hub.feeds, self.partition, (by == Growth::Letters).into())
             }
@@ -348,9 +351,9 @@ impl Outside {
         }
     }
 
-    fn forced(&self, instance: &str) {
-        let (code, hub, partition) = (codes::TERMINATION_FORCED.id, self.seat.hub.0, self.partition.0);
-        tracing::warn!(code, hub, partition, instance, "an instance was ended without its worker");
+    fn warn(&self, of: &codes::Code, instance: &str) {
+        let (code, hub, partition) = (of.id, self.seat.hub.0, self.partition.0);
+        tracing::warn!(code, hub, partition, instance, "{}", of.title);
     }
 
     /// How many of this node have a trouble.

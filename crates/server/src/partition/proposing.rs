@@ -294,6 +294,7 @@ impl Partition {
                 Effect::ScheduleMoved(name, next) => {
                     leader.hold(index, Held::Perform(Perform::ScheduleMoved(name, next)))
                 }
+                Effect::StartDropped(id) => leader.hold(index, Held::Perform(Perform::StartDropped(id))),
                 Effect::FeedGrew(by) => leader.hold(index, Held::Perform(Perform::FeedGrew(by))),
                 Effect::WakeAt(at) => leader.wake_at(at),
                 Effect::AwaitTermination { instance, execution } => {

@@ -70,7 +70,10 @@ impl World {
             Perform::OwnedBy(owner) => return self.owned_by(life, partition, &owner),
             Perform::ScheduleMoved(..) => self.schedule_moved(life, partition),
             Perform::FeedGrew(by) => self.feed_grew(life, partition, by),
-            Perform::InstanceChanged(..) | Perform::TerminationForced(_) | Perform::TimersFired { .. } => {}
+            Perform::InstanceChanged(..)
+            | Perform::TerminationForced(_)
+            | Perform::StartDropped(_)
+            | Perform::TimersFired { .. } => {}
         }
         Ok(())
     }

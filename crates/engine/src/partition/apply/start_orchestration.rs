@@ -50,7 +50,8 @@ fn may_replace(command: &StartOrchestration, existing: &Instance) -> bool {
     command.reuse.as_ref().is_some_and(|policy| policy.replaceable.contains(&status))
 }
 
-fn replace(state: &mut State, mut existing: Instance) -> Loaded<()> {
+/// Frees the id of an instance for another.
+pub(super) fn replace(state: &mut State, mut existing: Instance) -> Loaded<()> {
     // A termination that was asked for reaches as far as it was to.
     terminate::finish(state, &mut existing)?;
     if !existing.is_ended() {

@@ -295,4 +295,7 @@ pub struct StartDetached {
     /// Labels.
     #[prost(btree_map = "string, string", tag = "8")]
     pub tags: BTreeMap<String, String>,
+    /// Whether an instance that has ended gives its id up for this one. From edition 4 on.
+    #[prost(bool, tag = "9")]
+    pub replaces_finished: bool,
 }

@@ -151,6 +151,7 @@ fn start(state: &mut State, row: &mut ScheduleRow, run: &Run, tick: Option<Momen
         scheduled_start: tick,
         trace: None,
         tags: spec.tags.clone(),
+        replaces_finished: false,
     };
     state.send(&target, MessageBody::StartDetached(message))
 }

@@ -17,6 +17,7 @@ use outlast_proto::durable_task as proto;
 use prost::Message;
 use proto::operation_action::OperationActionType;
 use proto::operation_result::ResultType;
+use server::config::IdReusePolicy;
 use server::dispatch::{Task, Token};
 use server::hex;
 use server::node::Hub;
@@ -26,6 +27,7 @@ use tonic::Status;
 use super::answers::{SAID_CHARS_MAX, abandon as give_back, answer_with, give_up, token};
 use super::{lacking, turn};
 use crate::grpc::call::Call;
+use crate::grpc::serve::Shared;
 use crate::grpc::{check, convert, status};
 
 /// A batch's outcome.
@@ -33,12 +35,16 @@ pub(in crate::grpc) async fn complete(
     call: Call,
     answer: proto::EntityBatchResult,
 ) -> Result<proto::CompleteTaskResponse, Status> {
-    settle(&*call.hub().await?, answer).await?;
+    settle(&call.shared, &*call.hub().await?, answer).await?;
     Ok(proto::CompleteTaskResponse {})
 }
 
 /// Brings a batch's outcome to its partition; returns once it is durable.
-pub(super) async fn settle(hub: &Hub, answer: proto::EntityBatchResult) -> Result<(), Status> {
+pub(super) async fn settle(
+    shared: &Shared,
+    hub: &Hub,
+    answer: proto::EntityBatchResult,
+) -> Result<(), Status> {
     let token = token(hub, &answer.completion_token)?;
     let (_, delivered) = handed_out(&token)?;
     let count = u32::try_from(answer.results.len()).unwrap_or(u32::MAX);
@@ -58,7 +64,7 @@ pub(super) async fn settle(hub: &Hub, answer: proto::EntityBatchResult) -> Resul
         lacking::pass_on(hub, &token, name);
         return Ok(());
     }
-    match kept(answer) {
+    match kept(answer, shared.node.config().hubs.id_reuse_policy) {
         Ok(outcome) => bring(hub, &token, outcome).await,
         Err(failure) => fail(hub, &token, failure).await,
     }
@@ -114,9 +120,12 @@ pub(in crate::grpc) async fn abandon(
 }
 
 /// The answer as it is kept, or why it cannot be.
-fn kept(answer: proto::EntityBatchResult) -> Result<CompleteEntityBatch, FailureDetails> {
+fn kept(
+    answer: proto::EntityBatchResult,
+    reuse: IdReusePolicy,
+) -> Result<CompleteEntityBatch, FailureDetails> {
     Ok(CompleteEntityBatch {
-        actions: actions(&answer, answer.encoded_len())?,
+        actions: actions(&answer, reuse)?,
         results: answer.results.into_iter().map(result).collect(),
         state: answer.entity_state,
         ..CompleteEntityBatch::default()
@@ -124,7 +133,11 @@ fn kept(answer: proto::EntityBatchResult) -> Result<CompleteEntityBatch, Failure
 }
 
 /// What the operations asked for, or why the answer cannot be kept.
-fn actions(answer: &proto::EntityBatchResult, bytes: usize) -> Result<Vec<OperationAction>, FailureDetails> {
+fn actions(
+    answer: &proto::EntityBatchResult,
+    reuse: IdReusePolicy,
+) -> Result<Vec<OperationAction>, FailureDetails> {
+    let bytes = answer.encoded_len();
     if bytes > TURN_BYTES_MAX || answer.actions.len() > TURN_ACTIONS_MAX {
         let count = answer.actions.len();
         return Err(turn::too_large(format!(
@@ -135,18 +148,22 @@ fn actions(answer: &proto::EntityBatchResult, bytes: usize) -> Result<Vec<Operat
     turn::value("the entity's state", answer.entity_state.as_deref())?;
     // Of the answer, so that an answer that is given twice asks for the same.
     let id = |number: usize| hex::id_of(format!("{} {number}", answer.completion_token).as_bytes());
-    answer.actions.iter().enumerate().map(|(number, it)| action(it, id(number))).collect()
+    answer.actions.iter().enumerate().map(|(number, it)| action(it, id(number), reuse)).collect()
 }
 
 /// `id`: what a signal is known by.
-fn action(action: &proto::OperationAction, id: String) -> Result<OperationAction, FailureDetails> {
+fn action(
+    action: &proto::OperationAction,
+    id: String,
+    reuse: IdReusePolicy,
+) -> Result<OperationAction, FailureDetails> {
     let kind = match &action.operation_action_type {
         None => return Err(invalid("an action of a kind that this version does not know".to_owned())),
         Some(OperationActionType::SendSignal(signal)) => {
             OperationActionKind::Signal(send_signal(signal, id)?)
         }
         Some(OperationActionType::StartNewOrchestration(start)) => {
-            OperationActionKind::Start(Box::new(start_detached(start)?))
+            OperationActionKind::Start(Box::new(start_detached(start, reuse)?))
         }
     };
     Ok(OperationAction { kind: Some(kind) })
@@ -172,7 +189,10 @@ fn send_signal(
     Ok(EntityOperation { entity: entity.as_str().to_owned(), event })
 }
 
-fn start_detached(start: &proto::StartNewOrchestrationAction) -> Result<StartDetached, FailureDetails> {
+fn start_detached(
+    start: &proto::StartNewOrchestrationAction,
+    reuse: IdReusePolicy,
+) -> Result<StartDetached, FailureDetails> {
     if !start.instance_id.is_empty() {
         InstanceId::parse(&start.instance_id).map_err(|problem| invalid(problem.to_string()))?;
     }
@@ -191,6 +211,7 @@ fn start_detached(start: &proto::StartNewOrchestrationAction) -> Result<StartDet
         scheduled_start: check::scheduled_start(start.scheduled_time),
         trace: start.parent_trace_context.clone().and_then(convert::trace),
         tags: BTreeMap::new(),
+        replaces_finished: reuse == IdReusePolicy::ReplaceFinished,
     })
 }
 
@@ -240,6 +261,10 @@ mod tests {
             actions: actions.into_iter().map(action).collect(),
             ..proto::EntityBatchResult::default()
         }
+    }
+
+    fn kept(answer: proto::EntityBatchResult) -> Result<CompleteEntityBatch, FailureDetails> {
+        super::kept(answer, IdReusePolicy::Reject)
     }
 
     fn failures(command: &CompleteEntityBatch) -> Vec<&str> {

@@ -166,7 +166,8 @@ impl Work {
             self.answering.push(Box::pin(settle_activity(hub, number, answer, site)));
         }
         for answer in batches {
-            self.answering.push(Box::pin(settle_batch(Arc::clone(&self.hub), number, answer)));
+            let (shared, hub) = (Arc::clone(&self.shared), Arc::clone(&self.hub));
+            self.answering.push(Box::pin(settle_batch(shared, hub, number, answer)));
         }
         for token in returned {
             answers::give_back(&self.hub, &token);
@@ -240,9 +241,14 @@ async fn settle_activity(
     (number, settled.err().map(|status| refusal(token, &status)))
 }
 
-async fn settle_batch(hub: Arc<Hub>, number: u64, answer: EntityBatchResult) -> (u64, Option<Refusal>) {
+async fn settle_batch(
+    shared: Arc<Shared>,
+    hub: Arc<Hub>,
+    number: u64,
+    answer: EntityBatchResult,
+) -> (u64, Option<Refusal>) {
     let token = answer.completion_token.clone();
-    let settled = batch::settle(&hub, answer).await;
+    let settled = batch::settle(&shared, &hub, answer).await;
     (number, settled.err().map(|status| refusal(token, &status)))
 }
 

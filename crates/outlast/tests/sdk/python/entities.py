@@ -3,6 +3,7 @@
     entities.py HOST:PORT NAME                runs one against a server that is there
     entities.py --list                        names them
     entities.py bank HOST:PORT TRANSFERS      moves money and counts, whatever happens to the server
+    entities.py jobs HOST:PORT                an entity starts one id twice at once, and again after its end
 
 With OUTLAST_OLDER_FORM set, workers ask for their batches in the older form.
 
@@ -27,7 +28,7 @@ from durabletask.internal import orchestrator_service_pb2 as pb
 from durabletask.internal import tracing
 from durabletask.worker import TaskHubGrpcWorker
 
-from scenarios import DEADLINE, Server, refused, run
+from scenarios import DEADLINE, Server, refused, run, say
 
 SCENARIOS = {}
 OLDER_FORM = "OUTLAST_OLDER_FORM" in os.environ
@@ -363,11 +364,34 @@ def bank(address, transfers):
         print(json.dumps({"signals": counted, "total": total, "locked": locked}), flush=True)
 
 
+def jobs(server):
+    def starter(ctx: EntityContext, numbers):
+        for number in numbers:
+            ctx.schedule_new_orchestration("job", input=number, instance_id="job")
+
+    def job(ctx: task.OrchestrationContext, number):
+        return number
+
+    def ask(ctx: task.OrchestrationContext, numbers):
+        yield ctx.call_entity(entity("starter"), "go", numbers)
+        # This answer is behind the starts, where the hub has one partition.
+        yield ctx.call_entity(entity("starter"), "go", [])
+
+    def output_after(numbers):
+        server.finished(server.start(ask, input=numbers))
+        return server.output("job")
+
+    with working(server, job, ask, entities=[starter]):
+        say(f"outputs {[output_after([1, 2]), output_after([3])]}")
+
+
 def main(address, name="", count="0"):
     if address == "--list":
         print("\n".join(SCENARIOS))
     elif address == "bank":
         bank(name, int(count))
+    elif address == "jobs":
+        run(jobs, name)
     else:
         run(SCENARIOS[name], address)
 

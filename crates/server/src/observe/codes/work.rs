@@ -88,6 +88,11 @@ super::codes! { WORK_CODES
         "Nothing was changed. A turn or a batch is handed out again within five minutes; an activity when its worker goes away, or after `work.activity_timeout`."
         "If `outlast instance show ID` goes on waiting for an activity that has ended, restart its worker."
     }
+    Warning START_DROPPED "OL-3018" "an entity or a schedule has started nothing: the id is in use" {
+        "An entity's operation or a schedule's tick was to start an orchestration under an id that an instance has."
+        "That instance is as it was, and no other was started. The operation or the tick counts as done, and does not hear of it."
+        "Nothing, if the id is there to keep a second one from starting. Otherwise give each start an id of its own; or set `hubs.id_reuse_policy` to `replace_finished`, so that an entity's start replaces an instance that has ended."
+    }
     Warning EVENTS_WAIT "OL-3020" "lifecycle events are not configured yet" {
         "A partition did not answer when its feed of lifecycle events was to be set up as the settings say."
         "Nothing was changed; it is tried again every second. Events of this partition are not kept until then, unless they were before."

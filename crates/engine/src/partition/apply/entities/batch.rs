@@ -20,6 +20,10 @@ use crate::partition::state::entities::mailbox::{MailKind, caller_of, read_opera
 use crate::partition::state::entities::{AnsweredBatch, Entity};
 use crate::rows::Loaded;
 
+/// The edition from which on an entity's start may replace a finished instance. The sender alone asks: once it knows
+/// of the edition, so does every node that may have the receiver.
+const REPLACING_SINCE: u32 = 4;
+
 pub(in crate::partition::apply) fn complete(
     state: &mut State,
     command: &CompleteEntityBatch,
@@ -103,7 +107,9 @@ fn perform(state: &mut State, from: &EntityId, action: Option<&OperationActionKi
             let instance = if start.instance.is_empty() { &execution } else { &start.instance };
             let Ok(target) = InstanceId::parse(instance) else { return Ok(()) };
             let instance = instance.clone();
-            let start = StartDetached { instance, execution, ..StartDetached::clone(start) };
+            let replaces_finished = start.replaces_finished && state.edition >= REPLACING_SINCE;
+            let start =
+                StartDetached { instance, execution, replaces_finished, ..StartDetached::clone(start) };
             state.send(&target, MessageBody::StartDetached(start))
         }
         // An action of a later version: nothing happens, on every replica alike.

@@ -19,10 +19,11 @@ use prost::Message as _;
 use crate::event::{EventKind, FailureDetails, HistoryEvent};
 use crate::id::{EntityId, InstanceId};
 use crate::limits;
-use crate::partition::apply::lifecycle;
+use crate::partition::apply::{lifecycle, start_orchestration};
 use crate::partition::command::{
     EntityOperation, EntityReplied, MessageBody, OperationResult, StartDetached,
 };
+use crate::partition::effect::Effect;
 use crate::partition::state::State;
 use crate::partition::state::entities::mailbox::{Caller, MailKind, caller_of};
 use crate::partition::state::instances::Birth;
@@ -116,11 +117,18 @@ fn reply(state: &mut State, caller: &Caller, mut result: OperationResult) -> Loa
     state.send(&target, MessageBody::EntityReplied(replied))
 }
 
-/// An entity or a schedule starts an orchestration; where its id is in use, that one goes on undisturbed.
+/// An entity or a schedule starts an orchestration; one that runs under its id goes on undisturbed.
 pub(super) fn start_detached(state: &mut State, message: &StartDetached) -> Loaded<()> {
     let Ok(id) = InstanceId::parse(&message.instance) else { return Ok(()) };
-    if EntityId::is_meant(id.as_str()) || state.instance(&id)?.is_some() {
+    if EntityId::is_meant(id.as_str()) {
         return Ok(());
+    }
+    if let Some(existing) = state.instance(&id)? {
+        if !(message.replaces_finished && existing.is_ended()) {
+            state.effect(Effect::StartDropped(id));
+            return Ok(());
+        }
+        start_orchestration::replace(state, existing)?;
     }
     let birth = Birth {
         name: message.name.clone(),
