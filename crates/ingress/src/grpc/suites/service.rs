@@ -89,3 +89,18 @@ async fn health_says_when_the_server_stops_and_reflection_names_its_service() {
     drop((asking, answers, balancer, told));
     bench.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_leader_has_is_never_too_old() {
+    let bench = Bench::new().await;
+    bench.start("a", "n").await;
+    for age_max in ["any", "30s", "0ms"] {
+        let mut get =
+            Request::new(proto::GetInstanceRequest { instance_id: "a".into(), ..Default::default() });
+        get.metadata_mut().insert("outlast-age-max", age_max.parse().expect("a value"));
+        let answer = bench.client.clone().get_instance(get).await.expect(age_max);
+        assert!(answer.get_ref().exists);
+        assert_eq!(answer.metadata().get("outlast-age-ms").expect("an age"), "0");
+    }
+    bench.stop().await;
+}

@@ -34,7 +34,7 @@ impl Local {
     }
 }
 
-/// Says to people how old an answer is, if it is not current.
+/// Says to people how old an answer is, if it says so.
 pub(crate) fn tell_age(as_of: &Value, (look, is_quiet): (&Look, bool)) {
     if !as_of.is_null() && !is_quiet {
         note(&age(as_of, look));
@@ -43,8 +43,11 @@ pub(crate) fn tell_age(as_of: &Value, (look, is_quiet): (&Look, bool)) {
 
 fn age(as_of: &Value, look: &Look) -> String {
     let age = match as_of["age_ms"].as_u64() {
-        Some(age) => format!("may lack what happened in the last {:?}", Duration::from_millis(age)),
-        None => "of unknown age: this node has heard no leader since it started".to_owned(),
+        Some(0) => "current".to_owned(),
+        Some(age) => {
+            format!("not current, may lack what happened in the last {:?}", Duration::from_millis(age))
+        }
+        None => "not current, of unknown age: this node has heard no leader since it started".to_owned(),
     };
     let [partition, index] = ["partition", "index"].map(|field| cell::plain(&as_of[field]));
     let written = cell::time(&as_of["written_at"], look);
@@ -55,7 +58,7 @@ fn age(as_of: &Value, look: &Look) -> String {
             format!("; not shown, because they are not on this node: partitions {}", missing.join(", "))
         }
     };
-    format!("not current, {age}; partition {partition} up to entry {index}, written {written} ago{missing}")
+    format!("{age}; partition {partition} up to entry {index}, written {written} ago{missing}")
 }
 
 #[cfg(test)]
@@ -75,6 +78,8 @@ mod tests {
         as_of["missing"] = json!([1, 4]);
         let missing = "; not shown, because they are not on this node: partitions 1, 4";
         assert_eq!(age(&as_of, &look), told + missing);
+        as_of["age_ms"] = json!(0);
+        assert_eq!(age(&as_of, &look), format!("current; {place}{missing}"));
         as_of["age_ms"] = Value::Null;
         assert!(age(&as_of, &look).contains("of unknown age"), "{}", age(&as_of, &look));
     }

@@ -127,7 +127,7 @@ impl Looking {
             let (waiting, told) = Waiting::new(admission.enter().ok_or(Unavailable::Overloaded)?);
             address.question(Box::new(Question::Here(Box::new(question.clone()))), waiting);
             match told.await.unwrap_or(Err(Unavailable::NotLeading)) {
-                Ok(Answer::Here(answer, as_of)) => return self.see(as_of, begun).map(|()| *answer),
+                Ok(Answer::Here(answer, as_of)) => return self.see(as_of).map(|()| *answer),
                 // It led when it was asked, and leads no more.
                 Err(Unavailable::NotLeading) if self.since(begun) < PATIENCE => {
                     tokio::time::sleep(AGAIN).await;
@@ -146,10 +146,12 @@ impl Looking {
         self.clock.monotonic().saturating_sub(at)
     }
 
-    fn see(&self, as_of: AsOf, asked_at: Duration) -> Result<(), Unavailable> {
+    fn see(&self, as_of: AsOf) -> Result<(), Unavailable> {
         let age = match as_of.whole {
-            Whole::Now => Some(self.since(asked_at)),
-            Whole::At(at) => Some(self.since(at)),
+            // No read is more current, however long it has taken.
+            Whole::Now => Some(Duration::ZERO),
+            // Ages are told in milliseconds, and this one must not pass for that.
+            Whole::At(at) => Some(self.since(at).max(Duration::from_millis(1))),
             Whole::Unknown => None,
         };
         let (seen, mut inside) = (Seen { as_of, age, missing: Vec::new() }, self.lock());
