@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
-use utoipa::openapi::path::{Parameter, ParameterIn};
+use utoipa::openapi::path::{Parameter, ParameterIn, PathItem};
 use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
 use utoipa::openapi::{ContentBuilder, Object, Ref, RefOr, ResponseBuilder, Schema};
 use utoipa::{Modify, OpenApi};
@@ -100,10 +100,7 @@ const DATE: &str = "^((19|20)[0-9]{2}-(0[1-9]|1[0-2])-(0[1-9]|1[0-9]|2[0-8])(T([
 impl Modify for Bounds {
     fn modify(&self, openapi: &mut utoipa::openapi::OpenApi) {
         for (path, item) in &mut openapi.paths.paths {
-            let operations = [&mut item.get, &mut item.post, &mut item.put, &mut item.delete];
-            let parameters = operations.into_iter().flatten().filter_map(|it| it.parameters.as_mut());
-            for parameter in parameters.flatten() {
-                let RefOr::T(parameter) = parameter else { continue };
+            for parameter in parameters_of(item) {
                 if let Some(RefOr::T(Schema::Object(schema))) = &mut parameter.schema {
                     never_null(schema);
                     bound(path, &parameter.name, schema);
@@ -120,6 +117,14 @@ impl Modify for Bounds {
             }
         }
     }
+}
+
+/// Those of all its operations.
+pub(super) fn parameters_of(path: &mut PathItem) -> impl Iterator<Item = &mut Parameter> {
+    let operations = [&mut path.get, &mut path.post, &mut path.put, &mut path.delete];
+    let parameters = operations.into_iter().flatten().filter_map(|it| it.parameters.as_mut()).flatten();
+    parameters
+        .filter_map(|parameter| if let RefOr::T(parameter) = parameter { Some(parameter) } else { None })
 }
 
 fn never_null(schema: &mut Object) {

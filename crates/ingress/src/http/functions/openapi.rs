@@ -7,9 +7,11 @@ use std::sync::LazyLock;
 
 use axum::response::{IntoResponse, Response};
 use http::header;
-use utoipa::{IntoParams, OpenApi};
+use utoipa::openapi::schema::{AnyOfBuilder, ObjectBuilder, Type};
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{IntoParams, Modify, OpenApi};
 
-use super::super::openapi::{Bounds, Errors};
+use super::super::openapi::{Bounds, Errors, parameters_of};
 use super::super::problem::ProblemBody;
 use super::{actions, entities, instances, purge, start};
 
@@ -169,9 +171,25 @@ pub(super) struct Operation {
         entities::list, entities::list_named, entities::show, entities::signal, entities::delete,
     ),
     components(schemas(ProblemBody)),
-    modifiers(&Errors, &Bounds),
+    modifiers(&Errors, &Bounds, &EmptyIsAbsent),
 )]
 struct Api;
+
+/// A flag or a number may be empty, and is absent then. Texts say that in their patterns.
+struct EmptyIsAbsent;
+
+impl Modify for EmptyIsAbsent {
+    fn modify(&self, openapi: &mut utoipa::openapi::OpenApi) {
+        for parameter in openapi.paths.paths.values_mut().flat_map(parameters_of) {
+            if let Some(RefOr::T(Schema::Object(given))) = &parameter.schema
+                && given.schema_type != Type::String.into()
+            {
+                let empty = ObjectBuilder::new().schema_type(Type::String).enum_values(Some([""]));
+                parameter.schema = Some(AnyOfBuilder::new().item(given.clone()).item(empty).into());
+            }
+        }
+    }
+}
 
 static DOCUMENT: LazyLock<String> =
     LazyLock::new(|| Api::openapi().to_pretty_json().expect("the description has only plain values"));
