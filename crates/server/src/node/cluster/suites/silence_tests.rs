@@ -228,10 +228,9 @@ async fn of_two_processes_of_a_node_that_nobody_meets_both_one_is_refused() {
     net.cable.unplug();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_that_cannot_be_removed_are_put_out_of_the_next_replicas_way() {
-    let net = Net::new();
-    let ([first, second, third], _) = leading::three(&net).await;
+/// Three nodes, of which the last has given up a replica and put aside its rows, because its disk removes nothing.
+async fn with_rows_put_aside(net: &Net) -> [Member; 3] {
+    let ([first, second, third], _) = leading::three(net).await;
     first.has_caught_up(third.id).await;
     let (hub, partition) = (first.hub().await.id(), PartitionId(0));
     let aside = third.node.tables_path(hub, partition).with_extension("damaged");
@@ -241,8 +240,32 @@ async fn rows_that_cannot_be_removed_are_put_out_of_the_next_replicas_way() {
     let placed = first.node.change_layout(catalog::Command::PlaceReplicas(rebuild)).await;
     assert!(matches!(placed, Ok(catalog::Reply::Placement(_))), "{placed:?}");
     until(async || third.disk.contents(&aside).is_some()).await;
+    [first, second, third]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_that_cannot_be_removed_are_put_out_of_the_next_replicas_way() {
+    let net = Net::new();
+    let [first, second, third] = with_rows_put_aside(&net).await;
     third.disk.fail_removals(0);
     first.has_voters(3).await;
+    until(async || third.node.metrics().partitions.halted.get() == 0).await;
+    tokio::join!(first.end(&net), second.end(&net), third.end(&net));
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_power_cut_after_rows_were_put_aside_leaves_room_for_the_next_replica() {
+    let net = Net::new();
+    let [first, second, third] = with_rows_put_aside(&net).await;
+    // First: what it says to others after this moment, it would not remember.
+    net.leave(third.id);
+    let disk = third.disk.fork(1);
+    third.end(&net).await;
+    disk.restart(platform::fault::Restart::PowerCut);
+    let third = start(&net, 3, disk).await;
+    first.has_voters(3).await;
+    first.has_caught_up(third.id).await;
     until(async || third.node.metrics().partitions.halted.get() == 0).await;
     tokio::join!(first.end(&net), second.end(&net), third.end(&net));
     net.cable.unplug();
