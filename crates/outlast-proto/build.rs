@@ -11,6 +11,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = protox::compile(["orchestrator_service.proto", "outlast/v1/worker.proto"], ["proto"])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("services.bin"), files.encode_to_vec())?;
-    tonic_prost_build::configure().codec_path("crate::codec::Codec").compile_fds(files)?;
+    let builder = tonic_prost_build::configure().codec_path("crate::codec::Codec");
+    // A history has one of these at most, and each of its events would take twice the room for them.
+    let large = ["executionStarted", "historyState", "executionRewound"];
+    let large = large.map(|event| format!(".HistoryEvent.eventType.{event}"));
+    large.iter().fold(builder, tonic_prost_build::Builder::boxed).compile_fds(files)?;
     Ok(())
 }

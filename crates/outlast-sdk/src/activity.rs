@@ -63,7 +63,7 @@ impl ActivityContext {
             execution_id: instance.execution_id.unwrap_or_default(),
             task_id: request.task_id,
             name: request.name.clone(),
-            tags: request.tags.clone().into_iter().collect(),
+            tags: request.tags.iter().map(|(name, text)| (name.clone(), text.clone())).collect(),
             traceparent: trace.map(|trace| trace.trace_parent.clone()),
             tracestate: trace.and_then(|trace| trace.trace_state.clone()),
             resources: Resources::default(),

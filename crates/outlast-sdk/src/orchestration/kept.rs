@@ -103,7 +103,7 @@ mod tests {
     fn begun() -> pb::HistoryEvent {
         let started =
             pb::ExecutionStartedEvent { name: "main".into(), input: Some("7".into()), ..Default::default() };
-        event(-1, pb::history_event::EventType::ExecutionStarted(started))
+        event(-1, pb::history_event::EventType::ExecutionStarted(started.into()))
     }
 
     #[test]

@@ -219,7 +219,7 @@ impl<'a> Replay<'a> {
             Some(Event::OrchestratorStarted(_)) => {
                 self.turn.borrow_mut().now = event.timestamp.unwrap_or_default();
             }
-            Some(Event::ExecutionStarted(started)) => self.start(started, event.timestamp),
+            Some(Event::ExecutionStarted(started)) => self.start(*started, event.timestamp),
             Some(Event::TaskCompleted(done)) => self.resolve(done.task_scheduled_id, Ok(done.result)),
             Some(Event::TaskFailed(failed)) => {
                 self.resolve(failed.task_scheduled_id, Err(Failure::from_wire(failed.failure_details)));

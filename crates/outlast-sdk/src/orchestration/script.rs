@@ -87,7 +87,7 @@ impl Script {
         let mut script = Self { functions, kept, past, seconds: 0 };
         let started =
             pb::ExecutionStartedEvent { name: "main".into(), input: Some("7".into()), ..Default::default() };
-        let actions = script.turn(vec![event(-1, Event::ExecutionStarted(started))]);
+        let actions = script.turn(vec![event(-1, Event::ExecutionStarted(started.into()))]);
         (script, actions)
     }
 

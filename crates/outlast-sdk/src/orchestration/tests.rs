@@ -95,7 +95,8 @@ fn key_in(execution: &str, at: Timestamp) -> String {
     let code = functions(async |ctx, _| call::<u32>(&ctx, "charge", 1).await);
     let started =
         pb::ExecutionStartedEvent { name: "main".into(), input: Some("7".into()), ..Default::default() };
-    let started = pb::HistoryEvent { timestamp: Some(at), ..event(-1, Event::ExecutionStarted(started)) };
+    let started =
+        pb::HistoryEvent { timestamp: Some(at), ..event(-1, Event::ExecutionStarted(started.into())) };
     let request = pb::OrchestratorRequest {
         execution_id: Some(execution.into()),
         new_events: vec![started],
@@ -389,7 +390,7 @@ fn custom_status_and_sub_orchestration_reach_the_server() {
     let started =
         pb::ExecutionStartedEvent { name: "main".into(), input: Some("7".into()), ..Default::default() };
     let request = pb::OrchestratorRequest {
-        new_events: vec![event(-1, Event::ExecutionStarted(started))],
+        new_events: vec![event(-1, Event::ExecutionStarted(started.into()))],
         ..Default::default()
     };
     let response = replay::run(&code, request, String::new());

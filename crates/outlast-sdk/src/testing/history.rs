@@ -91,7 +91,7 @@ fn event(line: Line) -> Result<Option<Event>, Failure> {
     let instance_id = line.instance.unwrap_or_default();
     Ok(Some(match line.kind.as_str() {
         "OrchestratorStarted" => Event::OrchestratorStarted(pb::OrchestratorStartedEvent {}),
-        "ExecutionStarted" => Event::ExecutionStarted(pb::ExecutionStartedEvent {
+        "ExecutionStarted" => Event::ExecutionStarted(Box::new(pb::ExecutionStartedEvent {
             name,
             version: line.version,
             input: value,
@@ -102,7 +102,7 @@ fn event(line: Line) -> Result<Option<Event>, Failure> {
             parent_instance: line.parent.map(parent),
             tags: line.tags.into_iter().collect(),
             ..Default::default()
-        }),
+        })),
         "ExecutionCompleted" => Event::ExecutionCompleted(pb::ExecutionCompletedEvent {
             orchestration_status: if failure_details.is_some() {
                 pb::OrchestrationStatus::Failed.into()

@@ -108,7 +108,7 @@ impl Server {
             instance_id: id.to_owned(),
             execution_id: Some(execution.clone()),
         });
-        let first = self.event(Event::ExecutionStarted(started.clone()));
+        let first = self.event(Event::ExecutionStarted(started.clone().into()));
         let instance = Instance { execution, started, inbox: vec![first], ..Instance::default() };
         self.instances.insert(id.to_owned(), instance);
     }

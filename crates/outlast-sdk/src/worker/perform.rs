@@ -172,19 +172,19 @@ fn failed_turn(token: String, failure: Failure) -> pb::OrchestratorResponse {
 /// Runs an activity as a task of its own, within the limit, and has its answer sent.
 pub(super) fn activity(
     shared: &Arc<Shared>,
-    request: pb::ActivityRequest,
+    mut request: pb::ActivityRequest,
     token: String,
     (in_hand, way): (InHand, &Way),
 ) {
     let (shared, way) = (Arc::clone(shared), way.clone());
     tokio::spawn(async move {
         let permit = Arc::clone(&shared.activities).acquire_owned().await;
-        let context = ActivityContext::new(&request);
+        let (context, input) = (ActivityContext::new(&request), request.input.take());
         let observer = &shared.registry.observer;
         let result = tokio::select! {
             biased;
             () = shared.dropped() => return,
-            result = observer.activity(&request.name, run_activity(&shared, context, &request)) => result,
+            result = observer.activity(&request.name, run_activity(&shared, context, input)) => result,
         };
         drop(permit);
         let answered = Answered::Activity(response(request, token, result), in_hand);
@@ -195,7 +195,8 @@ pub(super) fn activity(
             Way::Calls(_) => Some(answered),
         };
         if let Some(Answered::Activity(answer, in_hand)) = left {
-            call_with_activity(&shared, answer).await;
+            // In a box: a call takes several times the room of all the rest, and few that have a stream make one.
+            Box::pin(call_with_activity(&shared, answer)).await;
             drop(in_hand);
         }
     });
@@ -204,13 +205,12 @@ pub(super) fn activity(
 async fn run_activity(
     shared: &Shared,
     context: ActivityContext,
-    request: &pb::ActivityRequest,
+    input: Option<String>,
 ) -> Result<String, Failure> {
-    let Some(function) = shared.registry.activities.get(&request.name) else {
-        let message = format!("no activity '{}' is registered with this worker", request.name);
+    let Some(function) = shared.registry.activities.get(&context.name) else {
+        let message = format!("no activity '{}' is registered with this worker", context.name);
         return Err(Failure::new("ActivityTaskNotFound", message));
     };
-    let input = request.input.clone();
     let started = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| function(context, input)));
     Guarded(started.map_err(|panic| Failure::from_panic(panic.as_ref()))?).await
 }
