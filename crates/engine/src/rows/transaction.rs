@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use prost::Message;
 
 use crate::rows::value::{Kept, Row, Value};
 use crate::rows::{Key, Needs, Range, WorkingSet};
@@ -93,6 +94,20 @@ impl<'a> Transaction<'a> {
 
     pub(crate) fn put_bytes(&mut self, key: Key, bytes: Bytes) -> Loaded<()> {
         self.put_value(key, bytes.into())
+    }
+
+    /// Puts bytes behind those of a row that exists; how many it has then. Only the first time in an entry copies it.
+    pub(crate) fn append(&mut self, key: Key, more: &impl Message) -> Loaded<usize> {
+        let before = match self.changes.get_mut(&key) {
+            Some(changed) => changed.take().map(|value| value.bytes),
+            None => self.bytes(&key)?,
+        };
+        let mut bytes = Vec::from(before.expect("only a row that exists is added to"));
+        bytes.reserve_exact(more.encoded_len());
+        more.encode_raw(&mut bytes);
+        let length = bytes.len();
+        self.changes.insert(key, Some(Bytes::from(bytes).into()));
+        Ok(length)
     }
 
     fn put_value(&mut self, key: Key, value: Value) -> Loaded<()> {

@@ -155,13 +155,9 @@ impl State<'_> {
             return Ok(());
         }
         // Protobuf messages concatenate, so a chunk grows without being decoded.
-        let key = queue.chunk(head.next - 1);
-        let tail = self.tx.bytes(&key)?.expect("InboxIsWhole: the last chunk exists");
-        let mut chunk = Vec::with_capacity(tail.len() + part.encoded_len());
-        chunk.extend_from_slice(&tail);
-        part.encode_raw(&mut chunk);
-        head.tail_bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
-        self.tx.put_bytes(key, Bytes::from(chunk))
+        let tail_bytes = self.tx.append(queue.chunk(head.next - 1), &part)?;
+        head.tail_bytes = u32::try_from(tail_bytes).unwrap_or(u32::MAX);
+        Ok(())
     }
 
     /// Puts items first, in order, before all that waits.
