@@ -17,16 +17,17 @@ pub(super) fn load(
     tables: &Tables,
     rows: &mut WorkingSet,
 ) -> Result<u64, Halt> {
-    let mut read = 0;
+    let mut stored = Vec::new();
     for key in &needs.keys {
-        let value = match overlay.get(key) {
-            Found::Value(value) => Some(value),
-            Found::Deleted => None,
-            Found::Unknown => {
-                read += 1;
-                tables.get(key.as_bytes())?
-            }
-        };
+        match overlay.get(key) {
+            Found::Value(value) => rows.load(key.clone(), Some(value))?,
+            Found::Deleted => rows.load(key.clone(), None)?,
+            Found::Unknown => stored.push(key),
+        }
+    }
+    let values = tables.get_all(&stored.iter().map(|key| key.as_bytes()).collect::<Vec<_>>())?;
+    let mut read = u64::try_from(values.len()).unwrap_or(u64::MAX);
+    for (key, value) in stored.into_iter().zip(values) {
         rows.load(key.clone(), value)?;
     }
     for range in &needs.ranges {

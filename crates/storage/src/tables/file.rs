@@ -87,18 +87,17 @@ impl Tables {
     /// The value of a key, its checksum verified. Where there is none, those of its two neighbours are: one of them
     /// may be this row with a key that has rotted, or may have led the search astray.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.read(|transaction| value_of(&transaction.open_table(ROWS)?, key))
+    }
+
+    /// [`Tables::get`] of each key, in their order. All are read in one transaction.
+    pub fn get_all(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>, Error> {
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
         self.read(|transaction| {
             let rows = transaction.open_table(ROWS)?;
-            let Some(stored) = rows.get(key)? else {
-                check_before(&rows, key)?;
-                if let Some((after, stored)) = rows.range::<&[u8]>(key..)?.next().transpose()? {
-                    in_order(Some(key), after.value())?;
-                    verified(after.value(), stored.value())?;
-                }
-                return Ok(None);
-            };
-            let (_, value) = verified(key, stored.value())?;
-            Ok(Some(Bytes::copy_from_slice(value)))
+            keys.iter().map(|key| value_of(&rows, key)).collect()
         })
     }
 
@@ -459,6 +458,23 @@ pub(super) fn verified<'a>(key: &[u8], stored: &'a [u8]) -> Result<(u32, &'a [u8
     row::unwrap(key, stored).map_err(|why| Trouble::Rot(Some(key.to_vec()), why))
 }
 
+/// See [`Tables::get`].
+fn value_of(
+    rows: &ReadOnlyTable<&'static [u8], &'static [u8]>,
+    key: &[u8],
+) -> Result<Option<Bytes>, Trouble> {
+    let Some(stored) = rows.get(key)? else {
+        check_before(rows, key)?;
+        if let Some((after, stored)) = rows.range::<&[u8]>(key..)?.next().transpose()? {
+            in_order(Some(key), after.value())?;
+            verified(after.value(), stored.value())?;
+        }
+        return Ok(None);
+    };
+    let (_, value) = verified(key, stored.value())?;
+    Ok(Some(Bytes::copy_from_slice(value)))
+}
+
 /// The row before `key` is whole, and is before it. redb checks nothing that it reads on its way.
 fn check_before(rows: &ReadOnlyTable<&'static [u8], &'static [u8]>, key: &[u8]) -> Result<(), Trouble> {
     let Some((before, stored)) = rows.range::<&[u8]>(..key)?.next_back().transpose()? else { return Ok(()) };
@@ -532,6 +548,7 @@ mod tests {
         drop(tables);
         let tables = Tables::open(Arc::new(disk.clone()), path, Options::default()).unwrap();
         assert_eq!(tables.get(b"b").unwrap().unwrap(), "2");
+        assert_eq!(tables.get_all(&[b"b", b"c", b"a"]).unwrap(), [Some("2".into()), None, Some("1".into())]);
         assert_eq!(tables.applied().unwrap(), applied);
     }
 }
