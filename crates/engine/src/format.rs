@@ -34,13 +34,22 @@ use crate::partition::state::sweeps::SweepRow;
 use crate::partition::state::terminations::TerminationRow;
 use crate::partition::state::timers::{DueRow, TimerRow};
 use crate::partition::state::values::ValueRow;
-use crate::rows::{Key, Row};
+use crate::rows::{Key, Row, Value};
+
+/// [`check`] of a row that was asked for by its key. An instance is about to be read again, mostly several times, and
+/// stays as the check has read it.
+pub(crate) fn checked(key: &Key, value: Bytes) -> Result<Value, String> {
+    match key.room() {
+        keys::INSTANCE => instance(&value).map(|row| Value::read_as(value, row)),
+        _ => check(key, &value).map(|()| value.into()),
+    }
+}
 
 /// An error text where `value` is not what the room of `key` holds.
 pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
     match key.room() {
         keys::META => is::<MetaRow>(value),
-        keys::INSTANCE => instance(value),
+        keys::INSTANCE => instance(value).map(drop),
         keys::VALUE | keys::ACTIVITY_INPUT => is::<ValueRow>(value),
         keys::HISTORY => read_chunk(value).map(|_| ()),
         keys::INBOX => inbox(value),
@@ -93,7 +102,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
 }
 
 fn is<R: Row>(value: &Bytes) -> Result<(), String> {
-    R::decode(value.clone()).map(|_| ()).map_err(|error| error.to_string())
+    R::read(value).map(drop).map_err(|error| error.to_string())
 }
 
 fn reply(value: &Bytes) -> Result<(), String> {
@@ -111,15 +120,15 @@ fn mailbox(value: &Bytes) -> Result<(), String> {
     MailKind::check(&chunk)
 }
 
-fn instance(value: &Bytes) -> Result<(), String> {
-    let row = InstanceRow::decode(value.clone()).map_err(|error| error.to_string())?;
+fn instance(value: &Bytes) -> Result<InstanceRow, String> {
+    let row = InstanceRow::read(value).map_err(|error| error.to_string())?;
     if row.status.is_none() {
         return Err("an instance has no status".to_owned());
     }
     if !row.values_are_known() {
         return Err(format!("an instance names unknown texts: {:#x}", row.values));
     }
-    Ok(())
+    Ok(row)
 }
 
 /// Golden rows are read without losing a field: a number that changed would show here.

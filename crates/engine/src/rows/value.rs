@@ -1,7 +1,7 @@
 //! A row's bytes, and beside them the row itself where nearly every entry reads it.
 //!
 //! Whoever reads such a row shares it with the working set, and has a copy of his own as soon as he changes
-//! it. Not here: rows that came from the store; they are read from their bytes until they are written next.
+//! it. Not here: which rows are kept when they come from the store (`format`); others are not until they are written.
 
 use std::any::Any;
 use std::ops::{Deref, DerefMut};
@@ -61,6 +61,11 @@ impl Value {
 
     pub(crate) fn of_kept<R: Row>(Kept(row): &Kept<R>) -> Self {
         Self { row: Some(Arc::clone(row) as Arc<dyn Any + Send + Sync>), ..Self::of(&**row) }
+    }
+
+    /// Stored bytes, and what they were read as.
+    pub(crate) fn read_as<R: Row>(bytes: Bytes, row: R) -> Self {
+        Self { bytes, row: Some(Arc::new(row)) }
     }
 
     pub(crate) fn row<R: Row>(&self) -> R {

@@ -5,6 +5,7 @@
 //! first two answer a question.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt;
 
 use bytes::Bytes;
@@ -98,13 +99,19 @@ impl WorkingSet {
     /// Takes a row from the store; `None`: the store has no such row. A row that is already in
     /// memory is newer and stays.
     pub fn load(&mut self, key: Key, value: Option<Bytes>) -> Result<(), Corrupt> {
-        if self.cells.contains_key(&key) {
-            return Ok(());
-        }
-        if let Some(value) = &value {
-            format::check(&key, value).map_err(|reason| Corrupt { key: key.clone(), reason })?;
-        }
-        self.put(key, Cell { value: value.map(Value::from), digest: None, used: self.clock });
+        self.load_with(key, |key| value.map(|value| format::checked(key, value)).transpose())
+    }
+
+    fn load_with(
+        &mut self,
+        key: Key,
+        read: impl FnOnce(&Key) -> Result<Option<Value>, String>,
+    ) -> Result<(), Corrupt> {
+        let Entry::Vacant(place) = self.cells.entry(key) else { return Ok(()) };
+        let value = read(place.key()).map_err(|reason| Corrupt { key: place.key().clone(), reason })?;
+        let cell = Cell { value, digest: None, used: self.clock };
+        self.bytes += cell.bytes(place.key().as_bytes().len());
+        place.insert(cell);
         Ok(())
     }
 
@@ -117,7 +124,7 @@ impl WorkingSet {
             Some(_) | None => range.to.clone(),
         };
         for (key, value) in rows {
-            self.load(key, Some(value))?;
+            self.load_with(key, |key| format::check(key, &value).map(|()| Some(value.into())))?;
         }
         if range.limit > 0 {
             self.covered.push((range.from.clone(), to));
@@ -136,17 +143,24 @@ impl WorkingSet {
         if self.bytes <= bytes_max {
             return;
         }
-        let mut order: Vec<(u64, Key)> =
-            self.cells.iter().map(|(key, cell)| (cell.used, key.clone())).collect();
-        order.sort_unstable();
-        // A little more than asked, so that the next few loads do not sort again.
-        let goal = bytes_max - bytes_max / 8;
-        for (_, key) in order {
-            if self.bytes <= goal {
-                break;
-            }
-            self.forget(&key);
+        let mut bytes_by_use: BTreeMap<u64, usize> = BTreeMap::new();
+        for (key, cell) in &self.cells {
+            *bytes_by_use.entry(cell.used).or_default() += cell.bytes(key.as_bytes().len());
         }
+        // A little more than asked, so that the next few loads do not go through all again.
+        let goal = bytes_max - bytes_max / 8;
+        while let Some(oldest) = bytes_by_use.first_entry().filter(|it| self.bytes - it.get() >= goal) {
+            self.bytes -= oldest.remove();
+        }
+        // Of those that were used together then, as many go as have to.
+        let edge = bytes_by_use.keys().next().copied().unwrap_or(u64::MAX);
+        self.cells.retain(|key, cell| {
+            let goes_too = cell.used == edge && self.bytes > goal;
+            if goes_too {
+                self.bytes -= cell.bytes(key.as_bytes().len());
+            }
+            cell.used >= edge && !goes_too
+        });
         self.covered.clear();
     }
 
@@ -252,15 +266,10 @@ impl WorkingSet {
 
     /// Hardly anybody asks for a row that was removed; who does loads it again.
     fn remove(&mut self, key: &Key) -> Option<u64> {
-        let digest = self.cells.get(key).filter(|cell| cell.value.is_some())?.digest(key);
-        self.forget(key);
-        Some(digest.wrapping_neg())
-    }
-
-    fn forget(&mut self, key: &Key) {
-        if let Some(cell) = self.cells.remove(key) {
-            self.bytes -= cell.bytes(key.as_bytes().len());
-        }
+        let Entry::Occupied(place) = self.cells.entry(key.clone()) else { return None };
+        let cell = place.get().value.is_some().then(|| place.remove())?;
+        self.bytes -= cell.bytes(key.as_bytes().len());
+        Some(cell.digest(key).wrapping_neg())
     }
 
     fn put(&mut self, key: Key, cell: Cell) {
@@ -268,6 +277,31 @@ impl WorkingSet {
         self.bytes += cell.bytes(key_bytes);
         if let Some(old) = self.cells.insert(key, cell) {
             self.bytes -= old.bytes(key_bytes);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rows::KeyBuilder;
+
+    #[test]
+    fn the_longest_unused_rows_go_and_no_more_than_have_to() {
+        const CELL_BYTES: usize = CELL_OVERHEAD_BYTES + 1;
+        let oldest_first = [(1, 7), (1, 8), (2, 1), (2, 5), (2, 9), (3, 2), (3, 3)];
+        for bytes_max in 0..oldest_first.len() * CELL_BYTES {
+            let mut rows = WorkingSet::new();
+            for (clock, room) in oldest_first {
+                rows.clock = clock;
+                rows.load(KeyBuilder::room(room).key(), None).unwrap();
+            }
+            rows.evict(bytes_max);
+            let count = (bytes_max - bytes_max / 8) / CELL_BYTES;
+            let mut newest: Vec<u8> = oldest_first.iter().rev().take(count).map(|(_, room)| *room).collect();
+            newest.sort_unstable();
+            assert_eq!(rows.cells.keys().map(Key::room).collect::<Vec<_>>(), newest, "{bytes_max}");
+            assert_eq!(rows.bytes(), count * CELL_BYTES);
         }
     }
 }

@@ -10,7 +10,7 @@ use engine::partition::command::*;
 use engine::partition::effect::{Effect, Refusal, Reply};
 use engine::partition::view;
 
-use crate::payloads::{answer, start, turn};
+use crate::payloads::{answer, start, store, turn};
 use crate::support::{LINEAGE, Machine, Memory};
 
 #[test]
@@ -145,6 +145,23 @@ fn a_page_for_instances_that_are_not_in_memory_takes_as_many_attempts_as_one_mes
         machine.rounds_of(&Command::ReceiveMessages(page))
     });
     assert_eq!(one, all);
+}
+
+#[test]
+fn nothing_is_missed_once_the_instances_of_due_timers_are_loaded() {
+    let mut machine = Machine::led(Memory::Forgets);
+    // Where there is a large text, the same entry looks for those that nobody names.
+    machine.apply(store(b'p', 9, 0..9, 1_000));
+    for id in (0..100).map(|number| InstanceId::parse(&format!("t{number}")).unwrap()) {
+        machine.apply(start(id.as_str(), "1"));
+        let (first, timer) = (turn(&mut machine, &id, 4 << 20), ActionKind::CreateTimer(Default::default()));
+        answer(&mut machine, &first, vec![Action { id: 1, kind: Some(timer) }]);
+    }
+    let missed = std::iter::from_fn(|| {
+        let needs = engine::partition::needs(&Command::FireTimers(FireTimers {}), machine.at, &machine.rows);
+        (!needs.is_empty()).then(|| machine.load(&needs)).map(|()| needs.keys.len())
+    });
+    assert_eq!(missed.take(20).last(), Some(200), "an instance and a timer each");
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub(crate) fn name(text: &mut String) {
     *text = reference(letter.as_bytes()[0], bytes.parse().unwrap()).to_text();
 }
 
-fn store(letter: u8, bytes: u32, range: std::ops::Range<u32>, keep_ms: u64) -> Command {
+pub(crate) fn store(letter: u8, bytes: u32, range: std::ops::Range<u32>, keep_ms: u64) -> Command {
     Command::StorePayload(StorePayload {
         hash: Bytes::from(vec![letter; 32]),
         bytes,

@@ -163,6 +163,12 @@ fn ending(complete: &CompleteOrchestration) -> Option<Option<Ending>> {
     }
 }
 
+/// Whether the list closes with the instance's end, as workers send that.
+pub(super) fn end_it(actions: &[Action]) -> bool {
+    let last = actions.last().and_then(|action| action.kind.as_ref());
+    matches!(last, Some(ActionKind::CompleteOrchestration(end)) if ending(end).flatten().is_some())
+}
+
 /// The first ending of the list wins.
 fn outcome(actions: &[Action]) -> Outcome {
     for action in actions {

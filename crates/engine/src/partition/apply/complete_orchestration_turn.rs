@@ -30,6 +30,10 @@ pub(super) fn apply(state: &mut State, command: &CompleteOrchestrationTurn) -> L
     if !is_current(state, &instance, command) {
         return Ok(Reply::Refused(Refusal::StaleWorkItem));
     }
+    if actions::end_it(&command.actions) {
+        // It is read last, and nothing has needed it since the start: all of the turn would be done again for it.
+        state.want_listed(&instance)?;
+    }
     let was_pending = instance.status().shown() == StatusName::Pending;
     let consumed = consume(state, &mut instance, command)?;
     instance.row.answered = Some(answered);

@@ -22,12 +22,13 @@ use crate::time::Timestamp;
 pub(super) fn apply(state: &mut State) -> Loaded<()> {
     let early = if mutants::active(mutants::TIMER_COMPARE) { Duration::from_secs(1) } else { Duration::ZERO };
     let after_now = state.at.plus(early).plus(Duration::from_nanos(1));
+    // What is read afterwards is asked for first: each row that is missed would have the whole page read again.
+    next_due(state, after_now)?;
+    state.due_operations(after_now, limits::CASCADE_ROWS_MAX)?;
+    state.idle_before(after_now)?;
     let page = state.tx.range(&timers::due_before(after_now, limits::CASCADE_ROWS_MAX))?;
     let due: Vec<DueRow> = page.iter().map(|(_, bytes)| decode(bytes)).collect();
     want_all(state, &due)?;
-    // What is read afterwards is asked for first: each row that is missed would have all timers fired again.
-    state.due_operations(after_now, limits::CASCADE_ROWS_MAX)?;
-    next_due(state, after_now)?;
     for row in &due {
         state.remove_timer(row.number, row.due.into(), row.task())?;
         let instance = state.instance_named(&row.instance)?;

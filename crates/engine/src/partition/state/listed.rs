@@ -45,6 +45,11 @@ impl Listed {
 }
 
 impl State<'_> {
+    /// Asks for the row that goes when an open instance ends.
+    pub(crate) fn want_listed(&self, instance: &Instance) -> Loaded<()> {
+        self.tx.want([keys::listed(Listed::Open.number(), &instance.id)])
+    }
+
     /// Moves an instance from the list of one status to that of another.
     pub(crate) fn list(
         &mut self,

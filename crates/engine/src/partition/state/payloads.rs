@@ -166,20 +166,23 @@ impl State<'_> {
 
     /// Removes a page of what nothing names and whose time is over. True: there is more.
     pub(crate) fn remove_idle(&mut self, after_now: Timestamp) -> Loaded<bool> {
-        if self.meta.payloads == 0 {
-            return Ok(false);
-        }
-        let room = KeyBuilder::room(keys::PAYLOAD_IDLE);
-        let limit = usize::try_from(PARTS_REMOVED_MAX).unwrap_or(usize::MAX);
-        let range = Range { from: room.clone().key(), to: room.time(after_now).key(), limit };
-        let idle = self.tx.range(&range)?;
+        let idle = self.idle_before(after_now)?;
         let mut left = PARTS_REMOVED_MAX;
         for (key, bytes) in &idle {
             if !self.remove_parts(key, bytes, &mut left)? {
                 return Ok(true);
             }
         }
-        Ok(idle.len() >= limit)
+        Ok(idle.len() >= PARTS_REMOVED_MAX as usize)
+    }
+
+    /// The first of those that nobody names and whose time is over before `to`.
+    pub(crate) fn idle_before(&self, to: Timestamp) -> Loaded<Vec<(Key, Bytes)>> {
+        if self.meta.payloads == 0 {
+            return Ok(Vec::new());
+        }
+        let (room, limit) = (KeyBuilder::room(keys::PAYLOAD_IDLE), PARTS_REMOVED_MAX as usize);
+        self.tx.range(&Range { from: room.clone().key(), to: room.time(to).key(), limit })
     }
 
     /// From the end, so that what is left is a beginning. True: nothing is left.
