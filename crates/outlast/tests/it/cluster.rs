@@ -542,6 +542,7 @@ fn none_of_three_is_taken_out(cluster: &Cluster) {
     let said = cluster.ask_in_vain(1, &["node", "drain", "n3"], 1);
     assert!(said.contains("OL-2062") && said.contains("could not leave n3"), "{said}");
     assert_eq!(cluster.ask(1, &["node", "drain", "n3", "--force"])["state"], "draining");
+    assert_eq!(cluster.ask(1, &["node", "drain", "n3"])["state"], "draining", "it is so already");
     let said = cluster.ask_in_vain(1, &["node", "remove", "n3", "--yes"], 1);
     assert!(said.contains("OL-2061") && said.contains("are placed on n3"), "{said}");
     assert_eq!(cluster.ask(1, &["node", "resume", "n3"])["state"], "active");

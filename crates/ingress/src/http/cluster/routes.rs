@@ -131,7 +131,8 @@ pub(in super::super) async fn drain(
     for _ in 0..DRAIN_TRIES_MAX {
         let layout = app.backend.layout().await?;
         let found = find(&layout, &node)?;
-        if !draining.force {
+        // One that is draining was judged, or insisted on.
+        if !draining.force && found.state != NodeState::Draining {
             has_room(&layout, found)?;
         }
         if draining.dry_run {
