@@ -211,7 +211,7 @@ impl Backend for NodeApi {
     }
 
     fn serves(&self) -> bool {
-        self.node.get().is_none_or(|node| node.serves())
+        self.node.get().is_none_or(|node| node.serves() && !node.gateway().is_removed())
     }
 
     fn clock(&self) -> Arc<dyn Clock> {

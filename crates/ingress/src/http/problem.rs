@@ -191,6 +191,7 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::DATA_TOO_OLD, StatusCode::SERVICE_UNAVAILABLE),
     (&codes::QUEUE_FULL, StatusCode::INSUFFICIENT_STORAGE),
     (&codes::QUEUE_BROKEN, StatusCode::SERVICE_UNAVAILABLE),
+    (&codes::PEER_REMOVED, StatusCode::SERVICE_UNAVAILABLE),
     (&codes::PARTITION_HALTED, StatusCode::SERVICE_UNAVAILABLE),
     (&codes::OVERLOADED, StatusCode::SERVICE_UNAVAILABLE),
     (&codes::DISK_FULL, StatusCode::INSUFFICIENT_STORAGE),

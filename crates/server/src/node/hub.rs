@@ -158,6 +158,11 @@ impl Hub {
         &self.links.dispatch
     }
 
+    /// See [`Gateway::is_removed`].
+    pub(crate) fn is_on_a_removed_node(&self) -> bool {
+        self.gateway.is_removed()
+    }
+
     /// Asks the instance's partition; answers once the outcome is committed, or the command is queued where
     /// the caller has a [`Wish`].
     pub async fn ask(&self, instance: &InstanceId, command: Command) -> Result<Reply, Unavailable> {

@@ -220,6 +220,9 @@ impl Wish {
             Reply::Started { instance: instance.clone(), by: LogId { term: 0, index: 0 } }
         };
         let queued = self.queued.change(|store| {
+            if hub.is_on_a_removed_node() {
+                return Err(Trouble::Removed);
+            }
             let was_sound = store.trouble().is_none();
             let queued = store.push(write, command);
             // The disk has failed at this very write: the next start may find it, and send it.

@@ -128,6 +128,9 @@ pub enum Trouble {
     /// The file cannot be read or written.
     #[error("the queued writes of this node cannot be read or written: {0}")]
     File(String),
+    /// No other node speaks with this one any more.
+    #[error("this node was removed from the cluster and would never send the write: it is not queued")]
+    Removed,
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "fits `map_err` as it is")]

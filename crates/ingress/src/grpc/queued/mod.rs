@@ -52,6 +52,7 @@ pub(super) async fn answered<T>(
         let (code, kind) = match &trouble {
             Trouble::Full { .. } => (&codes::QUEUE_FULL, Code::ResourceExhausted),
             Trouble::File(_) => (&codes::QUEUE_BROKEN, Code::Unavailable),
+            Trouble::Removed => (&codes::PEER_REMOVED, Code::Unavailable),
         };
         status::coded(code, kind, trouble.to_string())
     })?;

@@ -111,6 +111,7 @@ fn problem(trouble: &Trouble) -> Problem {
     let code = match trouble {
         Trouble::Full { .. } => &codes::QUEUE_FULL,
         Trouble::File(_) => &codes::QUEUE_BROKEN,
+        Trouble::Removed => &codes::PEER_REMOVED,
     };
     Problem::new(code, trouble.to_string())
 }

@@ -5,6 +5,7 @@
 //! an order does (`tests/sdk/python/orders.py`).
 
 mod apps;
+mod closed;
 mod drained;
 mod outages;
 pub(crate) mod receiver;

@@ -65,8 +65,8 @@ super::codes! { PEER_CODES
     }
     Error PEER_REMOVED "OL-5017" "a node that was removed wants to take part" {
         "A node connected that was taken out of the cluster for good. Its number is never used again."
-        "The others do not speak with it. Nothing was changed."
-        "Stop it. To use the machine again, give it an empty data directory and let it join as a new node."
+        "The others do not speak with it. It is not ready, and queues no writes. Nothing was changed."
+        "See by `outlast node queued list` whether it has queued a write before it knew, and give that to another node. Stop it. To use the machine again, give it an empty data directory and let it join as a new node."
     }
     Warning PEER_MISUNDERSTOOD "OL-5018" "what another node says makes no sense here" {
         "A node of this cluster sent a question, an answer or a worker's filter that this node cannot read. The log line names the node and the reason."

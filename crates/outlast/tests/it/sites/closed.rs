@@ -1,0 +1,28 @@
+//! A site that is closed for good: its last node is removed, and its process may run on.
+//!
+//! Not here: sites that come back (`drained`, `outages`).
+
+use crate::cluster::Cluster;
+
+const SITE: &str = "OUTLAST_LOCATION__SITE";
+/// How a command ends whose server cannot take it.
+const UNAVAILABLE: i32 = 6;
+
+#[test]
+fn the_last_node_of_a_site_is_removed_and_nothing_waits_for_it() {
+    let cluster =
+        Cluster::of_each(&[&[(SITE, "east")], &[(SITE, "west")], &[(SITE, "north")], &[(SITE, "west")]]);
+    cluster.is_at_rest();
+    let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
+    let ask = |line| cluster.ask(0, &words(line));
+    ask("hub create default --partitions 1");
+    cluster.ask_until(2, &words("instance list"), |_| true);
+    ask("node drain n3 --force");
+    assert_eq!(ask("node decommission n3 --yes")["state"], "removed");
+
+    let removed = cluster.nodes[2].server();
+    crate::until::until_it_is(|| removed.status().to_string(), |said| said.contains("OL-5017"));
+    let said = cluster.ask_in_vain(2, &words("instance start order --queue-when-unreachable"), UNAVAILABLE);
+    assert!(said.contains("OL-5017"), "{said}");
+    assert_eq!(cluster.ask(2, &words("node queued list"))["queued"], serde_json::json!([]));
+}
