@@ -22,7 +22,7 @@ impl State<'_> {
             return Ok(Reply::Refused(Refusal::Invalid));
         }
         if let Some(policy) = &command.policy
-            && let Some(refusal) = self.complaint_about(policy)?
+            && let Some(refusal) = self.complaint_about(policy, None)?
         {
             return Ok(Reply::Refused(refusal));
         }

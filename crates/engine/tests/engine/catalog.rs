@@ -387,7 +387,7 @@ pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 21] = [
+pub(crate) const TRANSCRIPTS: [&str; 22] = [
     "nodes.txt",
     "placement.txt",
     "seeds.txt",
@@ -409,6 +409,7 @@ pub(crate) const TRANSCRIPTS: [&str; 21] = [
     "drains.txt",
     "sent-again.txt",
     "replication.txt",
+    "lease-site-gone.txt",
 ];
 
 fn path_of(transcript: &str) -> PathBuf {

@@ -136,4 +136,7 @@ pub struct SetLeasePolicy {
     /// All of it.
     #[prost(message, required, tag = "3")]
     pub policy: LeasePolicy,
+    /// Sites that the policy before has named need have no node any more. From edition 4 on.
+    #[prost(bool, tag = "4")]
+    pub keeps_sites: bool,
 }

@@ -165,7 +165,8 @@ impl State<'_> {
         if command.version != lease.version {
             return Ok(Reply::Refused(Refusal::LeaseChanged));
         }
-        if let Some(refusal) = self.complaint_about(&command.policy)? {
+        let before = command.keeps_sites.then_some(&lease.policy);
+        if let Some(refusal) = self.complaint_about(&command.policy, before)? {
             return Ok(Reply::Refused(refusal));
         }
         // A way back is proposed again by whatever holds from now on.
@@ -176,14 +177,16 @@ impl State<'_> {
         })?))
     }
 
-    /// Why a policy may not be, if it may not.
-    pub(super) fn complaint_about(&self, policy: &LeasePolicy) -> Loaded<Option<Refusal>> {
+    /// Why a policy may not be, if it may not. Sites that the one `before` has named are not asked about.
+    pub(super) fn complaint_about(
+        &self,
+        policy: &LeasePolicy,
+        before: Option<&LeasePolicy>,
+    ) -> Loaded<Option<Refusal>> {
         if !policy::is_allowed(policy) {
             return Ok(Some(Refusal::LeaseInvalid));
         }
-        let at_one = policy.activities.iter().filter(|place| place.rule() == PlaceRule::OneSite);
-        let trusted = policy.grants.iter().map(|grant| &grant.site).filter(|site| !site.is_empty());
-        for site in at_one.map(|place| &place.site).chain(trusted).chain(&policy.preferred) {
+        for site in policy.sites_beyond(before) {
             if !self.has_nodes(site)? {
                 return Ok(Some(Refusal::SiteUnknown));
             }

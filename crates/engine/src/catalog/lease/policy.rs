@@ -13,6 +13,20 @@ const PARTIES_MAX: usize = 64;
 /// A site is not given up sooner, since connections break for a moment, nor later than after ten minutes.
 const SILENCE_MS: std::ops::RangeInclusive<u32> = 1_000..=600_000;
 
+impl LeasePolicy {
+    /// The sites that it gives the hub or some of its work, and that the policy `before` has not: each needs a node that
+    /// can lead.
+    pub fn sites_beyond<'a>(&'a self, before: Option<&'a Self>) -> impl Iterator<Item = &'a str> {
+        self.sites().filter(move |site| before.is_none_or(|before| before.sites().all(|old| old != *site)))
+    }
+
+    fn sites(&self) -> impl Iterator<Item = &str> {
+        let at_one = self.activities.iter().filter(|place| place.rule() == PlaceRule::OneSite);
+        let trusted = self.grants.iter().map(|grant| &grant.site).filter(|site| !site.is_empty());
+        at_one.map(|place| &place.site).chain(trusted).chain(&self.preferred).map(String::as_str)
+    }
+}
+
 /// Whether a policy can be kept, all its parts together.
 pub(super) fn is_allowed(policy: &LeasePolicy) -> bool {
     Ownership::try_from(policy.ownership).is_ok()

@@ -34,7 +34,7 @@ fn cause(cause: i32) -> &'static str {
 /// `move-lease 1 to=west app=shop cause=hand-over version=1 by=ann op=o1 seconds=60 known=9`, where `app=*` is
 /// every app, `grant-lease 1 epoch=2 to=west app=shop`, `lease-policy 1 version=1 prefer=west paused=99
 /// elsewhere=mail,pay ownership=1 others=1 places=mail:2,print:3@west grants=east,/blue drained=west silence=5000
-/// back=2 ask=URL approve=1`, `note-return 1 version=1 by=ann`, which without a name proposes it, `note-unsettled 1 epoch=1 node=2
+/// back=2 ask=URL approve=1 sites=kept`, `note-return 1 version=1 by=ann`, which without a name proposes it, `note-unsettled 1 epoch=1 node=2
 /// writes=start:a,raise:b`.
 pub(crate) fn command(words: &Line<'_>) -> Command {
     let (hub, version) = (words.word(1).parse().unwrap(), words.number("version"));
@@ -63,6 +63,7 @@ pub(crate) fn command(words: &Line<'_>) -> Command {
             Command::SetLeasePolicy(SetLeasePolicy {
                 hub,
                 version,
+                keeps_sites: words.value("sites") == "kept",
                 policy: LeasePolicy {
                     preferred: said("prefer"),
                     ownership: i32::try_from(words.number("ownership")).unwrap(),

@@ -64,7 +64,7 @@ async fn a_worker_of_another_app_is_refused_and_both_are_named() {
     assert_eq!(bench.wait("a").await.output.as_deref(), Some("\"out\""));
 
     let policy = LeasePolicy { other_apps: OtherApps::StandBy.into(), ..lease.policy };
-    let command = SetLeasePolicy { hub: hub.id().0, version: lease.version, policy };
+    let command = SetLeasePolicy { hub: hub.id().0, version: lease.version, policy, keeps_sites: false };
     bench.node.change_lease(Command::SetLeasePolicy(command)).await.expect("the catalog answers");
     heard(&hub, |lease| lease.policy.other_apps() == OtherApps::StandBy).await;
     let waits = come(&bench, "laptop").await.expect("it may wait");

@@ -20,7 +20,7 @@ use utoipa::ToSchema;
 pub(super) use moving::take_over;
 pub use moving::{MoveMode, NewLeaseMove};
 pub use policy::{HubFailBack, HubWorkerGrant, NewLeasePolicy};
-pub(super) use policy::{PAUSE_MAX, check_site, merged};
+pub(super) use policy::{PAUSE_MAX, check_new_sites, check_site, merged, setting};
 pub(super) use shaped::{changed, ownership};
 
 /// Who owns a task hub: workers of this site and app are given the hub's work.

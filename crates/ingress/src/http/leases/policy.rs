@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::catalog::{
-    ActivityPlace, FailBack, LeasePolicy, OtherApps, Ownership, PlaceRule, Window, WorkerGrant,
+    ActivityPlace, FailBack, Lease, LeasePolicy, NodeView, OtherApps, Ownership, PlaceRule, SetLeasePolicy,
+    Window, WorkerGrant,
 };
 use engine::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,8 @@ const STABLE_SECONDS_MAX: u32 = 7 * 24 * 60 * 60;
 const TIMES_MAX: u32 = 24;
 /// As of the setting `lease.silence_max`.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
+/// The edition from which on a policy may go on naming a site that has no node any more.
+const KEEPS_SITES_SINCE: u32 = 4;
 
 /// What a task hub's operators want of its lease. What is absent stays as it is.
 #[derive(Debug, Clone, Default, Deserialize, ToSchema)]
@@ -159,15 +162,37 @@ pub(in super::super) fn merged(
     })
 }
 
+/// What puts a policy in the place of a lease's. A site that has lost its last node stands in the way of no change.
+pub(in super::super) fn setting(layout: &Layout, lease: &Lease, policy: LeasePolicy) -> SetLeasePolicy {
+    let keeps_sites = layout.charter.edition() >= KEEPS_SITES_SINCE;
+    SetLeasePolicy { hub: lease.hub, version: lease.version, policy, keeps_sites }
+}
+
+/// Names a site that a policy newly counts on, and where no node could lead. The catalog would refuse it without that.
+pub(in super::super) fn check_new_sites(
+    layout: &Layout,
+    before: &LeasePolicy,
+    policy: &LeasePolicy,
+) -> Result<(), Problem> {
+    let leaders = || layout.nodes.iter().filter(|node| !node.witness);
+    policy
+        .sites_beyond(Some(before))
+        .try_for_each(|site| is_among(leaders(), site, "no node that could lead"))
+}
+
 /// A site that no node has is one that was mistyped: nothing would be kept from it.
 pub(in super::super) fn check_site(layout: &Layout, site: &str) -> Result<(), Problem> {
-    let known: BTreeSet<&str> = layout.nodes.iter().map(|node| node.site.as_str()).collect();
+    is_among(layout.nodes.iter(), site, "no node")
+}
+
+fn is_among<'a>(nodes: impl Iterator<Item = &'a NodeView>, site: &str, none: &str) -> Result<(), Problem> {
+    let known: BTreeSet<&str> = nodes.map(|node| node.site.as_str()).collect();
     // A node alone need not have said who it is.
     if known.is_empty() || known.contains(site) {
         return Ok(());
     }
     let known: Vec<String> = known.into_iter().map(|site| format!("{site:?}")).collect();
-    let detail = format!("no node is at site {site:?}; there are {}", known.join(", "));
+    let detail = format!("{none} is at site {site:?}; there are {}", known.join(", "));
     Err(Problem::new(&codes::BODY_INVALID, detail))
 }
 

@@ -5,18 +5,19 @@
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use engine::catalog::{Command, Lease, LeasePolicy, NoteReturn, Ownership, SetLeasePolicy};
+use engine::catalog::{Command, Lease, LeasePolicy, NoteReturn, Ownership};
 use engine::id::HubId;
 use http::StatusCode;
 use server::auth::{Action, Resource};
 use server::node::cluster::leases::sight::Sight;
+use server::node::layout::Layout;
 use server::observe::codes;
 
 use super::super::App;
 use super::super::extract::{HubPath, Json, OptionalJson};
 use super::super::model::SCHEMA;
 use super::super::problem::Problem;
-use super::policy::{check_site, merged};
+use super::policy::{check_new_sites, check_site, merged, setting};
 use super::{HubLease, LeaseMoved, LeaseReceiptList, MoveMode, NewLeaseMove, NewLeasePolicy, moving, shaped};
 
 /// How often a policy is given to the catalog where the lease moves on meanwhile.
@@ -86,6 +87,7 @@ pub(in super::super) async fn policy(
     new.drain.iter().try_for_each(|site| check_site(&layout, site))?;
     let is_dry = new.dry_run;
     let wanted = merged(lease.policy.clone(), new, app.backend.wall())?;
+    check_new_sites(&layout, &lease.policy, &wanted)?;
     // Where it is so already nothing is changed: a locked cluster refuses that, and whoever drains a site goes on.
     if is_dry || wanted == lease.policy {
         lease.policy = wanted;
@@ -93,17 +95,22 @@ pub(in super::super) async fn policy(
         if lease.policy.ownership() != Ownership::EverySite && wanted.ownership() == Ownership::EverySite {
             app.note("let-every-site-work", &hub, String::new()).await?;
         }
-        lease = set_policy(&app, lease, wanted).await?;
+        lease = set_policy(&app, &layout, lease, wanted).await?;
     }
     Ok(JsonBody(shaped::lease(&lease, &hub)))
 }
 
 /// Puts another policy in the place of the one that was read. What else has become of the lease since then is no
 /// reason against it: the cluster moves leases by itself.
-async fn set_policy(app: &App, mut read: Lease, wanted: LeasePolicy) -> Result<Lease, Problem> {
+async fn set_policy(
+    app: &App,
+    layout: &Layout,
+    mut read: Lease,
+    wanted: LeasePolicy,
+) -> Result<Lease, Problem> {
     let mut tries = 1;
     loop {
-        let command = SetLeasePolicy { hub: read.hub, version: read.version, policy: wanted.clone() };
+        let command = setting(layout, &read, wanted.clone());
         let refused = match moving::change(app, Command::SetLeasePolicy(command)).await {
             Err(refused) if tries < POLICY_TRIES_MAX && *refused.code() == codes::LEASE_CANNOT_MOVE => {
                 refused

@@ -354,6 +354,25 @@ async fn a_way_back_is_approved_under_the_name_of_who_asks_and_only_if_one_is_pr
 }
 
 #[tokio::test]
+async fn a_site_that_was_mistyped_is_named_by_a_dry_run_and_by_a_plan() {
+    let api = Api::new(Fake::default());
+    let planned = |lease: Value| json!({ "specification": { "hubs": { "orders": { "lease": lease } } } });
+    for (path, body) in [
+        ("hubs/orders/lease/policy", json!({ "preferred": "wset", "dry_run": true })),
+        ("cluster/apply", planned(json!({ "preferred": "wset" }))),
+        ("cluster/apply", planned(json!({ "grants": [{ "site": "wset" }] }))),
+        ("cluster/apply", planned(json!({ "activities": { "print": "site=wset" } }))),
+    ] {
+        let (status, problem) = ask(&api, "POST", &format!("/api/v1/{path}"), body).await;
+        let why = problem["detail"].as_str().unwrap_or_default();
+        assert!(
+            status == 422 && why.starts_with(r#"no node that could lead is at site "wset""#),
+            "{problem}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_drained_site_is_not_given_the_hub_until_it_is_resumed() {
     let api = Api::new(Fake::default());
     let (policy, to_west) = ("/api/v1/hubs/orders/lease/policy", json!({ "to": "west", "mode": "dry_run" }));

@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 
 use engine::catalog::{
     Charter, Command, DeleteHub, HubView, LeasePolicy, Lock, NodeState, NodeView, Ownership, PlacementPolicy,
-    SetCharter, SetLeasePolicy, SetNodeCapacity, SetNodeState, SetPlacementPolicy, SetReplication,
-    UndeleteHub, WorkerGrant,
+    SetCharter, SetNodeCapacity, SetNodeState, SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
 };
 use engine::time::Timestamp;
 use server::node::access::deed;
@@ -18,7 +17,7 @@ use super::super::App;
 use super::super::cluster::constraints::{HubPlacement, HubReplication, objection, obstacle};
 use super::super::cluster::routes::{find, has_room};
 use super::super::extract::parse_time;
-use super::super::leases::{NewLeasePolicy, PAUSE_MAX, check_site, merged};
+use super::super::leases::{NewLeasePolicy, PAUSE_MAX, check_new_sites, check_site, merged, setting};
 use super::super::model::NewHub;
 use super::super::problem::Problem;
 use super::super::shapes;
@@ -134,7 +133,7 @@ async fn create(
     detail.extend(hub.placement.iter().map(|policy| format!(", {policy}")));
     if let Some(lease) = &wanted.lease {
         let before = hub.policy.take().unwrap_or_default();
-        hub.policy = Some(policy(layout, before, lease, app.backend.wall())?);
+        hub.policy = Some(policy(layout, &before, lease, app.backend.wall())?);
         detail += &format!(", lease {}", told(lease));
     }
     let alone = (hub.replicas_target == 1).then(|| "one replica: it stops with its node".to_owned());
@@ -172,13 +171,13 @@ async fn plan_lease(
     (hub, wanted): (&str, &WantedLease),
 ) -> Result<Option<Step>, Problem> {
     let lease = app.backend.sight_of_lease(hub.to_owned()).await?.lease;
-    let policy = policy(layout, lease.policy.clone(), wanted, app.backend.wall())?;
+    let policy = policy(layout, &lease.policy, wanted, app.backend.wall())?;
     if policy == lease.policy {
         return Ok(None);
     }
     let is_opened =
         policy.ownership() == Ownership::EverySite && lease.policy.ownership() != Ownership::EverySite;
-    let set = Command::SetLeasePolicy(SetLeasePolicy { hub: lease.hub, version: lease.version, policy });
+    let set = Command::SetLeasePolicy(setting(layout, &lease, policy));
     let step = step(("set-lease-policy", hub), told(wanted), None, set);
     Ok(Some(if is_opened { to_every_site(hub, step) } else { step }))
 }
@@ -186,7 +185,7 @@ async fn plan_lease(
 /// What is to hold of a lease. A file says lists as a whole and times as such: it is to mean the same tomorrow.
 fn policy(
     layout: &Layout,
-    before: LeasePolicy,
+    before: &LeasePolicy,
     wanted: &WantedLease,
     now: Timestamp,
 ) -> Result<LeasePolicy, Problem> {
@@ -201,7 +200,7 @@ fn policy(
         silence_max,
         ..NewLeasePolicy::default()
     };
-    let mut policy = merged(before, new, now)?;
+    let mut policy = merged(before.clone(), new, now)?;
     if let Some(sites) = &wanted.drained {
         sites.iter().try_for_each(|site| check_site(layout, site))?;
         policy.drained = sites.iter().cloned().collect::<BTreeSet<String>>().into_iter().collect();
@@ -218,6 +217,7 @@ fn policy(
         }
         policy.failover_paused_until = until.filter(|until| *until > now).map(Into::into);
     }
+    check_new_sites(layout, before, &policy)?;
     Ok(policy)
 }
 

@@ -17,6 +17,8 @@ fn the_last_node_of_a_site_is_removed_and_nothing_waits_for_it() {
     let ask = |line| cluster.ask(0, &words(line));
     ask("hub create default --partitions 1");
     cluster.ask_until(2, &words("instance list"), |_| true);
+    ask("lease prefer default north");
+    ask("lease grant default --site north");
     ask("node drain n3 --force");
     assert_eq!(ask("node decommission n3 --yes")["state"], "removed");
 
@@ -25,4 +27,10 @@ fn the_last_node_of_a_site_is_removed_and_nothing_waits_for_it() {
     let said = cluster.ask_in_vain(2, &words("instance start order --queue-when-unreachable"), UNAVAILABLE);
     assert!(said.contains("OL-5017"), "{said}");
     assert_eq!(cluster.ask(2, &words("node queued list"))["queued"], serde_json::json!([]));
+
+    assert!(ask("lease pause-failover default --for 1h")["failover_paused_until"].is_string());
+    assert_eq!(ask("lease prefer default west")["preferred"], "west");
+    ask("lease revoke default --site north");
+    let said = cluster.ask_in_vain(0, &words("lease prefer default north"), 2);
+    assert!(said.contains(r#"is at site "north"; there are "east", "west""#), "{said}");
 }
