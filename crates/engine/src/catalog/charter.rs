@@ -110,6 +110,7 @@ pub fn since(command: &Command) -> u32 {
 fn since_carried_out(command: &Command) -> u32 {
     match command {
         Command::SetReplication(_) | Command::SetLeasePolicy(SetLeasePolicy { keeps_sites: true, .. }) => 4,
+        Command::UndeleteHub(command) if !command.drained.is_empty() => 4,
         Command::CreateHub(CreateHub { placement: Some(_), .. })
         | Command::SetNodeState(SetNodeState { version: Some(_), .. })
         | Command::SetPlacementPolicy(_)

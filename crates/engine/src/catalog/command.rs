@@ -206,6 +206,9 @@ pub struct UndeleteHub {
     /// Its name.
     #[prost(string, tag = "1")]
     pub name: String,
+    /// Sites that it is kept from, as all other hubs are: a deleted one is told of no drain. From edition 4 on.
+    #[prost(string, repeated, tag = "2")]
+    pub drained: Vec<String>,
 }
 
 /// Removes a deleted hub for good.

@@ -4,8 +4,8 @@
 
 use crate::catalog::rows::{HubRow, hub_key};
 use crate::catalog::{
-    CreateHub, Effect, HUB_KEY_BYTES, Mode, PARTITIONS_MAX, Refusal, Reply, State, is_hub_name, nodes,
-    replicas,
+    CreateHub, Effect, HUB_KEY_BYTES, Mode, PARTITIONS_MAX, Refusal, Reply, State, UndeleteHub, is_hub_name,
+    nodes, replicas,
 };
 use crate::id::HubId;
 use crate::rows::Loaded;
@@ -66,10 +66,13 @@ impl State<'_> {
         Ok(Reply::Done(row.view()))
     }
 
-    pub(super) fn undelete(&mut self, name: &str) -> Loaded<Reply> {
-        let Some(mut row) = self.row(name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
+    pub(super) fn undelete(&mut self, command: &UndeleteHub) -> Loaded<Reply> {
+        let Some(mut row) = self.row(&command.name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
         if row.deleted.take().is_none() {
             return Ok(Reply::Unchanged(row.view()));
+        }
+        if let Some(refusal) = self.keep_from(&row, &command.drained)? {
+            return Ok(Reply::Refused(refusal));
         }
         self.store(&row)?;
         self.effects.push(Effect::Open(row.view()));

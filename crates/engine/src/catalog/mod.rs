@@ -165,7 +165,7 @@ impl State<'_> {
         match command {
             Command::CreateHub(command) => self.create(command),
             Command::DeleteHub(command) => self.delete(&command.name),
-            Command::UndeleteHub(command) => self.undelete(&command.name),
+            Command::UndeleteHub(command) => self.undelete(command),
             Command::RemoveHub(command) => self.remove(&command.name),
             Command::RegisterNode(command) => self.register(command),
             Command::SetNodeState(command) => self.set_node_state(command),

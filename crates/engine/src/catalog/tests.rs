@@ -49,7 +49,7 @@ impl Machine {
     }
 
     fn undelete(&mut self, name: &str) -> Effects {
-        self.apply(Command::UndeleteHub(UndeleteHub { name: name.to_owned() }))
+        self.apply(Command::UndeleteHub(UndeleteHub { name: name.to_owned(), drained: Vec::new() }))
     }
 
     fn remove(&mut self, name: &str) -> Effects {

@@ -181,7 +181,10 @@ impl<'a> Line<'a> {
                 request: self.request(),
             })),
             "delete-hub" => Command::DeleteHub(DeleteHub { name }),
-            "undelete-hub" => Command::UndeleteHub(UndeleteHub { name }),
+            "undelete-hub" => {
+                let drained = self.value("drained").split_terminator(',').map(str::to_owned).collect();
+                Command::UndeleteHub(UndeleteHub { name, drained })
+            }
             "remove-hub" => Command::RemoveHub(RemoveHub { name }),
             _ => self.of_charter(),
         }
@@ -387,7 +390,7 @@ pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 22] = [
+pub(crate) const TRANSCRIPTS: [&str; 23] = [
     "nodes.txt",
     "placement.txt",
     "seeds.txt",
@@ -410,6 +413,7 @@ pub(crate) const TRANSCRIPTS: [&str; 22] = [
     "sent-again.txt",
     "replication.txt",
     "lease-site-gone.txt",
+    "lease-undelete.txt",
 ];
 
 fn path_of(transcript: &str) -> PathBuf {

@@ -260,6 +260,7 @@ fn the_catalogs_rows_of_version_1_are_read_as_they_were_written() {
         ("catalog-sent-again.txt", "sent-again.txt"),
         ("catalog-replication.txt", "replication.txt"),
         ("catalog-lease-site-gone.txt", "lease-site-gone.txt"),
+        ("catalog-lease-undelete.txt", "lease-undelete.txt"),
     ];
     for (file, transcript) in transcripts {
         let (mut now, mut store) = (String::new(), BTreeMap::new());

@@ -174,10 +174,7 @@ impl Node {
         let placements = layout.first_placements(partitions, &wanted);
         let placements = placements.map_err(|why| HubError::Unplaceable(name.to_owned(), why))?;
         self.has_descriptors_for(partitions, &placements)?;
-        // A deleted hub heard nothing of it.
-        let mut leases = self.leases().await?;
-        leases.retain(|lease| layout.hubs.iter().any(|hub| hub.id.0 == lease.hub && hub.deleted.is_none()));
-        let drained = drained(&leases);
+        let drained = drained(layout, &self.leases().await?);
         Ok(catalog::CreateHub {
             name: name.to_owned(),
             partitions,
@@ -267,7 +264,9 @@ impl Node {
 
     /// Brings a deleted hub back.
     pub async fn undelete_hub(self: &Arc<Self>, name: &str, by: &str) -> Result<Arc<Hub>, HubError> {
-        let command = catalog::Command::UndeleteHub(catalog::UndeleteHub { name: name.to_owned() });
+        let drained =
+            self.sight_of_lease(name).await?.map(|sight| sight.drained_for_undelete()).unwrap_or_default();
+        let command = catalog::Command::UndeleteHub(catalog::UndeleteHub { name: name.to_owned(), drained });
         let (node, name, command) = (Arc::clone(self), name.to_owned(), audited(by, command));
         to_its_end(async move { node.open_as_told(node.change_known_hub(&name, command).await?).await }).await
     }

@@ -395,10 +395,15 @@ impl Node {
     }
 }
 
-/// The sites that no hub is to go to: a new one is kept from them, too.
-pub(super) fn drained(leases: &[catalog::Lease]) -> Vec<String> {
-    let Some((first, others)) = leases.split_first() else { return Vec::new() };
-    let is_everywhere = |site: &&String| others.iter().all(|lease| lease.policy.drained.contains(site));
+/// The sites that no hub is to go to: a new one is kept from them too, and one that is brought back.
+pub(super) fn drained(layout: &Layout, leases: &[catalog::Lease]) -> Vec<String> {
+    // A deleted hub heard nothing of it.
+    let is_there = |lease: &&catalog::Lease| {
+        layout.hubs.iter().any(|hub| hub.id.0 == lease.hub && hub.deleted.is_none())
+    };
+    let mut others = leases.iter().filter(is_there);
+    let Some(first) = others.next() else { return Vec::new() };
+    let is_everywhere = |site: &&String| others.clone().all(|lease| lease.policy.drained.contains(site));
     first.policy.drained.iter().filter(is_everywhere).cloned().collect()
 }
 

@@ -2,9 +2,14 @@
 //!
 //! Not here: sites that nobody is at (the lease's door), which only the catalog knows.
 
-use super::record::{LeasePolicy, OtherApps, Ownership, PlaceRule, WorkerGrant};
-use super::{fail_back, moves};
-use crate::catalog::nodes;
+use std::collections::BTreeSet;
+
+use super::record::{Lease, LeasePolicy, OtherApps, Ownership, PlaceRule, WorkerGrant};
+use super::{fail_back, lease_of, moves};
+use crate::catalog::rows::{HubRow, lease_key};
+use crate::catalog::{Refusal, State, nodes};
+use crate::id::HubId;
+use crate::rows::Loaded;
 
 /// Activities that a policy names.
 const ACTIVITIES_MAX: usize = 256;
@@ -12,6 +17,31 @@ const ACTIVITIES_MAX: usize = 256;
 const PARTIES_MAX: usize = 64;
 /// A site is not given up sooner, since connections break for a moment, nor later than after ten minutes.
 const SILENCE_MS: std::ops::RangeInclusive<u32> = 1_000..=600_000;
+
+impl Lease {
+    /// As it is when its hub is brought back and kept from these sites; `None`: it is kept from them already.
+    pub fn kept_from(&self, sites: &[String]) -> Option<Self> {
+        let drained: BTreeSet<&String> = self.policy.drained.iter().chain(sites).collect();
+        let policy = LeasePolicy { drained: drained.into_iter().cloned().collect(), ..self.policy.clone() };
+        let is_news = sites.iter().any(|site| !self.policy.drained.contains(site));
+        is_news.then(|| Self { policy, version: self.version + 1, returning: None, ..self.clone() })
+    }
+}
+
+impl State<'_> {
+    /// Keeps a hub that is brought back from some more sites, or says why not.
+    pub(in crate::catalog) fn keep_from(
+        &mut self,
+        hub: &HubRow,
+        sites: &[String],
+    ) -> Loaded<Option<Refusal>> {
+        let Some(lease) = lease_of(&self.tx, hub)?.kept_from(sites) else { return Ok(None) };
+        if !is_allowed(&lease.policy) {
+            return Ok(Some(Refusal::LeaseInvalid));
+        }
+        self.tx.put(lease_key(HubId(lease.hub)), &lease).map(|()| None)
+    }
+}
 
 impl LeasePolicy {
     /// The sites that it gives the hub or some of its work, and that the policy `before` has not: each needs a node that

@@ -68,6 +68,7 @@ impl Leased {
         let up = self.up.clone();
         ["orders", "default"].contains(&hub).then(|| Sight {
             lease: self.now().0,
+            drained: Vec::new(),
             layout,
             up,
             here: "west".to_owned(),

@@ -5,11 +5,13 @@
 use std::collections::BTreeSet;
 
 use engine::catalog::{
-    Charter, Command, DeleteHub, HubView, LeasePolicy, Lock, NodeState, NodeView, Ownership, PlacementPolicy,
-    SetCharter, SetNodeCapacity, SetNodeState, SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
+    Charter, Command, DeleteHub, HubView, Lease, LeasePolicy, Lock, NodeState, NodeView, Ownership,
+    PlacementPolicy, SetCharter, SetNodeCapacity, SetNodeState, SetPlacementPolicy, SetReplication,
+    UndeleteHub, WorkerGrant,
 };
 use engine::time::Timestamp;
 use server::node::access::deed;
+use server::node::cluster::leases::sight::Sight;
 use server::node::layout::Layout;
 use server::observe::codes;
 
@@ -72,11 +74,12 @@ async fn plan_hub(
     let Some(known) = known else { return Ok(vec![create(app, layout, (name, wanted)).await?]) };
     stays_as_made(known, wanted)?;
     let mut steps = Vec::new();
-    if !is_there {
-        let undelete = Command::UndeleteHub(UndeleteHub { name: name.clone() });
-        steps.push(step(("undelete-hub", name), String::new(), None, undelete));
-    } else if let Some(lease) = &wanted.lease {
-        steps.extend(plan_lease(app, layout, (name, lease)).await?);
+    if !is_there || wanted.lease.is_some() {
+        let mut sight = app.backend.sight_of_lease(name.clone()).await?;
+        steps.extend((!is_there).then(|| undelete(name, &mut sight)));
+        if let Some(wanted) = &wanted.lease {
+            steps.extend(plan_lease(app, layout, (name, &sight.lease), wanted)?);
+        }
     }
     let WantedHub { survive, replicas, replicas_min, .. } = *wanted;
     let replicated = HubReplication { survive, replicas, replicas_min }.applied_to(known)?;
@@ -88,6 +91,16 @@ async fn plan_hub(
     steps.extend(plan_replication(layout, known, &after));
     layout.hubs.iter_mut().filter(|hub| hub.id == after.id).for_each(|hub| hub.clone_from(&after));
     Ok(steps)
+}
+
+/// Leaves the lease as the step will.
+fn undelete(name: &str, sight: &mut Sight) -> Step {
+    let (drained, mut detail) = (sight.drained_for_undelete(), String::new());
+    if let Some(lease) = sight.lease.kept_from(&drained) {
+        (sight.lease, detail) = (lease, format!("not to {}", drained.join(", ")));
+    }
+    let undelete = Command::UndeleteHub(UndeleteHub { name: name.to_owned(), drained });
+    step(("undelete-hub", name), detail, None, undelete)
 }
 
 fn plan_replication(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<Step> {
@@ -165,19 +178,19 @@ fn stays_as_made(known: &HubView, wanted: &WantedHub) -> Result<(), Problem> {
     Err(Problem::new(&codes::SPECIFICATION_CONTRADICTED, detail))
 }
 
-async fn plan_lease(
+fn plan_lease(
     app: &App,
     layout: &Layout,
-    (hub, wanted): (&str, &WantedLease),
+    (hub, lease): (&str, &Lease),
+    wanted: &WantedLease,
 ) -> Result<Option<Step>, Problem> {
-    let lease = app.backend.sight_of_lease(hub.to_owned()).await?.lease;
     let policy = policy(layout, &lease.policy, wanted, app.backend.wall())?;
     if policy == lease.policy {
         return Ok(None);
     }
     let is_opened =
         policy.ownership() == Ownership::EverySite && lease.policy.ownership() != Ownership::EverySite;
-    let set = Command::SetLeasePolicy(setting(layout, &lease, policy));
+    let set = Command::SetLeasePolicy(setting(layout, lease, policy));
     let step = step(("set-lease-policy", hub), told(wanted), None, set);
     Ok(Some(if is_opened { to_every_site(hub, step) } else { step }))
 }

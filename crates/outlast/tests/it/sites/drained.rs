@@ -1,4 +1,4 @@
-//! A site under repair: its task hub goes elsewhere, and it is given none, new ones included.
+//! A site under repair: its task hub goes elsewhere, and it is given none, also of those that are new or brought back.
 //!
 //! Not here: what speaks against a move (`server`), and sites that are lost (`outages`).
 
@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::has_one_owner;
 use super::receiver::Receiver;
 use crate::cluster::Cluster;
+use crate::scratch::Scratch;
 
 #[test]
 fn a_drained_site_gives_its_hub_away_and_is_given_none_until_it_is_resumed() {
@@ -18,6 +19,10 @@ fn a_drained_site_gives_its_hub_away_and_is_given_none_until_it_is_resumed() {
         let hubs = told["hubs"].as_array().expect("a list");
         hubs.iter().find(|hub| hub["hub"] == "default").expect("it is there").clone()
     };
+    for hub in ["back", "planned"] {
+        ask(&["hub", "create", hub, "--partitions", "1"]);
+        ask(&["hub", "delete", hub, "--yes"]);
+    }
     let dry = of_default(&ask(&["lease", "drain", "west", "--dry-run"]));
     assert_eq!(dry["moved"]["go"], true, "{dry}");
     has_one_owner(&cluster, "west");
@@ -27,6 +32,15 @@ fn a_drained_site_gives_its_hub_away_and_is_given_none_until_it_is_resumed() {
     assert!(["east", "south"].contains(&heir), "{drained}");
     has_one_owner(&cluster, heir);
     let of = |hub: &str, what: &str| ask(&["lease", "show", hub])[what].clone();
+    ask(&["hub", "undelete", "back"]);
+    assert_eq!(of("back", "drained"), json!(["west"]));
+    let scratch = Scratch::new();
+    let file = scratch.join("cluster.toml");
+    std::fs::write(&file, "hubs.planned.lease.preferred = 'east'").expect("it is written");
+    let apply = ["cluster", "apply", file.to_str().expect("a path of text")];
+    let plan = ask(&apply);
+    ask(&[&apply[..], &["--plan", plan["plan"].as_str().expect("its name")]].concat());
+    assert_eq!([of("planned", "drained"), of("planned", "preferred")], [json!(["west"]), json!("east")]);
     ask(&["hub", "create", "late"]);
     assert_eq!(of("late", "drained"), json!(["west"]));
     assert_ne!(of("late", "owner"), "west");

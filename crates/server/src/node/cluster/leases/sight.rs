@@ -9,8 +9,11 @@ use engine::id::{HubId, NodeId};
 
 use crate::node::Node;
 use crate::node::hub::mismatch;
-use crate::node::layout::Layout;
+use crate::node::layout::{Layout, drained};
 use crate::partition::messages::{Answer, Question, Unavailable};
+
+/// The edition from which on a hub that is brought back is kept from drained sites.
+const UNDELETE_DRAINED_SINCE: u32 = 4;
 
 /// A hub's lease and what can be seen of its surroundings from one node.
 #[derive(Debug, Clone)]
@@ -23,6 +26,19 @@ pub struct Sight {
     pub up: BTreeSet<NodeId>,
     /// The site of this node.
     pub here: String,
+    /// Sites that no hub is to go to, of those that are not deleted.
+    pub drained: Vec<String>,
+}
+
+impl Sight {
+    /// See [`catalog::UndeleteHub::drained`]; none while some node would pass over them.
+    pub fn drained_for_undelete(&self) -> Vec<String> {
+        if self.layout.charter.edition() >= UNDELETE_DRAINED_SINCE {
+            self.drained.clone()
+        } else {
+            Vec::new()
+        }
+    }
 }
 
 impl Node {
@@ -51,9 +67,10 @@ impl Node {
     pub async fn sight_of_lease(&self, hub: &str) -> Result<Option<Sight>, Unavailable> {
         let (layout, leases) = (self.layout().await?, self.leases().await?);
         let id = layout.hubs.iter().find(|view| view.name == hub).map(|view| view.id.0);
+        let drained = drained(&layout, &leases);
         let lease = leases.into_iter().find(|lease| Some(lease.hub) == id);
         let mut up = self.hearing.connected();
         up.insert(self.gateway().me());
-        Ok(lease.map(|lease| Sight { lease, layout, up, here: self.config.location.site.clone() }))
+        Ok(lease.map(|lease| Sight { lease, layout, up, here: self.config.location.site.clone(), drained }))
     }
 }
