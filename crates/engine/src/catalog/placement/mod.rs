@@ -28,7 +28,8 @@ use choose::{Field, Sought};
 pub use domains::{Level, all_in_one, only_named};
 pub use leaders::{HandOver, Leadership};
 pub use moves::{
-    Blocked, Cluster, Move, Plan, Why, blocked_by, instead_of, is_short, next_moves, obstacle_to, weakened_by,
+    Blocked, Cluster, Move, Plan, Why, blocked_by, instead_of, is_short, next_moves, obstacle_to,
+    shortfall_of, weakened_by,
 };
 pub use outlook::{DomainLoss, GroupOutlook, LevelOutlook, Outlook, outlook};
 pub use refused::{NotPlaced, Passed, Warning, barred, warnings};

@@ -207,6 +207,17 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
     None
 }
 
+/// The first partition of a hub that would not get as many replicas as are `wanted`, and for how many it finds nodes.
+pub fn shortfall_of(cluster: Cluster<'_>, wanted: &HubView) -> Option<(PartitionId, usize)> {
+    let (mut loads, wish) = (loads(cluster.placements), Wish::of(wanted));
+    cluster.placements.iter().filter(|placement| placement.hub == wanted.id).find_map(|placement| {
+        let field = Field::new(cluster.nodes, &loads, Sought::of(wish), &nodes_of(placement));
+        let after = field.nodes(&field.choose());
+        note(&mut loads, placement, &after);
+        (after.len() < wish.target).then_some((placement.partition, after.len()))
+    })
+}
+
 /// A loss that stops a partition, of a level at which none did before.
 fn newly_fatal(before: &[Warning], after: Vec<Warning>) -> Option<Warning> {
     let level =

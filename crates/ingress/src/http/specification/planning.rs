@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use engine::catalog::placement::shortfall_of;
 use engine::catalog::{
     Charter, Command, DeleteHub, HubView, Lease, LeasePolicy, Lock, NodeState, NodeView, Ownership,
     PlacementPolicy, SetCharter, SetNodeCapacity, SetNodeState, SetPlacementPolicy, SetReplication,
@@ -106,9 +107,8 @@ fn undelete(name: &str, sight: &mut Sight) -> Step {
 fn plan_replication(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<Step> {
     let set = Some(SetReplication::from(wanted)).filter(|set| *set != hub.into())?;
     let mut detail = set.to_string();
-    let active = layout.nodes.iter().filter(|node| node.state == NodeState::Active).count();
-    if u32::try_from(active).is_ok_and(|active| active < wanted.replicas_target) {
-        detail += &format!("; not reached until there are more active nodes than {active}");
+    if let Some((partition, found)) = shortfall_of(layout.cluster(&BTreeSet::new()), wanted) {
+        detail += &format!("; not reached for now: partition {partition} finds nodes for {found}");
     }
     let danger = obstacle(layout, hub, wanted);
     Some(step(("set-replication", &hub.name), detail, danger, Command::SetReplication(set)))

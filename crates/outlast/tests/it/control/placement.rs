@@ -92,11 +92,17 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
     ask("hub replicate default --replicas 1 --force");
     is_on(&cluster, [2], 2);
     assert_eq!(plan().as_array().map(Vec::len), Some(0));
-    for (state, is_short) in [("active", false), ("draining", true)] {
-        let wanted = format!("hubs.default.replicas = 3\nnodes.n3.state = {state:?}\n");
-        std::fs::write(&file, wanted).expect("it is written");
-        let detail = plan()[0]["detail"].to_string();
-        assert_eq!(detail.contains("not reached until there are more active nodes"), is_short, "{detail}");
+    // Those of the catalog and of another hub.
+    let has = ask("node show n3")["replicas"].as_u64().expect("a count");
+    for (beside, shortfall) in [
+        (format!("nodes.n3.capacity.replicas = {}", has + 2), None),
+        (format!("nodes.n3.capacity.replicas = {}", has + 1), Some("partition 1 finds nodes for 2")),
+        ("nodes.n3.state = 'draining'".to_owned(), Some("partition 0 finds nodes for 2")),
+    ] {
+        std::fs::write(&file, format!("hubs.default.replicas = 3\n{beside}\n")).expect("it is written");
+        let changes = plan();
+        let detail = changes[0]["detail"].as_str().expect("a text");
+        assert_eq!(detail.split("not reached for now: ").nth(1), shortfall, "{beside}: {detail}");
     }
     shop.close();
 }
