@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::id::EntityId;
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::command::{Command, Purge, PurgeFilter};
@@ -180,6 +181,8 @@ pub(super) async fn purge(
     let hub = call.hub().await?;
     let recursive = request.recursive;
     let like = Purge { recursive, ..Purge::default() };
+    // An entity's state is not lost to a caller that means orchestrations.
+    let is_meant = |id: &String| !(request.is_orchestration && EntityId::is_meant(id));
     let is_one = match &request.request {
         Some(Request::InstanceId(_)) => true,
         Some(Request::InstanceBatch(batch)) => batch.instance_ids.len() == 1,
@@ -194,12 +197,14 @@ pub(super) async fn purge(
             let told = "no instance, batch or filter to purge is given";
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
+        Some(Request::InstanceId(id)) if !is_meant(&id) => (0, true),
         Some(Request::InstanceId(id)) => (purge_all(&call, &hub, &[id], &like).await?, true),
         Some(Request::InstanceBatch(batch)) if batch.instance_ids.len() > BATCH_MAX => {
             let told = format!("{} instances, more than {BATCH_MAX} at once", batch.instance_ids.len());
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
-        Some(Request::InstanceBatch(batch)) => {
+        Some(Request::InstanceBatch(mut batch)) => {
+            batch.instance_ids.retain(is_meant);
             let purged = purge_all(&call, &hub, &batch.instance_ids, &like);
             (if is_one { purged.await? } else { in_bulk(&hub, purged.map_err(status::in_part)).await? }, true)
         }

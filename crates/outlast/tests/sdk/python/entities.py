@@ -198,6 +198,8 @@ def an_entity_without_a_state_does_not_exist(server):
         eventually("one again", lambda: state_of(server, entity("counter")), 1)
     cleaned = server.client.clean_entity_storage()
     assert (cleaned.empty_entities_removed, cleaned.orphaned_locks_released) == (0, 0), cleaned
+    assert server.client.purge_orchestration("@counter@a").deleted_instance_count == 0
+    assert state_of(server, entity("counter")) == 1
     purged = server.client._stub.PurgeInstances(pb.PurgeInstancesRequest(instanceId="@counter@a"))
     assert purged.deletedInstanceCount == 1
     assert server.client.get_entity(entity("counter")) is None
