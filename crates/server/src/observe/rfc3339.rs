@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use jiff::fmt::temporal::Pieces;
+
 /// A wall clock's reading, to the millisecond.
 pub fn since_1970(wall: Duration) -> String {
     let seconds = i64::try_from(wall.as_secs()).unwrap_or(i64::MAX);
@@ -27,9 +29,15 @@ fn format_with(seconds: i64, nanos: i32, digits: usize) -> String {
     format!("{time:.digits$}")
 }
 
-/// Reads a time with its offset; `None` if it is none.
+/// Reads a time with its offset; `None` if it is none. The last 26 hours of the year 9999, by which .NET and Python say
+/// "never", are the last time that can be written.
 pub fn parse(text: &str) -> Option<(i64, i32)> {
-    let time: jiff::Timestamp = text.parse().ok()?;
+    let is_last = |it: &Pieces<'_>| it.date().year() == 9999 && it.time().is_some() && it.offset().is_some();
+    let last = || Pieces::parse(text).ok().filter(is_last).map(|_| jiff::Timestamp::MAX);
+    split(text.parse().ok().or_else(last)?)
+}
+
+fn split(time: jiff::Timestamp) -> Option<(i64, i32)> {
     // The API's times are whole seconds and nanoseconds counted upwards, also before 1970.
     let nanos = time.as_nanosecond();
     let seconds = i64::try_from(nanos.div_euclid(1_000_000_000)).ok()?;
@@ -39,8 +47,8 @@ pub fn parse(text: &str) -> Option<(i64, i32)> {
 /// Reads a date, or a date and a time, as UTC; `None` if it is none.
 pub fn parse_civil(text: &str) -> Option<(i64, i32)> {
     let civil: jiff::civil::DateTime = text.parse().ok()?;
-    let time = civil.to_zoned(jiff::tz::TimeZone::UTC).ok()?.timestamp();
-    parse(&time.to_string())
+    let nearest = if civil.year() < 0 { jiff::Timestamp::MIN } else { jiff::Timestamp::MAX };
+    split(jiff::tz::Offset::UTC.to_timestamp(civil).unwrap_or(nearest))
 }
 
 #[cfg(test)]
@@ -56,5 +64,17 @@ mod tests {
         assert_eq!(parse_civil("2023-11-14"), Some((1_699_920_000, 0)));
         assert_eq!(parse_civil("2023-11-14T22:13:20.5"), Some((1_700_000_000, 500_000_000)));
         assert!(format(i64::MAX, 0).starts_with("9999-"));
+    }
+
+    #[test]
+    fn the_greatest_times_of_other_languages_are_later_than_all_others() {
+        let earlier = parse("9999-12-30T21:00:00Z").unwrap();
+        for never in ["9999-12-31T23:59:59.9999999Z", "9999-12-31T23:59:59-08:00"] {
+            assert!(parse(never).unwrap() > earlier, "{never}");
+        }
+        assert!(parse_civil("9999-12-31").unwrap() > earlier);
+        for none in ["9999-12-31T23:59:59", "9999-12-32T00:00:00Z", "9999-01-01"] {
+            assert_eq!(parse(none), None, "{none}");
+        }
     }
 }
