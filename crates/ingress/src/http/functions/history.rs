@@ -144,7 +144,7 @@ fn plain(event: HistoryEvent, results: bool) -> HistoryItem {
     let said = matches!(event.kind, "ExecutionSuspended" | "ExecutionResumed");
     let (reason, details) = match event.failure {
         Some(failure) => (Some(failure.message), failure.stack_trace),
-        None if said => (event.value.as_ref().and_then(|value| serde_json::from_str(value.get()).ok()), None),
+        None if said => (event.value.as_deref().map(words), None),
         None => (None, None),
     };
     let failed = reason.as_deref().map(|message| stored_json(&quoted(message)));
@@ -158,5 +158,24 @@ fn plain(event: HistoryEvent, results: bool) -> HistoryItem {
         reason,
         details,
         ..HistoryItem::default()
+    }
+}
+
+/// A reason as it was given: one such as `4711` happens to be JSON, and is no string then.
+fn words(reason: &RawValue) -> String {
+    serde_json::from_str(reason.get()).unwrap_or_else(|_| reason.get().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_is_told_also_where_it_looks_like_json() {
+        for reason in ["ticket 4711", "4711", "true"] {
+            let value = Some(stored_json(reason));
+            let event = HistoryEvent { kind: "ExecutionSuspended", value, ..HistoryEvent::default() };
+            assert_eq!(plain(event, false).reason.as_deref(), Some(reason));
+        }
     }
 }
