@@ -18,8 +18,12 @@ pub struct NewInstance {
     /// The orchestration's name: at most 1,024 bytes.
     #[schema(min_length = 1, max_length = 1024, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]+$")]
     pub name: String,
-    /// 1 to 100 characters; minted where absent.
-    #[schema(min_length = 1, max_length = 100, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]+$")]
+    /// 1 to 100 characters, and not `@name@key`, which is an entity's; minted where absent.
+    #[schema(
+        min_length = 1,
+        max_length = 100,
+        pattern = "^([^@\\x00-\\x1f\\x7f-\\x9f][^\\x00-\\x1f\\x7f-\\x9f]*|@[^@\\x00-\\x1f\\x7f-\\x9f]*)$"
+    )]
     pub id: Option<String>,
     /// The orchestration's version: at most 1,024 bytes.
     #[schema(max_length = 1024, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]*$")]
@@ -45,7 +49,7 @@ pub struct StartedInstance {
     pub schema: u32,
     /// Its id.
     pub id: String,
-    /// Whether it was created; a repeat with the same key gets the answer of the first.
+    /// Always true: a repeat with the same key gets the answer of the first.
     pub created: bool,
 }
 

@@ -35,8 +35,9 @@ const PAGE_MAX: usize = 1_000;
 /// The longest time to wait that is read at all.
 const WAIT_READABLE: std::time::Duration = std::time::Duration::from_secs(1_000_000);
 
-/// Starts an instance. Without an id one is minted: the same for repeats with the same key.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances", tag = "instances", operation_id = "startInstance", params(("hub" = String, Path), Idempotency, WhenUnreachable), request_body = NewInstance, responses((status = 201, body = StartedInstance), (status = 202, body = WriteQueued), (status = 200, body = StartedInstance, description = "This request had started it before")))]
+/// Starts an instance. Without an id one is minted: the same for repeats with the same key, which are answered as the
+/// first was.
+#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances", tag = "instances", operation_id = "startInstance", params(("hub" = String, Path), Idempotency, WhenUnreachable), request_body = NewInstance, responses((status = 201, body = StartedInstance), (status = 202, body = WriteQueued)))]
 pub(in super::super) async fn start(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -51,15 +52,12 @@ pub(in super::super) async fn start(
     // Its path does not name the instance: the answer for another one must not be taken for this one's.
     let request = repeat.key.map(|key| request_id(&format!("start {id}"), &key));
     let command = start_command(&app, &id, new, request)?;
-    let created = match app.backend.ask(hub.clone(), id.clone(), command).await? {
-        Reply::Started { .. } | Reply::Done | Reply::Purged { .. } => true,
-        Reply::Unchanged => false,
-        Reply::Refused(refusal) => return Err(refused(refusal, &id)),
-    };
-    let status = if created { StatusCode::CREATED } else { StatusCode::OK };
+    if let Reply::Refused(refusal) = app.backend.ask(hub.clone(), id.clone(), command).await? {
+        return Err(refused(refusal, &id));
+    }
     let place = format!("/api/v1/hubs/{hub}/instances/{}", percent_encoded(id.as_str()));
-    let body = StartedInstance { schema: SCHEMA, id: id.as_str().to_owned(), created };
-    Ok((status, [(header::LOCATION, place)], JsonBody(body)).into_response())
+    let body = StartedInstance { schema: SCHEMA, id: id.as_str().to_owned(), created: true };
+    Ok((StatusCode::CREATED, [(header::LOCATION, place)], JsonBody(body)).into_response())
 }
 
 /// A repeat must reach the same partition, so its id may depend on nothing but the key.

@@ -33,14 +33,13 @@ async fn a_start_is_one_command_with_the_input_as_it_was_sent() {
 
 #[tokio::test]
 async fn a_repeat_with_the_same_key_asks_for_the_same_instance() {
-    let api = Api::replying(Reply::Unchanged);
+    let api = Api::replying(Reply::Done);
     for _ in 0..2 {
         let request = request("POST", "/api/v1/hubs/orders/instances")
             .header("content-type", "application/json")
             .header("idempotency-key", "4711");
         let reached = api.send(request.body(Body::from(r#"{"name": "Order"}"#)).expect("a request")).await;
-        assert_eq!(reached.status, StatusCode::OK);
-        assert_eq!(reached.json()["created"], false);
+        assert_eq!(reached.status, StatusCode::CREATED);
     }
     let ids: Vec<(String, Option<String>)> = api
         .asked()
