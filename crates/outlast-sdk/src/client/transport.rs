@@ -39,7 +39,6 @@ const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// Connections on which a call is tried that no server looks at. A proxy may close one after each thousand of a burst.
 const SENDINGS_MAX: u32 = 16;
-const PORT_DEFAULT: u16 = 80;
 const AGENT: HeaderValue = HeaderValue::from_static(concat!("outlast-sdk-rust/", env!("CARGO_PKG_VERSION")));
 
 /// How long a call's answer may take to begin; goes with the request to here.
@@ -86,8 +85,8 @@ impl Transport {
 
     fn to(authority: Authority, tls: Option<Arc<ClientConfig>>) -> Self {
         let (open, opening) = (Mutex::default(), tokio::sync::Mutex::default());
-        let host =
-            Host::new(&format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(PORT_DEFAULT)));
+        let port = authority.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
+        let host = Host::new(&format!("{}:{port}", authority.host()));
         Self(Arc::new(Shared { authority, host, tls, open, opening }))
     }
 
@@ -302,6 +301,14 @@ mod tests {
         }
         for mut stream in streams {
             assert!(futures_util::FutureExt::now_or_never(stream.frame()).is_none(), "it is open still");
+        }
+    }
+
+    #[test]
+    fn an_address_without_a_port_has_that_of_its_scheme() {
+        for (address, host) in [("https://a", "a:443"), ("http://a", "a:80"), ("https://a:4001", "a:4001")] {
+            let transport = Transport::new(address).unwrap().trusting(None);
+            assert_eq!(format!("{:?}", transport.0.host), format!("{:?}", Host::new(host)));
         }
     }
 }
