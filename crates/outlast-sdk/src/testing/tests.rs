@@ -411,3 +411,18 @@ async fn a_call_that_would_wait_behind_its_own_lock_is_refused() {
     let failure = hub.run(hasty, ()).await.output().unwrap_err();
     assert!(failure.message.ends_with("is called while its lock is awaited"), "{failure}");
 }
+
+#[orchestration]
+async fn forgetful(ctx: Context, round: u32) -> Result<u32, Failure> {
+    if round == 2 {
+        return ctx.call(double, round).await;
+    }
+    drop(ctx.sub_orchestration(count, 0).id("taken"));
+    ctx.continue_as_new(round + 1).await
+}
+
+#[tokio::test]
+async fn a_child_that_cannot_begin_fails_no_task_of_the_next_execution() {
+    let mut hub = TestHub::new().orchestration(forgetful).orchestration(count).activity(double);
+    assert_eq!(hub.run(forgetful, 0).await.output().unwrap(), 4);
+}

@@ -130,7 +130,10 @@ impl Server {
         self.entities.release(id);
         if end.orchestration_status() == pb::OrchestrationStatus::ContinuedAsNew {
             let mut inbox = end.carryover_events;
-            inbox.append(&mut instance.inbox);
+            // Outcomes are their execution's.
+            inbox.extend(
+                instance.inbox.drain(..).filter(|it| matches!(it.event_type, Some(Event::EventRaised(_)))),
+            );
             let custom_status = instance.custom_status.take();
             let version = end.new_version.or_else(|| instance.started.version.clone());
             let started =
