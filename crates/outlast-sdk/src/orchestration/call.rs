@@ -42,6 +42,8 @@ use crate::{time, value};
 pub struct Call<T, E = Failure> {
     task: Task,
     attempts: Option<Box<Attempts>>,
+    /// It has failed where it was made, and nothing is sent.
+    has_no_action: bool,
     value: PhantomData<fn() -> (T, E)>,
 }
 
@@ -59,7 +61,8 @@ struct Attempts {
 
 impl<T, E> Call<T, E> {
     pub(super) fn new(turn: Rc<RefCell<Turn>>, id: i32) -> Self {
-        Self { task: Task { turn, id }, attempts: None, value: PhantomData }
+        let has_no_action = turn.borrow_mut().is_done(id);
+        Self { task: Task { turn, id }, attempts: None, has_no_action, value: PhantomData }
     }
 
     /// The number of this task within its execution; the first is 1.
@@ -142,9 +145,8 @@ impl<T, E> Call<T, E> {
     #[track_caller]
     fn change(&mut self, change: impl FnOnce(&mut Action)) {
         let mut turn = self.task.turn.borrow_mut();
-        let has_failed = turn.is_done(self.task.id);
         let Some(action) = turn.pending.get_mut(&self.task.id) else {
-            assert!(has_failed, "say how a call is made where it is made, not in a later turn");
+            assert!(self.has_no_action, "say how a call is made where it is made, not in a later turn");
             return;
         };
         change(action);

@@ -426,3 +426,17 @@ async fn a_child_that_cannot_begin_fails_no_task_of_the_next_execution() {
     let mut hub = TestHub::new().orchestration(forgetful).orchestration(count).activity(double);
     assert_eq!(hub.run(forgetful, 0).await.output().unwrap(), 4);
 }
+
+#[orchestration]
+async fn late(ctx: Context) -> Result<u32, Failure> {
+    let call = ctx.call(shaky, ());
+    ctx.timer(Duration::from_secs(60)).await;
+    call.retry(Retry::new(5, Duration::from_secs(1))).await
+}
+
+#[tokio::test]
+async fn a_retry_that_is_asked_for_too_late_is_told_also_where_the_outcome_has_come() {
+    let mut hub = TestHub::new().orchestration(late).activity(shaky);
+    let failure = hub.run(late, ()).await.output().unwrap_err();
+    assert!(failure.message.contains("say how a call is made where it is made"), "{failure}");
+}
