@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 /// A worker at work. Dropping it stops it at once; [`stop`](Running::stop) lets it finish.
 ///
 /// At once is as if its process had ended: activities and operations of entities end where they next wait, and the server
-/// hands them to another worker. Only results that there are already are still brought.
+/// hands them to another worker. So it does with those whose results had not left yet.
 ///
 /// ```
 /// # async fn example(running: outlast_sdk::Running) {
