@@ -25,6 +25,9 @@ pub(super) fn load(
             Found::Unknown => stored.push(key),
         }
     }
+    // Values may be large, and all are held at once.
+    stored.sort_unstable();
+    stored.dedup();
     let values = tables.get_all(&stored.iter().map(|key| key.as_bytes()).collect::<Vec<_>>())?;
     let mut read = u64::try_from(values.len()).unwrap_or(u64::MAX);
     for (key, value) in stored.into_iter().zip(values) {
