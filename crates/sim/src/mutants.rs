@@ -135,6 +135,7 @@ const ELSEWHERE: &[&str] = &[
     "worker-has-more-than-its-slots",
     "queued-write-sent-unmarked",
     "queued-write-forgets-its-first-attempt",
+    "table-named-before-its-sync",
 ];
 
 /// Switches one seeded bug on for this thread, and every other off.

@@ -16,6 +16,7 @@ pub const ALL: &[&str] = &[
     "cut-taken-for-a-compaction",
     "vouched-without-sync",
     "copy-left-at-start",
+    "table-named-before-its-sync",
     "salvaged-without-its-end",
     "salvaged-without-its-state",
     "replaced-record-carried-forward",

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use platform::File;
@@ -18,6 +18,8 @@ pub(super) struct Backend {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn File>,
     pub(super) syncs: Arc<AtomicU64>,
+    /// It has a name under which nobody reads it after a crash, so the order of its writes does not matter.
+    is_draft: Arc<AtomicBool>,
     /// What was said of the first bad sector that a read has met.
     pub(super) bad_sector: Arc<OnceLock<String>>,
     /// How often redb has been given up with the file open; held while it uses that.
@@ -27,9 +29,16 @@ pub(super) struct Backend {
 }
 
 impl Backend {
-    pub(super) fn new(path: PathBuf, file: Arc<dyn File>) -> Self {
-        let (syncs, bad_sector) = (Arc::default(), Arc::default());
-        Self { path, file, syncs, bad_sector, given_up: Arc::default(), made_at: 0 }
+    /// `is_draft`: nothing is durable before [`Self::finish_draft`], whatever redb asks for.
+    pub(super) fn new(path: PathBuf, file: Arc<dyn File>, is_draft: bool) -> Self {
+        let (syncs, bad_sector, is_draft) = (Arc::default(), Arc::default(), Arc::new(is_draft.into()));
+        Self { path, file, syncs, is_draft, bad_sector, given_up: Arc::default(), made_at: 0 }
+    }
+
+    /// Makes all durable that was written, and from now on each sync is one.
+    pub(super) fn finish_draft(&self) -> io::Result<()> {
+        self.is_draft.store(false, Ordering::Release);
+        redb::StorageBackend::sync_data(self)
     }
 
     /// The file, for redb to open it once more.
@@ -90,6 +99,9 @@ impl redb::StorageBackend for Backend {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        if self.is_draft.load(Ordering::Acquire) {
+            return Ok(());
+        }
         self.syncs.fetch_add(1, Ordering::Relaxed);
         // Also for want of room: what a failed sync has left behind is unknown, and nobody may go on with it.
         self.file.sync_data().map_err(|error| io::Error::other(error.to_string()))

@@ -410,6 +410,9 @@ fn create(disk: &Arc<dyn Disk>, path: &Path, options: Options) -> Result<Tables,
         transaction.open_table(ROWS)?;
         Ok(transaction.commit()?)
     })?;
+    if !mutants::active("table-named-before-its-sync") {
+        tables.backend.finish_draft().map_err(Error::io("sync", &unfinished))?;
+    }
     tables.path = path.to_owned();
     disk.rename(&unfinished, path).map_err(Error::io("rename", &unfinished))?;
     directory::sync(&**disk, path.parent().unwrap_or(Path::new("")))?;
@@ -423,7 +426,7 @@ fn open(disk: Arc<dyn Disk>, path: PathBuf, options: Options, mode: Mode) -> Res
         let why = "the file is empty: it ends at byte 0".to_owned();
         return Err(Error::CorruptTable { file: path, key: None, why });
     }
-    let backend = Backend::new(path.clone(), file);
+    let backend = Backend::new(path.clone(), file, mode == Mode::CreateNew);
     let is_verified = len > 0 && len <= options.verify_bytes_max;
     let opened = catch_unwind(AssertUnwindSafe(|| opened(backend.clone(), &options, is_verified)));
     let database = match opened {

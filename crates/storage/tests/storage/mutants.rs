@@ -40,6 +40,9 @@ fn every_seeded_bug_is_found() {
             "vouched-without-sync" => {
                 &[log_rot::a_flip_in_what_was_vouched_for_never_passes_for_an_unfinished_write]
             }
+            "table-named-before-its-sync" => {
+                &[tables_rot::a_new_file_takes_one_sync_and_is_whole_or_not_there]
+            }
             "copy-left-at-start" => &[tables_copy::a_stop_before_the_copy_takes_its_place_is_made_up_for],
             "salvaged-without-its-end" | "salvaged-without-its-state" => {
                 &[log_salvage::what_is_salvaged_is_what_was_written]

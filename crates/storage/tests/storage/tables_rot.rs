@@ -83,6 +83,25 @@ pub(crate) fn a_crash_at_any_io_leaves_rows_and_position_of_one_moment() {
     }
 }
 
+/// A task hub has a file for each of up to 1,024 partitions, and its creator waits for all of them.
+#[test]
+pub(crate) fn a_new_file_takes_one_sync_and_is_whole_or_not_there() {
+    let calm = SimDisk::new(1);
+    let tables = open(&calm).unwrap();
+    assert_eq!(tables.syncs(), 1);
+    let ios = calm.counters().ios;
+    tables.store(numbered(1), Durability::Checkpoint).unwrap();
+    assert!(tables.syncs() > 1, "a checkpoint is synced");
+    for io in 0..=ios {
+        let disk = SimDisk::new(io + 1);
+        disk.crash_at_io(io);
+        drop(open(&disk));
+        disk.restart(Restart::PowerCut);
+        let tables = open(&disk).unwrap_or_else(|error| panic!("at I/O {io} of {ios}: {error}"));
+        assert_eq!(rows(&tables).unwrap(), []);
+    }
+}
+
 #[test]
 fn a_flipped_bit_is_an_error_or_changes_nothing() {
     let disk = SimDisk::new(2);
