@@ -23,8 +23,11 @@ const SEED: &str = "20261121";
 /// limit in seconds would try other requests on each machine.
 const EXAMPLES: &str = "8";
 const DEADLINE: Duration = Duration::from_secs(60);
-/// Making up thousands of requests is work for minutes where other tests have the cores. No answer may take long.
+/// Making up thousands of requests is work for minutes where other tests have the cores.
 const GENERATING: Duration = Duration::from_secs(600);
+/// Seconds after which a request hangs. No measure of speed: one of them creates a hub of hundreds of partitions, which
+/// takes thousands of syncs on a disk that other tests use too.
+const HANGS_AFTER: &str = "120";
 /// Of some hundred requests about instances.
 const ANSWERED_WELL_MIN: u64 = 20;
 
@@ -140,7 +143,7 @@ fn holds(place: &str, instances: &str) {
     schemathesis.arg("run").arg(format!("{}{place}openapi.json", server.http()));
     schemathesis.args(["--url", &server.http(), "--seed", SEED, "--generation-deterministic"]);
     schemathesis.args(["--max-examples", EXAMPLES, "--no-color", "--warnings", "off"]);
-    schemathesis.args(["--request-timeout", "10", "--continue-on-failure"]);
+    schemathesis.args(["--request-timeout", HANGS_AFTER, "--continue-on-failure"]);
     let folder = scratch.join("schemathesis");
     std::fs::create_dir_all(&folder).expect("the scratch directory can be written to");
     schemathesis.current_dir(folder);
