@@ -6,12 +6,17 @@
 
 use std::convert::Infallible;
 use std::future::Future;
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::Router;
 use axum::response::Response;
-use hyper::body::Incoming;
+use bytes::Bytes;
+use http::{HeaderValue, header};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -33,6 +38,10 @@ const HEAD_WAIT: Duration = Duration::from_secs(30);
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// Answers up to this length are limited only by the number of connections.
 const SHORT_BYTES_MAX: usize = 256 << 10;
+/// So much of a body that no handler wants is read and thrown away, to keep its connection.
+const UNWANTED_BYTES_MAX: usize = 256 << 10;
+/// For so long.
+const UNWANTED_WAIT: Duration = Duration::from_secs(1);
 
 /// Serves until `stop`, then until every request in flight is answered. The caller bounds the
 /// second part with its drain timeout.
@@ -68,7 +77,7 @@ async fn admit(
 ) {
     let router = service_fn(|mut request: http::Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&unread));
-        router.call(request)
+        answer(&router, request)
     });
     match door {
         Door::Open => unread.around(connection(stream, router, closed)).await,
@@ -81,6 +90,63 @@ async fn admit(
                 visitor.stay(unread.around(connection(stream, router, closed))).await;
             }
         }
+    }
+}
+
+/// The router's answer, which may be there before the request's body is. hyper would then close the connection without
+/// a word, under the caller's next request. So the rest is read first, or the answer says that it is the last.
+async fn answer(
+    router: &TowerToHyperService<Router>,
+    request: http::Request<Incoming>,
+) -> Result<Response, Infallible> {
+    // Reading would ask such a caller for what he has not sent.
+    let waits_for_leave = request.headers().contains_key(header::EXPECT);
+    let (head, body) = request.into_parts();
+    let body = SharedBody(Arc::new(Mutex::new(Some(body))));
+    let mut response = router.call(http::Request::from_parts(head, body.clone())).await?;
+    if !body.is_end_stream() && (waits_for_leave || !body.throw_away().await) {
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
+    Ok(response)
+}
+
+/// A request's body that outlives its handler. `None`: it was read to its end.
+#[derive(Clone)]
+struct SharedBody(Arc<Mutex<Option<Incoming>>>);
+
+impl SharedBody {
+    fn rest(&self) -> MutexGuard<'_, Option<Incoming>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether its end was reached.
+    async fn throw_away(self) -> bool {
+        let rest = Limited::new(self, UNWANTED_BYTES_MAX).collect();
+        tokio::time::timeout(UNWANTED_WAIT, rest).await.is_ok_and(|read| read.is_ok())
+    }
+}
+
+impl Body for SharedBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let mut rest = self.rest();
+        let Some(body) = rest.as_mut() else { return Poll::Ready(None) };
+        let frame = ready!(Pin::new(body).poll_frame(context));
+        rest.take_if(|_| frame.is_none());
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.rest().as_ref().is_none_or(Incoming::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.rest().as_ref().map_or_else(|| SizeHint::with_exact(0), Incoming::size_hint)
     }
 }
 
@@ -173,5 +239,42 @@ mod tests {
         let mut text = Vec::new();
         let _reset = stream.read_to_end(&mut text).await;
         assert!(text.is_empty() || text.starts_with(b"HTTP/1.1 431"), "{}", String::from_utf8_lossy(&text));
+    }
+
+    /// A connection on which a request with this line in its head has been refused by its handler, with no body sent.
+    async fn refused_early(line: &str) -> (TcpStream, oneshot::Sender<()>) {
+        let (refusing, mut has_refused) = tokio::sync::mpsc::channel(1);
+        let refuse = move || async move {
+            refusing.send(()).await.expect("the test listens");
+            http::StatusCode::FORBIDDEN
+        };
+        let router = Router::new().route("/", axum::routing::get(|| async { "next" }).post(refuse));
+        let (address, stop, _server) = started(router).await;
+        let mut stream = TcpStream::connect(address).await.expect("it listens");
+        let head = format!("POST / HTTP/1.1\r\nhost: localhost\r\n{line}\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.expect("it reads");
+        has_refused.recv().await.expect("the request has arrived");
+        (stream, stop)
+    }
+
+    #[tokio::test]
+    async fn a_request_that_is_refused_before_its_body_came_costs_the_next_one_nothing() {
+        for (line, body) in
+            [("content-length: 2", "{}"), ("transfer-encoding: chunked", "2\r\n{}\r\n0\r\n\r\n")]
+        {
+            let (mut stream, _stop) = refused_early(line).await;
+            stream.write_all(&[body.as_bytes(), REQUEST].concat()).await.expect("it reads");
+            let answers = read(&mut stream).await;
+            assert!(answers.starts_with("HTTP/1.1 403") && answers.ends_with("next"), "{answers}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_answer_says_so_where_the_body_is_not_waited_for_and_the_connection_ends() {
+        for line in ["content-length: 2", "content-length: 2\r\nexpect: 100-continue"] {
+            let (mut stream, _stop) = refused_early(line).await;
+            let answer = read(&mut stream).await;
+            assert!(answer.starts_with("HTTP/1.1 403") && answer.contains("connection: close"), "{answer}");
+        }
     }
 }
