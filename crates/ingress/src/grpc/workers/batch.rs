@@ -126,7 +126,7 @@ fn kept(
 ) -> Result<CompleteEntityBatch, FailureDetails> {
     Ok(CompleteEntityBatch {
         actions: actions(&answer, reuse)?,
-        results: answer.results.into_iter().map(result).collect(),
+        results: answer.results.into_iter().map(result).collect::<Result<_, _>>()?,
         state: answer.entity_state,
         ..CompleteEntityBatch::default()
     })
@@ -215,26 +215,21 @@ fn start_detached(
     })
 }
 
-/// A result that cannot be kept is a failure of its operation; what the operation changed stays.
-fn result(result: proto::OperationResult) -> OperationResult {
+/// A result that cannot be kept spoils the answer: its state has the changes of an operation that is to fail.
+fn result(result: proto::OperationResult) -> Result<OperationResult, FailureDetails> {
     match result.result_type {
         Some(ResultType::Success(success)) => {
-            match turn::value("an operation's result", success.result.as_deref()) {
-                Ok(()) => OperationResult { output: success.result, failure: None },
-                Err(failure) => OperationResult { output: None, failure: Some(failure) },
-            }
+            turn::value("an operation's result", success.result.as_deref())?;
+            Ok(OperationResult { output: success.result, failure: None })
         }
         Some(ResultType::Failure(failure)) => {
             let details = failure.failure_details.unwrap_or_default();
             let mut failure = FailureDetails::decode(details.encode_to_vec().as_slice())
                 .expect("both sides have the same field numbers");
             turn::fit(&mut failure);
-            OperationResult { output: None, failure: Some(failure) }
+            Ok(OperationResult { output: None, failure: Some(failure) })
         }
-        None => OperationResult {
-            output: None,
-            failure: Some(invalid("the worker's result is neither a success nor a failure".to_owned())),
-        },
+        None => Err(invalid("the worker's result is neither a success nor a failure".to_owned())),
     }
 }
 
@@ -309,11 +304,17 @@ mod tests {
     }
 
     #[test]
-    fn a_result_that_is_too_large_fails_its_operation_only() {
-        let mut large = answer(1, Vec::new());
-        large.results[0] = success(&"x".repeat(VALUE_BYTES_MAX + 1));
-        let kept = kept(large).unwrap();
-        assert_eq!(failures(&kept), ["PayloadTooLarge"]);
-        assert_eq!(kept.results[1].output.as_deref(), Some("2"));
+    fn an_operation_whose_result_cannot_be_kept_changes_nothing() {
+        let with = |result| {
+            let mut answer = answer(1, Vec::new());
+            answer.results[0] = result;
+            kept(answer)
+        };
+        assert!(failures(&with(success(&"x".repeat(VALUE_BYTES_MAX))).unwrap()).is_empty());
+        assert_eq!(
+            with(success(&"x".repeat(VALUE_BYTES_MAX + 1))).unwrap_err().error_type,
+            "PayloadTooLarge"
+        );
+        assert_eq!(with(proto::OperationResult::default()).unwrap_err().error_type, "InvalidAction");
     }
 }
