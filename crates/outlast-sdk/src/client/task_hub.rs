@@ -134,11 +134,11 @@ impl TaskHub {
         // The server counts from when it answers, this program from when it asks: it gives up first.
         let until = Instant::now() + right.span;
         let Some(number) = right.ask().await? else { return Ok(None) };
-        let (lose, lost) = watch::channel(false);
+        let (extend, until) = watch::channel(until);
         let mut keeping = JoinSet::new();
         let right = Arc::new(right);
-        keeping.spawn(keep(Arc::clone(&right), (number, until), lose));
-        Ok(Some(Held { number, right, lost, keeping }))
+        keeping.spawn(keep(Arc::clone(&right), number, extend));
+        Ok(Some(Held { number, right, until, keeping }))
     }
 
     /// Brings the task hub to the site of this server, so that its workers there are given its work: what
@@ -273,14 +273,15 @@ fn refused(status: StatusCode, body: &[u8]) -> Error {
 }
 
 /// Asks for more time after each third of it, until it is lost.
-async fn keep(right: Arc<Right>, (number, mut until): (u64, Instant), lose: watch::Sender<bool>) {
-    let mut pause = right.span / 3;
+async fn keep(right: Arc<Right>, number: u64, extend: watch::Sender<Instant>) {
+    let (mut pause, mut until) = (right.span / 3, *extend.borrow());
     loop {
         tokio::time::sleep_until(until.min(Instant::now() + pause)).await;
         let asked = Instant::now();
         match tokio::time::timeout_at(until, right.ask()).await {
             Ok(Ok(Some(same))) if same == number => {
                 until = asked + right.span;
+                extend.send_replace(until);
                 pause = right.span / 3;
             }
             // Somebody else has it, or had it meanwhile.
@@ -291,7 +292,6 @@ async fn keep(right: Arc<Right>, (number, mut until): (u64, Instant), lose: watc
             break;
         }
     }
-    lose.send_replace(true);
 }
 
 /// A singleton that this program holds. Dropped, it is not renewed any more, and free when its time is over.
@@ -309,7 +309,8 @@ async fn keep(right: Arc<Right>, (number, mut until): (u64, Instant), lose: watc
 pub struct Held {
     number: u64,
     right: Arc<Right>,
-    lost: watch::Receiver<bool>,
+    /// Closed once it is lost.
+    until: watch::Receiver<Instant>,
     keeping: JoinSet<()>,
 }
 
@@ -338,7 +339,8 @@ impl Held {
     /// # }
     /// ```
     pub fn is_held(&self) -> bool {
-        !*self.lost.borrow()
+        // After a pause the caller may run before the task that keeps it.
+        self.until.has_changed().is_ok() && Instant::now() < *self.until.borrow()
     }
 
     /// Waits until another program may have it.
@@ -351,9 +353,7 @@ impl Held {
     /// # }
     /// ```
     pub async fn lost(&self) {
-        let mut lost = self.lost.clone();
-        // Whoever keeps it says so before he ends.
-        let _told = lost.wait_for(|lost| *lost).await;
+        let _closed = self.until.clone().wait_for(|_| false).await.is_err();
     }
 
     /// Lets it go at once.
@@ -432,6 +432,17 @@ mod tests {
         let held = hub.hold("a", SECOND).await.expect("an answer").expect("nobody has it");
         held.lost().await;
         assert!(began.elapsed() >= SECOND * 9 / 10, "it was held until its time was over");
+    }
+
+    #[tokio::test]
+    async fn what_has_run_out_while_the_program_stood_still_is_not_held() {
+        let (hub, _) = server(&[SEVEN]).await;
+        let held = hub.hold("a", 60 * SECOND).await.expect("an answer").expect("nobody has it");
+        assert!(held.is_held());
+        tokio::time::pause();
+        // The clock jumps, and no other task has its turn.
+        let _jumped = futures_util::FutureExt::now_or_never(tokio::time::advance(60 * SECOND));
+        assert!(!held.is_held());
     }
 
     #[tokio::test]
