@@ -160,7 +160,8 @@ impl Failure {
     /// ```
     #[must_use]
     pub fn with_field<T: serde::Serialize>(mut self, name: &str, value: &T) -> Self {
-        match serde_json::to_value(value) {
+        // A `Value` has no room for more than 64 bits; its text has.
+        match serde_json::to_value(value).or_else(|_| serde_json::to_string(value).map(Into::into)) {
             Ok(value) => drop(self.properties.insert(name.to_owned(), value)),
             Err(error) => tracing::warn!(name, %error, "a field of an error cannot be written as JSON"),
         }
@@ -401,6 +402,14 @@ mod tests {
         let answer =
             pb::ActivityResponse { failure_details: Some(failure.into_wire()), ..Default::default() };
         assert_eq!(pb::ActivityResponse::decode(&answer.encode_to_vec()[..]), Ok(answer));
+    }
+
+    #[test]
+    fn a_field_of_more_than_64_bits_comes_back_as_it_was() {
+        let wei = u128::from(u64::MAX) + 2;
+        let sent = Failure::new("Short", "").with_field("one", &Some(wei)).with_field("many", &[1, wei]);
+        let came = Failure::from_wire(Some(sent.into_wire()));
+        assert_eq!((came.field("one"), came.field("many")), (Some(Some(wei)), Some([1, wei])));
     }
 
     #[test]

@@ -132,6 +132,6 @@ impl TestHub {
 /// The answer of a mock as it travels.
 fn written<O: serde::Serialize, E: Into<Failure>>(
     answer: Result<O, E>,
-) -> Result<serde_json::Value, Failure> {
-    Ok(serde_json::to_value(answer.map_err(Into::into)?)?)
+) -> Result<Box<serde_json::value::RawValue>, Failure> {
+    Ok(serde_json::value::to_raw_value(&answer.map_err(Into::into)?)?)
 }
