@@ -272,6 +272,10 @@ fn told(kind: EventKind, blank: impl Fn(&'static str) -> HistoryEvent) -> Histor
         EventKind::ExecutionStarted(it) => started(blank("ExecutionStarted"), it),
         EventKind::ExecutionCompleted(it) => HistoryEvent {
             value: json(it.result),
+            status: StatusName::ALL
+                .into_iter()
+                .find(|name| name.wire() == it.orchestration_status)
+                .map(status),
             failure: it.failure_details.map(failure),
             ..blank("ExecutionCompleted")
         },
@@ -400,6 +404,14 @@ mod tests {
             (shown.kind.as_str(), shown.cause.map(|cause| cause.message)),
             ("Outer", Some("because".to_owned()))
         );
+    }
+
+    #[test]
+    fn an_end_says_of_which_kind_it_is() {
+        let orchestration_status = StatusName::Terminated.wire();
+        let end = engine::event::ExecutionCompleted { orchestration_status, ..Default::default() };
+        let kind = Some(EventKind::ExecutionCompleted(end));
+        assert_eq!(event(1, Event { event_id: -1, timestamp: None, kind }).status, Some(Status::Terminated));
     }
 
     #[test]

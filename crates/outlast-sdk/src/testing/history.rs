@@ -29,6 +29,8 @@ struct Line {
     #[serde(default)]
     value: Option<Box<RawValue>>,
     #[serde(default)]
+    status: Option<String>,
+    #[serde(default)]
     failure: Option<Cause>,
     #[serde(default)]
     fire_at: Option<String>,
@@ -106,6 +108,8 @@ fn event(line: Line) -> Result<Option<Event>, Failure> {
         "ExecutionCompleted" => Event::ExecutionCompleted(pb::ExecutionCompletedEvent {
             orchestration_status: if failure_details.is_some() {
                 pb::OrchestrationStatus::Failed.into()
+            } else if line.status.as_deref() == Some("terminated") {
+                pb::OrchestrationStatus::Terminated.into()
             } else {
                 pb::OrchestrationStatus::Completed.into()
             },

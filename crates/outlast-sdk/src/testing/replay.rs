@@ -1,7 +1,7 @@
 //! Code against a history that a real server has kept.
 //!
 //! All of it is played as past, as a worker does that has been deployed since. The code fits if it asks for
-//! every step that history has, and ends where history does.
+//! every step that history has, and ends where history does, unless it was ended from outside.
 
 use outlast_proto::durable_task as pb;
 use pb::history_event::EventType as Event;
@@ -13,10 +13,16 @@ use crate::failure::{FOREIGN_AWAIT, Failure, NON_DETERMINISM};
 use crate::orchestration::replay as code;
 use crate::registry::Registry;
 
+/// The failures with which Outlast ends an execution whose turn it cannot keep.
+const SERVERS_FAILURES: [&str; 4] = ["InvalidAction", "LimitExceeded", "NotSupported", "PayloadTooLarge"];
+
 /// Runs an orchestration's code over a history and says whether it still fits.
 ///
 /// The history is what `outlast instance history ID -o json` prints. Keep some of them beside the tests,
 /// and a change that running instances would not survive is found before they meet it.
+///
+/// How a history ends is not compared where it was terminated, or has failed as Outlast fails one: with the kind
+/// `InvalidAction`, `LimitExceeded`, `NotSupported` or `PayloadTooLarge`. Give your own failures other kinds.
 ///
 /// ```
 /// # use outlast_sdk::{activity, orchestration, testing, ActivityContext, Context, Failure};
@@ -64,6 +70,13 @@ fn is_end(event: &pb::HistoryEvent) -> bool {
     matches!(event.event_type, Some(Event::ExecutionCompleted(_)))
 }
 
+/// Whether somebody else has ended it, wherever its code stood.
+fn is_imposed(end: &pb::HistoryEvent) -> bool {
+    let Some(Event::ExecutionCompleted(end)) = &end.event_type else { return false };
+    end.orchestration_status() == pb::OrchestrationStatus::Terminated
+        || end.failure_details.as_ref().is_some_and(|it| SERVERS_FAILURES.contains(&it.error_type.as_str()))
+}
+
 fn compare(actions: Vec<pb::OrchestratorAction>, end: Option<&pb::HistoryEvent>) -> Result<(), Failure> {
     let last = actions.into_iter().find_map(|action| match action.orchestrator_action_type {
         Some(Action::CompleteOrchestration(end)) => Some(end),
@@ -75,6 +88,7 @@ fn compare(actions: Vec<pb::OrchestratorAction>, end: Option<&pb::HistoryEvent>)
         return Err(failure);
     }
     match (last, end) {
+        (_, Some(end)) if is_imposed(end) => Ok(()),
         (Some(own), Some(end)) => compare_ends(&own, end),
         (None, None) => Ok(()),
         (Some(_), None) => {

@@ -301,6 +301,16 @@ fn a_kept_history_tells_whether_code_still_fits() {
 }
 
 #[test]
+fn code_that_goes_on_fits_a_history_that_was_ended_from_outside() {
+    let too_large = r#""failure": { "type": "PayloadTooLarge", "message": "" }"#;
+    for end in [r#""status": "terminated""#, too_large] {
+        let ended = HISTORY.replace(r#"Completed", "value": 8"#, &format!(r#"Completed", {end}"#));
+        replay(waits_twice, &ended).unwrap();
+        assert_eq!(replay(waits_no_more, &ended).unwrap_err().kind, crate::NON_DETERMINISM);
+    }
+}
+
+#[test]
 fn a_history_that_is_cut_off_is_judged_as_far_as_it_goes() {
     let mut lines: Vec<&str> = HISTORY.lines().collect();
     lines.truncate(7);
