@@ -103,7 +103,9 @@ pub(crate) async fn read(
     let mut chunks =
         link.stub().stream_instance_history(link.request_within(request, deadline)).await?.into_inner();
     let mut events = Vec::new();
-    while let Some(chunk) = chunks.message().await? {
+    // The transport's limit ends with the answer's head.
+    let late = |_| Status::deadline_exceeded(format!("no more of the history within {deadline:?}"));
+    while let Some(chunk) = tokio::time::timeout(deadline, chunks.message()).await.map_err(late)?? {
         events.extend(chunk.events);
     }
     Ok(events)

@@ -116,7 +116,7 @@ impl Link {
 
     pub(crate) fn request_within<T>(&self, message: T, deadline: Duration) -> Request<T> {
         let mut request = self.request(message);
-        request.set_timeout(deadline);
+        request.set_timeout(deadline.min(unary::TIMEOUT_MAX));
         request.extensions_mut().insert(Deadline(deadline));
         request
     }

@@ -304,6 +304,23 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn a_history_that_stops_coming_is_given_up() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = crate::Client::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+        tokio::spawn(async move { serve_one_call(listener.accept().await.unwrap().0).await });
+        let hasty = client.deadline(Duration::from_millis(200));
+        let asked = tokio::time::timeout(Duration::from_secs(60), hasty.history("a")).await;
+        assert!(asked.expect("it does not wait for ever").is_err());
+    }
+
+    #[test]
+    fn a_deadline_may_be_of_any_length() {
+        let client = crate::Client::new("http://localhost:4001").unwrap();
+        let request = client.link.request_within((), Duration::MAX);
+        assert_eq!(request.metadata().get("grpc-timeout").unwrap(), "99999999S");
+    }
+
     #[test]
     fn an_address_without_a_port_has_that_of_its_scheme() {
         for (address, host) in [("https://a", "a:443"), ("http://a", "a:80"), ("https://a:4001", "a:4001")] {

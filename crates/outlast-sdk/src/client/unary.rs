@@ -26,6 +26,8 @@ const PREFIX_BYTES: usize = 5;
 const TIMEOUT: &str = "grpc-timeout";
 /// A timeout has at most eight digits.
 const TIMEOUT_DIGITS_MAX: u128 = 99_999_999;
+/// The longest that is said in them: three years.
+pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(99_999_999);
 /// The calls of a wait have this long, however short others are.
 const PART_MIN: Duration = Duration::from_secs(1);
 
