@@ -14,6 +14,7 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
+use server::auth::PROBE_HEADER;
 use server::observe::codes;
 
 use super::problem::Problem;
@@ -102,6 +103,9 @@ fn method_label(method: &http::Method) -> &'static str {
 
 /// `hosts_allowed`: where not every name will do.
 fn check(headers: &HeaderMap, hosts_allowed: Option<&[String]>) -> Result<(), Problem> {
+    if headers.contains_key(PROBE_HEADER) {
+        return Err(Problem::new(&codes::DENIED, "a node asks nothing of a node for somebody else"));
+    }
     let mut hosts = headers.get_all(header::HOST).iter();
     let (Some(Ok(host)), None) = (hosts.next().map(HeaderValue::to_str), hosts.next()) else {
         return Err(Problem::new(&codes::HOST_NOT_ALLOWED, "the request has no usable Host header"));
@@ -144,6 +148,14 @@ mod tests {
             headers.insert(header::ORIGIN, HeaderValue::from_str(origin).expect("a header value"));
         }
         check(&headers, Some(&["outlast.internal".to_owned()])).err().map(|problem| problem.code().id)
+    }
+
+    #[test]
+    fn what_a_node_posts_for_somebody_is_carried_out_by_none() {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::HOST, HeaderValue::from_static("127.0.0.1:4002"));
+        headers.insert(PROBE_HEADER, HeaderValue::from_static("fail-back"));
+        assert_eq!(check(&headers, Some(&[])).map_err(|problem| problem.code().id), Err(codes::DENIED.id));
     }
 
     #[test]

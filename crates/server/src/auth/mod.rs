@@ -13,6 +13,10 @@ use std::sync::Arc;
 use engine::catalog::{CredentialView, Role};
 use engine::id::{InstanceId, NodeId};
 
+/// Marks what a node posts to an address that a caller has named. No node carries such a request out: at a loopback
+/// address it would be [`Principal::Local`]'s, whoever named it.
+pub const PROBE_HEADER: &str = "outlast-probe";
+
 /// Who asks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Principal {

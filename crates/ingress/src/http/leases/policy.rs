@@ -105,7 +105,7 @@ pub struct HubFailBack {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<String>,
     /// Asked by POST whether the site is fine; only an answer of 200 to 299 lets the hub go. By `https`, or by
-    /// `http` to the node itself.
+    /// `http` to the node's machine. Only an operator of all task hubs names a new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ask: Option<String>,
     /// Whether somebody has to approve it each time.

@@ -88,6 +88,10 @@ pub(in super::super) async fn policy(
     let is_dry = new.dry_run;
     let wanted = merged(lease.policy.clone(), new, app.backend.wall())?;
     check_new_sites(&layout, &lease.policy, &wanted)?;
+    if asked_by(&wanted).is_some_and(|url| Some(url) != asked_by(&lease.policy)) {
+        // Nodes post to it from where they stand, and that is no task hub's own.
+        app.allow(Action::Administer, Resource::Node)?;
+    }
     // Where it is so already nothing is changed: a locked cluster refuses that, and whoever drains a site goes on.
     if is_dry || wanted == lease.policy {
         lease.policy = wanted;
@@ -98,6 +102,10 @@ pub(in super::super) async fn policy(
         lease = set_policy(&app, &layout, lease, wanted).await?;
     }
     Ok(JsonBody(shaped::lease(&lease, &hub)))
+}
+
+fn asked_by(policy: &LeasePolicy) -> Option<&str> {
+    policy.fail_back.as_ref().map(|back| back.ask.as_str()).filter(|url| !url.is_empty())
 }
 
 /// Puts another policy in the place of the one that was read. What else has become of the lease since then is no

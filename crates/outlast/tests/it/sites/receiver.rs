@@ -75,13 +75,14 @@ impl Receiver {
 fn serve(mut stream: TcpStream, posts: &SyncSender<(Instant, Value)>, agrees: &AtomicBool) {
     let mut reader = BufReader::new(stream.try_clone().expect("a socket can be shared"));
     loop {
-        let mut length = 0;
+        let (mut length, mut is_probe) = (0, false);
         loop {
             let mut line = String::new();
             if reader.read_line(&mut line).is_ok_and(|read| read > 0) {
                 if line.trim().is_empty() {
                     break;
                 }
+                is_probe |= line.starts_with("outlast-probe:");
                 if let Some((name, value)) = line.split_once(':')
                     && name.eq_ignore_ascii_case("content-length")
                 {
@@ -95,7 +96,8 @@ fn serve(mut stream: TcpStream, posts: &SyncSender<(Instant, Value)>, agrees: &A
         if reader.read_exact(&mut body).is_err() {
             return;
         }
-        let event = serde_json::from_slice(&body).expect("events are JSON");
+        let event: Value = serde_json::from_slice(&body).expect("events are JSON");
+        assert_eq!(is_probe, event.get("to").is_some(), "a probe says what it is, and no event does");
         let answer = match agrees.load(Ordering::SeqCst) {
             true => "HTTP/1.1 204 No Content\r\n\r\n",
             false => "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n",

@@ -21,6 +21,7 @@ use tokio::sync::watch;
 
 use super::prospect::{replicas_at, takes_all};
 use super::steps;
+use crate::auth::PROBE_HEADER;
 use crate::events::courier::Outcome;
 use crate::events::post::{self, Post};
 use crate::node::access::audited;
@@ -227,7 +228,8 @@ async fn is_healthy(hub: &Hub, lease: &Lease, site: &str) -> bool {
     }
     let Ok(url) = ask.parse() else { return false };
     let body = json!({ "hub": hub.name(), "from": lease.owner, "to": site }).to_string();
-    let headers = vec![("content-type", "application/json".to_owned())];
+    let headers =
+        vec![("content-type", "application/json".to_owned()), (PROBE_HEADER, "fail-back".to_owned())];
     let connections = post::connect(ask.starts_with("https://"), 0);
     match post::send(&connections, Post { url, headers, body, permit: None }, HEALTH_WAIT).await {
         Outcome::Taken => true,

@@ -1,0 +1,32 @@
+//! Nobody gets further than his credential goes: not through a node, not under another's name, not after its end.
+//!
+//! Not here: what each role may do at each route (`roles`).
+
+use serde_json::json;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_operator_of_one_hub_has_no_node_post_anywhere() {
+    let guarded =
+        Guarded::start_with(&[("security.trust_loopback", "false"), ("location.site", "east")]).await;
+    guarded.let_in("team", Role::Operator, &[OWN]).await;
+    guarded.let_in("all", Role::Operator, &[]).await;
+    guarded.server.node.hub(OWN).await.expect("it is there");
+    let (mut http, path) = (guarded.http().await, format!("/api/v1/hubs/{OWN}/lease/policy"));
+    let (one, other) = (Some("http://127.0.0.1:4002/api/v1/approvals/1"), Some("https://probe.example/"));
+    let tries = [
+        ("team", one, 403),
+        ("all", other, 200),
+        ("team", other, 200),
+        ("team", one, 403),
+        ("team", None, 200),
+    ];
+    for (seconds, (name, ask, status)) in tries.into_iter().enumerate() {
+        let back = json!({ "stable_seconds": seconds, "times_a_day": 1, "ask": ask });
+        let back = json!({ "preferred": "east", "fail_back": back });
+        let answer = send(&mut http, ("POST", &path), Some(name), back.to_string()).await;
+        assert_eq!(answer.status(), status, "{name} {ask:?}: {answer:?}");
+    }
+    guarded.server.stop().await.expect("an orderly stop");
+}
