@@ -251,6 +251,12 @@ async fn a_plan_does_what_was_looked_at_or_nothing_and_a_locked_cluster_knows_no
     assert_eq!(client.call("POST", "/api/v1/hubs/orders/instances", Some(start)).await.0, 201, "it is open");
     let (status, again) = apply(wanted, Some(plan)).await;
     assert_eq!((status, &again["applied"], verbs(&again).len()), (200, &json!(true), 0), "{again}");
+    let more = json!({"hubs": {"mails": {}}});
+    assert_eq!(
+        apply(more, Some(plan)).await.1["code"],
+        "OL-2081",
+        "the plan that was carried out had not this"
+    );
     assert_eq!(apply(other, None).await.1["code"], "OL-2082", "a hub keeps its partitions");
 
     let delete = json!({"hubs": {"orders": {"deleted": true}}});

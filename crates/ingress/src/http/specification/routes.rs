@@ -56,6 +56,10 @@ pub(in super::super) async fn apply(
                 let detail = format!("nothing was changed: {refusal}");
                 return Err(Problem::new(barred(refusal), detail));
             }
+            _ if given != name && !planned.changes.is_empty() => {
+                let detail = "nothing was changed: that plan was carried out before, and more is wanted now";
+                return Err(Problem::new(&codes::PLAN_OUTDATED, detail));
+            }
             _ => (planned.plan, planned.applied) = (given, true),
         }
     }
