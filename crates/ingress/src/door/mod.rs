@@ -84,6 +84,13 @@ impl Porter {
         Some((stream, Arc::new(Visitor { porter: self, address, certificate, newcomer })))
     }
 
+    /// Returns once a credential lets nobody in any more: for what lasts longer than a call.
+    pub(crate) async fn until_over(&self, credential: &CredentialView) {
+        let Some(expires) = credential.expires else { return self.access.until_revoked(credential).await };
+        let left = expires.since(self.now());
+        drop(tokio::time::timeout(left, self.access.until_revoked(credential)).await);
+    }
+
     fn now(&self) -> Timestamp {
         timestamp(self.access.clock.get().unwrap_or(&self.clock).wall())
     }
@@ -92,7 +99,7 @@ impl Porter {
 /// Whoever is at the other end of a connection.
 #[derive(Debug)]
 pub struct Visitor {
-    pub(super) porter: Arc<Porter>,
+    pub(crate) porter: Arc<Porter>,
     pub(super) address: IpAddr,
     pub(super) certificate: Option<CertificateDer<'static>>,
     /// Until he has proved who he is.
@@ -143,13 +150,5 @@ impl Visitor {
         if !has_ended && self.newcomer.lock().unwrap_or_else(PoisonError::into_inner).is_none() {
             connection.await;
         }
-    }
-
-    /// Returns once a credential lets nobody in any more: for what lasts longer than a call.
-    pub(crate) async fn until_over(&self, credential: &CredentialView) {
-        let Porter { access, .. } = &*self.porter;
-        let Some(expires) = credential.expires else { return access.until_revoked(credential).await };
-        let left = expires.since(self.porter.now());
-        drop(tokio::time::timeout(left, access.until_revoked(credential)).await);
     }
 }

@@ -98,7 +98,7 @@ impl Call {
         let (visitor, principal) = (self.visitor.clone(), self.principal.clone());
         async move {
             match (visitor, principal) {
-                (Some(visitor), Principal::Known(known)) => Box::pin(visitor.until_over(&known)).await,
+                (Some(visitor), Principal::Known(known)) => Box::pin(visitor.porter.until_over(&known)).await,
                 _ => std::future::pending().await,
             }
             status::unproved(Unproved::Unknown)

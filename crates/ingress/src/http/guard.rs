@@ -39,9 +39,9 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     let method = method_label(request.method());
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str).to_owned();
     // A name that the certificate does not have is refused by the browser itself.
-    let hosts = (!app.asks_for_proof).then_some(app.http.hosts_allowed.as_slice());
+    let hosts = app.porter.is_none().then_some(app.http.hosts_allowed.as_slice());
     let mut response = match check(request.headers(), hosts) {
-        Ok(()) if app.asks_for_proof => match permits::admit(request).await {
+        Ok(()) if app.porter.is_some() => match permits::admit(request).await {
             Ok((Some(caller), request)) => CALLER.scope(caller, next.run(request)).await,
             Ok((None, request)) => next.run(request).await,
             Err(problem) => problem.into_response(),

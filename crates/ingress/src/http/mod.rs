@@ -49,12 +49,14 @@ mod warnings;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::MethodRouter;
 use engine::catalog;
+use engine::id::InstanceId;
 
 pub use access::{
     Approval, ApprovalList, Credential, CredentialCreated, CredentialList, Deed, DeedList, DeedMark,
@@ -92,7 +94,7 @@ use server::node::access::{audited, barred, deed};
 use server::observe::codes;
 use server::observe::metrics::Metrics;
 
-use crate::door::Door;
+use crate::door::{Door, Porter};
 
 /// What every handler has.
 #[derive(Clone)]
@@ -100,8 +102,8 @@ struct App {
     backend: Arc<dyn Backend>,
     metrics: Arc<Metrics>,
     http: Arc<config::Http>,
-    /// Whether callers must prove who they are.
-    asks_for_proof: bool,
+    /// Where callers must prove who they are.
+    porter: Option<Arc<Porter>>,
 }
 
 tokio::task_local! {
@@ -118,11 +120,31 @@ impl App {
 
     /// Who makes this request.
     fn caller(&self) -> Result<Principal, Problem> {
-        if !self.asks_for_proof {
+        if self.porter.is_none() {
             return Ok(Principal::Local);
         }
         let nobody = |_| Problem::new(&codes::NOT_AUTHENTICATED, Unproved::Missing.to_string());
         CALLER.try_with(Principal::clone).map_err(nobody)
+    }
+
+    /// Waits for an instance's end, and no longer than the caller's credential lasts.
+    async fn wait(
+        &self,
+        hub: String,
+        id: InstanceId,
+        timeout: Duration,
+    ) -> Result<Option<Instance>, Problem> {
+        let found = self.backend.wait(hub, id, timeout);
+        let (Some(porter), Principal::Known(known)) = (&self.porter, self.caller()?) else {
+            return found.await;
+        };
+        tokio::select! {
+            biased;
+            () = porter.until_over(&known) => {
+                Err(Problem::new(&codes::NOT_AUTHENTICATED, "the credential was revoked, or has expired"))
+            }
+            found = found => found,
+        }
     }
 
     /// Writes down what the caller is about to do, or what came of it.
@@ -149,8 +171,11 @@ pub fn router(
     settings: &config::Http,
     door: &Door,
 ) -> Router {
-    let asks_for_proof = matches!(door, Door::Proof(_));
-    let app = App { backend, metrics, http: Arc::new(settings.clone()), asks_for_proof };
+    let porter = match door {
+        Door::Open => None,
+        Door::Proof(porter) => Some(Arc::clone(porter)),
+    };
+    let app = App { backend, metrics, http: Arc::new(settings.clone()), porter };
     let table = routes::table().into_iter().chain(functions::table());
     table
         .fold(Router::new(), |router, (path, methods): (&str, MethodRouter<App>)| router.route(path, methods))

@@ -30,3 +30,24 @@ async fn the_operator_of_one_hub_has_no_node_post_anywhere() {
     }
     guarded.server.stop().await.expect("an orderly stop");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_over_http_ends_with_its_credential() {
+    let guarded = Guarded::start().await;
+    guarded.let_in("ann", Role::Client, &[]).await;
+    let hub = guarded.server.node.hub(OWN).await.expect("it is there");
+    let (mut http, path) = (guarded.http().await, format!("/api/v1/hubs/{OWN}/instances"));
+    let start = json!({ "name": "Order", "id": "a" }).to_string();
+    assert_eq!(send(&mut http, ("POST", &path), Some("ann"), start).await.status(), 201);
+    let wait = format!("{path}/a/wait?timeout=60s");
+    let revoke = async {
+        while hub.watchers().count() == 0 {
+            tokio::task::yield_now().await;
+        }
+        let revoke = Command::RemoveCredential(RemoveCredential { name: "ann".to_owned() });
+        guarded.server.node.change_layout(revoke).await.expect("the catalog answers");
+    };
+    let (answer, ()) = tokio::join!(send(&mut http, ("GET", &wait), Some("ann"), String::new()), revoke);
+    assert_eq!(answer.status(), 401);
+    guarded.server.stop().await.expect("an orderly stop");
+}

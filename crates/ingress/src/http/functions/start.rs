@@ -84,7 +84,7 @@ fn timeout(app: &App, call: &Call) -> Result<Option<Duration>, Refused> {
 
 async fn waited(app: &App, call: &Call, id: InstanceId, timeout: Duration) -> Result<Response, Refused> {
     // It has been started: whoever is told of a failure now starts a second one.
-    let found = app.backend.wait(call.hub(), id.clone(), timeout).await.ok().flatten();
+    let found = app.wait(call.hub(), id.clone(), timeout).await.ok().flatten();
     let Some(instance) = found.filter(|instance| instance.status.is_final()) else {
         return Ok(started(call, &id));
     };

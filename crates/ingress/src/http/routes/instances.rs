@@ -224,7 +224,7 @@ pub(in super::super) async fn wait(
         Some(text) => parse_span("timeout", text, WAIT_READABLE)?.min(app.http.wait_max),
         None => app.http.wait_max.min(std::time::Duration::from_secs(30)),
     };
-    let found = app.backend.wait(path.hub, path.id.clone(), timeout).await?;
+    let found = app.wait(path.hub, path.id.clone(), timeout).await?;
     let instance = found.ok_or_else(|| not_found(&path.id))?;
     let status = if instance.status.is_final() { StatusCode::OK } else { StatusCode::ACCEPTED };
     Ok((status, JsonBody(instance)).into_response())
