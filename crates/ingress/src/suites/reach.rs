@@ -51,3 +51,15 @@ async fn a_wait_over_http_ends_with_its_credential() {
     assert_eq!(answer.status(), 401);
     guarded.server.stop().await.expect("an orderly stop");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_credential_has_a_name_that_the_audit_log_gives_to_others() {
+    let guarded = Guarded::start().await;
+    guarded.let_in("ann", Role::SecurityAdmin, &[OWN]).await;
+    let mut http = guarded.http().await;
+    for name in [server::auth::Principal::Local.name(), "outlast"] {
+        let new = json!({ "name": name, "roles": ["operator"], "hubs": [OWN] }).to_string();
+        assert_eq!(send(&mut http, ("POST", "/api/v1/credentials"), Some("ann"), new).await.status(), 422);
+    }
+    guarded.server.stop().await.expect("an orderly stop");
+}

@@ -27,6 +27,9 @@ use super::{
     credential, deed,
 };
 
+/// What the audit log calls callers at loopback, nodes, the cluster itself, and whoever has the token to join.
+const NAMES_OF_NOBODY: [&str; 4] = ["local", "node", "outlast", "join-token"];
+
 /// Deeds on a page where the caller does not say, and at most.
 const PAGE: usize = 100;
 const PAGE_MAX: usize = 1_000;
@@ -50,6 +53,10 @@ pub(in super::super) async fn create(
     authorize_credential(&app.caller()?, touched)?;
     if new.roles.len() > ROLES.len() {
         return Err(Problem::new(&codes::BODY_INVALID, "a role is named more than once"));
+    }
+    if NAMES_OF_NOBODY.contains(&new.name.as_str()) {
+        let detail = format!("the audit log says {:?} of deeds that no credential has done", new.name);
+        return Err(Problem::new(&codes::BODY_INVALID, detail));
     }
     if new.app.as_deref() == Some("") {
         return Err(Problem::new(
