@@ -310,6 +310,9 @@ async fn a_locked_cluster_drains_pauses_and_trusts_as_its_file_says() {
     let policy =
         async |body: Value| client.call("POST", "/api/v1/hubs/orders/lease/policy", Some(body)).await;
     assert_eq!(policy(json!({"resume": "west"})).await.1["code"], "OL-2080");
+    assert_eq!(policy(json!({"resume": "west", "dry_run": true})).await.1["code"], "OL-2080");
+    let dry = client.call("PUT", "/api/v1/hubs/orders/placement?dry_run=true", Some(json!({}))).await;
+    assert_eq!(dry.1["code"], "OL-2080");
     assert_eq!(policy(json!({"drain": "west"})).await.0, 200, "whoever drains it can send away what it owns");
     let none = json!({"drained": [], "failover_paused_until": "", "silence_max": "0", "grants": []});
     apply(json!({"hubs": {"orders": {"lease": none}}})).await;

@@ -21,6 +21,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::super::extract::{HubPath, Json, Params};
 use super::super::model::{Hub, HubSurvive, validate_replicas, whole_number};
 use super::super::problem::Problem;
+use super::super::specification::routes::check_unlocked;
 use super::super::{App, shapes};
 use super::routes::{NodePath, find, find_hub};
 use super::{ClusterNode, shaped};
@@ -135,6 +136,7 @@ pub(in super::super) async fn place(
         return Err(refused(why));
     }
     let after = HubView { placement: policy.clone(), ..hub.clone() };
+    check_unlocked(&layout)?;
     if !dry_run {
         change_hub(&app, Command::SetPlacementPolicy(SetPlacementPolicy { name, policy })).await?;
     }
@@ -193,6 +195,7 @@ pub(in super::super) async fn replicate(
     if !force && let Some(why) = obstacle(&layout, hub, &after) {
         return Err(refused(why));
     }
+    check_unlocked(&layout)?;
     if !dry_run {
         change_hub(&app, Command::SetReplication((&after).into())).await?;
     }

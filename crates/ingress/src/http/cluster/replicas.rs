@@ -6,9 +6,7 @@
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::placement::{Warning, Wish, barred, loads, warnings};
-use engine::catalog::{
-    Command, HubView, Lock, NodeState, NodeView, PlaceReplicas, PlacementView, Refusal, Reply,
-};
+use engine::catalog::{Command, HubView, NodeState, NodeView, PlaceReplicas, PlacementView, Reply};
 use engine::id::{NodeId, PartitionId};
 use serde::Deserialize;
 use server::auth::{Action, Resource};
@@ -21,6 +19,7 @@ use utoipa::IntoParams;
 use super::super::App;
 use super::super::extract::Params;
 use super::super::problem::Problem;
+use super::super::specification::routes::check_unlocked;
 use super::Partition;
 use super::routes::{PartitionPath, find, find_hub, partition};
 
@@ -49,9 +48,7 @@ pub(in super::super) async fn add(
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let layout = app.backend.layout_with(VotersOf::Hub(hub.clone())).await?;
     // The catalog cannot tell this from the moves that the cluster makes by itself.
-    if layout.charter.lock() == Lock::Locked {
-        return Err(Problem::new(&codes::CLUSTER_LOCKED, Refusal::Locked.to_string()));
-    }
+    check_unlocked(&layout)?;
     let (view, placement) = settled(&layout, &hub, number)?;
     let gone = instead_of.map(|name| find(&layout, &name)).transpose()?;
     let node = find(&layout, &on)?;

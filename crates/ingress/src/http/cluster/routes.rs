@@ -25,6 +25,7 @@ use super::super::App;
 use super::super::extract::{HubPath, Params, path_values};
 use super::super::model::SCHEMA;
 use super::super::problem::Problem;
+use super::super::specification::routes::check_unlocked;
 use super::{ClusterNode, ClusterNodeList, ClusterPlan, Partition, PartitionList, shaped};
 
 /// Reasons that an answer names.
@@ -131,11 +132,15 @@ pub(in super::super) async fn drain(
     for _ in 0..DRAIN_TRIES_MAX {
         let layout = app.backend.layout().await?;
         let found = find(&layout, &node)?;
-        // One that is draining was judged, or insisted on.
-        if !draining.force && found.state != NodeState::Draining {
+        // One that is draining was judged, insisted on or planned.
+        let is_draining = found.state == NodeState::Draining;
+        if !is_draining {
+            check_unlocked(&layout)?;
+        }
+        if !draining.force && !is_draining {
             has_room(&layout, found)?;
         }
-        if draining.dry_run {
+        if draining.dry_run || is_draining {
             return Ok(JsonBody(shaped::node(found, &layout, &loads(&layout.placements))));
         }
         // Another node that is drained meanwhile may be the room that was counted on.

@@ -154,6 +154,20 @@ async fn a_node_is_drained_only_where_all_that_it_holds_can_leave() {
 }
 
 #[tokio::test]
+async fn in_a_locked_cluster_only_a_node_that_a_plan_has_drained_passes_for_drained() {
+    let mut fake = Fake::default();
+    fake.layout.charter.lock = engine::catalog::Lock::Locked.into();
+    fake.layout.nodes[1].state = NodeState::Draining;
+    let api = Api::new(fake);
+    let drain = async |rest: &str| {
+        let request = request("POST", &format!("/api/v1/nodes/{rest}")).body(Body::empty());
+        api.send(request.expect("a request")).await.json()
+    };
+    assert_eq!(drain("n2/drain").await["state"], "draining");
+    assert_eq!(drain("n3/drain?force=true&dry_run=true").await["code"], "OL-2080");
+}
+
+#[tokio::test]
 async fn a_node_that_holds_replicas_is_not_removed() {
     let (status, problem) = ask("DELETE", "/api/v1/nodes/n1").await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2061")));

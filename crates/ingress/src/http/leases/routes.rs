@@ -17,6 +17,7 @@ use super::super::App;
 use super::super::extract::{HubPath, Json, OptionalJson};
 use super::super::model::SCHEMA;
 use super::super::problem::Problem;
+use super::super::specification::routes::check_unlocked;
 use super::policy::{check_new_sites, check_site, merged, setting};
 use super::{HubLease, LeaseMoved, LeaseReceiptList, MoveMode, NewLeaseMove, NewLeasePolicy, moving, shaped};
 
@@ -93,6 +94,9 @@ pub(in super::super) async fn policy(
         app.allow(Action::Administer, Resource::Node)?;
     }
     // Where it is so already nothing is changed: a locked cluster refuses that, and whoever drains a site goes on.
+    if wanted != lease.policy {
+        check_unlocked(&layout)?;
+    }
     if is_dry || wanted == lease.policy {
         lease.policy = wanted;
     } else {

@@ -5,10 +5,11 @@
 
 use axum::Json as JsonBody;
 use axum::extract::State;
-use engine::catalog::{ApplyPlan, Audited, BreakLock, Command, Lock, Reply};
+use engine::catalog::{ApplyPlan, Audited, BreakLock, Command, Lock, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use server::auth::{Action, Resource};
 use server::node::access::{audited, barred, deed};
+use server::node::layout::Layout;
 use server::observe::codes;
 use utoipa::ToSchema;
 
@@ -64,6 +65,14 @@ pub(in super::super) async fn apply(
         }
     }
     Ok(JsonBody(planned))
+}
+
+/// Refuses what only a plan may do in a locked cluster, as the catalog would: a dry run does not ask it.
+pub(in super::super) fn check_unlocked(layout: &Layout) -> Result<(), Problem> {
+    match layout.charter.lock() {
+        Lock::Locked => Err(Problem::new(&codes::CLUSTER_LOCKED, Refusal::Locked.to_string())),
+        Lock::Open | Lock::Broken => Ok(()),
+    }
 }
 
 /// Each command with the name of who gives it, after that there is a plan.
