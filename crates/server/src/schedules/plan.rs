@@ -67,7 +67,11 @@ pub fn fire(view: &ScheduleView, previous: Previous, now: Timestamp) -> Option<F
     let overlap = Overlap::try_from(view.spec.overlap).unwrap_or(Overlap::Skip);
     // What is made up for comes one after the other.
     let is_made_up = view.spec.catch_up == i32::from(CatchUp::All) && view.behind_at >= Some(first);
-    let waits = overlap == Overlap::Wait || (overlap == Overlap::Skip && is_made_up);
+    // Nobody was there when it came, so the run before may be open only because nobody was there for that either.
+    let is_owed = view.spec.catch_up != i32::from(CatchUp::Skip)
+        && is_missed(&view.spec, first, now)
+        && view.fired.is_none_or(|fired| fired < first);
+    let waits = overlap == Overlap::Wait || (overlap == Overlap::Skip && (is_made_up || is_owed));
     let (run, mut skipped, next) = match previous {
         _ if view.is_next_unknown() => (None, 0, next_after(&view.spec, first)),
         Previous::Open if waits => return None,
@@ -108,6 +112,10 @@ fn too_far_ahead(spec: &Spec, tick: Timestamp, now: Timestamp) -> Option<Timesta
         .flatten()
 }
 
+fn is_missed(spec: &Spec, tick: Timestamp, now: Timestamp) -> bool {
+    tick.plus(Duration::from_secs(spec.grace)) < now
+}
+
 fn next_due(spec: &Spec, after: Timestamp, now: Timestamp) -> Option<Timestamp> {
     next_after(spec, after).filter(|next| *next <= now)
 }
@@ -118,7 +126,6 @@ fn choose(
     (first, ended): (Timestamp, Timestamp),
     now: Timestamp,
 ) -> (Option<Timestamp>, u32, Option<Timestamp>) {
-    let is_missed = |tick: Timestamp| tick.plus(Duration::from_secs(spec.grace)) < now;
     let catch_up = CatchUp::try_from(spec.catch_up).unwrap_or(CatchUp::Skip);
     let mut ahead = if catch_up == CatchUp::All { too_far_ahead(spec, first, now) } else { None };
     let (mut tick, mut skipped) = (first, 0);
@@ -128,7 +135,7 @@ fn choose(
         let runs = match catch_up {
             CatchUp::All => ahead.is_none(),
             CatchUp::One => !later_is_due,
-            CatchUp::Skip => !is_missed(if later_is_due { tick } else { tick.max(ended) }),
+            CatchUp::Skip => !is_missed(spec, if later_is_due { tick } else { tick.max(ended) }, now),
         };
         match next {
             _ if runs => return (Some(tick), skipped, next),
@@ -271,8 +278,25 @@ mod tests {
         let view = ScheduleView { behind_at: Some(at(300)), ..view(CatchUp::All, Overlap::Skip, 120) };
         assert_eq!(planned(&view, Previous::Open, 300), None);
         assert_eq!(planned(&view, OVER, 310), Some((Some(120), 0, Some(180))));
-        let later = ScheduleView { next: Some(at(360)), ..view };
+        let later = ScheduleView { next: Some(at(360)), fired: Some(at(490)), ..view };
         assert_eq!(planned(&later, Previous::Open, 500), Some((None, 1, Some(420))), "it came while one ran");
+    }
+
+    #[test]
+    fn a_run_that_an_outage_has_kept_open_costs_no_tick_that_is_to_be_made_up_for() {
+        let after_outage = |catch_up, previous| {
+            planned(
+                &ScheduleView { fired: Some(at(60)), ..view(catch_up, Overlap::Skip, 120) },
+                previous,
+                310,
+            )
+        };
+        let ended = Previous::Ended(at(305));
+        assert_eq!(after_outage(CatchUp::All, Previous::Open), None);
+        assert_eq!(after_outage(CatchUp::All, ended), Some((Some(120), 0, Some(180))));
+        assert_eq!(after_outage(CatchUp::One, Previous::Open), None);
+        assert_eq!(after_outage(CatchUp::One, ended), Some((Some(300), 3, Some(360))));
+        assert_eq!(after_outage(CatchUp::Skip, Previous::Open), Some((None, 4, Some(360))));
     }
 
     #[test]
