@@ -155,12 +155,16 @@ impl Partition {
         self.begin_feed(now, outputs)
     }
 
-    /// Couriers come later than the first start of a new hub may, or the first move of its lease, which would never
-    /// be told.
+    /// Couriers come later than the first start after a change of the settings may, or the first move of a lease,
+    /// which would never be told. Taking something away is left to them.
     fn begin_feed(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
-        let Some(wanted) = self.tuning.feed.clone() else { return Ok(()) };
+        let Some(mut wanted) = self.tuning.feed.clone() else { return Ok(()) };
         let standing = self.see(feed::standing)?;
-        if standing.first == 0 {
+        let known: Vec<String> = standing.subscriptions.into_iter().map(|known| known.name).collect();
+        wanted.subscriptions.retain(|name| !known.contains(name));
+        if standing.keep == 0 || !wanted.subscriptions.is_empty() {
+            wanted.keep = wanted.keep.max(standing.keep);
+            wanted.subscriptions.extend(known);
             self.propose(Request::Partition(Command::ConfigureFeed(wanted)), None, now, outputs)?;
         }
         let tells_of_lease = matches!(self.machine, Machine::Partition { id: PartitionId(0), .. });

@@ -50,6 +50,26 @@ fn events_of_a_lease_that_has_never_moved_begin_before_its_first_move_can_end() 
 }
 
 #[test]
+fn a_new_subscription_begins_before_the_first_request_and_ends_no_other() {
+    let feed = |keep, names: &[&str]| ConfigureFeed {
+        keep,
+        subscriptions: names.iter().map(|&it| it.into()).collect(),
+    };
+    let cases = [(feed(20, &["old"]), feed(20, &["new", "old"])), (feed(0, &[]), feed(10, &["new"]))];
+    for (before, after) in cases {
+        let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+        solo.ask(Command::ConfigureFeed(before));
+        solo.partition.tuning.feed = Some(feed(10, &["new"]));
+        // It leaves its office, and takes it again.
+        solo.feed(Event::TimeSet);
+        solo.feed(Event::Ticked(Duration::ZERO));
+        let standing = solo.partition.see(engine::partition::feed::standing).expect("healthy rows");
+        let subscriptions = standing.subscriptions.into_iter().map(|known| known.name).collect();
+        assert_eq!(ConfigureFeed { keep: standing.keep, subscriptions }, after);
+    }
+}
+
+#[test]
 fn the_catalogs_time_goes_on_under_a_leader_whose_clock_is_an_hour_behind() {
     let time_of_a_change = |solo: &mut Solo| {
         let request = Request::Catalog(catalog::Command::DeleteHub(DeleteHub { name: "none".to_owned() }));
