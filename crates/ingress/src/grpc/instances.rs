@@ -17,7 +17,6 @@ use engine::partition::view::InstanceView;
 use outlast_proto::durable_task as proto;
 use proto::OrchestrationStatus as Status;
 use server::config::IdReusePolicy;
-use server::node::HubError;
 use server::observe::codes;
 use server::partition::messages::Unavailable;
 use server::partition::watch::Until;
@@ -187,9 +186,7 @@ async fn wait(
             Err(Unavailable::NotLeading | Unavailable::Unknown) => true,
             Err(error) => return Err(status::unavailable(&error)),
         };
-        if call.shared.node.open_hub_of(hub.id()).is_none() {
-            return Err(status::hub(&HubError::NotFound(hub.name().to_owned())));
-        }
+        call.shared.node.check_open(&hub).await.map_err(|error| status::hub(&error))?;
         tokio::select! {
             biased;
             status = call.until_over() => return Err(status),

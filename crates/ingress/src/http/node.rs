@@ -163,12 +163,15 @@ impl NodeApi {
         id: &InstanceId,
         timeout: Duration,
     ) -> Result<Option<InstanceView>, Problem> {
+        let node = self.node()?;
         // Registered before the first look: an end in between is not missed.
         let watch = hub.watch(id, Until::Ended);
         let mut draining = self.draining.subscribe();
         let mut deadline = std::pin::pin!(tokio::time::sleep(timeout));
         loop {
-            let Some(view) = hub.instance(id, true).await.map_err(unavailable)? else { return Ok(None) };
+            let read = hub.instance(id, true).await;
+            node.check_open(hub).await.map_err(|error| from_hub(&error))?;
+            let Some(view) = read.map_err(unavailable)? else { return Ok(None) };
             if view.status.is_terminal() {
                 return Ok(Some(view));
             }

@@ -164,6 +164,24 @@ async fn a_stop_does_not_wait_for_those_who_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_waits_is_told_when_the_hub_is_deleted() {
+    let server = Server::start(config(), platform(&SimDisk::new(4))).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
+    client.call("POST", "/api/v1/hubs/orders/instances", Some(json!({"name": "Order", "id": "x"}))).await;
+    let hub = server.node.hub("orders").await.expect("it is there");
+    let delete = async {
+        while hub.watchers().count() == 0 {
+            tokio::task::yield_now().await;
+        }
+        client.call("DELETE", "/api/v1/hubs/orders", None).await
+    };
+    let (answer, _) = tokio::join!(client.get("/api/v1/hubs/orders/instances/x/wait?timeout=60"), delete);
+    assert_eq!(answer.0, 410, "{answer:?}");
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_alone_holds_everything_and_survives_no_zone() {
     let disk = SimDisk::new(5);
     let server = Server::start(config(), platform(&disk)).await.expect("it starts");

@@ -127,6 +127,16 @@ impl Node {
         self.open_known_hub(name).await
     }
 
+    /// Tells whoever waits at a hub that it was deleted or removed meanwhile.
+    pub async fn check_open(&self, hub: &Hub) -> Result<(), HubError> {
+        if self.open_hub_of(hub.id).is_some() {
+            return Ok(());
+        }
+        let is_kept = Box::pin(self.hubs()).await?.iter().any(|view| view.id == hub.id);
+        let name = hub.name.clone();
+        Err(if is_kept { HubError::Deleted(name) } else { HubError::NotFound(name) })
+    }
+
     async fn open_known_hub(&self, name: &str) -> Result<Arc<Hub>, HubError> {
         let _looking = self.looking_at_hubs.read().await;
         match Box::pin(self.unless_older(self.hubs())).await?.into_iter().find(|hub| hub.name == name) {
