@@ -135,6 +135,10 @@ impl Spec {
                 body[field] = if text.is_empty() { Value::Null } else { text.as_str().into() };
             }
         }
+        if let Some(fields) = body.as_object_mut() {
+            // These two are never null: left out, they are as given.
+            fields.retain(|field, value| !(value.is_null() && ["catch_up", "overlap"].contains(&&**field)));
+        }
         if let Some(text) = &self.input {
             let input = if text.is_empty() { Ok(Value::Null) } else { serde_json::from_str(text) };
             body["input"] = input.map_err(|error| Failed::usage(format!("--input is no JSON: {error}")))?;
@@ -293,6 +297,8 @@ mod tests {
         assert_eq!((&without_end["end_at"], &without_end["input"]), (&Value::Null, &Value::Null));
         assert_eq!(without_end["cron"], "0 2 * * *");
         assert_eq!(updated(&["--input", ""])["input"], Value::Null);
+        let as_given = updated(&["--catch-up", "", "--overlap", ""]);
+        assert_eq!((as_given.get("catch_up"), as_given.get("overlap")), (None, None));
         let elsewhere = updated(&["--zone", "Asia/Tokyo"]);
         assert_eq!((&elsewhere["cron"], &elsewhere["zone"]), (&before["cron"], &json!("Asia/Tokyo")));
         let create =

@@ -7,6 +7,7 @@ use std::time::Duration;
 use engine::catalog::is_node_name;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::{self as stored, Spec};
+use engine::time::Timestamp;
 use server::observe::codes;
 use server::schedules::cron::Cron;
 use server::schedules::plan;
@@ -60,7 +61,9 @@ pub(super) fn spec(new: NewSchedule) -> Result<Spec, Problem> {
         return Err(Problem::new(&codes::PAYLOAD_TOO_LARGE, "input: it has more than 64 KiB"));
     }
     let moment = |field: &str, text: Option<String>| {
-        text.map(|text| parse_time(field, &text).map(Into::into)).transpose()
+        // No finer than it is shown: whoever writes back what he has read changes nothing.
+        let as_shown = |at: Timestamp| Timestamp::new(at.seconds(), at.nanos() / 1_000 * 1_000).into();
+        text.map(|text| parse_time(field, &text).map(as_shown)).transpose()
     };
     let grace = new.grace.as_deref().map_or(Ok(GRACE), |text| parse_span("grace", text, GRACE_MAX))?;
     if grace.as_secs() == 0 {
@@ -150,5 +153,20 @@ pub(super) fn shown(view: ScheduleView) -> Schedule {
         skipped: view.skipped,
         created_at: time(view.created),
         updated_at: time(view.updated),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_of_seven_digits_is_the_same_when_it_is_written_back() {
+        let start = |at: &str| {
+            let new = serde_json::json!({ "orchestration": "Report", "every": "1s", "start_at": at });
+            spec(serde_json::from_str(&new.to_string()).expect("a schedule")).expect("it can be").start_at
+        };
+        let stored = start("2026-01-01T00:00:00.1234567Z");
+        assert_eq!(start(&time(stored.expect("it has one").into())), stored);
     }
 }
