@@ -173,6 +173,8 @@ fn field(name: &str, text: &str, min: u32, max: u32, names: &[&str]) -> Result<u
                 (one, if part.contains('/') { max } else { one })
             }
         };
+        // Sunday is 7 as well, and at the end of a range it is that.
+        let to = if names == DAYS && to == 0 && from > 0 { max } else { to };
         if from > to {
             return Err(wrong());
         }
@@ -212,6 +214,12 @@ mod tests {
             ticks("30 6 1,15 * 7", "UTC", "2026-11-01T06:30:00Z", 2),
             ["2026-11-08T06:30:00Z", "2026-11-15T06:30:00Z"]
         );
+    }
+
+    #[test]
+    fn a_range_of_days_may_end_on_sunday() {
+        assert_eq!(Cron::parse("0 0 * * sat-sun"), Cron::parse("0 0 * * 0,6"));
+        assert_eq!(Cron::parse("0 0 * * sun-sun"), Cron::parse("0 0 * * 0"));
     }
 
     #[test]
