@@ -101,6 +101,11 @@ fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Opt
     let wanted = types.as_deref().map_or(Ok(Vec::new()), parse_types);
     let format = format.as_deref().map_or(Ok(Format::CloudEvents), parse_format);
     let batch = batch.as_deref().map_or(Ok(1), parse_batch);
+    let hub = hub.unwrap_or_else(|| "default".to_owned());
+    check(
+        "hub",
+        if engine::catalog::is_hub_name(&hub) { Ok(()) } else { Err("no task hub can have this name") },
+    );
     check("url", url.as_ref().map(drop).map_err(|why| *why));
     check("secret", secret.as_ref().map(drop).map_err(|why| *why));
     check("types", wanted.as_ref().map(drop).map_err(|why| *why));
@@ -108,7 +113,7 @@ fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Opt
     check("batch", batch.map(drop));
     Some(Subscription {
         name: name.to_owned(),
-        hub: hub.unwrap_or_else(|| "default".to_owned()),
+        hub,
         url: url.ok()?,
         secret: secret.ok()?,
         wanted: wanted.ok()?,
@@ -124,6 +129,16 @@ const SECRET: &str =
 /// otherwise.
 pub fn parse_url(text: &str) -> Result<Uri, &'static str> {
     let url: Uri = text.parse().map_err(|_| "is no URL")?;
+    let authority = url.authority().map_or("", |authority| authority.as_str());
+    if authority.contains('@') {
+        return Err("has a user or a password, which would not be sent");
+    }
+    if url.port_u16().is_none()
+        && Some(authority.trim_end_matches(':')) != url.host()
+        && !authority.is_empty()
+    {
+        return Err("has no port from 0 to 65535");
+    }
     match url.scheme_str() {
         Some("https") => return Ok(url),
         Some("http") => {}
@@ -204,5 +219,20 @@ mod tests {
         let outside = "[events.mail]\nurl = \"http://10.0.0.1/\"\nsecret = \"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\"\n";
         let found = Loader::new(Profile::Serve).file("o.toml", outside).load().expect_err("it is wrong").0;
         assert!(found[0].detail.contains("plain http may go to this machine only"), "{found:?}");
+    }
+
+    #[test]
+    fn a_subscription_that_could_never_deliver_is_refused() {
+        for url in ["https://ann:secret@example.com/", "https://example.com:99999/"] {
+            assert!(parse_url(url).is_err(), "{url}");
+        }
+        for url in
+            ["https://example.com:8443/a@b", "https://example.com:/", "http://[::1]/", "http://[::1]:80/"]
+        {
+            assert!(parse_url(url).is_ok(), "{url}");
+        }
+        let file = format!("[events.mail]\nhub = \"no hub!\"\nurl = \"https://a/\"\nsecret = \"{SECRET}\"\n");
+        let found = Loader::new(Profile::Serve).file("o.toml", &file).load().expect_err("it is wrong").0;
+        assert!(found[0].to_string().contains("events.mail.hub: no task hub"), "{found:?}");
     }
 }
