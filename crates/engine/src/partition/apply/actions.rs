@@ -14,7 +14,7 @@ use crate::event::{
 use crate::id::{EntityId, InstanceId};
 use crate::limits;
 use crate::partition::apply::entities::asking;
-use crate::partition::apply::unfail::{Name, Role, role};
+use crate::partition::apply::rewind::unfail::{Name, Role, role};
 use crate::partition::apply::{confirmation, event};
 use crate::partition::command::{self, LockWay, MessageBody, Moment, Parent, StartChild, TerminateInstance};
 use crate::partition::state::State;

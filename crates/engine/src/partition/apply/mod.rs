@@ -23,7 +23,6 @@ mod start_orchestration;
 mod suspend;
 mod sweep;
 mod terminate;
-mod unfail;
 
 use crate::event::{EventKind, HistoryEvent};
 use crate::id::LogId;

@@ -43,7 +43,7 @@ pub(super) enum Passed {
 
 /// What a step is called by its outcome.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Name<'a> {
+pub(in super::super) enum Name<'a> {
     Activity(i32),
     Timer(i32),
     Child(i32),
@@ -52,7 +52,7 @@ pub(super) enum Name<'a> {
 
 /// What an event is to the steps of its orchestration.
 #[derive(Debug)]
-pub(super) enum Role<'a> {
+pub(in super::super) enum Role<'a> {
     TurnBegins,
     Asks(Name<'a>),
     Succeeds(Name<'a>),
@@ -64,7 +64,7 @@ pub(super) enum Role<'a> {
     Other,
 }
 
-pub(super) fn role(event: &HistoryEvent) -> Role<'_> {
+pub(in super::super) fn role(event: &HistoryEvent) -> Role<'_> {
     let Some(kind) = &event.kind else { return Role::Other };
     match kind {
         EventKind::OrchestratorStarted(_) => Role::TurnBegins,

@@ -4,10 +4,12 @@
 //! history that stays, so every answer to the old one is stale. Its next turn brings no event: the
 //! replay alone asks for what was taken out. Workers are not told, since some of them throw.
 
+pub(super) mod unfail;
+
+use self::unfail::{History, Kept, Passed, unfail};
 use crate::event::{EventKind, ExecutionRewound, HistoryEvent, SubOrchestrationInstanceCreated};
 use crate::id::InstanceId;
 use crate::limits;
-use crate::partition::apply::unfail::{History, Kept, Passed, unfail};
 use crate::partition::apply::{event, lifecycle, receive_messages};
 use crate::partition::command::{MessageBody, Parent, Rewind, RewindChild, StartChild};
 use crate::partition::effect::{Refusal, Reply};
