@@ -66,6 +66,7 @@ scenarios!(with_kills python "lives.py", every_other_life_has_a_test:
     a_rewind_runs_only_what_had_failed,
     a_rewind_of_a_fan_out_keeps_what_succeeded,
     a_rewind_after_retries_runs_the_last_one_again,
+    a_rewind_of_a_fan_out_with_retries_reaches_every_branch,
     a_rewind_reaches_the_children,
     a_rewind_creates_a_purged_child_again,
     a_rewound_orchestration_hears_events_again,

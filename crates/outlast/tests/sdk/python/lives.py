@@ -164,6 +164,29 @@ def a_rewind_after_retries_runs_the_last_one_again(server):
 
 
 @scenario
+def a_rewind_of_a_fan_out_with_retries_reaches_every_branch(server):
+    flaky = Flaky()
+    activity = flaky.activity()
+    steps = [f"step {n}" for n in range(20)]
+
+    def fan(ctx: task.OrchestrationContext, _):
+        def call(n):
+            # Some fail for good while others begin a retry.
+            policy = task.RetryPolicy(first_retry_interval=timedelta(milliseconds=5), max_number_of_attempts=1 + n % 3)
+            return ctx.call_activity(activity, input=steps[n], retry_policy=policy)
+
+        return (yield task.when_all([call(n) for n in range(len(steps))]))
+
+    with server.worker(fan, activity):
+        flaky.broken = set(steps)
+        instance = server.start(fan)
+        failed(server, instance)
+        flaky.broken = set()
+        server.client.rewind_orchestration(instance)
+        assert server.output(instance) == steps
+
+
+@scenario
 def a_rewind_reaches_the_children(server):
     flaky = Flaky()
     activity = flaky.activity()

@@ -4,6 +4,7 @@
 //! history that stays, so every answer to the old one is stale. Its next turn brings no event: the
 //! replay alone asks for what was taken out. Workers are not told, since some of them throw.
 
+mod retries;
 pub(super) mod unfail;
 
 use self::unfail::{History, Kept, Passed, unfail};

@@ -5,10 +5,11 @@
 //! what was still open. A failure after which it asked for something was handled (by a retry, by
 //! making good) and stays: its replay must ask for the same again. Where it asked only in a later turn,
 //! it may have caught the failure at a join, or another branch went on: what it failed of tells which.
+//! So it is with a step's last failure in a turn that asked only for the retries of others (`retries`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Range;
 
+use super::retries::{self, Retries};
 use crate::event::{EventKind, FailureDetails, HistoryEvent, SubOrchestrationInstanceCreated};
 use crate::mutants;
 use crate::partition::effect::Refusal;
@@ -108,7 +109,7 @@ pub(in super::super) fn role(event: &HistoryEvent) -> Role<'_> {
 
 /// How a step stands at the end of the history.
 #[derive(Debug, Clone, Copy)]
-enum Standing {
+pub(super) enum Standing {
     Open,
     Succeeded,
     /// By the event at this place, which is in this turn.
@@ -119,22 +120,36 @@ enum Standing {
 }
 
 #[derive(Debug)]
-struct Step {
+pub(super) struct Step {
     /// The place of the event that asks for it.
-    asked: usize,
+    pub(super) asked: usize,
     /// Its place among the execution's children; `None` where it is no child, or never became one.
     child: Option<usize>,
-    standing: Standing,
+    pub(super) standing: Standing,
 }
 
 /// A history that has been read once: its steps and turns.
 #[derive(Debug, Default)]
-struct Reading {
-    steps: Vec<Step>,
+pub(super) struct Reading {
+    pub(super) steps: Vec<Step>,
     /// The place where each turn begins.
-    turns: Vec<usize>,
+    pub(super) turns: Vec<usize>,
     /// Turns in which something was asked for.
-    asking: BTreeSet<usize>,
+    pub(super) asking: BTreeSet<usize>,
+    retries: Retries,
+}
+
+impl Reading {
+    /// Whether the failure at this place, in this turn, was met in silence or at the end.
+    fn is_unanswered(&self, at: usize, turn: usize) -> bool {
+        let is_silent = !self.asking.contains(&turn) && !self.retries.retried.contains(&at);
+        turn + 1 >= self.turns.len() || is_silent || self.retries.last_beside.contains(&at)
+    }
+
+    /// Whether something was asked for in this turn or a later one, before that of the end.
+    fn is_passed(&self, turn: usize, asked_last: usize) -> bool {
+        turn < asked_last || (turn + 1 < self.turns.len() && self.asking.contains(&turn))
+    }
 }
 
 fn read(history: &History, children: &[ChildRow]) -> Reading {
@@ -186,13 +201,16 @@ fn child_of(event: &HistoryEvent, children: &[ChildRow], next: &mut usize) -> Op
 
 /// See the file's header. `Err`: it cannot be rewound.
 pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) -> Result<Kept, Refusal> {
-    let reading = read(&history, children);
+    let mut reading = read(&history, children);
+    if passed != Passed::IfSuspected {
+        reading.retries = retries::find(&history, &reading);
+    }
     let last = reading.turns.len().saturating_sub(1);
     let last_at = reading.turns.last().copied().unwrap_or(0);
     let mut gone: BTreeSet<usize> = BTreeSet::new();
     let mut awaited = BTreeMap::new();
     let asked_last = reading.asking.range(..last).next_back().copied().unwrap_or(0);
-    let went_on_until = if passed.go(&history, &reading, asked_last) { 0 } else { asked_last };
+    let passed_go = passed.go(&history, &reading, asked_last);
     for step in &reading.steps {
         let asked = history.get(step.asked).and_then(|(_, event)| event.kind.as_ref());
         if matches!((step.standing, asked), (Standing::Open, Some(EventKind::EntityOperationCalled(_)))) {
@@ -203,7 +221,8 @@ pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) ->
             Standing::Open => !mutants::active(mutants::REWIND_KEEPS_OPEN_TASKS),
             Standing::Succeeded => false,
             Standing::Failed { at, turn } => {
-                let unhandled = turn == last || (turn >= went_on_until && !reading.asking.contains(&turn));
+                let unhandled =
+                    reading.is_unanswered(at, turn) && (passed_go || !reading.is_passed(turn, asked_last));
                 unhandled && gone.insert(at)
             }
         };
@@ -239,26 +258,26 @@ impl Passed {
     fn go(self, history: &History, reading: &Reading, asked_last: usize) -> bool {
         let last = reading.turns.len().saturating_sub(1);
         let own = history.last().and_then(|(_, event)| failure(event));
-        let quotes_one_of = |turns: Range<usize>| {
-            let mut quotes = unanswered(history, reading, turns);
+        let is_passed = |turn| reading.is_passed(turn, asked_last);
+        let quotes_one_of = |is_meant: &dyn Fn(usize) -> bool| {
+            let mut quotes = unanswered(history, reading, is_meant);
             // Every text has the empty one in it.
             quotes.retain(|quote| !quote.is_empty() || self == Self::IfSuspected);
             let causes = std::iter::successors(own, |failure| failure.inner_failure.as_deref());
             quotes_any(causes.map(|cause| cause.error_message.as_str()), quotes)
         };
         match self {
-            Self::IfTheCause => quotes_one_of(0..asked_last) && !quotes_one_of(asked_last..last + 1),
+            Self::IfTheCause => quotes_one_of(&is_passed) && !quotes_one_of(&|turn| !is_passed(turn)),
             Self::All => true,
-            Self::IfSuspected => quotes_one_of(0..last) || was_rewound_in_vain(history, reading),
+            Self::IfSuspected => quotes_one_of(&|turn| turn < last) || was_rewound_in_vain(history, reading),
         }
     }
 }
 
 /// How the texts of the failures begin that it met in these turns, in silence or at its end.
-fn unanswered(history: &History, reading: &Reading, turns: Range<usize>) -> Vec<String> {
-    let is_unanswered = |turn| turn + 1 == reading.turns.len() || !reading.asking.contains(&turn);
+fn unanswered(history: &History, reading: &Reading, is_meant: &dyn Fn(usize) -> bool) -> Vec<String> {
     let met = reading.steps.iter().filter_map(|step| match step.standing {
-        Standing::Failed { at, turn } if turns.contains(&turn) && is_unanswered(turn) => {
+        Standing::Failed { at, turn } if is_meant(turn) && reading.is_unanswered(at, turn) => {
             failure(&history.get(at)?.1)
         }
         Standing::Failed { .. } | Standing::Open | Standing::Succeeded => None,

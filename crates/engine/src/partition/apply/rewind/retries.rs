@@ -1,0 +1,107 @@
+//! Which failures of a history were retried, and which were a step's last while only others' retries were asked for.
+//!
+//! A history does not say which failure a timer or a new attempt follows from. But an attempt asks for what the one before
+//! it did, and a retry takes one timer or none. Where that accounts for all that a turn asked for, its other failures
+//! were met in silence, and no number of a later action depends on them. Not here: whether they go (`unfail`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::unfail::{History, Name, Reading, Role, Standing, Step, role};
+use crate::event::EventKind;
+
+/// What the attempts of one step have in common: the number, where the SDK keeps that, the name and the input.
+type Alike<'a> = (Option<Name<'a>>, &'a str, Option<&'a str>);
+
+/// Failures of a history, by their places.
+#[derive(Debug, Default)]
+pub(super) struct Retries {
+    /// Another attempt has followed these, whatever their turns show: an earlier rewind may have taken it out of one.
+    pub(super) retried: BTreeSet<usize>,
+    /// None has followed these, and their turns asked only for the retries of others.
+    pub(super) last_beside: BTreeSet<usize>,
+}
+
+/// What a turn has asked for and met.
+#[derive(Debug, Default)]
+struct Turn {
+    timers: usize,
+    fired: usize,
+    /// Failures that another attempt has followed.
+    retried: usize,
+    /// The places of those that none has.
+    last: Vec<usize>,
+    /// New attempts after a failure in this turn, and after one in an earlier turn.
+    at_once: usize,
+    waited: usize,
+    /// It asked for something that is no retry, or met a failure that may be of one of several steps.
+    is_unclear: bool,
+}
+
+impl Turn {
+    /// An attempt that neither a failure of its own nor a timer has brought about may follow from another's failure.
+    fn has_only_retries(&self) -> bool {
+        let are_delays = self.timers == 0 || self.timers + self.at_once == self.retried;
+        !self.is_unclear && are_delays && self.waited <= self.fired
+    }
+}
+
+/// See the file's header.
+pub(super) fn find(history: &History, reading: &Reading) -> Retries {
+    let turn_of = |at: usize| reading.turns.partition_point(|begins| *begins <= at).saturating_sub(1);
+    let mut turns: BTreeMap<usize, Turn> = BTreeMap::new();
+    // By the place of each later attempt: the turn in which the one before it failed.
+    let (mut again, mut retried) = (BTreeMap::new(), BTreeSet::new());
+    for attempts in attempts(history, reading).values() {
+        let mut pairs = attempts.iter().zip(attempts.iter().skip(1));
+        let is_one_step = pairs
+            .all(|(before, next)| matches!(before.standing, Standing::Failed { at, .. } if at < next.asked));
+        for (number, attempt) in (1..).zip(attempts) {
+            let Standing::Failed { at, turn: failed_in } = attempt.standing else { continue };
+            let turn = turns.entry(failed_in).or_default();
+            match attempts.get(number) {
+                _ if !is_one_step => turn.is_unclear = true,
+                None => turn.last.push(at),
+                Some(next) => {
+                    turn.retried += 1;
+                    retried.insert(at);
+                    again.insert(next.asked, failed_in);
+                }
+            }
+        }
+    }
+    for (at, (_, event)) in history.iter().enumerate() {
+        let Some(turn) = turns.get_mut(&turn_of(at)) else { continue };
+        match (role(event), again.get(&at)) {
+            (Role::Asks(Name::Timer(_)), _) => turn.timers += 1,
+            (Role::Succeeds(Name::Timer(_)), _) => turn.fired += 1,
+            (_, Some(failed_in)) if *failed_in == turn_of(at) => turn.at_once += 1,
+            (_, Some(_)) => turn.waited += 1,
+            (Role::Asks(_) | Role::Says, None) => turn.is_unclear = true,
+            (Role::TurnBegins | Role::Succeeds(_) | Role::Fails(..) | Role::Ends(_) | Role::Other, None) => {}
+        }
+    }
+    turns.retain(|number, turn| reading.asking.contains(number) && turn.has_only_retries());
+    Retries { retried, last_beside: turns.into_values().flat_map(|turn| turn.last).collect() }
+}
+
+/// The activities and children that ask for the same, in their order.
+fn attempts<'a>(history: &'a History, reading: &'a Reading) -> BTreeMap<Alike<'a>, Vec<&'a Step>> {
+    let alike = |step: &'a Step| {
+        let (_, event) = history.get(step.asked)?;
+        let (number, name, input) = if let Some(EventKind::TaskScheduled(it)) = &event.kind {
+            (Name::Activity(event.event_id), &it.name, &it.input)
+        } else if let Some(EventKind::SubOrchestrationInstanceCreated(it)) = &event.kind {
+            (Name::Child(event.event_id), &it.name, &it.input)
+        } else {
+            return None;
+        };
+        Some((step, number, name.as_str(), input.as_deref()))
+    };
+    let all: Vec<_> = reading.steps.iter().filter_map(alike).collect();
+    let keeps_numbers = all.iter().map(|(_, number, ..)| number).collect::<BTreeSet<_>>().len() < all.len();
+    let mut attempts: BTreeMap<Alike, Vec<&Step>> = BTreeMap::new();
+    for (step, number, name, input) in all {
+        attempts.entry((keeps_numbers.then_some(number), name, input)).or_default().push(step);
+    }
+    attempts
+}
