@@ -240,7 +240,10 @@ pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) ->
     }
     for (at, (_, event)) in history.iter().enumerate() {
         let of_the_end = at > last_at && matches!(role(event), Role::Asks(_) | Role::Says);
-        if of_the_end || matches!(role(event), Role::Ends(_)) {
+        // It failed before it came to this, and a replay would not.
+        let is_outrun =
+            passed != Passed::IfSuspected && matches!(event.kind, Some(EventKind::ExecutionTerminated(_)));
+        if of_the_end || is_outrun || matches!(role(event), Role::Ends(_)) {
             gone.insert(at);
         }
     }
