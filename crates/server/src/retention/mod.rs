@@ -116,7 +116,10 @@ impl Purger {
         let Ok(parent) = InstanceId::parse(&step.instance) else { return Ok(false) };
         let Some(history) = self.hub.history(&parent, 0, 1).await? else { return Ok(false) };
         // A rewind keeps the first event.
-        let Some(first) = history.events.into_iter().next() else { return Ok(false) };
+        let Some(first) = history.events.into_iter().next() else {
+            // It has gone on as new, and has had no turn since.
+            return Ok(!self.is_due_below(instance, due).await?);
+        };
         let begun = HistoryEvent::decode(first.event).ok().and_then(|event| event.timestamp);
         // The times are of two logs, which are never as far apart as instances are kept.
         let is_earlier = begun.is_some_and(|begun| ended.plus(self.keep) < Timestamp::from(begun));

@@ -141,6 +141,8 @@ async fn a_child_stays_while_a_recursive_termination_has_to_pass_through_it() {
     let has_heard = |top: Option<InstanceView>| top.is_some_and(|top| top.inbox > 0);
     until(async || hub.instance(&instance("top"), false).await.is_ok_and(has_heard)).await;
     answer(hub, "top", end(OrchestrationStatus::ContinuedAsNew)).await;
+    begin_and_end(hub, "between").await;
+    goes("between").await;
     answer(hub, "top", Vec::new()).await;
     begin_and_end(hub, "later").await;
     goes("later").await;
