@@ -14,8 +14,8 @@ use engine::time::Timestamp;
 use futures_util::future::join;
 use platform::Clock;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::ParsedCertificate;
 use tokio::sync::{Mutex, watch};
+use webpki::EndEntityCert;
 
 use crate::node::Node;
 use crate::node::cluster::OnDisk;
@@ -200,11 +200,8 @@ impl Access {
     ) -> Result<Arc<CredentialView>, Unproved> {
         let known = self.known.borrow();
         let known = known.as_ref().ok_or(Unproved::NotReady)?;
-        let parsed = ParsedCertificate::try_from(certificate).map_err(|_| Unproved::Unknown)?;
-        let names = |credential: &&Arc<CredentialView>| {
-            ServerName::try_from(credential.name.as_str())
-                .is_ok_and(|name| rustls::client::verify_server_name(&parsed, &name).is_ok())
-        };
+        let parsed = EndEntityCert::try_from(certificate).map_err(|_| Unproved::Unknown)?;
+        let names = |credential: &&Arc<CredentialView>| has_name(&parsed, &credential.name);
         in_time(known.by_certificate.iter().find(names).ok_or(Unproved::Unknown)?, now)
     }
 
@@ -218,6 +215,17 @@ impl Access {
         };
         // The sender lives as long as the listeners do.
         drop(self.known.subscribe().wait_for(is_gone).await);
+    }
+}
+
+/// A wildcard stands for no name here: whoever serves `*.example.com` is not `admin.example.com`.
+fn has_name(certificate: &EndEntityCert<'_>, name: &str) -> bool {
+    match ServerName::try_from(name) {
+        Ok(ServerName::DnsName(_)) => {
+            certificate.valid_dns_names().any(|own| own.eq_ignore_ascii_case(name.trim_end_matches('.')))
+        }
+        Ok(address) => certificate.verify_is_valid_for_subject_name(&address).is_ok(),
+        Err(_) => false,
     }
 }
 
@@ -252,5 +260,15 @@ mod tests {
             tokio::join!(before, after, async { answer.send(vec![ann]).expect("it waits") });
         assert_eq!((before, after), (Ok(()), Ok(())));
         assert_eq!(access.by_token("ann", Timestamp::ZERO), Err(Unproved::Unknown));
+    }
+
+    #[test]
+    fn a_certificate_has_the_names_that_are_written_in_it() {
+        let names = ["*.corp.example", "shop.example", "10.0.0.1"].map(str::to_owned);
+        let made = rcgen::generate_simple_self_signed(names).expect("a certificate");
+        let certificate = EndEntityCert::try_from(made.cert.der()).expect("it can be read");
+        let has = ["admin.corp.example", "Shop.example", "10.0.0.1", "10.0.0.2"]
+            .map(|name| has_name(&certificate, name));
+        assert_eq!(has, [false, true, true, false]);
     }
 }
