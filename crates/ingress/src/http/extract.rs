@@ -4,6 +4,7 @@
 //! comes out of this file needs no further checks.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -21,6 +22,7 @@ use serde_json::value::RawValue;
 use server::observe::{codes, rfc3339};
 
 use super::problem::Problem;
+use crate::door::Visitor;
 use crate::request_id;
 
 /// How long a request's body may take to arrive.
@@ -141,13 +143,18 @@ impl<S: Send + Sync, T: DeserializeOwned + Default> FromRequest<S> for OptionalJ
     }
 }
 
-/// A body within its bounds of size and time.
+/// A body within its bounds of size and time, of a caller who is still let in when it has come.
 pub(super) async fn read<S: Send + Sync>(request: Request<Body>, state: &S) -> Result<Bytes, Problem> {
     // Nothing is unpacked, so a small body cannot become a large one.
     if request.headers().get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
         return Err(Problem::new(&codes::CONTENT_TYPE, "the body is compressed; send it as it is"));
     }
+    let proof =
+        request.extensions().get::<Arc<Visitor>>().map(|it| (Arc::clone(it), request.headers().clone()));
     let read = tokio::time::timeout(BODY_WAIT, Bytes::from_request(request, state)).await;
+    if let Some((visitor, headers)) = proof {
+        visitor.look(&headers).map_err(super::permits::unproved)?;
+    }
     let late = || Problem::new(&codes::BODY_INVALID, "the body did not arrive within 30 seconds");
     read.map_err(|_| late())?.map_err(|rejection: BytesRejection| {
         if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE {

@@ -161,7 +161,7 @@ pub(super) async fn admit(request: Request) -> Result<(Option<Principal>, Reques
     Ok((Some(caller), Request::from_parts(parts, body)))
 }
 
-fn unproved(why: Unproved) -> Problem {
+pub(super) fn unproved(why: Unproved) -> Problem {
     let code = match why {
         Unproved::NotReady => &codes::NOT_READY,
         Unproved::Missing | Unproved::Unknown | Unproved::Expired => &codes::NOT_AUTHENTICATED,

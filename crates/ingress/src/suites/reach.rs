@@ -3,6 +3,7 @@
 //! Not here: what each role may do at each route (`roles`).
 
 use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
 
@@ -61,5 +62,30 @@ async fn no_credential_has_a_name_that_the_audit_log_gives_to_others() {
         let new = json!({ "name": name, "roles": ["operator"], "hubs": [OWN] }).to_string();
         assert_eq!(send(&mut http, ("POST", "/api/v1/credentials"), Some("ann"), new).await.status(), 422);
     }
+    guarded.server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_body_that_is_held_back_until_after_a_revocation_does_nothing() {
+    let guarded = Guarded::start().await;
+    guarded.let_in("thief", Role::SecurityAdmin, &[]).await;
+    let address = *guarded.server.http().last().expect("it listens");
+    let mut stream = guarded.tls(address, b"http/1.1", None).await.expect("a connection");
+    let body = json!({ "name": "again", "roles": ["security-admin"] }).to_string();
+    let head = format!(
+        "POST /api/v1/credentials HTTP/1.1\r\nhost: a\r\nauthorization: Bearer thief\r\nexpect: 100-continue\r\n\
+         content-type: application/json\r\ncontent-length: {}\r\n\r\n",
+        body.len()
+    );
+    stream.write_all(head.as_bytes()).await.expect("it reads");
+    let mut let_in = *b"HTTP/1.1 100 Continue\r\n\r\n";
+    stream.read_exact(&mut let_in).await.expect("the body is asked for");
+    let revoke = Command::RemoveCredential(RemoveCredential { name: "thief".to_owned() });
+    guarded.server.node.change_layout(revoke).await.expect("the catalog answers");
+    guarded.server.api.access().ask(&guarded.server.node).await.expect("the catalog answers");
+    stream.write_all(body.as_bytes()).await.expect("it reads");
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).await.expect("an answer");
+    assert_eq!(&status, b"HTTP/1.1 401");
     guarded.server.stop().await.expect("an orderly stop");
 }
