@@ -50,6 +50,8 @@ struct Offered {
 struct Now {
     /// What was tried last, good or not.
     tried: Texts,
+    /// How often in a row the files could not be read.
+    unread: u32,
     offered: Offered,
 }
 
@@ -74,15 +76,20 @@ impl Certificates {
         let refused = |why| Refusal::new(&codes::TLS_UNUSABLE, why);
         let tried = read(files, &*disk).map_err(refused)?;
         let offered = offer(&tried, &clock).map_err(refused)?;
-        Ok(Self { disk, clock, files: files.clone(), now: Mutex::new(Now { tried, offered }) })
+        Ok(Self { disk, clock, files: files.clone(), now: Mutex::new(Now { tried, unread: 0, offered }) })
     }
 
     /// Looks whether the files have changed; connections from now on see what is in them.
     pub fn reload(&self) {
         let read = read(&self.files, &*self.disk);
         let mut now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
-        // A file that is being replaced is looked at again.
-        let Ok(texts) = read else { return };
+        now.unread = if read.is_ok() { 0 } else { now.unread.saturating_add(1) };
+        let texts = match read {
+            Ok(texts) => texts,
+            // The first time, a file may be being replaced.
+            Err(why) if now.unread == 2 => return not_reloaded(&why),
+            Err(_) => return,
+        };
         if texts == now.tried {
             return;
         }
@@ -91,11 +98,7 @@ impl Certificates {
                 now.offered = offered;
                 tracing::info!(files = ?self.files, "the certificate for clients and workers is a new one");
             }
-            Err(why) => tracing::error!(
-                code = codes::TLS_NOT_RELOADED.id,
-                why,
-                "the new certificate cannot be used; the old one goes on"
-            ),
+            Err(why) => not_reloaded(&why),
         }
         now.tried = texts;
     }
@@ -113,6 +116,14 @@ impl Certificates {
             Protocol::Http => &now.offered.http,
         })
     }
+}
+
+fn not_reloaded(why: &str) {
+    tracing::error!(
+        code = codes::TLS_NOT_RELOADED.id,
+        why,
+        "the new certificate cannot be used; the old one goes on"
+    );
 }
 
 fn read(files: &config::Tls, disk: &dyn Disk) -> Result<Texts, String> {
