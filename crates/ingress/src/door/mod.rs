@@ -7,6 +7,7 @@ pub mod failures;
 pub mod tls;
 
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -14,17 +15,18 @@ use engine::catalog::CredentialView;
 use engine::time::Timestamp;
 use http::{HeaderMap, header};
 use platform::Clock;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use server::auth::access::{Access, Unproved};
 use server::auth::newcomers::{Newcomer, Newcomers};
 use server::partition::clock::timestamp;
 use tokio::io::AsyncBufReadExt as _;
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use self::failures::Failures;
-use self::tls::{Certificates, Protocol};
+use self::tls::{Certificates, Protocol, Trust};
 
 /// Connections of one address that have proved nothing: a quarter of what an HTTP listener has, and enough for many
 /// behind one balancer.
@@ -71,6 +73,8 @@ impl Porter {
     ) -> Option<(TlsStream<TcpStream>, Arc<Visitor>)> {
         let address = stream.peer_addr().ok()?.ip();
         let newcomer = Mutex::new(Some(self.newcomers.admit(address, NEWCOMERS_MAX)?));
+        // Before the handshake, which may end under what it began with.
+        let trust = self.certificates.trust();
         let encrypting = async {
             let acceptor = TlsAcceptor::from(self.certificates.offered(self.protocol));
             let mut stream = acceptor.accept(stream).await?;
@@ -79,9 +83,9 @@ impl Porter {
             std::io::Result::Ok(stream)
         };
         let stream = tokio::time::timeout(self.patience, encrypting).await.ok()?.ok()?;
-        let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-        let certificate = certificate.map(|certificate| certificate.clone().into_owned());
-        Some((stream, Arc::new(Visitor { porter: self, address, certificate, newcomer })))
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let came = UnixTime::since_unix_epoch(self.clock.wall());
+        Some((stream, Arc::new(Visitor { porter: self, address, chain, came, trust, newcomer })))
     }
 
     /// Returns once a credential lets nobody in any more: for what lasts longer than a call.
@@ -101,7 +105,10 @@ impl Porter {
 pub struct Visitor {
     pub(crate) porter: Arc<Porter>,
     pub(super) address: IpAddr,
-    pub(super) certificate: Option<CertificateDer<'static>>,
+    /// His own certificate first, if he has shown one.
+    chain: Vec<CertificateDer<'static>>,
+    came: UnixTime,
+    trust: watch::Receiver<Trust>,
     /// Until he has proved who he is.
     newcomer: Mutex<Option<Newcomer>>,
 }
@@ -128,7 +135,7 @@ impl Visitor {
     /// The same at once, for who has been let in before.
     pub(crate) fn look(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, Unproved> {
         let Porter { access, .. } = &*self.porter;
-        match (headers.get(header::AUTHORIZATION), &self.certificate) {
+        match (headers.get(header::AUTHORIZATION), self.chain.first()) {
             (Some(said), _) => {
                 let said = said.to_str().map_err(|_| Unproved::Unknown)?;
                 let (scheme, token) = said.split_once(' ').ok_or(Unproved::Unknown)?;
@@ -142,13 +149,29 @@ impl Visitor {
         }
     }
 
-    /// Serves his connection, but not for long unless he proves who he is: it takes the place of another.
+    /// Serves his connection, but not for long unless he proves who he is: it takes the place of another. And not after
+    /// the authority of his certificate was taken away.
     pub(crate) async fn stay(&self, connection: impl Future<Output = ()>) {
-        let mut connection = std::pin::pin!(connection);
+        let (connection, distrusted) = (pin!(connection), pin!(self.until_distrusted()));
+        let mut connection = futures_util::future::select(connection, distrusted);
         let has_ended =
             tokio::time::timeout(UNPROVED_STAY * self.porter.patience, &mut connection).await.is_ok();
         if !has_ended && self.newcomer.lock().unwrap_or_else(PoisonError::into_inner).is_none() {
             connection.await;
         }
+    }
+
+    async fn until_distrusted(&self) {
+        let mut trust = self.trust.clone();
+        if let Some((own, above)) = self.chain.split_first() {
+            while trust.changed().await.is_ok() {
+                // As of when he came: that a certificate has ended since ends no connection.
+                let verified = trust.borrow().as_ref().map(|it| it.verify_client_cert(own, above, self.came));
+                if !matches!(verified, Some(Ok(_))) {
+                    return;
+                }
+            }
+        }
+        std::future::pending().await
     }
 }

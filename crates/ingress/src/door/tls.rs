@@ -12,12 +12,14 @@ use platform::{Clock, Disk, Mode};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use server::config;
 use server::observe::codes;
 use server::peers::Refusal;
 use server::peers::identity::validity::end_of;
 use server::peers::net::Wall;
+use tokio::sync::watch;
 
 /// A longer file is none of these.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -45,7 +47,11 @@ struct Offered {
     http: Arc<ServerConfig>,
     /// When the first of the chain ends, since 1970.
     ends: Option<Duration>,
+    trust: Trust,
 }
+
+/// What tells clients' certificates that count from others, where any do.
+pub(super) type Trust = Option<Arc<dyn ClientCertVerifier>>;
 
 struct Now {
     /// What was tried last, good or not.
@@ -61,6 +67,7 @@ pub struct Certificates {
     clock: Arc<dyn Clock>,
     files: config::Tls,
     now: Mutex<Now>,
+    trust: watch::Sender<Trust>,
 }
 
 impl std::fmt::Debug for Certificates {
@@ -76,7 +83,14 @@ impl Certificates {
         let refused = |why| Refusal::new(&codes::TLS_UNUSABLE, why);
         let tried = read(files, &*disk).map_err(refused)?;
         let offered = offer(&tried, &clock).map_err(refused)?;
-        Ok(Self { disk, clock, files: files.clone(), now: Mutex::new(Now { tried, unread: 0, offered }) })
+        let trust = watch::Sender::new(offered.trust.clone());
+        Ok(Self {
+            disk,
+            clock,
+            files: files.clone(),
+            trust,
+            now: Mutex::new(Now { tried, unread: 0, offered }),
+        })
     }
 
     /// Looks whether the files have changed; connections from now on see what is in them.
@@ -96,6 +110,7 @@ impl Certificates {
         match offer(&texts, &self.clock) {
             Ok(offered) => {
                 now.offered = offered;
+                self.trust.send_replace(now.offered.trust.clone());
                 tracing::info!(files = ?self.files, "the certificate for clients and workers is a new one");
             }
             Err(why) => not_reloaded(&why),
@@ -106,6 +121,11 @@ impl Certificates {
     /// When the certificate ends that is shown now, since 1970.
     pub fn ends(&self) -> Option<Duration> {
         self.now.lock().unwrap_or_else(PoisonError::into_inner).offered.ends
+    }
+
+    /// Changes when the files are taken anew.
+    pub(super) fn trust(&self) -> watch::Receiver<Trust> {
+        self.trust.subscribe()
     }
 
     /// What a connection is offered.
@@ -161,8 +181,8 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
         ServerConfig::builder_with_details(Arc::clone(&provider), Arc::new(Wall(Arc::clone(clock))))
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(|error| error.to_string())?;
-    let builder = match &texts.client_authority {
-        None => builder.with_no_client_auth(),
+    let trust = match &texts.client_authority {
+        None => None,
         Some(authority) => {
             let mut roots = RootCertStore::empty();
             for root in certificates("tls.client_authority", authority)? {
@@ -173,8 +193,12 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
                 .allow_unauthenticated()
                 .build()
                 .map_err(|error| format!("tls.client_authority: {error}"))?;
-            builder.with_client_cert_verifier(verifier)
+            Some(verifier)
         }
+    };
+    let builder = match trust.clone() {
+        None => builder.with_no_client_auth(),
+        Some(verifier) => builder.with_client_cert_verifier(verifier),
     };
     let key = PrivateKeyDer::from_pem_slice(&texts.key).map_err(|error| format!("tls.key: {error}"))?;
     let chain = certificates("tls.certificate", &texts.certificate)?;
@@ -189,5 +213,5 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
         config.alpn_protocols = vec![alpn.to_vec()];
         Arc::new(config)
     };
-    Ok(Offered { grpc: speaking(b"h2"), http: speaking(b"http/1.1"), ends })
+    Ok(Offered { grpc: speaking(b"h2"), http: speaking(b"http/1.1"), ends, trust })
 }

@@ -2,6 +2,7 @@
 //!
 //! Not here: what each role may do at each route (`roles`).
 
+use futures_util::FutureExt as _;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -87,5 +88,41 @@ async fn a_body_that_is_held_back_until_after_a_revocation_does_nothing() {
     let mut status = [0; 12];
     stream.read_exact(&mut status).await.expect("an answer");
     assert_eq!(&status, b"HTTP/1.1 401");
+    guarded.server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_ends_when_the_authority_of_its_certificate_is_taken_away() {
+    let guarded = Guarded::start().await;
+    let now = guarded.server.node.platform().clock.wall();
+    let next = Authority::found(ClusterId([8; 16]), now).expect("an authority");
+    put(
+        &*guarded.disk,
+        "/tls/clients.pem",
+        &[guarded.authority.certificate_pem(), next.certificate_pem()].concat(),
+    );
+    let doors =
+        Doors::new(guarded.server.node.config(), guarded.server.node.platform(), guarded.server.api.access());
+    let [porter, _] = doors.expect("they fit").guarded.expect("there is a certificate");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let comes = async |authority: &Authority| {
+        let key = new_key().expect("a key");
+        let certificate = authority.sign(NodeId(2), &key.public, now).expect("a certificate");
+        let speaks = async {
+            let address = listener.local_addr().expect("it is bound");
+            let mut stream = guarded.tls(address, b"h2", Some((&certificate, &key.pem))).await?;
+            stream.write_all(b"PRI").await.map(|()| stream)
+        };
+        let (_open, received) = tokio::join!(speaks, async {
+            Arc::clone(&porter).receive(listener.accept().await.expect("somebody is there").0).await
+        });
+        received.expect("his authority counts").1
+    };
+    let visitors = [comes(&guarded.authority).await, comes(&next).await];
+    let ended = || visitors.each_ref().map(|it| it.stay(std::future::pending()).now_or_never().is_some());
+    assert_eq!(ended(), [false, false]);
+    put(&*guarded.disk, "/tls/clients.pem", next.certificate_pem());
+    porter.certificates.reload();
+    assert_eq!(ended(), [true, false]);
     guarded.server.stop().await.expect("an orderly stop");
 }
