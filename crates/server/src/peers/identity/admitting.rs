@@ -238,7 +238,12 @@ impl Joins {
         let authority = self.authority()?;
         self.bind(secret, public_key.clone()).await?;
         founding::check(&name, &address)?;
-        let join = *blake3::hash(&public_key).as_bytes();
+        // A key of the time before another authority was taken may be stolen, and is not its old node any more.
+        let join = *blake3::Hasher::new()
+            .update(authority.certificate_pem().as_bytes())
+            .update(&public_key)
+            .finalize()
+            .as_bytes();
         let asks = Asks { edition, name, address, fault_domain, upgrade_domain, site, witness, join };
         let late = |_| Refusal::new(&codes::JOIN_REFUSED, "the catalog did not answer in time: ask again");
         let node = timeout(ADMITTED_WITHIN, self.admits.admit(asks)).await.map_err(late)??;

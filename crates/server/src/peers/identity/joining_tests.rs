@@ -155,6 +155,17 @@ async fn a_token_is_for_one_node_which_may_ask_again() {
 }
 
 #[tokio::test]
+async fn a_key_that_has_joined_under_one_authority_is_a_stranger_to_another() {
+    let (old, new) = (first(1).await, first(2).await);
+    let ((_, node), (_, thief)) = (empty(3), empty(4));
+    join(&node, &token(&old, 7), wanted("b"), &Way::default(), clock()).await.unwrap();
+    thief.write_file("node.key", &node.own_key().unwrap().pem, super::files::Readers::OwnerAlone).unwrap();
+    join(&thief, &token(&new, 8), wanted("c"), &Way::default(), clock()).await.unwrap();
+    assert_eq!(thief.own_key().unwrap().public, node.own_key().unwrap().public);
+    assert_ne!(old.catalog.0.lock().unwrap()[0].join, new.catalog.0.lock().unwrap()[0].join);
+}
+
+#[tokio::test]
 async fn tokens_that_are_wrong_or_over_are_refused_by_whoever_looks() {
     let first = first(1).await;
     let (_, files) = empty(2);
