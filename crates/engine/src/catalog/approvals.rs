@@ -5,6 +5,7 @@
 //! asked     --(another approves)-->                  approved
 //! approved  --(the first wants to do it: done)-->    none
 //! asked or approved  --(15 minutes)-->               none
+//! asked or approved  --(either is revoked)-->        none
 //! ```
 //!
 //! All of it is in the audit log. Not here: who may approve (`server`).
@@ -23,6 +24,10 @@ pub const APPROVAL_SECONDS: u64 = 15 * 60;
 const APPROVALS_MAX: usize = 100;
 /// So many of them may be one person's and not approved yet: nobody leaves others no room to ask.
 const APPROVALS_OF_ONE_MAX: usize = 10;
+/// So many may be about one thing: who has a say in one task hub leaves room for the others, whatever names he has.
+const APPROVALS_ON_ONE_MAX: usize = 20;
+/// The edition from which on that holds, and approvals end when one of their two persons is revoked.
+const PERSONAL_SINCE: u32 = 4;
 
 /// Approves what another has asked for.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -80,7 +85,7 @@ impl State<'_> {
         if !self.charter().needs_approval || !is_grave(command) {
             return Ok(true);
         }
-        let (mut waiting, mut his, mut found) = (0, 0, None);
+        let (mut waiting, mut his, mut on_it, mut found) = (0, 0, 0, None);
         for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::APPROVAL), usize::MAX))? {
             let row: Approval = decode(&bytes);
             if Timestamp::from(row.expires) <= self.at {
@@ -89,6 +94,7 @@ impl State<'_> {
             }
             waiting += 1;
             his += usize::from(row.by == by && row.approved_by.is_empty());
+            on_it += usize::from(row.on == on && self.charter().edition() >= PERSONAL_SINCE);
             if (&*row.by, &*row.verb, &*row.on, &*row.detail) == (by, verb, on, detail) {
                 found = Some((key, row));
             }
@@ -98,7 +104,7 @@ impl State<'_> {
                 self.tx.remove(key)?;
                 return Ok(true);
             }
-            None if waiting < APPROVALS_MAX && his < APPROVALS_OF_ONE_MAX => {
+            None if waiting < APPROVALS_MAX && his < APPROVALS_OF_ONE_MAX && on_it < APPROVALS_ON_ONE_MAX => {
                 self.meta.approvals += 1;
                 let row = Approval {
                     number: self.meta.approvals,
@@ -114,6 +120,20 @@ impl State<'_> {
             Some(_) | None => {}
         }
         Ok(false)
+    }
+
+    /// What somebody has asked for or approved does not outlast his revocation.
+    pub(super) fn forget_approvals_of(&mut self, name: &str) -> Loaded<()> {
+        if self.charter().edition() < PERSONAL_SINCE {
+            return Ok(());
+        }
+        for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::APPROVAL), usize::MAX))? {
+            let row: Approval = decode(&bytes);
+            if row.by == name || row.approved_by == name {
+                self.tx.remove(key)?;
+            }
+        }
+        Ok(())
     }
 
     /// Somebody approves what another wants to do.

@@ -128,6 +128,7 @@ impl State<'_> {
         }
         self.tx.remove(key)?;
         self.meta.credentials = self.meta.credentials.saturating_sub(1);
+        self.forget_approvals_of(name)?;
         Ok(Reply::Noted)
     }
 }

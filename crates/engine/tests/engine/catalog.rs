@@ -390,7 +390,7 @@ pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 23] = [
+pub(crate) const TRANSCRIPTS: [&str; 24] = [
     "nodes.txt",
     "placement.txt",
     "seeds.txt",
@@ -406,6 +406,7 @@ pub(crate) const TRANSCRIPTS: [&str; 23] = [
     "editions.txt",
     "plans.txt",
     "approvals.txt",
+    "approvals-of-the-revoked.txt",
     "witness.txt",
     "health.txt",
     "constraints.txt",

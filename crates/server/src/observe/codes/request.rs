@@ -301,7 +301,7 @@ super::codes! { REQUEST_CODES
     Error APPROVAL_MISSING "OL-2083" "a second person has to approve this" {
         "What was to be done cannot be undone, and the cluster wants two people for that. The other one is asked from now on, for 15 minutes."
         "Nothing was changed."
-        "Another recovery-admin looks with `outlast approval list` and approves with `outlast approval give NUMBER`. Then give the same command again."
+        "Another recovery-admin looks with `outlast approval list` and approves with `outlast approval give NUMBER`. Then give the same command again. If it is not listed, too many wait: ask again when some are over."
     }
     Error APPROVAL_IMPOSSIBLE "OL-2084" "this cannot be approved" {
         "Nothing waits under this number, its time is over, or it was asked for by the same person who would approve it."
