@@ -81,6 +81,10 @@ impl Tables {
             let (found, known) = (facts.format.to_string(), row::FORMAT.to_string());
             return Err(Error::Format { path: path.to_owned(), found, known });
         }
+        if !facts.name.is_empty() && facts.name != name_of(path) {
+            let why = format!("it has the rows of {}, and was put in another's place", facts.name);
+            return Err(Error::CorruptTable { file: path.to_owned(), key: None, why });
+        }
         Ok(tables)
     }
 
@@ -319,7 +323,7 @@ impl Tables {
                 }
                 facts.weigh(before, value.as_ref().map_or(0, |_| key.len() + stored.len()));
             }
-            facts.format = row::FORMAT;
+            (facts.format, facts.name) = (row::FORMAT, name_of(&self.path));
             facts.index = batch.applied.index;
             facts.term = batch.applied.term;
             facts.meta = batch.applied.meta.clone();
@@ -370,6 +374,11 @@ impl Tables {
             (trouble, _) => error(&self.path, trouble),
         }
     }
+}
+
+/// The same for a file, its draft, its copy and what is put aside of it.
+fn name_of(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().chars().take_while(|it| *it != '.').collect()
 }
 
 fn panicked(path: &Path) -> Error {

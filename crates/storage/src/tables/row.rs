@@ -37,6 +37,9 @@ pub(super) struct Facts {
     /// Bytes of all rows, keys included. Older programs do not know it, and leave it out when they write.
     #[prost(uint64, optional, tag = "7")]
     pub(super) bytes: Option<u64>,
+    /// What its file was called when it was written last, up to the first dot; empty where an older program wrote it.
+    #[prost(string, tag = "8")]
+    pub(super) name: String,
 }
 
 impl Facts {

@@ -103,6 +103,15 @@ pub(crate) fn a_new_file_takes_one_sync_and_is_whole_or_not_there() {
 }
 
 #[test]
+fn a_file_that_is_put_in_the_place_of_another_is_refused() {
+    let (disk, other) = (SimDisk::new(1), Path::new("/data/tables/2.redb"));
+    run(&disk, 3);
+    disk.rename(Path::new(PATH), other).unwrap();
+    let refused = Tables::open(Arc::new(disk), other, Options::default()).unwrap_err();
+    assert!(refused.is_damage() && refused.to_string().contains("the rows of 1,"), "{refused}");
+}
+
+#[test]
 fn a_flipped_bit_is_an_error_or_changes_nothing() {
     let disk = SimDisk::new(2);
     run(&disk, 11);
