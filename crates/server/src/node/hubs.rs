@@ -18,11 +18,10 @@ use super::cluster::leases::steps::BY;
 use super::cluster::leases::unsettled::Unsettled;
 use super::hub::{Hub, mismatch};
 use super::layout::{Layout, ReplicasWanted, drained};
-use super::opening::{CATALOG, Seated, place_of, stays_closed};
+use super::opening::{CATALOG, place_of};
 use super::{ADMITTED_MAX, Member, Node, StartError, log_writer};
 use crate::dispatch::{self, Dispatch, Strangers, TokenKey};
 use crate::partition::core::Halt;
-use crate::partition::machine::Machine;
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Answer, Question, Unavailable};
 use crate::partition::outside::{Claimed, HubLinks};
@@ -530,27 +529,6 @@ impl Node {
         // Before anything leads: others answer to that at once.
         self.gateway().serve_hub(Arc::clone(&hub));
         hub
-    }
-
-    fn open_replicas(&self, view: &HubView, hub: &Hub) -> Result<(), HubError> {
-        let here = hub.partitions.iter().filter(|_| !self.is_one_of_several());
-        for (id, member) in (0..view.partitions).map(PartitionId).zip(here) {
-            if member.local().is_some() || member.check().is_err() {
-                continue;
-            }
-            let machine = Machine::Partition { id, of: view.partitions };
-            let links = Some(Arc::clone(&hub.links));
-            match self.open_partition(view.id, machine, &Seated::first(), (links, view.mode)) {
-                Ok(opened) => member.opened(opened),
-                // The others of this node have all that is theirs, and go on.
-                Err(why) if why.is_damage() => {
-                    stays_closed(view.id, id, &why);
-                    member.route.halted_here(&why);
-                }
-                Err(why) => return Err(HubError::Open(format!("partition {id} of {:?}", view.name), why)),
-            }
-        }
-        Ok(())
     }
 
     /// Nobody reaches the hub any more. Its partitions stay with their runners, so that bringing it

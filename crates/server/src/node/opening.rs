@@ -9,14 +9,14 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 pub(in crate::node) use engine::catalog::CATALOG;
-use engine::catalog::{Mode, Placed};
+use engine::catalog::{HubView, Mode, Placed};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use engine::partition::effect::Durability;
 use replication::{Group, ReplicaId};
 use storage::GroupKey;
 
 use super::cluster::Broken;
-use super::{HubError, Member, Node, StartError, store_writer};
+use super::{Hub, HubError, Member, Node, StartError, store_writer};
 use crate::node::cluster::serving::Serving;
 use crate::observe::codes;
 use crate::partition::address::Address;
@@ -94,6 +94,28 @@ impl Node {
                 &Halt::Damaged(format!("records are damaged: {at}: {}", damage.why)),
             );
         }
+    }
+
+    /// Those of a hub on a node alone that are not open yet.
+    pub(super) fn open_replicas(&self, view: &HubView, hub: &Hub) -> Result<(), HubError> {
+        let here = hub.partitions.iter().filter(|_| !self.is_one_of_several());
+        for (id, member) in (0..view.partitions).map(PartitionId).zip(here) {
+            if member.local().is_some() || member.check().is_err() {
+                continue;
+            }
+            let machine = Machine::Partition { id, of: view.partitions };
+            let links = Some(Arc::clone(&hub.links));
+            match self.open_partition(view.id, machine, &Seated::first(), (links, view.mode)) {
+                Ok(opened) => member.opened(opened),
+                // The others of this node have all that is theirs, and go on.
+                Err(why) if why.is_damage() => {
+                    stays_closed(view.id, id, &why);
+                    member.route.halted_here(&why);
+                }
+                Err(why) => return Err(HubError::Open(format!("partition {id} of {:?}", view.name), why)),
+            }
+        }
+        Ok(())
     }
 
     /// Opens this node's replica of a partition and hands it to a runner. One that does not open stays
