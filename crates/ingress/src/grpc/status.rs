@@ -79,6 +79,7 @@ pub(super) fn hub(error: &HubError) -> Status {
         }
         HubError::Barred(refusal) => (barred(*refusal), Code::FailedPrecondition),
         HubError::Unavailable(error) => return unavailable(error),
+        HubError::Open(..) if error.lacks_room() => return unavailable(&Unavailable::DiskFull),
         HubError::Open(..) => (&codes::UNAVAILABLE, Code::Unavailable),
     };
     coded(kind, code, error.to_string())

@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use platform::Disk as _;
 use platform::fault::{SimDisk, SimEntropy};
 use serde_json::{Value, json};
 use server::config::{Config, Loader, Profile};
 use server::node::Platform;
-use server::observe::rfc3339;
+use server::observe::{codes, rfc3339};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -178,6 +179,35 @@ async fn who_waits_is_told_when_the_hub_is_deleted() {
     };
     let (answer, _) = tokio::join!(client.get("/api/v1/hubs/orders/instances/x/wait?timeout=60"), delete);
     assert_eq!(answer.0, 410, "{answer:?}");
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hub_that_finds_no_room_is_not_said_to_be_nothing_and_keeps_no_node_from_starting() {
+    let disk = SimDisk::new(4);
+    let mut small = config();
+    (small.storage.segment_bytes, small.storage.checkpoint_bytes) = (1 << 20, 1 << 20);
+    let config = || small.clone();
+    disk.set_capacity(Some(1 << 30));
+    let server = Server::start(config(), platform(&disk)).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    let create = async |name: &str| {
+        client.call("POST", "/api/v1/hubs", Some(json!({"name": name, "partitions": 40}))).await.1["code"]
+            .clone()
+    };
+    let used = (1 << 30) - disk.free_bytes("/".as_ref()).expect("it says");
+    disk.set_capacity(Some(used));
+    assert_eq!(create("none").await, codes::DISK_FULL.id);
+    assert_eq!(client.get("/api/v1/hubs/none").await.0, 404);
+    disk.set_capacity(Some(used + (12 << 20)));
+    assert_eq!(create("half").await, codes::OUTCOME_UNKNOWN.id);
+    server.stop().await.expect("it stops");
+    let server = Server::start(config(), platform(&disk)).await.expect("it starts again");
+    let early = Client(server.http()[0]).get("/api/v1/hubs/half/instances").await;
+    assert_eq!(early.1["code"], codes::DISK_FULL.id);
+    disk.set_capacity(None);
+    let start = Some(json!({"name": "Order"}));
+    assert_eq!(Client(server.http()[0]).call("POST", "/api/v1/hubs/half/instances", start).await.0, 201);
     server.stop().await.expect("it stops");
 }
 

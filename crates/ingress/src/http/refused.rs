@@ -38,6 +38,7 @@ pub(super) fn from_hub(error: &HubError) -> Problem {
         }
         HubError::Barred(refusal) => barred(*refusal),
         HubError::Unavailable(inner) => return unavailable(inner.clone()),
+        HubError::Open(..) if error.lacks_room() => &codes::DISK_FULL,
         HubError::Open(..) => &codes::PARTITION_HALTED,
     };
     Problem::new(code, error.to_string())

@@ -21,6 +21,7 @@ use super::layout::{Layout, ReplicasWanted, drained};
 use super::opening::{CATALOG, place_of};
 use super::{ADMITTED_MAX, Member, Node, StartError, log_writer};
 use crate::dispatch::{self, Dispatch, Strangers, TokenKey};
+use crate::observe::codes;
 use crate::partition::core::Halt;
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Answer, Question, Unavailable};
@@ -79,9 +80,24 @@ pub enum HubError {
     Open(String, Halt),
 }
 
+impl HubError {
+    /// Whether a partition does not open only because the disk has no room for its file.
+    pub fn lacks_room(&self) -> bool {
+        matches!(self, Self::Open(_, Halt::Tables(storage::Error::Full { .. })))
+    }
+}
+
 /// The same where it is met after the catalog was changed: "nothing was changed" would be wrong.
 fn after_change(error: HubError) -> HubError {
-    if matches!(error, HubError::Unavailable(_)) { Unavailable::Unknown.into() } else { error }
+    if let HubError::Open(_, why) = &error {
+        let code = why.storage().map_or(codes::PARTITION_HALTED.id, storage::Error::code);
+        tracing::error!(code, %error, "a task hub is there, and does not open");
+    }
+    if matches!(error, HubError::Unavailable(_) | HubError::Open(..)) {
+        Unavailable::Unknown.into()
+    } else {
+        error
+    }
 }
 
 impl Node {
@@ -177,6 +193,9 @@ impl Node {
         validate(name)?;
         if !(1..=1024).contains(&partitions) {
             return Err(HubError::InvalidPartitions(partitions));
+        }
+        if !self.disk_room.look() {
+            return Err(Unavailable::DiskFull.into());
         }
         let mut key = [0; 32];
         self.platform.entropy.fill(&mut key);
@@ -427,9 +446,13 @@ impl Node {
         // A stop may have come between a hub's removal and that of its data.
         let known: BTreeSet<HubId> = views.iter().map(|view| view.id).chain([CATALOG]).collect();
         self.hubs_here().difference(&known).for_each(|gone| self.forget_replicas(*gone));
-        for view in views {
-            if view.deleted.is_none() {
-                self.open_hub(&view).await?;
+        for view in views.iter().filter(|view| view.deleted.is_none()) {
+            match self.open_hub(view).await {
+                // Room is made by purging in the others. This one opens with the first call that finds some.
+                Err(error) if error.lacks_room() => {
+                    tracing::error!(code = codes::DISK_FULL.id, hub = view.name, %error, "a task hub waits for room");
+                }
+                opened => drop(opened?),
             }
         }
         Ok(())
