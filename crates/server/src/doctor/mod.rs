@@ -50,6 +50,9 @@ pub fn examine(data: &Path) -> Vec<Finding> {
 pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
     let (log, dir) = (data.join("log"), data.join("tables"));
     let glass: Arc<dyn Disk> = Arc::new(Glass::new(Arc::clone(disk)));
+    if let Err(error) = crate::node::check_log_is_there(&**disk, data) {
+        return vec![finding_of(&error, &log)];
+    }
     if !disk.exists(&log).unwrap_or(false) {
         let detail = "there is no node log: no server has ever started here".to_owned();
         let code = Some(&codes::DATA_DIR_UNUSABLE);
@@ -71,7 +74,10 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
     findings.extend(histories::read(&*glass, data).err().map(|error| Finding {
         place: histories::path(data).display().to_string(),
         detail: error.to_string(),
-        code: Some(&codes::DATA_DIR_UNUSABLE),
+        code: Some(match error.kind() {
+            std::io::ErrorKind::InvalidData => &codes::IDENTITY_UNUSABLE,
+            _ => &codes::DATA_DIR_UNUSABLE,
+        }),
     }));
     findings.extend(of_identity(glass, data));
     findings
@@ -267,5 +273,13 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let findings = examine_on(&disk, Path::new("/nothing"));
         assert!(findings[0].is_damage());
+    }
+
+    #[test]
+    fn tables_without_a_log_are_no_new_directory() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let file = Path::new("/data/tables/hub-0-partition-0.redb");
+        drop(storage::Tables::open(Arc::clone(&disk), file, Default::default()).expect("a file"));
+        assert_eq!(examine_on(&disk, Path::new("/data"))[0].code, Some(&codes::FILE_MISSING));
     }
 }

@@ -30,6 +30,11 @@ impl Entries {
     /// The log is damaged, as is told elsewhere.
     const UNKNOWN: Self = Self { after: 0, last: u64::MAX };
 
+    /// Whether the log is sound, and has let none of them go.
+    fn are_all(self) -> bool {
+        self.after == 0 && (1..u64::MAX).contains(&self.last)
+    }
+
     fn of(log: &GroupLog) -> Self {
         let after = Group::compacted(log).index.max(log.compacted);
         Self { after, last: log.last().max(after) }
@@ -96,7 +101,7 @@ fn examine_one(glass: &Arc<dyn Disk>, path: &Path, left: Entries) -> Vec<Finding
     let is_there = glass.exists(path).unwrap_or(true);
     // As a start does: another replica's rows may be about to take the file's place.
     let opened = copy::open(Arc::clone(glass), path, left.after, Options::default());
-    match opened.and_then(|tables| Ok((tables.applied()?.index, tables.scrub()?))) {
+    let mut findings = match opened.and_then(|tables| Ok((tables.applied()?.index, tables.scrub()?))) {
         Ok((applied, report)) if report.damage.is_empty() => {
             let apart = missing(is_there, applied, left);
             let code = apart.is_some().then_some(&codes::TABLES_APART);
@@ -110,7 +115,12 @@ fn examine_one(glass: &Arc<dyn Disk>, path: &Path, left: Entries) -> Vec<Finding
                 .collect()
         }
         Err(error) => vec![finding_of(&error, path)],
+    };
+    let damaged = findings.last_mut().filter(|finding| finding.code == Some(&codes::TABLES_CORRUPT));
+    if let Some(damaged) = damaged.filter(|_| left.are_all()) {
+        damaged.detail += "; the log has all of it: move the file away, and the next start makes it anew";
     }
+    findings
 }
 
 /// What neither the log has nor a table file with the changes of all entries up to `applied`.
@@ -172,5 +182,21 @@ mod tests {
             let findings = found(Some(applied));
             assert!(findings.len() == 1 && !findings[0].is_damage(), "{findings:?}");
         }
+    }
+
+    #[test]
+    fn only_a_damaged_file_whose_log_has_everything_may_be_moved_away() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        drop(Tables::open(Arc::clone(&disk), Path::new(FILE), Options::default()).unwrap());
+        disk.open(Path::new(FILE), platform::Mode::ReadWrite).unwrap().set_len(0).unwrap();
+        let lefts = [
+            Entries { after: 0, last: 20 },
+            Entries { after: 12, last: 20 },
+            Entries::UNKNOWN,
+            Entries::NONE,
+        ];
+        let may =
+            lefts.map(|left| examine_one(&disk, Path::new(FILE), left)[0].detail.contains("move the file"));
+        assert_eq!(may, [true, false, false, false]);
     }
 }

@@ -49,7 +49,7 @@ use self::layout::Layout;
 use self::log_writer::SharedLog;
 use self::member::Member;
 pub(crate) use self::opening::tables_file;
-pub use self::start::{Platform, StartError, meet_damage, take_replaced};
+pub use self::start::{Platform, StartError, check_log_is_there, meet_damage, take_replaced};
 use crate::config::Config;
 use crate::observe::metrics::Metrics;
 use crate::partition::address::Delivery;

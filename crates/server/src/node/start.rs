@@ -53,10 +53,20 @@ pub(super) fn open_log(
     agreed: &Agreed,
 ) -> Result<(NodeLog, Recovered), storage::Error> {
     let (disk, dir) = (&platform.disk, data_dir.join("log"));
+    check_log_is_there(&**disk, data_dir)?;
     let noted = check_edition(&**disk, &dir, EDITION)?;
     let opened = NodeLog::open(Arc::clone(disk), &dir, options)?;
     agreed.keep_in(Arc::clone(disk), Arc::clone(&platform.clock), dir, noted);
     Ok(opened)
+}
+
+/// Tables are made after the log, so with them and without it, it was lost: a new one would only be in its way.
+pub fn check_log_is_there(disk: &dyn Disk, data_dir: &Path) -> Result<(), storage::Error> {
+    let (path, tables) = (data_dir.join("log"), data_dir.join("tables"));
+    if disk.exists(&path).unwrap_or(true) || !disk.list(&tables).is_ok_and(|files| !files.is_empty()) {
+        return Ok(());
+    }
+    Err(storage::Error::Missing { path, why: "the tables beside it were made from one".to_owned() })
 }
 
 /// Earlier versions let every account of the machine look into these folders. The data directory itself may hold what
@@ -167,6 +177,10 @@ impl StartError {
             Self::Damaged { .. } => &codes::LOG_CORRUPT,
             Self::Partition { halt, .. } | Self::Hub(HubError::Open(_, halt)) => halted(halt),
             Self::IdentityGone => &codes::IDENTITY_UNUSABLE,
+            // Of the files that are read so, only those in `cluster` are checked.
+            Self::System { error, .. } if error.kind() == std::io::ErrorKind::InvalidData => {
+                &codes::IDENTITY_UNUSABLE
+            }
             Self::System { .. } => &codes::DATA_DIR_UNUSABLE,
             Self::Hub(_) | Self::Catalog(_) => &codes::NOT_READY,
         }

@@ -104,7 +104,7 @@ fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn Lock>, Error> {
 fn check_presence(dir: &Path, found: &Survey, known: bool) -> Result<(), Error> {
     if known && found.ordinals.is_empty() {
         let why = "the format file says that there is a log".to_owned();
-        return Err(Error::Missing { path: segment::path(dir, 1), why });
+        return Err(Error::Missing { path: dir.join("*.log"), why });
     }
     let used = found.ordinals.len() > 1 || found.frames.len() > 1 || found.closed.sequence > 0;
     if !known && used {

@@ -75,7 +75,9 @@ pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> std::io::Result<Historie
     let file = disk.open(&path, Mode::Read)?;
     let mut bytes = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX)];
     file.read_at(&mut bytes, 0)?;
-    let damaged = |why: String| std::io::Error::new(std::io::ErrorKind::InvalidData, why);
+    let damaged = |why: String| {
+        std::io::Error::new(std::io::ErrorKind::InvalidData, format!("{} is damaged: {why}", path.display()))
+    };
     let kept = Kept::decode(&bytes[..]).map_err(|error| damaged(error.to_string()))?;
     let lineages = kept.begun.iter().copied().map(Into::into).collect();
     let histories = Histories { lineages, longest: Duration::from_millis(kept.longest) };

@@ -91,7 +91,7 @@ super::codes! { PEER_CODES
     Error IDENTITY_UNUSABLE "OL-5023" "the identity of the node cannot be used" {
         "A file in `DATA_DIR/cluster` is missing, damaged, or does not fit the others. The message names it."
         "Nothing was started or changed."
-        "Put the file back from a backup of the same directory. If it is gone for good and this was the only node, remove `cluster` and `log/owner`; otherwise join with an empty data directory and under another name, then `outlast node decommission --force` the old one."
+        "Put the file back from a backup of the same directory. Where only a key or certificate is gone, `outlast cluster new-authority` and then `outlast cluster take-authority` on every node, on one or two with `--keep-key`, make new ones. Otherwise join with an empty data directory and under another name, then `outlast node decommission --force` the old one. Only on a node that founded its cluster and never had others may `cluster` and `log/owner` be removed instead."
     }
     Error NO_IDENTITY "OL-5024" "the data directory belongs to no cluster" {
         "A command about a cluster was given the data directory of a node that is in none, or that does not have the authority's key."

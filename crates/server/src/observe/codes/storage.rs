@@ -11,12 +11,12 @@ super::codes! { STORAGE_CODES
     Error LOG_CORRUPT "OL-S002" "the log is corrupt" {
         "A record of the node's log that was durable before cannot be read any more, although later ones can. The message names file, position and partition."
         "The node does not run the affected partition, because going on without the record could lose acknowledged work. Others go on."
-        "Start a node of a cluster as it is, never from an older copy: the others fill its replicas again. Of a node alone, `outlast doctor` says what is damaged and changes nothing. Where it finds that nothing is lost, `outlast doctor --salvage` lets the node start again; else restore the directory from a backup, or keep it and report."
+        "Start a node of a cluster as it is, never from an older copy: the others fill its replicas again. If it does not start, join with an empty data directory and under another name, then `outlast node decommission --force` the old one. Of a node alone, `outlast doctor` says what is damaged and changes nothing. Where it finds that nothing is lost, `outlast doctor --salvage` lets the node start again; else restore the directory from a backup, or keep it and report."
     }
     Error TABLES_CORRUPT "OL-S003" "a table is corrupt" {
         "A value in a partition's tables does not match its checksum, the disk cannot read a part of the tables' file, or that file cannot be opened. The message names file and key."
         "The partition stops on this node, and a node without others does not start; nothing is guessed. The log that the tables are made from may still hold everything since the last checkpoint."
-        "Start a node of a cluster as it is, never from an older copy: the others replace the replica. Of a node alone, restore the directory from a backup, or keep it and report. `outlast doctor` says what is damaged."
+        "Start a node of a cluster as it is, never from an older copy: the others replace the replica. Of a node alone, `outlast doctor` says what is damaged, and whether the log has all of it: then move the file away. Else restore the directory from a backup, or keep it and report."
     }
     Error DISK_FULL "OL-S004" "the disk is full" {
         "The disk of the data directory has no room for new work, or refused to write for lack of space."
@@ -36,7 +36,7 @@ super::codes! { STORAGE_CODES
     Error FILE_MISSING "OL-S007" "a file of the data directory is missing" {
         "A file that the log or a partition needs is not there. The message names it."
         "A partition without its table file stays closed, and the others of the node go on. Without a file of the log or of the catalog the node does not start, because the rest could contradict it."
-        "Put the file back, or restore the whole directory from one backup. Never mix files of two backups."
+        "Put the file back. Start a node of a cluster as it is, never from an older copy. If it does not start, join with an empty data directory and under another name, then `outlast node decommission --force` the old one. Of a node alone, restore the whole directory from one backup; never mix files of two."
     }
     Warning SYNC_SLOW "OL-S008" "the disk is slow" {
         "Making the log durable took longer than a second, or half a second five times in a row. Or checkpoints are behind by more than 32 times `storage.checkpoint_bytes`."
