@@ -398,10 +398,9 @@ impl Node {
 /// The sites that no hub is to go to: a new one is kept from them too, and one that is brought back.
 pub(super) fn drained(layout: &Layout, leases: &[catalog::Lease]) -> Vec<String> {
     // A deleted hub heard nothing of it.
-    let is_there = |lease: &&catalog::Lease| {
-        layout.hubs.iter().any(|hub| hub.id.0 == lease.hub && hub.deleted.is_none())
-    };
-    let mut others = leases.iter().filter(is_there);
+    let there: BTreeSet<u32> =
+        layout.hubs.iter().filter(|hub| hub.deleted.is_none()).map(|hub| hub.id.0).collect();
+    let mut others = leases.iter().filter(|lease| there.contains(&lease.hub));
     let Some(first) = others.next() else { return Vec::new() };
     let is_everywhere = |site: &&String| others.clone().all(|lease| lease.policy.drained.contains(site));
     first.policy.drained.iter().filter(is_everywhere).cloned().collect()
