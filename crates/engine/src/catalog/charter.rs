@@ -29,6 +29,10 @@ pub const EDITION: u32 = 4;
 pub const EDITION_OLDEST: u32 = 1;
 /// The edition from which on a change may have a request id: an older node would do it twice.
 pub const REQUESTS_SINCE: u32 = 3;
+/// The edition from which on a policy may go on naming a site that has no node any more.
+pub const KEEPS_SITES_SINCE: u32 = 4;
+/// The edition from which on a hub that is brought back is kept from drained sites.
+pub const UNDELETE_DRAINED_SINCE: u32 = 4;
 
 /// See the file's header.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -109,8 +113,9 @@ pub fn since(command: &Command) -> u32 {
 
 fn since_carried_out(command: &Command) -> u32 {
     match command {
-        Command::SetReplication(_) | Command::SetLeasePolicy(SetLeasePolicy { keeps_sites: true, .. }) => 4,
-        Command::UndeleteHub(command) if !command.drained.is_empty() => 4,
+        Command::SetReplication(_) => 4,
+        Command::SetLeasePolicy(SetLeasePolicy { keeps_sites: true, .. }) => KEEPS_SITES_SINCE,
+        Command::UndeleteHub(command) if !command.drained.is_empty() => UNDELETE_DRAINED_SINCE,
         Command::CreateHub(CreateHub { placement: Some(_), .. })
         | Command::SetNodeState(SetNodeState { version: Some(_), .. })
         | Command::SetPlacementPolicy(_)

@@ -31,8 +31,8 @@ use crate::time::Timestamp;
 
 pub use approvals::{APPROVAL_SECONDS, Approval, Approve, approvals};
 pub use charter::{
-    BreakLock, Charter, EDITION, EDITION_OLDEST, Lock, REQUESTS_SINCE, RaiseEdition, SetCharter, charter,
-    since,
+    BreakLock, Charter, EDITION, EDITION_OLDEST, KEEPS_SITES_SINCE, Lock, REQUESTS_SINCE, RaiseEdition,
+    SetCharter, UNDELETE_DRAINED_SINCE, charter, since,
 };
 pub use command::{
     Command, CreateHub, DeleteHub, Entry, Mode, NodeState, PlaceReplicas, Placed, RegisterNode, RemoveHub,

@@ -28,8 +28,6 @@ const STABLE_SECONDS_MAX: u32 = 7 * 24 * 60 * 60;
 const TIMES_MAX: u32 = 24;
 /// As of the setting `lease.silence_max`.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
-/// The edition from which on a policy may go on naming a site that has no node any more.
-const KEEPS_SITES_SINCE: u32 = 4;
 
 /// What a task hub's operators want of its lease. What is absent stays as it is.
 #[derive(Debug, Clone, Default, Deserialize, ToSchema)]
@@ -164,7 +162,7 @@ pub(in super::super) fn merged(
 
 /// What puts a policy in the place of a lease's. A site that has lost its last node stands in the way of no change.
 pub(in super::super) fn setting(layout: &Layout, lease: &Lease, policy: LeasePolicy) -> SetLeasePolicy {
-    let keeps_sites = layout.charter.edition() >= KEEPS_SITES_SINCE;
+    let keeps_sites = layout.charter.edition() >= engine::catalog::KEEPS_SITES_SINCE;
     SetLeasePolicy { hub: lease.hub, version: lease.version, policy, keeps_sites }
 }
 

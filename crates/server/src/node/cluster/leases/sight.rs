@@ -12,9 +12,6 @@ use crate::node::hub::mismatch;
 use crate::node::layout::{Layout, drained};
 use crate::partition::messages::{Answer, Question, Unavailable};
 
-/// The edition from which on a hub that is brought back is kept from drained sites.
-const UNDELETE_DRAINED_SINCE: u32 = 4;
-
 /// A hub's lease and what can be seen of its surroundings from one node.
 #[derive(Debug, Clone)]
 pub struct Sight {
@@ -33,7 +30,7 @@ pub struct Sight {
 impl Sight {
     /// See [`catalog::UndeleteHub::drained`]; none while some node would pass over them.
     pub fn drained_for_undelete(&self) -> Vec<String> {
-        if self.layout.charter.edition() >= UNDELETE_DRAINED_SINCE {
+        if self.layout.charter.edition() >= catalog::UNDELETE_DRAINED_SINCE {
             self.drained.clone()
         } else {
             Vec::new()
