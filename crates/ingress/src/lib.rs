@@ -3,7 +3,8 @@
 //! [`serve`] starts a node with its listeners, [`door`] looks at who comes, [`grpc`] and [`http`] speak with them.
 //! Not here: deciding; and the node that carries commands out (`server`), which knows nothing of this crate.
 
-use engine::partition::command::RequestId;
+use engine::partition::command::{RequestId, StartOrchestration};
+use engine::partition::view::InstanceView;
 
 pub mod bind;
 mod calls;
@@ -22,4 +23,9 @@ fn request_id(about: &str, key: &str) -> RequestId {
     let whole = format!("{about}\n{key}");
     // The prefix keeps callers' keys apart from the ids that gateways give to calls.
     RequestId { source: format!("key:{}", blake3::hash(whole.as_bytes()).to_hex()), counter: 0 }
+}
+
+/// The start of another instance with what this one was begun with; its ids are the caller's to give.
+fn start_like(InstanceView { name, version, input, tags, .. }: InstanceView) -> StartOrchestration {
+    StartOrchestration { name, version, input, tags, ..StartOrchestration::default() }
 }

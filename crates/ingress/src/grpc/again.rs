@@ -47,11 +47,7 @@ async fn copy(call: &Call, instance: &InstanceId) -> Result<(InstanceId, Command
         instance: target.as_str().to_owned(),
         request: call.request_id(&target)?,
         execution: call.fresh_id(),
-        name: found.name,
-        version: found.version,
-        input: found.input,
-        tags: found.tags,
-        ..StartOrchestration::default()
+        ..crate::start_like(found)
     });
     Ok((target, command))
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use engine::catalog::health::{Finding, Report};
 use engine::catalog::{self, CredentialView, DeedsPage, Lease, LeaseChange};
 use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
-use engine::partition::command::Command;
+use engine::partition::command::{Command, StartOrchestration};
 use engine::partition::effect::Reply;
 use engine::partition::schedules::command::{ChangeSchedule, PutSchedule};
 use engine::partition::singletons::Singleton;
@@ -207,6 +207,8 @@ pub trait Backend: Send + Sync + 'static {
     fn ask(&self, hub: String, id: InstanceId, command: Command) -> Answer<'_, Reply>;
     /// An instance, values included.
     fn instance(&self, hub: String, id: InstanceId) -> Answer<'_, Option<Instance>>;
+    /// The start of another instance with the name, version, input and tags of this one, to the byte.
+    fn start_like(&self, hub: String, id: InstanceId) -> Answer<'_, Option<StartOrchestration>>;
     /// The instance once it has finished, or as it is after `timeout`.
     fn wait(&self, hub: String, id: InstanceId, timeout: Duration) -> Answer<'_, Option<Instance>>;
     /// A page of instances after a place that an earlier page named.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use engine::catalog::health::{Finding, Report};
 use engine::catalog::{self, CredentialView, DeedsPage, HubView, Lease, LeaseChange, Mode, Party, Survive};
 use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
-use engine::partition::command::Command;
+use engine::partition::command::{Command, StartOrchestration};
 use engine::partition::effect::Reply;
 use engine::partition::schedules::command::{ChangeSchedule, PutSchedule};
 use engine::partition::singletons::Singleton;
@@ -425,6 +425,13 @@ impl Backend for NodeApi {
             let hub = self.hub(&hub).await?;
             let found = hub.instance(&id, true).await.map_err(unavailable)?;
             Ok(found.map(|view| shaped(&hub, view)))
+        })
+    }
+
+    fn start_like(&self, hub: String, id: InstanceId) -> Answer<'_, Option<StartOrchestration>> {
+        Box::pin(async move {
+            let found = self.hub(&hub).await?.instance(&id, true).await.map_err(unavailable)?;
+            Ok(found.map(crate::start_like))
         })
     }
 

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use engine::id::InstanceId;
+use engine::partition::command::{Command, StartOrchestration};
 use platform::Disk as _;
 use platform::fault::{SimDisk, SimEntropy};
 use serde_json::{Value, json};
@@ -208,6 +210,23 @@ async fn a_hub_that_finds_no_room_is_not_said_to_be_nothing_and_keeps_no_node_fr
     disk.set_capacity(None);
     let start = Some(json!({"name": "Order"}));
     assert_eq!(Client(server.http()[0]).call("POST", "/api/v1/hubs/half/instances", start).await.0, 201);
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restart_under_a_new_id_keeps_an_input_that_is_no_json() {
+    let server = Server::start(config(), platform(&SimDisk::new(4))).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    client.call("POST", "/api/v1/hubs", Some(json!({"name": "default"}))).await;
+    let hub = server.node.hub("default").await.expect("it is there");
+    let id = |text: &str| InstanceId::parse(text).expect("an id");
+    let (name, input) = ("Order".to_owned(), Some("plain text".to_owned()));
+    let start =
+        StartOrchestration { instance: "x".into(), execution: "e".into(), name, input, ..Default::default() };
+    hub.ask(&id("x"), Command::StartOrchestration(start)).await.expect("it is started");
+    let (_, again) = client.call("POST", "/runtime/webhooks/durabletask/instances/x/restart", None).await;
+    let found = hub.instance(&id(again["id"].as_str().expect("an id")), true).await.expect("an answer");
+    assert_eq!(found.and_then(|it| it.input).as_deref(), Some("plain text"));
     server.stop().await.expect("it stops");
 }
 

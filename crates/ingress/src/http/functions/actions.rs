@@ -93,7 +93,7 @@ pub(super) async fn restart(State(app): State<App>, call: Call) -> Result<Respon
     let id = call.id()?;
     app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     let renamed = call.flag("restartWithNewInstanceId")?.unwrap_or(true);
-    let Some(found) = app.backend.instance(call.hub(), id.clone()).await? else {
+    let Some(like) = app.backend.start_like(call.hub(), id.clone()).await? else {
         // The one operation for which an unknown instance is a bad request there.
         return Err(Refused(not_found(&id).answered_with(StatusCode::BAD_REQUEST)));
     };
@@ -101,7 +101,7 @@ pub(super) async fn restart(State(app): State<App>, call: Call) -> Result<Respon
     let (target, command) = if renamed {
         let target = parse_id(&app.backend.fresh_id())?;
         let instance = target.as_str().to_owned();
-        (target, again(found, StartOrchestration { instance, execution, ..StartOrchestration::default() }))
+        (target, Command::StartOrchestration(StartOrchestration { instance, execution, ..like }))
     } else {
         let instance = id.as_str().to_owned();
         (id, Command::Restart(Restart { instance, request: None, execution }))
@@ -110,17 +110,6 @@ pub(super) async fn restart(State(app): State<App>, call: Call) -> Result<Respon
         Reply::Refused(refusal) => Err(refused(refusal, &target).into()),
         _ => Ok(started(&call, &target)),
     }
-}
-
-/// The start of another instance with what this one was begun with.
-fn again(found: Instance, start: StartOrchestration) -> Command {
-    Command::StartOrchestration(StartOrchestration {
-        name: found.name,
-        version: found.version,
-        input: found.input.map(|input| input.get().to_owned()),
-        tags: found.tags,
-        ..start
-    })
 }
 
 /// Moves the task hub to the site of the node that is asked, and answers when it is there.

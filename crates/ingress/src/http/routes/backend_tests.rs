@@ -4,6 +4,8 @@
 
 use server::peers::bulk::Bulk;
 
+use engine::partition::command::StartOrchestration;
+
 use super::*;
 
 impl Backend for Fake {
@@ -158,6 +160,11 @@ impl Backend for Fake {
 
     fn instance(&self, _hub: String, id: InstanceId) -> Answer<'_, Option<Instance>> {
         answer(self.instances.get(id.as_str()).cloned())
+    }
+
+    fn start_like(&self, _hub: String, id: InstanceId) -> Answer<'_, Option<StartOrchestration>> {
+        let like = |found: &Instance| StartOrchestration { name: found.name.clone(), ..Default::default() };
+        answer(self.instances.get(id.as_str()).map(like))
     }
 
     fn wait(&self, _hub: String, id: InstanceId, _timeout: Duration) -> Answer<'_, Option<Instance>> {
