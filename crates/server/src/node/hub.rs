@@ -16,7 +16,7 @@ use engine::partition::view::{
     InstancesFilter, InstancesPage, LockedEntity,
 };
 use engine::time::Timestamp;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::Member;
 use super::budget::DiskRoom;
@@ -50,7 +50,12 @@ pub struct Hub {
     pub(super) bulk: Bulk,
     pub(super) gateway: Arc<Gateway>,
     pub(super) disk_room: Arc<DiskRoom>,
+    /// Bytes that are left of [`FILTERS_BYTES_MAX`].
+    pub(super) filters_room: Arc<Semaphore>,
 }
+
+/// Of the filters of all workers of a hub at one node: enough for 10,000 that name 100 functions each.
+pub(super) const FILTERS_BYTES_MAX: usize = 128 << 20;
 
 /// A write whose outcome nobody knows if this is dropped as it is: also when its caller's deadline ends the call.
 struct Open<'a> {
@@ -151,6 +156,11 @@ impl Hub {
     /// Writes whose outcome nobody knows, until a receipt has them.
     pub fn unsettled(&self) -> &Unsettled {
         &self.links.unsettled
+    }
+
+    /// Room for a worker's filter of so many bytes, for as long as it is held; `None`: other workers have it.
+    pub fn room_for_filter(&self, bytes: u32) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.filters_room).try_acquire_many_owned(bytes).ok()
     }
 
     /// Who gets which work item.

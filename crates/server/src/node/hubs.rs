@@ -548,6 +548,7 @@ impl Node {
             admission: Admission::new(ADMITTED_MAX),
             gateway: Arc::clone(self.gateway()),
             disk_room: Arc::clone(&self.disk_room),
+            filters_room: Arc::new(tokio::sync::Semaphore::new(super::hub::FILTERS_BYTES_MAX)),
         });
         // Before anything leads: others answer to that at once.
         self.gateway().serve_hub(Arc::clone(&hub));

@@ -104,3 +104,27 @@ async fn what_a_leader_has_is_never_too_old() {
     }
     bench.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn filters_take_no_more_memory_than_their_hub_has_for_them() {
+    let bench = Bench::new().await;
+    let connect = async |name: String| {
+        let entities = vec![proto::EntityFilter { name }];
+        let filters = proto::WorkItemFilters { entities, ..Default::default() };
+        let request = proto::GetWorkItemsRequest { work_item_filters: Some(filters), ..Default::default() };
+        bench.client.clone().get_work_items(request).await.map_err(|status| status.code())
+    };
+    assert_eq!(
+        connect("x".repeat(engine::limits::NAME_BYTES_MAX + 1)).await.err(),
+        Some(Code::InvalidArgument)
+    );
+    let hub = bench.node.hub("default").await.expect("it is there");
+    let others = hub.room_for_filter((128 << 20) - 2_000).expect("nobody has any");
+    let first = connect("x".repeat(engine::limits::NAME_BYTES_MAX)).await.expect("there is room for one");
+    assert_eq!(
+        connect("y".repeat(engine::limits::NAME_BYTES_MAX)).await.err(),
+        Some(Code::ResourceExhausted)
+    );
+    drop((others, first, hub));
+    bench.stop().await;
+}

@@ -10,10 +10,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use engine::limits::NAME_BYTES_MAX;
 use outlast_proto::durable_task as proto;
 use server::dispatch::{Filter, Names, Past, PerKind, Worker};
 use server::observe::codes;
 use server::peers::work::Items;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::Stream;
 use tonic::{Code, Status};
@@ -35,6 +37,8 @@ const PING: &[u8] = &[0x22, 0];
 const WORKERS_MAX: usize = 10_000;
 /// Names and versions in a filter; a worker has as many functions as it has.
 const FILTER_ENTRIES_MAX: usize = 20_000;
+/// What each of them is taken for, beside its text.
+const ENTRY_BYTES: usize = 64;
 
 /// Opens a worker's stream.
 pub(in crate::grpc) async fn get_work_items(
@@ -68,10 +72,13 @@ pub(super) async fn open(
     let tokenless = Tokenless::of(&call, &hub, &mut worker, asks_for_nothing);
     let clock = Arc::clone(&call.shared.node.platform().clock);
     strangers::receive(&hub, &worker, clock.monotonic())?;
+    let too_many = |told| status::coded(&codes::TOO_MANY_WORKERS, Code::ResourceExhausted, told);
     if hub.dispatch().workers() >= WORKERS_MAX {
-        let told = format!("{WORKERS_MAX} workers are connected to this task hub already");
-        return Err(status::coded(&codes::TOO_MANY_WORKERS, Code::ResourceExhausted, told));
+        return Err(too_many(format!("{WORKERS_MAX} workers are connected to this task hub already")));
     }
+    let room = hub.room_for_filter(bytes_of(&worker.filter));
+    let room =
+        room.ok_or_else(|| too_many("the filters of this task hub's workers take all their room".into()))?;
     let (shared, over) = (Arc::clone(&call.shared), call.until_over());
     let mut look = tokio::time::interval(LOOK_EVERY);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -90,7 +97,15 @@ pub(super) async fn open(
             }
         }),
         ended: false,
+        _room: room,
     })
+}
+
+fn bytes_of(filter: &Filter) -> u32 {
+    let Filter::Named { turns, activities, batches } = filter else { return 0 };
+    let named = [turns, activities, batches].into_iter().flatten();
+    let texts = named.flat_map(|(name, versions)| versions.iter().chain([name]));
+    u32::try_from(texts.map(|text| text.len() + ENTRY_BYTES).sum::<usize>()).unwrap_or(u32::MAX)
 }
 
 fn worker(request: proto::GetWorkItemsRequest, (site, app): (String, String)) -> Result<Worker, Status> {
@@ -126,6 +141,10 @@ fn names(filters: impl Iterator<Item = (String, Vec<String>)>) -> Result<Names, 
             let told = format!("a filter has at most {FILTER_ENTRIES_MAX} names and versions");
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
+        if versions.iter().chain([&name]).any(|text| text.len() > NAME_BYTES_MAX) {
+            let told = format!("a name or version in a filter has at most {NAME_BYTES_MAX} bytes");
+            return Err(status::invalid(&codes::METADATA_INVALID, told));
+        }
         let versions: BTreeSet<String> = versions.into_iter().collect();
         // Twice the same name: what either allows is allowed, and no version at all means any.
         match names.get_mut(&name) {
@@ -152,6 +171,7 @@ pub(in crate::grpc) struct WorkItems {
     /// The node stops or serves nobody, or the worker may not be here any more.
     ending: Pin<Box<dyn Future<Output = Status> + Send>>,
     ended: bool,
+    _room: OwnedSemaphorePermit,
 }
 
 impl WorkItems {

@@ -54,7 +54,7 @@ super::codes! { WORK_CODES
         "Look at the workers' logs. Where it is the version, start workers of that version, or let workers state names and versions in their filters."
     }
     Error TOO_MANY_WORKERS "OL-3011" "too many workers are connected" {
-        "A worker asked for work, and 10,000 streams of this task hub are open already."
+        "A worker asked for work, and 10,000 streams of this task hub are open already, or their filters take 128 MiB."
         "The worker was refused and tries again; those that are connected are not affected."
         "Look for a worker that opens streams without end (`outlast_workers_connected`)."
     }
