@@ -141,7 +141,9 @@ where
             }
         }
         event.record(&mut fields);
-        if let (Level::WARN, Some(Value::String(code))) = (*event.metadata().level(), fields.0.get("code")) {
+        if let (Level::WARN | Level::INFO, Some(Value::String(code))) =
+            (*event.metadata().level(), fields.0.get("code"))
+        {
             let admitted =
                 self.floods.lock().unwrap_or_else(PoisonError::into_inner).admit(code, (self.clock)());
             let Some(left_out) = admitted else { return };
@@ -227,6 +229,9 @@ fn push_safely(line: &mut String, text: &str) {
     }
 }
 
+/// A longer text is cut: some are a caller's, who must not fill the disk of the log.
+const FIELD_CHARS_MAX: usize = 4_096;
+
 /// An event's or span's fields, ordered by name.
 #[derive(Debug, Clone, Default)]
 struct Fields(std::collections::BTreeMap<String, Value>);
@@ -244,7 +249,13 @@ impl Fields {
     }
 
     fn put(&mut self, field: &Field, value: impl Into<Value>) {
-        self.0.insert(field.name().to_owned(), value.into());
+        let mut value = value.into();
+        if let Value::String(text) = &mut value
+            && let Some((end, _)) = text.char_indices().nth(FIELD_CHARS_MAX)
+        {
+            text.replace_range(end.., "…");
+        }
+        self.0.insert(field.name().to_owned(), value);
     }
 }
 
@@ -327,6 +338,16 @@ mod tests {
         assert_eq!(found["msg"], "port taken");
         assert_eq!(found["hub"], "orders");
         assert_eq!(found["partition"], 4);
+    }
+
+    #[test]
+    fn nobody_fills_the_log_with_long_texts_or_with_many_lines() {
+        let name = "ä".repeat(2 * FIELD_CHARS_MAX);
+        let lines = captured(Style::Json, || {
+            (0..600).for_each(|_| tracing::info!(code = codes::NO_WORKER.id, name, "nobody has it"));
+        });
+        assert_eq!(lines.lines().count(), 512);
+        assert!(lines.lines().all(|line| line.matches('ä').count() == FIELD_CHARS_MAX));
     }
 
     #[test]

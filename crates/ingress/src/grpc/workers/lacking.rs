@@ -43,7 +43,7 @@ fn named<'a>(kind: Kind, error_type: &str, message: &'a str) -> Option<&'a str> 
     let error_type = error_type.rsplit('.').next()?;
     let said = SAID.iter().filter(|(of, is, ..)| (*of, *is) == (kind, error_type));
     said.filter_map(|(.., before, after)| message.strip_prefix(*before)?.strip_suffix(*after))
-        .find(|name| !name.is_empty())
+        .find(|name| (1..=engine::limits::NAME_BYTES_MAX).contains(&name.len()))
 }
 
 /// The orchestration that a worker has not registered: it asks for nothing but to fail.
