@@ -3,6 +3,7 @@
 //! Some workers split an answer of more than 4 MiB. Parts are kept in memory only and within
 //! bounds: what is lost is answered again, because the work item is handed out again.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
@@ -130,10 +131,16 @@ impl Inside {
         Some(pending)
     }
 
-    /// Those that have been silent longest give way: most likely their workers have gone.
+    /// Of the hub that has most, those that have been silent longest give way: most likely their workers have gone.
     fn make_room(&mut self, bytes: usize) {
         while self.pending.len() >= ANSWERS_MAX || self.bytes + bytes > BYTES_MAX {
-            let oldest = self.pending.iter().min_by_key(|(_, pending)| pending.touched);
+            let mut shares: BTreeMap<HubId, usize> = BTreeMap::new();
+            for ((hub, _), pending) in &self.pending {
+                *shares.entry(*hub).or_default() +=
+                    if self.pending.len() >= ANSWERS_MAX { 1 } else { pending.bytes };
+            }
+            let oldest =
+                self.pending.iter().min_by_key(|((hub, _), it)| (Reverse(shares.get(hub)), it.touched));
             let Some(oldest) = oldest.map(|(key, _)| key.clone()) else { return };
             self.take(&oldest);
         }
@@ -271,5 +278,19 @@ mod tests {
         assert_eq!(parts.join(of(2), part(0, true), 1), Joined::Waiting);
         assert!(matches!(parts.join(of(1), part(1, false), 1), Joined::Broken(_)));
         assert_eq!(ids(parts.join(of(2), part(1, false), 1)), [0, 1]);
+    }
+
+    #[test]
+    fn the_workers_of_one_hub_push_out_their_own_answers() {
+        for (count, bytes) in [(5, TURN_BYTES_MAX), (ANSWERS_MAX, 1)] {
+            let parts = Parts::default();
+            assert_eq!(parts.join(of(1), part(0, true), 4 << 20), Joined::Waiting);
+            for number in 0..count {
+                let instance = InstanceId::parse(&format!("a{number}")).expect("an id");
+                let other = PartOf { hub: HubId(2), work: Work::Turn { instance }, ..of(1) };
+                assert_eq!(parts.join(other, part(0, true), bytes), Joined::Waiting);
+            }
+            assert!(parts.has(&of(1)), "{count} of {bytes} bytes");
+        }
     }
 }
