@@ -29,3 +29,9 @@ fn request_id(about: &str, key: &str) -> RequestId {
 fn start_like(InstanceView { name, version, input, tags, .. }: InstanceView) -> StartOrchestration {
     StartOrchestration { name, version, input, tags, ..StartOrchestration::default() }
 }
+
+/// A reason is never held apart, so it must not pass for the reference to what is.
+fn as_reason(mut text: String) -> String {
+    engine::payload::without_references(&mut text);
+    text
+}

@@ -75,7 +75,7 @@ pub(super) fn note(what: &str, text: Option<String>) -> Result<Option<String>, S
 
 /// A reason that is copied often: that of a rewind for each child, that of a suspension with each timer and event.
 pub(super) fn short_reason(text: Option<String>) -> Result<Option<String>, Status> {
-    bounded("the reason", text, limits::NAME_BYTES_MAX)
+    Ok(bounded("the reason", text, limits::NAME_BYTES_MAX)?.map(crate::as_reason))
 }
 
 fn bounded(what: &str, text: Option<String>, max: usize) -> Result<Option<String>, Status> {

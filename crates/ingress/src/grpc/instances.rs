@@ -267,7 +267,7 @@ pub(super) async fn resume(
     let command = Command::Resume(Resume {
         instance: instance.as_str().to_owned(),
         request: call.request_id(&instance)?,
-        reason: check::note("the reason", request.reason)?,
+        reason: check::note("the reason", request.reason)?.map(crate::as_reason),
     });
     change(&call, &instance, command).await?;
     Ok(proto::ResumeResponse {})

@@ -224,14 +224,18 @@ fn entity_message(message: Option<&EntityMessage>) -> Verdict {
         }
         Some(EntityMessage::EntityOperationCalled(call)) => name("an operation's name", &call.operation)
             .and_then(|()| short("a request id", &call.request_id))
+            .and_then(|()| sender(call.parent_instance_id.as_deref()))
+            .and_then(|()| sender(call.parent_execution_id.as_deref()))
             .and_then(|()| target(call.target_instance_id.as_deref()))
             .and_then(|()| value("an operation's input", call.input.as_deref())),
         Some(EntityMessage::EntityLockRequested(lock)) => {
             short("the id of a critical section", &lock.critical_section_id)
+                .and_then(|()| sender(lock.parent_instance_id.as_deref()))
                 .and_then(|()| lock.lock_set.iter().try_for_each(|entity| target(Some(entity))))
         }
         Some(EntityMessage::EntityUnlockSent(unlock)) => {
             short("the id of a critical section", &unlock.critical_section_id)
+                .and_then(|()| sender(unlock.parent_instance_id.as_deref()))
                 .and_then(|()| target(unlock.target_instance_id.as_deref()))
         }
         None => Ok(()),
@@ -241,6 +245,10 @@ fn entity_message(message: Option<&EntityMessage>) -> Verdict {
 /// The engine quotes it where it is no entity's id.
 fn target(id: Option<&str>) -> Verdict {
     id.map_or(Ok(()), |id| short("an entity's id", id))
+}
+
+fn sender(id: Option<&str>) -> Verdict {
+    id.map_or(Ok(()), |id| short("the sender's id", id))
 }
 
 fn short(what: &str, text: &str) -> Verdict {
@@ -270,7 +278,13 @@ fn check_completion(completion: &mut CompleteOrchestration) -> Result<Option<Fai
     let verdict = value("the orchestration's result", completion.result.as_deref())
         .and_then(|()| note("the orchestration's details", completion.details.as_deref()))
         .and_then(|()| version(completion.new_version.as_deref()))
-        .and_then(|()| tags(&completion.tags));
+        .and_then(|()| tags(&completion.tags))
+        .and_then(|()| {
+            completion.carryover_events.iter().try_for_each(|event| match &event.kind {
+                Some(EventKind::EventRaised(raised)) => short("an event's name", &raised.name),
+                _ => Ok(()),
+            })
+        });
     Ok(verdict.err())
 }
 

@@ -237,3 +237,19 @@ fn an_entity_message_that_cannot_be_kept_fails_the_orchestration() {
     assert_eq!(failure_of(call("add", VALUE_BYTES_MAX + 1)), "PayloadTooLarge");
     assert_eq!(failure_of(call("add", VALUE_BYTES_MAX)), "");
 }
+
+#[test]
+fn no_reference_comes_in_as_a_sender_or_as_the_name_of_an_event_that_is_carried_over() {
+    let marked = || "\u{10FFFF}".to_owned();
+    let unlock = engine::event::EntityUnlockSent { parent_instance_id: Some(marked()), ..Default::default() };
+    let kind = Some(EntityMessage::EntityUnlockSent(unlock));
+    assert_eq!(
+        failure_of(action(ActionKind::SendEntityMessage(SendEntityMessage { kind }))),
+        "InvalidAction"
+    );
+    let kind =
+        Some(EventKind::EventRaised(engine::event::EventRaised { name: marked(), ..Default::default() }));
+    let mut anew = ended(OrchestrationStatus::ContinuedAsNew);
+    anew.carryover_events.push(engine::event::HistoryEvent { kind, ..Default::default() });
+    assert_eq!(failure_of(action(ActionKind::CompleteOrchestration(anew))), "InvalidAction");
+}

@@ -127,7 +127,7 @@ impl Call {
         if reason.len() > engine::limits::NAME_BYTES_MAX {
             return Err(unreadable("reason", "a long text", "at most 1,024 bytes"));
         }
-        Ok(Some(reason.to_owned()))
+        Ok(Some(crate::as_reason(reason.to_owned())))
     }
 
     /// The W3C trace this call belongs to.

@@ -256,5 +256,5 @@ fn parse_reason(body: Option<Reason>) -> Result<Option<String>, Problem> {
     if reason.as_ref().is_some_and(|reason| reason.len() > engine::limits::NAME_BYTES_MAX) {
         return Err(Problem::new(&codes::BODY_INVALID, "reason has more than 1,024 bytes"));
     }
-    Ok(reason)
+    Ok(reason.map(crate::as_reason))
 }
