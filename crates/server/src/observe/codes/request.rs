@@ -109,7 +109,7 @@ super::codes! { REQUEST_CODES
         "Ask whoever administers the task hub for the role that the message names."
     }
     Error INBOX_FULL "OL-2028" "the instance has too many waiting events" {
-        "The instance has 100,000 events that it has not taken yet; more are refused so that it stays workable."
+        "The instance has 100,000 events that it has not taken yet; more are refused so that it stays workable. Those that orchestrations send count too, but are never refused."
         "The event was not kept. Earlier ones are."
         "Look why the instance does not take its events: suspended, stuck, or without a worker (`outlast instance show ID`). Then send the event again, with a new `Idempotency-Key` if it had one."
     }
