@@ -19,6 +19,8 @@ pub(super) struct Retries {
     pub(super) retried: BTreeSet<usize>,
     /// None has followed these, and their turns asked only for the retries of others.
     pub(super) last_beside: BTreeSet<usize>,
+    /// Where the first attempt was asked for, of each step's last failure.
+    pub(super) first_asked: BTreeMap<usize, usize>,
 }
 
 /// What a turn has asked for and met.
@@ -50,7 +52,8 @@ pub(super) fn find(history: &History, reading: &Reading) -> Retries {
     let turn_of = |at: usize| reading.turns.partition_point(|begins| *begins <= at).saturating_sub(1);
     let mut turns: BTreeMap<usize, Turn> = BTreeMap::new();
     // By the place of each later attempt: the turn in which the one before it failed.
-    let (mut again, mut retried) = (BTreeMap::new(), BTreeSet::new());
+    let mut again = BTreeMap::new();
+    let mut found = Retries::default();
     for attempts in attempts(history, reading).values() {
         let mut pairs = attempts.iter().zip(attempts.iter().skip(1));
         let is_one_step = pairs
@@ -60,10 +63,13 @@ pub(super) fn find(history: &History, reading: &Reading) -> Retries {
             let turn = turns.entry(failed_in).or_default();
             match attempts.get(number) {
                 _ if !is_one_step => turn.is_unclear = true,
-                None => turn.last.push(at),
+                None => {
+                    turn.last.push(at);
+                    found.first_asked.extend(attempts.first().map(|first| (at, first.asked)));
+                }
                 Some(next) => {
                     turn.retried += 1;
-                    retried.insert(at);
+                    found.retried.insert(at);
                     again.insert(next.asked, failed_in);
                 }
             }
@@ -81,7 +87,7 @@ pub(super) fn find(history: &History, reading: &Reading) -> Retries {
         }
     }
     turns.retain(|number, turn| reading.asking.contains(number) && turn.has_only_retries());
-    Retries { retried, last_beside: turns.into_values().flat_map(|turn| turn.last).collect() }
+    Retries { last_beside: turns.into_values().flat_map(|turn| turn.last).collect(), ..found }
 }
 
 /// The activities and children that ask for the same, in their order.

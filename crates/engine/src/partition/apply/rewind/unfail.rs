@@ -34,7 +34,8 @@ pub(super) struct Kept {
 /// One that stays wrongly costs another rewind. One that goes although it was caught spoils the history for good.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Passed {
-    /// Where its own failure quotes one of them, and none of those that go in any case.
+    /// Where its own failure quotes one of them, and none of those that go in any case; but not those that had come
+    /// before that one was asked for.
     IfTheCause,
     /// A person says so.
     All,
@@ -210,7 +211,7 @@ pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) ->
     let mut gone: BTreeSet<usize> = BTreeSet::new();
     let mut awaited = BTreeMap::new();
     let asked_last = reading.asking.range(..last).next_back().copied().unwrap_or(0);
-    let passed_go = passed.go(&history, &reading, asked_last);
+    let go_from = passed.go_from(&history, &reading, asked_last);
     for step in &reading.steps {
         let asked = history.get(step.asked).and_then(|(_, event)| event.kind.as_ref());
         if matches!((step.standing, asked), (Standing::Open, Some(EventKind::EntityOperationCalled(_)))) {
@@ -221,9 +222,8 @@ pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) ->
             Standing::Open => !mutants::active(mutants::REWIND_KEEPS_OPEN_TASKS),
             Standing::Succeeded => false,
             Standing::Failed { at, turn } => {
-                let unhandled =
-                    reading.is_unanswered(at, turn) && (passed_go || !reading.is_passed(turn, asked_last));
-                unhandled && gone.insert(at)
+                let goes = !reading.is_passed(turn, asked_last) || go_from.is_some_and(|from| at >= from);
+                goes && reading.is_unanswered(at, turn) && gone.insert(at)
             }
         };
         match (step.child, asked) {
@@ -257,35 +257,57 @@ pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) ->
 }
 
 impl Passed {
-    /// `asked_last`: the last turn, before that of the end, in which something was asked for.
-    fn go(self, history: &History, reading: &Reading, asked_last: usize) -> bool {
+    /// The place from which on they go, if any do. `asked_last`: the last turn, before that of the end, in which
+    /// something was asked for.
+    fn go_from(self, history: &History, reading: &Reading, asked_last: usize) -> Option<usize> {
         let last = reading.turns.len().saturating_sub(1);
         let own = history.last().and_then(|(_, event)| failure(event));
-        let is_passed = |turn| reading.is_passed(turn, asked_last);
-        let quotes_one_of = |is_meant: &dyn Fn(usize) -> bool| {
-            let mut quotes = unanswered(history, reading, is_meant);
+        let quotes_one_of = |met: &[(usize, String)]| {
             // Every text has the empty one in it.
-            quotes.retain(|quote| !quote.is_empty() || self == Self::IfSuspected);
+            let quotes =
+                met.iter().map(|(_, quote)| quote).filter(|it| !it.is_empty() || self == Self::IfSuspected);
             let causes = std::iter::successors(own, |failure| failure.inner_failure.as_deref());
-            quotes_any(causes.map(|cause| cause.error_message.as_str()), quotes)
+            quotes_any(causes.map(|cause| cause.error_message.as_str()), quotes.cloned().collect())
         };
+        let met = |is_meant: &dyn Fn(usize) -> bool| unanswered(history, reading, is_meant);
         match self {
-            Self::IfTheCause => quotes_one_of(&is_passed) && !quotes_one_of(&|turn| !is_passed(turn)),
-            Self::All => true,
-            Self::IfSuspected => quotes_one_of(&|turn| turn < last) || was_rewound_in_vain(history, reading),
+            Self::All => Some(0),
+            Self::IfSuspected => (quotes_one_of(&met(&|turn| turn < last))
+                || was_rewound_in_vain(history, reading))
+            .then_some(0),
+            Self::IfTheCause if quotes_one_of(&met(&|turn| !reading.is_passed(turn, asked_last))) => None,
+            Self::IfTheCause => {
+                // What had failed before the cause was asked for may have been caught at an earlier join.
+                let passed = met(&|turn| reading.is_passed(turn, asked_last));
+                let ends: Vec<usize> = (0..passed.len()).collect();
+                let first = ends.partition_point(|end| !passed.get(..=*end).is_some_and(quotes_one_of));
+                passed.get(first).map(|(asked, _)| *asked)
+            }
         }
     }
 }
 
-/// How the texts of the failures begin that it met in these turns, in silence or at its end.
-fn unanswered(history: &History, reading: &Reading, is_meant: &dyn Fn(usize) -> bool) -> Vec<String> {
-    let met = reading.steps.iter().filter_map(|step| match step.standing {
-        Standing::Failed { at, turn } if is_meant(turn) && reading.is_unanswered(at, turn) => {
-            failure(&history.get(at)?.1)
+/// How the texts of the failures begin that it met in these turns, in silence or at its end; each with the place at
+/// which the last step that failed so was first asked for, and in that order.
+fn unanswered(
+    history: &History,
+    reading: &Reading,
+    is_meant: &dyn Fn(usize) -> bool,
+) -> Vec<(usize, String)> {
+    let mut latest: BTreeMap<String, usize> = BTreeMap::new();
+    for step in &reading.steps {
+        if let Standing::Failed { at, turn } = step.standing
+            && is_meant(turn)
+            && reading.is_unanswered(at, turn)
+            && let Some(met) = history.get(at).and_then(|(_, event)| failure(event))
+        {
+            let asked = latest.entry(met.error_message.chars().take(QUOTED_CHARS).collect()).or_default();
+            *asked = (*asked).max(*reading.retries.first_asked.get(&at).unwrap_or(&step.asked));
         }
-        Standing::Failed { .. } | Standing::Open | Standing::Succeeded => None,
-    });
-    met.map(|met| met.error_message.chars().take(QUOTED_CHARS).collect()).collect()
+    }
+    let mut met: Vec<(usize, String)> = latest.into_iter().map(|(quote, asked)| (asked, quote)).collect();
+    met.sort();
+    met
 }
 
 /// Whether any text has any of the quotes in it, without going through the texts once for each.
