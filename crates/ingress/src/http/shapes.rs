@@ -272,10 +272,7 @@ fn told(kind: EventKind, blank: impl Fn(&'static str) -> HistoryEvent) -> Histor
         EventKind::ExecutionStarted(it) => started(blank("ExecutionStarted"), it),
         EventKind::ExecutionCompleted(it) => HistoryEvent {
             value: json(it.result),
-            status: StatusName::ALL
-                .into_iter()
-                .find(|name| name.wire() == it.orchestration_status)
-                .map(status),
+            status: StatusName::from_wire(it.orchestration_status).map(status),
             failure: it.failure_details.map(failure),
             ..blank("ExecutionCompleted")
         },

@@ -43,7 +43,7 @@ pub(super) fn headers(deadline: Duration) -> HeaderMap {
 fn timeout(deadline: Duration) -> HeaderValue {
     let text = match deadline.as_millis() {
         milliseconds if milliseconds <= TIMEOUT_DIGITS_MAX => format!("{milliseconds}m"),
-        milliseconds => format!("{}S", (milliseconds / 1_000).min(TIMEOUT_DIGITS_MAX)),
+        _ => format!("{}S", deadline.min(TIMEOUT_MAX).as_secs()),
     };
     HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static("0m"))
 }

@@ -74,10 +74,7 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
     findings.extend(histories::read(&*glass, data).err().map(|error| Finding {
         place: histories::path(data).display().to_string(),
         detail: error.to_string(),
-        code: Some(match error.kind() {
-            std::io::ErrorKind::InvalidData => &codes::IDENTITY_UNUSABLE,
-            _ => &codes::DATA_DIR_UNUSABLE,
-        }),
+        code: Some(crate::node::code_of_system(&error)),
     }));
     findings.extend(of_identity(glass, data));
     findings

@@ -18,7 +18,7 @@ use super::cluster::leases::steps::BY;
 use super::cluster::leases::unsettled::Unsettled;
 use super::hub::{Hub, mismatch};
 use super::layout::{Layout, ReplicasWanted, drained};
-use super::opening::{CATALOG, place_of};
+use super::opening::{CATALOG, code_of, place_of};
 use super::{ADMITTED_MAX, Member, Node, StartError, log_writer};
 use crate::dispatch::{self, Dispatch, Strangers, TokenKey};
 use crate::observe::codes;
@@ -90,8 +90,7 @@ impl HubError {
 /// The same where it is met after the catalog was changed: "nothing was changed" would be wrong.
 fn after_change(error: HubError) -> HubError {
     if let HubError::Open(_, why) = &error {
-        let code = why.storage().map_or(codes::PARTITION_HALTED.id, storage::Error::code);
-        tracing::error!(code, %error, "a task hub is there, and does not open");
+        tracing::error!(code = code_of(why), %error, "a task hub is there, and does not open");
     }
     if matches!(error, HubError::Unavailable(_) | HubError::Open(..)) {
         Unavailable::Unknown.into()

@@ -49,6 +49,7 @@ use self::layout::Layout;
 use self::log_writer::SharedLog;
 use self::member::Member;
 pub(crate) use self::opening::tables_file;
+pub(crate) use self::start::code_of_system;
 pub use self::start::{Platform, StartError, check_log_is_there, meet_damage, take_replaced};
 use crate::config::Config;
 use crate::observe::metrics::Metrics;

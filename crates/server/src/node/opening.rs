@@ -309,10 +309,15 @@ fn group_key(hub: HubId, partition: PartitionId, replica: ReplicaId) -> GroupKey
     }
 }
 
+/// What an operator looks up where a replica does not open.
+pub(super) fn code_of(why: &Halt) -> &'static str {
+    why.storage().map_or(codes::PARTITION_HALTED.id, storage::Error::code)
+}
+
 /// Says why a replica is not there.
 pub(super) fn stays_closed(hub: HubId, partition: PartitionId, why: &Halt) {
     tracing::error!(
-        code = why.storage().map_or(codes::PARTITION_HALTED.id, storage::Error::code),
+        code = code_of(why),
         hub = hub.0,
         partition = partition.0,
         %why,

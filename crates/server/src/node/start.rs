@@ -177,13 +177,17 @@ impl StartError {
             Self::Damaged { .. } => &codes::LOG_CORRUPT,
             Self::Partition { halt, .. } | Self::Hub(HubError::Open(_, halt)) => halted(halt),
             Self::IdentityGone => &codes::IDENTITY_UNUSABLE,
-            // Of the files that are read so, only those in `cluster` are checked.
-            Self::System { error, .. } if error.kind() == std::io::ErrorKind::InvalidData => {
-                &codes::IDENTITY_UNUSABLE
-            }
-            Self::System { .. } => &codes::DATA_DIR_UNUSABLE,
+            Self::System { error, .. } => code_of_system(error),
             Self::Hub(_) | Self::Catalog(_) => &codes::NOT_READY,
         }
+    }
+}
+
+/// What an operator looks up for an error of the system. Only files in `cluster` are found damaged in this way.
+pub(crate) fn code_of_system(error: &std::io::Error) -> &'static Code {
+    match error.kind() {
+        std::io::ErrorKind::InvalidData => &codes::IDENTITY_UNUSABLE,
+        _ => &codes::DATA_DIR_UNUSABLE,
     }
 }
 

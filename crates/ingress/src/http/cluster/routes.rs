@@ -136,9 +136,9 @@ pub(in super::super) async fn drain(
         let is_draining = found.state == NodeState::Draining;
         if !is_draining {
             check_unlocked(&layout)?;
-        }
-        if !draining.force && !is_draining {
-            has_room(&layout, found)?;
+            if !draining.force {
+                has_room(&layout, found)?;
+            }
         }
         if draining.dry_run || is_draining {
             return Ok(JsonBody(shaped::node(found, &layout, &loads(&layout.placements))));
