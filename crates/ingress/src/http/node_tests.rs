@@ -200,6 +200,13 @@ async fn a_hub_that_finds_no_room_is_not_said_to_be_nothing_and_keeps_no_node_fr
     let used = (1 << 30) - disk.free_bytes("/".as_ref()).expect("it says");
     disk.set_capacity(Some(used));
     assert_eq!(create("none").await, codes::DISK_FULL.id);
+    let apply = async |plan: &Value| {
+        let wanted = json!({"specification": {"hubs": {"none": {}}}, "plan": plan});
+        client.call("POST", "/api/v1/cluster/apply", Some(wanted)).await.1
+    };
+    let preview = apply(&Value::Null).await;
+    assert!(preview["plan"].is_string(), "looking takes no room: {preview}");
+    assert_eq!(apply(&preview["plan"]).await["code"], codes::DISK_FULL.id);
     assert_eq!(client.get("/api/v1/hubs/none").await.0, 404);
     disk.set_capacity(Some(used + (12 << 20)));
     assert_eq!(create("half").await, codes::OUTCOME_UNKNOWN.id);
@@ -208,6 +215,8 @@ async fn a_hub_that_finds_no_room_is_not_said_to_be_nothing_and_keeps_no_node_fr
     let early = Client(server.http()[0]).get("/api/v1/hubs/half/instances").await;
     assert_eq!(early.1["code"], codes::DISK_FULL.id);
     disk.set_capacity(None);
+    let mut changes = server.node().hub_changes();
+    changes.wait_for(|_| !server.node().open_hub_list().is_empty()).await.expect("it opens without a call");
     let start = Some(json!({"name": "Order"}));
     assert_eq!(Client(server.http()[0]).call("POST", "/api/v1/hubs/half/instances", start).await.0, 201);
     server.stop().await.expect("it stops");

@@ -17,6 +17,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use super::Node;
 use crate::config;
 use crate::observe::codes;
+use crate::partition::messages::Unavailable;
 use crate::peers::gateway::Gateway;
 
 /// One in so many commands without large texts has somebody look at the disk.
@@ -148,6 +149,11 @@ impl DiskRoom {
         }
         let is_due = self.asked.fetch_add(1, Ordering::Relaxed).is_multiple_of(LOOKED_AT_EVERY);
         !(is_due || has_large_texts || self.is_short.load(Ordering::Relaxed)) || self.look()
+    }
+
+    /// Refuses a new task hub where new work would be.
+    pub(super) fn for_a_hub(&self) -> Result<(), Unavailable> {
+        if self.look() { Ok(()) } else { Err(Unavailable::DiskFull) }
     }
 
     /// Whether there is room for new work now. Where there are other nodes there always is: who has none left

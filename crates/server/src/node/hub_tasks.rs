@@ -88,14 +88,28 @@ pub(crate) async fn for_each_open_hub<T>(
 }
 
 /// Until `stop`, on a node alone: a change of the catalog that has met a full disk counts once there is room, when
-/// whoever asked for it has long been told that nobody knows.
+/// whoever asked for it has long been told that nobody knows. A hub that has found none for its files opens then too.
 pub async fn follow_late_changes(node: Arc<Node>, stop: impl Future<Output = ()>) {
+    let room = async || {
+        tokio::time::sleep(AGAIN).await;
+        while !node.disk_room.look() {
+            tokio::time::sleep(AGAIN).await;
+        }
+    };
     let following = async {
+        let mut lacks_room = false;
         loop {
-            node.hubs_in_doubt.notified().await;
-            while matches!(node.follow_hubs().await, Err(HubError::Unavailable(_))) {
-                tokio::time::sleep(AGAIN).await;
+            tokio::select! {
+                biased;
+                () = node.hubs_in_doubt.notified() => {}
+                () = room(), if lacks_room => {}
             }
+            lacks_room = loop {
+                match node.follow_hubs().await {
+                    Err(HubError::Unavailable(_)) => tokio::time::sleep(AGAIN).await,
+                    followed => break followed.is_err_and(|error| error.lacks_room()),
+                }
+            };
         }
     };
     tokio::select! {

@@ -193,9 +193,6 @@ impl Node {
         if !(1..=1024).contains(&partitions) {
             return Err(HubError::InvalidPartitions(partitions));
         }
-        if !self.disk_room.look() {
-            return Err(Unavailable::DiskFull.into());
-        }
         let mut key = [0; 32];
         self.platform.entropy.fill(&mut key);
         let placements = layout.first_placements(partitions, &wanted);
@@ -233,6 +230,7 @@ impl Node {
         }
         let layout = self.layout_for(&wanted).await?;
         let new = self.new_hub(name, divided, (wanted, &layout)).await?;
+        self.disk_room.for_a_hub()?;
         self.open_as_told(self.change_catalog(name, audited(by, catalog::Command::CreateHub(new))).await?)
             .await
     }
@@ -243,7 +241,7 @@ impl Node {
             catalog::Reply::Done(view) | catalog::Reply::Unchanged(view) => self.open_hub(&view).await,
             _ => Err(mismatch().into()),
         };
-        opened.map_err(after_change)
+        opened.inspect_err(|_| self.hubs_in_doubt.notify_one()).map_err(after_change)
     }
 
     /// Carries a plan out, and opens and closes the hubs that it is about.
@@ -253,6 +251,9 @@ impl Node {
     }
 
     async fn carry_plan_out(&self, plan: catalog::ApplyPlan) -> Result<catalog::Reply, HubError> {
+        if plan.steps.iter().any(|step| matches!(step.command, Some(catalog::Command::CreateHub(_)))) {
+            self.disk_room.for_a_hub()?;
+        }
         let reply = self.change_layout(catalog::Command::ApplyPlan(plan)).await?;
         if matches!(reply, catalog::Reply::Refused(_)) {
             return Ok(reply);
@@ -447,9 +448,10 @@ impl Node {
         self.hubs_here().difference(&known).for_each(|gone| self.forget_replicas(*gone));
         for view in views.iter().filter(|view| view.deleted.is_none()) {
             match self.open_hub(view).await {
-                // Room is made by purging in the others. This one opens with the first call that finds some.
+                // Room is made by purging in the others. This one opens when there is some.
                 Err(error) if error.lacks_room() => {
                     tracing::error!(code = codes::DISK_FULL.id, hub = view.name, %error, "a task hub waits for room");
+                    self.hubs_in_doubt.notify_one();
                 }
                 opened => drop(opened?),
             }

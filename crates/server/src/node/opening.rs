@@ -103,6 +103,12 @@ impl Node {
             if member.local().is_some() || member.check().is_err() {
                 continue;
             }
+            let failed = |why| HubError::Open(format!("partition {id} of {:?}", view.name), why);
+            // A new one would take the room that is kept for those that work.
+            if !self.disk_room.look() && self.recovered_of(|group| group == (view.id, id)).is_empty() {
+                let path = self.tables_path(view.id, id);
+                return Err(failed(Halt::Tables(storage::Error::Full { path, bytes: 0 })));
+            }
             let machine = Machine::Partition { id, of: view.partitions };
             let links = Some(Arc::clone(&hub.links));
             match self.open_partition(view.id, machine, &Seated::first(), (links, view.mode)) {
@@ -112,7 +118,7 @@ impl Node {
                     stays_closed(view.id, id, &why);
                     member.route.halted_here(&why);
                 }
-                Err(why) => return Err(HubError::Open(format!("partition {id} of {:?}", view.name), why)),
+                Err(why) => return Err(failed(why)),
             }
         }
         Ok(())
