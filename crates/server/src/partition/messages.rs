@@ -99,8 +99,9 @@ impl Request {
 /// Why there is no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
-    /// Nothing was changed: this replica does not lead, or has not begun to.
-    #[error("this replica does not lead the partition; nothing was changed")]
+    /// Nothing was changed: this replica does not lead, has not begun to, or waits for a voter. A caller hears it
+    /// only when that was so of all who were asked.
+    #[error("the partition has no leader that takes requests now; nothing was changed")]
     NotLeading,
     /// Nothing was changed: this node hears too few seeds to serve anybody.
     #[error("this node hears no majority of the seeds, and does not serve; nothing was changed")]
