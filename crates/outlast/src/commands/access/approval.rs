@@ -28,7 +28,7 @@ const COLUMNS: &[Column] = &[
     column("BY", |it, _| cell::plain(&it["by"])),
     column("WANTS TO", |it, _| cell::plain(&it["verb"])),
     column("ON", |it, _| cell::plain(&it["on"])),
-    column("DETAIL", |it, _| cell::plain(&it["detail"])),
+    column("DETAIL", |it, _| super::detail(it)),
     column("UNTIL", |it, look| cell::time(&it["expires_at"], look)),
     column("APPROVED BY", |it, _| cell::plain(&it["approved_by"])),
 ];

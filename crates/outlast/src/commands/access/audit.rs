@@ -40,7 +40,7 @@ const COLUMNS: &[Column] = &[
     column("WHAT", |it, _| cell::plain(&it["verb"])),
     column("ON", |it, _| cell::plain(&it["on"])),
     column("OUTCOME", |it, _| cell::plain(&it["outcome"])),
-    wide("DETAIL", |it, _| cell::plain(&it["detail"])),
+    wide("DETAIL", |it, _| super::detail(it)),
     wide("HASH", |it, _| cell::plain(&it["hash"])),
 ];
 
