@@ -162,6 +162,9 @@ pub(crate) struct Append {
     /// A tail was cut off here. It passes for an unfinished write, and may have been a durable one.
     #[prost(bool, tag = "5")]
     pub(crate) cut: bool,
+    /// The size of the file that it stands in, which no crash makes shorter. 0: not said here.
+    #[prost(uint64, tag = "6")]
+    pub(crate) segment_bytes: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

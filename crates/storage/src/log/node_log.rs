@@ -341,8 +341,8 @@ impl NodeLog {
         if self.spare.is_none() {
             self.prepare_spare()?;
         }
-        let opening = self.opening();
-        let needed = needed + self.framed_len(opening.encoded_len());
+        let longest = Append { segment_bytes: u64::MAX, ..self.opening() };
+        let needed = needed + self.framed_len(longest.encoded_len());
         let Some(mut spare) = self.spare.take() else {
             return Err(Error::Poisoned { why: "no spare segment".to_owned() });
         };
@@ -355,11 +355,11 @@ impl NodeLog {
         let made = spare.become_segment(&*self.disk, &self.dir, ordinal);
         let segment = made.map_err(|error| self.poison("name a segment", &error))?;
         self.current = Some(segment);
-        self.put(&opening)
+        self.put(&self.opening())
     }
 
-    /// The first append of each segment, and an idle log's last: who there is, and which segments
-    /// are needed.
+    /// The first append of each segment, and an idle log's last: who there is, which segments are needed, and how
+    /// long this one is.
     fn opening(&self) -> Append {
         Append {
             records: Vec::new(),
@@ -367,6 +367,7 @@ impl NodeLog {
             previous: self.previous.clone(),
             oldest: self.oldest,
             cut: self.end == Tail::Cut,
+            segment_bytes: self.current.as_ref().map_or(0, |segment| segment.size),
         }
     }
 

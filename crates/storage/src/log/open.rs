@@ -34,6 +34,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     let found = survey::survey(&*disk, dir)?;
     check_presence(dir, &found, known)?;
     check_one_log(dir, &found)?;
+    check_length(&*disk, dir, &found)?;
     let (outcome, damage) = replay(&*disk, dir, &found)?;
     check_oldest(&*disk, dir, &found, outcome.oldest, known)?;
     if outcome.roster == Roster::GroupsMayBeMissing {
@@ -89,6 +90,24 @@ fn check_one_log(dir: &Path, found: &Survey) -> Result<(), Error> {
         }
         Some(_) | None => Ok(()),
     }
+}
+
+/// A segment has its size before it has its name. The newest, cut short since, would pass for a log that ends there.
+fn check_length(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<(), Error> {
+    let Some(newest) = found.ordinals.last().copied() else { return Ok(()) };
+    let first = found.reading.steps.iter().find_map(|step| match step {
+        Step::Append(frames) => frames.first().is_some_and(|it| it.ordinal == newest).then_some(frames),
+        Step::Lost { .. } => None,
+    });
+    let said = first.map(|frames| Pages::new(disk, dir).append(frames)).transpose()?;
+    let made = said.map_or(0, |append| append.segment_bytes).max(APART);
+    let Segment { path: file, size, .. } = segment::open(disk, dir, newest, Mode::Read)?;
+    if size >= made {
+        return Ok(());
+    }
+    let why =
+        format!("the file ends here, and had {made} bytes at least: it was cut short, or copied in part");
+    Err(Error::CorruptLog { file, offset: size, why })
 }
 
 fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn Lock>, Error> {

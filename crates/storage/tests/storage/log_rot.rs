@@ -413,6 +413,18 @@ fn a_missing_segment_is_refused_by_name() {
 }
 
 #[test]
+fn a_newest_segment_that_was_cut_short_is_refused_wherever_it_ends() {
+    let (disk, ..) = small_log(Left::Noted);
+    for offset in (0..Options::small().segment_bytes).step_by(56) {
+        let disk = disk.fork(offset);
+        disk.open(&segment(1), platform::Mode::ReadWrite).unwrap().set_len(offset).unwrap();
+        let refused = open(&disk).map(|_| ());
+        let is_named = matches!(&refused, Err(Error::CorruptLog { file, offset: at, .. }) if (file, *at) == (&segment(1), offset));
+        assert!(is_named, "at {offset}: {refused:?}");
+    }
+}
+
+#[test]
 fn a_group_whose_only_append_is_lost_is_not_forgotten_in_silence() {
     let disk = SimDisk::new(7);
     let (mut log, _) = open(&disk).unwrap();
