@@ -43,7 +43,8 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
         log.poison("open", &"a group may be missing");
         return Ok((log, untouched(dir, &found, outcome, damage)));
     }
-    for stray in &found.strays {
+    // Beside damage the gap before them may be a segment that somebody brings back.
+    for stray in found.strays.iter().filter(|_| outcome.quarantined.is_empty()) {
         segment::discard(&*disk, dir, *stray)?;
     }
     segment::forget_spare(&*disk, dir)?;

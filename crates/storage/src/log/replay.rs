@@ -345,7 +345,7 @@ pub(super) fn previous(
 
 fn unproven(key: GroupKey) -> Damage {
     Damage {
-        file: std::path::PathBuf::new(),
+        file: "*.log".into(),
         offset: 0,
         sequence: 0,
         why: format!("records of group {key} are missing, and nothing says where they were"),
