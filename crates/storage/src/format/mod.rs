@@ -14,6 +14,15 @@ pub(crate) fn with_edition(edition: u32) -> String {
     format!("{}, edition {edition}\n", VERSION.trim_end())
 }
 
+/// Whether a later version may have written this format file.
+pub(crate) fn is_of_a_later_version(bytes: &[u8]) -> bool {
+    let text = str::from_utf8(bytes)
+        .ok()
+        .and_then(|text| text.strip_prefix("outlast node log ")?.strip_suffix('\n'));
+    let number = text.and_then(|text| text.split(", ").next()?.parse::<u32>().ok());
+    number.is_some_and(|number| number > 1)
+}
+
 /// The edition that a format file names, 0 for none. `None`: it is not of this version.
 pub(crate) fn edition_in(bytes: &[u8]) -> Option<u32> {
     if bytes == VERSION.as_bytes() {

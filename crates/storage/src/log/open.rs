@@ -128,7 +128,7 @@ fn check_presence(dir: &Path, found: &Survey, known: bool) -> Result<(), Error> 
     }
     let used = found.ordinals.len() > 1 || found.frames.len() > 1 || found.closed.sequence > 0;
     if !known && used {
-        let why = "the segments beside it hold records".to_owned();
+        let why = format!("the segments beside it hold records; {}", survey::mended_format());
         return Err(Error::Missing { path: survey::format_path(dir), why });
     }
     Ok(())

@@ -16,7 +16,7 @@ use super::segment::{self, Segment};
 use super::types::Damage;
 use crate::error::Error;
 use crate::format::v1::{Append, Closed, HEADER_LEN, Header, Place};
-use crate::format::{VERSION, edition_in, v1};
+use crate::format::{VERSION, edition_in, is_of_a_later_version, v1};
 
 /// What is in the directory.
 pub(super) struct Survey {
@@ -56,7 +56,19 @@ pub(super) fn check_format(disk: &dyn Disk, dir: &Path) -> Result<Option<u32>, E
         return Ok(Some(edition));
     }
     let found = String::from_utf8_lossy(&bytes[..bytes.len().min(40)]).trim().to_owned();
+    if !is_of_a_later_version(&bytes) {
+        let why = format!("it says {found:?}; {}", mended_format());
+        return Err(Error::CorruptLog { file: path, offset: 0, why });
+    }
     Err(Error::Format { path, found: format!("{found:?}"), known: format!("{:?}", VERSION.trim()) })
+}
+
+/// What to do about a format file that is damaged or gone. The edition is noted again by the next start.
+pub(super) fn mended_format() -> String {
+    format!(
+        "unless a later version has run here, nothing is lost: write the one line {:?} into it",
+        VERSION.trim()
+    )
 }
 
 /// The content of a file of at most a page, if it is there.

@@ -390,7 +390,8 @@ fn error(path: &Path, trouble: Trouble) -> Error {
     match trouble {
         Trouble::Rot(key, why) => Error::CorruptTable { file, key: key.as_deref().map(hex), why },
         Trouble::Redb(redb::Error::UpgradeRequired(found)) => {
-            Error::Format { path: file, found: format!("redb {found}"), known: "redb 3".to_owned() }
+            let why = format!("its header names redb's format {found}, which no version has written");
+            Error::CorruptTable { file, key: None, why }
         }
         Trouble::Redb(redb::Error::Io(source)) => match source.kind() {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData => {

@@ -160,6 +160,16 @@ fn version_1_of_a_table_is_read_as_ever() {
 }
 
 #[test]
+fn a_flipped_bit_in_a_tables_version_is_damage() {
+    let (disk, path) = (SimDisk::new(3), Path::new("/tables/1.redb"));
+    let open = || Tables::open(Arc::new(disk.clone()), path, storage::tables::Options::default());
+    drop(open().unwrap());
+    assert!(disk.flip_bit(path, 64, 0));
+    let refused = open().unwrap_err();
+    assert!(refused.is_damage(), "{refused}");
+}
+
+#[test]
 fn a_table_of_another_version_is_refused() {
     let (disk, path) = (SimDisk::new(3), Path::new("/tables/1.redb"));
     let open = || Tables::open(Arc::new(disk.clone()), path, storage::tables::Options::default());

@@ -215,8 +215,14 @@ impl Files {
         }
         let Kept { node, cluster, .. } = kept;
         let log = self.data_dir.join("log");
-        let text =
+        let mut text =
             format!("this is node {node} of cluster {cluster}, and {} is gone or another's", log.display());
+        if self.has_data()? {
+            text += &format!(
+                ": log/{OWNER} is missing or says otherwise. Only if it is certain that this log is the one that the \
+                 node ran with last, and that file alone is damaged, copy cluster/{HAS_RUN} over it"
+            );
+        }
         Err(Refusal::new(&codes::DATA_GONE, text))
     }
 
