@@ -4,6 +4,7 @@
 //! what makes a file damaged (`server::doctor`).
 
 use std::fs::{File, TryLockError};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use clap::Args;
@@ -43,6 +44,9 @@ impl Doctor {
     pub(crate) fn run(self, global: &Global) -> Result<Exit, Failed> {
         let data = self.directory.find()?;
         check(&data)?;
+        if self.salvage || self.yes {
+            check_owner(&data, rustix::process::geteuid().as_raw())?;
+        }
         let failed = |code, happened| {
             let code = codes::find(code).unwrap_or(&codes::DATA_DIR_UNUSABLE);
             Failed::new(Exit::Failure, code, happened).not_happened("nothing was taken away")
@@ -90,6 +94,18 @@ pub(super) fn check(data: &Path) -> Result<(), Failed> {
         }
         None => Ok(()),
     }
+}
+
+/// Files that another user leaves in the log, as root would, are none that the server can open.
+fn check_owner(data: &Path, user: u32) -> Result<(), Failed> {
+    let lock = data.join("log/lock");
+    let Some(owner) = std::fs::metadata(&lock).ok().map(|it| it.uid()).filter(|owner| *owner != user) else {
+        return Ok(());
+    };
+    let happened =
+        format!("the server has run as user {owner}, and could not open what user {user} writes there");
+    Err(Failed::new(Exit::RefusedForSafety, &codes::DATA_DIR_UNUSABLE, happened)
+        .next(format!("run the same command with `sudo -u '#{owner}'`")))
 }
 
 /// Who has locked the log: the number of a process says nothing from within another container.
@@ -155,5 +171,16 @@ mod tests {
     #[test]
     fn a_directory_that_is_not_there_is_not_found() {
         assert_eq!(check(Path::new("/no/such/directory")).unwrap_err().exit(), Exit::NotFound);
+    }
+
+    #[test]
+    fn only_the_user_of_the_server_repairs_its_log() {
+        let data = std::env::temp_dir().join(format!("outlast-doctor-{}", std::process::id()));
+        std::fs::create_dir_all(data.join("log")).expect("a directory");
+        std::fs::write(data.join("log/lock"), "").expect("a file");
+        let user = rustix::process::geteuid().as_raw();
+        let may = [user, user + 1].map(|user| check_owner(&data, user).is_ok());
+        std::fs::remove_dir_all(&data).expect("it is ours");
+        assert_eq!(may, [true, false]);
     }
 }

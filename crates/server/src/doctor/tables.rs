@@ -100,7 +100,8 @@ fn examine_one(glass: &Arc<dyn Disk>, path: &Path, left: Entries) -> Vec<Finding
     let place = path.display().to_string();
     let is_there = glass.exists(path).unwrap_or(true);
     // As a start does: another replica's rows may be about to take the file's place.
-    let opened = copy::open(Arc::clone(glass), path, left.after, Options::default());
+    let every_page = Options { verify_bytes_max: u64::MAX, ..Options::default() };
+    let opened = copy::open(Arc::clone(glass), path, left.after, every_page);
     let mut findings = match opened.and_then(|tables| Ok((tables.applied()?.index, tables.scrub()?))) {
         Ok((applied, report)) if report.damage.is_empty() => {
             let apart = missing(is_there, applied, left);
