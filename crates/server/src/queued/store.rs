@@ -417,8 +417,11 @@ impl Store {
         let mut writes = more;
         writes.push((key(b'w', number), Some(write.encode_to_vec().into())));
         let applied = Applied { index: last, ..Applied::default() };
+        let again = Batch { writes: Vec::new(), applied: applied.clone() };
         match tables.store(Batch { writes, applied }, Durability::Checkpoint) {
-            Ok(()) => {}
+            // One bit without a checksum says which of the file's last two commits counts, and no log would miss this
+            // one. It is durable in any case, and whoever comes next meets what has failed.
+            Ok(()) => drop(tables.store(again, Durability::Checkpoint)),
             Err(full @ storage::Error::Full { .. }) => return Err(file(full)),
             Err(error) => return Err(self.trouble.insert(file(error)).clone()),
         }
@@ -490,6 +493,19 @@ mod tests {
 
     fn standings(store: &Store) -> Vec<Standing> {
         store.list().into_iter().map(|(.., standing)| standing).collect()
+    }
+
+    #[test]
+    fn a_file_that_falls_back_by_a_commit_has_the_last_write() {
+        let world = World::new();
+        let mut store = world.open(9);
+        store.push(write("a"), event("one")).expect("there is room");
+        world.disk.halt();
+        drop(store);
+        world.disk.restart(Restart::PowerCut);
+        // Which of redb's two commit slots counts.
+        assert!(world.disk.flip_bit(&Path::new("data").join(FILE), 9, 0));
+        assert_eq!(next(&mut world.open(9)).as_deref(), Some("a one"));
     }
 
     #[test]
