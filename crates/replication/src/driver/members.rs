@@ -17,6 +17,7 @@ use crate::format::{StateBytes, kind_of};
 use crate::membership::{Change, MemberChange, Membership};
 use crate::mutants;
 use crate::types::{EntryKind, Event, LogId, Output, ReplicaId, Role};
+use crate::wire::POSITION_MAX;
 
 /// Entries that a learner may lack and still become a voter: it has them within a few round trips.
 const CATCH_UP_ENTRIES: u64 = 1024;
@@ -199,7 +200,7 @@ impl Driver {
         if self.installing.is_some() {
             return Err(Refusal::Changing);
         }
-        if id.index == 0 || id.term == 0 || id.term > raft.term {
+        if !(1..=POSITION_MAX).contains(&id.index) || id.term == 0 || id.term > raft.term {
             return Err(Refusal::Field("id"));
         }
         if !membership.contains(self.replica()) {

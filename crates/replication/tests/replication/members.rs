@@ -168,6 +168,9 @@ fn a_state_that_says_nothing_new_or_names_others_is_refused() {
     };
     let refused = install(&mut cluster, id, membership);
     assert_eq!(refused, Err(Error::Refused(Refusal::NothingNew)));
+    let endless = replication::LogId { index: u64::MAX, ..id };
+    let refused = install(&mut cluster, endless, Membership::of_voters([1, 2, 3].map(ReplicaId)));
+    assert_eq!(refused, Err(Error::Refused(Refusal::Field("id"))));
     let later = replication::LogId { index: id.index + 9, ..id };
     let refused = install(&mut cluster, later, Membership::of_voters([ReplicaId(leader)]));
     assert!(matches!(refused, Err(Error::Refused(Refusal::Members(_)))));
