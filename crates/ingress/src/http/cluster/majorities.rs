@@ -95,7 +95,9 @@ fn not_counted_on(layout: &Layout) -> BTreeSet<NodeId> {
 
 /// What the layout survives. A loss does only if it leaves each set of voters a majority of replicas that are placed.
 pub(super) fn survived(layout: &Layout) -> Outlook {
-    let (down, lacks) = (not_counted_on(layout), lacking(layout));
+    let (mut down, lacks) = (not_counted_on(layout), lacking(layout));
+    // A replica whose log finds no room acknowledges nothing.
+    down.extend(&layout.absent.full);
     let needed: Vec<PlacementView> = layout.placements.iter().flat_map(|it| sets(layout, it)).collect();
     let of_sets = outlook(&layout.nodes, &layout.hubs, &needed, &down);
     // Replicas and the room for them are counted here, where none is in two sets.

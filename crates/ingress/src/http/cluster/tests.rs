@@ -244,6 +244,15 @@ fn a_replica_that_does_not_vote_yet_saves_nothing() {
 }
 
 #[test]
+fn a_replica_on_a_full_disk_saves_nothing() {
+    let mut layout = layout();
+    layout.placements[0].replicas = layout.placements[1].replicas.clone();
+    layout.absent.full.insert(NodeId(3));
+    let catalog = plan(&layout).hubs.into_iter().find(|hub| hub.hub.is_none());
+    assert_eq!(catalog.map(|it| it.losses), Some(1));
+}
+
+#[test]
 fn no_loss_is_promised_to_be_survived_while_voters_change_or_are_not_known() {
     let catalog = (HubId(0), PartitionId(0));
     for (voters, is_joint, losses) in [
