@@ -1,4 +1,4 @@
-//! What a command that is ended by ^C has to say of the changes that it has sent.
+//! What a command that is ended by ^C, or cannot print, has to say of the changes that it has sent.
 //!
 //! Not here: hearing the signal (`commands`).
 
@@ -23,6 +23,16 @@ pub(super) fn sent() {
 /// The server has done it.
 pub(super) fn done() {
     IS_CHANGE_UNANSWERED.store(false, Ordering::Relaxed);
+}
+
+/// The same failure, of a command that may have changed something before.
+pub(crate) fn after_changes(failed: Failed) -> Failed {
+    if !HAS_SENT_CHANGE.load(Ordering::Relaxed) {
+        return failed;
+    }
+    failed
+        .not_happened("what was sent is not taken back; only the answer could not be shown")
+        .next("look at what it was to change before you repeat it")
 }
 
 /// How a command ends at ^C: silently if it has only looked.

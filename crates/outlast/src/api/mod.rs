@@ -21,7 +21,7 @@ use server::observe::codes;
 
 use self::connect::Http;
 use self::exit::exit_of;
-pub(crate) use self::interrupt::interrupted;
+pub(crate) use self::interrupt::{after_changes, interrupted};
 use crate::cli::Global;
 use crate::endpoints;
 use crate::failed::{Exit, Failed};

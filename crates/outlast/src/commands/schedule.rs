@@ -205,7 +205,7 @@ const COLUMNS: &[Column] = &[
 ];
 
 fn when(schedule: &Value) -> String {
-    match (schedule["cron"].as_str(), schedule["zone"].as_str()) {
+    match (schedule["cron"].is_string().then(|| cell::plain(&schedule["cron"])), schedule["zone"].as_str()) {
         (Some(cron), Some(zone)) => format!("{cron} {zone}"),
         (Some(cron), None) => format!("{cron} UTC"),
         (None, _) => format!("every {}", interval(schedule["every_seconds"].as_u64().unwrap_or_default())),

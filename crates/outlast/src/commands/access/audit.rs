@@ -81,6 +81,8 @@ async fn page(api: &Api, after: u64, limit: u32) -> Result<Value, Failed> {
 /// Follows the log from its beginning to the end that the server says it has.
 async fn verify(api: &Api, mut through: Option<DeedMark>) -> Result<DeedMark, Failed> {
     let mut mark = DeedMark::default();
+    // Every log goes through its beginning.
+    through.take_if(|wanted| *wanted == mark);
     loop {
         let mut document = page(api, mark.number, 1_000).await?;
         let unreadable = |error| Failed::local(format!("read the audit log: {error}"));
