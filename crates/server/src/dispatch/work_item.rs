@@ -61,7 +61,7 @@ pub enum Item {
 pub enum Past {
     /// Always in the work item.
     Inline,
-    /// A past of more than 1 MiB is left out: the worker reads it itself.
+    /// A past of more than 1 MiB, or one that does not fit, is left out: the worker reads it itself.
     Streamed,
     /// The same of a worker that can keep the code of an orchestration between its turns.
     Kept,
@@ -206,12 +206,17 @@ impl Item {
 
     /// The encoded `WorkItem`, unless it has more than `bytes_max` bytes, which workers would not accept.
     pub(super) fn encode(&self, token: &str, (past, bytes_max): (Past, usize), counts: &Counts) -> Encoded {
-        let (field, length) = match self {
-            Self::Turn(turn, _) => (WORK_ITEM_ORCHESTRATOR, turn_len(turn, past)),
-            Self::Activity(activity, _) => (WORK_ITEM_ACTIVITY, activity_len(activity)),
-            Self::Batch(batch, _) => (WORK_ITEM_BATCH, batch_len(batch)),
+        let measure = |streamed_min| {
+            let (field, length) = match self {
+                Self::Turn(turn, _) => (WORK_ITEM_ORCHESTRATOR, turn_len(turn, past, streamed_min)),
+                Self::Activity(activity, _) => (WORK_ITEM_ACTIVITY, activity_len(activity)),
+                Self::Batch(batch, _) => (WORK_ITEM_BATCH, batch_len(batch)),
+            };
+            (streamed_min, field, length, message_len(field, length) + string_len(WORK_ITEM_TOKEN, token))
         };
-        let bytes = message_len(field, length) + string_len(WORK_ITEM_TOKEN, token);
+        // A short past too is left to who can read it, where it does not fit beside what is new.
+        let usual = Some(measure(STREAMED_PAST_BYTES_MIN)).filter(|(.., bytes)| *bytes <= bytes_max);
+        let (streamed_min, field, length, bytes) = usual.unwrap_or_else(|| measure(0));
         if bytes > bytes_max {
             return Encoded::TooLarge { bytes };
         }
@@ -219,9 +224,9 @@ impl Item {
         put_header(&mut out, field, length);
         match self {
             Self::Turn(turn, _) => {
-                put_turn(&mut out, turn, past);
+                put_turn(&mut out, turn, past, streamed_min);
                 add(&counts.turns, 1);
-                add(&counts.bytes_spliced, past.len_inline(turn).unwrap_or(0));
+                add(&counts.bytes_spliced, past.len_inline(turn, streamed_min).unwrap_or(0));
                 add(&counts.events_new, turn.new_events.len());
             }
             Self::Activity(activity, _) => {
@@ -303,11 +308,11 @@ fn batch_task(batch: &view::Batch) -> Task {
 }
 
 impl Past {
-    /// The bytes of past that go into the work item; `None`: the worker reads them itself.
-    fn len_inline(self, turn: &view::Turn) -> Option<usize> {
+    /// The bytes of past that go into the work item; `None`: the worker reads them itself, having more than `streamed_min`.
+    fn len_inline(self, turn: &view::Turn, streamed_min: usize) -> Option<usize> {
         match self {
             Self::Known => Some(0),
-            Self::Streamed | Self::Kept if turn.past_bytes > STREAMED_PAST_BYTES_MIN => None,
+            Self::Streamed | Self::Kept if turn.past_bytes > streamed_min => None,
             Self::Streamed | Self::Kept | Self::Inline => Some(turn.past_bytes),
         }
     }
@@ -325,19 +330,21 @@ impl Past {
     }
 }
 
-fn turn_len(turn: &view::Turn, past: Past) -> usize {
+fn turn_len(turn: &view::Turn, past: Past, streamed_min: usize) -> usize {
     let new = |event: &Bytes| message_len(ORCHESTRATOR_NEW_EVENTS, event.len());
     string_len(ORCHESTRATOR_INSTANCE, turn.instance.as_str())
         + value_len(ORCHESTRATOR_EXECUTION, &turn.execution)
-        + past.len_inline(turn).unwrap_or(prost::encoding::bool::encoded_len(ORCHESTRATOR_STREAMING, &true))
+        + past
+            .len_inline(turn, streamed_min)
+            .unwrap_or(prost::encoding::bool::encoded_len(ORCHESTRATOR_STREAMING, &true))
         + turn.new_events.iter().map(new).sum::<usize>()
         + ENTITY_PARAMETERS.len()
         + past.keep(turn).map_or(0, |keep| keep.into_request().encoded_len())
         + turn.trace.as_ref().map_or(0, |trace| message_len(ORCHESTRATOR_TRACE, trace.encoded_len()))
 }
 
-fn put_turn(out: &mut Vec<u8>, turn: &view::Turn, past: Past) {
-    let inline = past.len_inline(turn).is_some();
+fn put_turn(out: &mut Vec<u8>, turn: &view::Turn, past: Past, streamed_min: usize) {
+    let inline = past.len_inline(turn, streamed_min).is_some();
     put_string(out, ORCHESTRATOR_INSTANCE, turn.instance.as_str());
     put_value(out, ORCHESTRATOR_EXECUTION, &turn.execution);
     if inline && past != Past::Known {

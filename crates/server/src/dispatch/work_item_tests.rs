@@ -142,6 +142,15 @@ fn a_long_past_is_left_to_workers_that_read_it_themselves() {
     }
 }
 
+#[test]
+fn a_short_past_is_left_to_them_too_where_it_does_not_fit() {
+    let past = stored(&[raised("a", &"x".repeat(900_000))]);
+    let item = turn(vec![past], &[raised("b", &"x".repeat(3_500_000))]);
+    assert!(sent(&item, Past::Streamed).requires_history_streaming);
+    let whole = item.encode("t", (Past::Inline, WORK_ITEM_BYTES_MAX), &Counts::default());
+    assert!(matches!(whole, Encoded::TooLarge { .. }));
+}
+
 fn activity(input: Option<&str>, version: Option<&str>) -> Item {
     let key = ActivityKey { instance: "order-1".into(), term: 3, index: 9, ordinal: 0 };
     let task = view::ActivityTask {
