@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use engine::limits::PAYLOAD_BYTES_MIN;
+use futures_util::future::poll_immediate;
 use futures_util::stream::{BoxStream, FuturesUnordered, try_unfold};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use hyper::body::Incoming;
@@ -18,7 +20,7 @@ use outlast_proto::durable_task::EntityBatchResult;
 use outlast_proto::worker::{Refusal, ToWorker};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use server::node::Hub;
+use server::node::{Hub, to_its_end};
 use server::observe::codes;
 use tokio_stream::Stream;
 use tonic::Status;
@@ -159,20 +161,31 @@ impl Work {
         self.unsettled.opened(number, answers);
         for answer in turns {
             let (shared, hub) = (Arc::clone(&self.shared), Arc::clone(&self.hub));
-            self.answering.push(Box::pin(settle_turn(shared, hub, number, answer)));
+            // The last part of a turn stands for all of them.
+            let bytes = if answer.chunk_index.is_some() { usize::MAX } else { answer.encoded_len() };
+            self.settle(bytes, Box::pin(settle_turn(shared, hub, number, answer)));
         }
         for answer in activities {
             let (hub, site) = (Arc::clone(&self.hub), self.site.clone());
-            self.answering.push(Box::pin(settle_activity(hub, number, answer, site)));
+            self.settle(answer.encoded_len(), Box::pin(settle_activity(hub, number, answer, site)));
         }
         for answer in batches {
             let (shared, hub) = (Arc::clone(&self.shared), Arc::clone(&self.hub));
-            self.answering.push(Box::pin(settle_batch(shared, hub, number, answer)));
+            self.settle(answer.encoded_len(), Box::pin(settle_batch(shared, hub, number, answer)));
         }
         for token in returned {
             answers::give_back(&self.hub, &token);
         }
         Ok(())
+    }
+
+    /// Begins with an answer of so many bytes.
+    fn settle(&self, bytes: usize, answering: Answering) {
+        self.answering.push(if bytes < PAYLOAD_BYTES_MIN {
+            answering
+        } else {
+            Box::pin(by_itself(answering))
+        });
     }
 
     /// What there is to say; empty if nothing.
@@ -196,6 +209,15 @@ impl Work {
             }
         }
         Ok(said)
+    }
+}
+
+/// An answer with large texts holds room that all hubs of the node share, and a stream stands still while its worker
+/// reads nothing: so it goes on in a task. It begins here, since the parts of a turn count in their order.
+async fn by_itself(mut answering: Answering) -> (u64, Option<Refusal>) {
+    match poll_immediate(&mut answering).await {
+        Some(settled) => settled,
+        None => to_its_end(answering).await,
     }
 }
 
@@ -259,6 +281,8 @@ fn refusal(completion_token: String, status: &Status) -> Refusal {
 
 #[cfg(test)]
 mod tests {
+    use tokio::sync::oneshot;
+
     use super::*;
 
     #[test]
@@ -283,5 +307,19 @@ mod tests {
         put_item(&mut said, &item.encode_to_vec().into());
         let read = ToWorker::decode(said.freeze()).expect("a message");
         assert_eq!(read.items, [item.clone(), item]);
+    }
+
+    #[tokio::test]
+    async fn a_large_answer_gives_its_room_back_although_its_stream_stands_still() {
+        let ((commit, committed), (room, is_free)) = (oneshot::channel::<()>(), oneshot::channel::<()>());
+        let mut answering = Box::pin(by_itself(Box::pin(async move {
+            committed.await.expect("it is committed");
+            drop(room);
+            (7, None)
+        })));
+        assert_eq!(poll_immediate(&mut answering).await, None);
+        commit.send(()).expect("it waits");
+        assert!(is_free.await.is_err());
+        assert_eq!(answering.await, (7, None));
     }
 }

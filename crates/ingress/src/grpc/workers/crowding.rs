@@ -27,6 +27,8 @@ pub(super) const DEPTH_MAX: usize = 100;
 pub(super) const TURN: &str = ".OrchestratorResponse";
 /// What a worker says on its stream.
 pub(in crate::grpc) const FROM_WORKER: &str = ".outlast.v1.FromWorker";
+/// What a worker asks for, with its filters.
+const OPENING: &str = ".GetWorkItemsRequest";
 /// The calls that bring answers.
 const ANSWERS: [(Rpc, &str); 3] = [
     (Rpc::CompleteOrchestratorTask, TURN),
@@ -84,9 +86,10 @@ pub(super) fn first_field(bytes: &[u8]) -> Option<(u32, Range<usize>)> {
     Some((tag, start..start.checked_add(content)?))
 }
 
-/// [`check`] for the message of a call, if that is an answer.
+/// [`check`] for the message of a call, if that is a worker's.
 pub(in crate::grpc) fn check_call(bytes: &[u8], rpc: Rpc) -> Result<(), Status> {
-    answer_of(rpc).map_or(Ok(()), |name| check(bytes, name))
+    let name = if rpc == Rpc::GetWorkItems { Some(OPENING) } else { answer_of(rpc) };
+    name.map_or(Ok(()), |name| check(bytes, name))
 }
 
 /// Refuses a message of this name that has too many within it.
@@ -131,12 +134,14 @@ mod tests {
         assert!(check_call(&answer(MESSAGES_MAX + 1), Rpc::CompleteOrchestratorTask).is_err());
         let turn = field(2, actions(MESSAGES_MAX / 2));
         assert!(check(&turn.repeat(3), FROM_WORKER).is_err(), "all of a list count together");
+        let filters = field(11, field(1, Vec::new()).repeat(MESSAGES_MAX + 1));
+        assert!(check_call(&filters, Rpc::GetWorkItems).is_err());
     }
 
     #[test]
     fn every_message_that_is_named_is_described() {
         let inner = FIELDS.values().flat_map(BTreeMap::values).map(String::as_str);
-        for name in inner.chain(ANSWERS.map(|(_, name)| name)).chain([FROM_WORKER]) {
+        for name in inner.chain(ANSWERS.map(|(_, name)| name)).chain([FROM_WORKER, OPENING]) {
             assert!(FIELDS.contains_key(name), "{name}");
         }
     }
