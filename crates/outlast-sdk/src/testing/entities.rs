@@ -199,13 +199,17 @@ impl Server {
                 }
             }
             Action::StartNewOrchestration(start) => {
-                if !self.instances.contains_key(&start.instance_id) {
+                let id = match start.instance_id.as_str() {
+                    "" => format!("{}-{}", start.name, self.count()),
+                    _ => start.instance_id,
+                };
+                if !self.instances.contains_key(&id) {
                     let started = pb::ExecutionStartedEvent {
                         name: start.name,
                         input: start.input,
                         ..Default::default()
                     };
-                    self.begin(&start.instance_id, started);
+                    self.begin(&id, started);
                 }
             }
         }

@@ -31,6 +31,8 @@ pub(super) struct Server {
     pub(super) ran: Vec<(String, Option<String>)>,
     /// The state of the lots, where they decide.
     pub(super) lots: Option<u64>,
+    /// Where they do not: how often each has waited for another. Activities wait in one line.
+    passed_over: BTreeMap<Next, u64>,
     counter: u64,
 }
 
@@ -68,6 +70,7 @@ pub(super) enum Due {
 }
 
 /// What could happen now.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Next {
     Turn(String),
     Activity(usize),
@@ -85,6 +88,7 @@ impl Server {
             due: BTreeMap::new(),
             ran: Vec::new(),
             lots: None,
+            passed_over: BTreeMap::new(),
             counter: 0,
         }
     }
@@ -146,11 +150,14 @@ impl Server {
         let ready = self.instances.iter().filter(|(_, instance)| !instance.inbox.is_empty());
         next.extend(ready.map(|(id, _)| Next::Turn(id.clone())));
         next.extend(self.entities.ready().map(Next::Operation));
-        next.extend((0..self.activities.len()).map(Next::Activity));
+        let activities = self.activities.len();
+        next.extend(
+            (0..if self.lots.is_some() { activities } else { activities.min(1) }).map(Next::Activity),
+        );
         if next.is_empty() {
             return false;
         }
-        let chosen = self.draw(next.len());
+        let chosen = self.draw(next.len()).unwrap_or_else(|| self.longest_waiting(&next));
         match next.swap_remove(chosen) {
             Next::Turn(id) => self.turn(&id),
             Next::Activity(place) => self.run_activity(place).await,
@@ -159,12 +166,22 @@ impl Server {
         true
     }
 
-    fn draw(&mut self, count: usize) -> usize {
-        let Some(state) = &mut self.lots else { return 0 };
+    /// The place of the first of those that were passed over most often.
+    fn longest_waiting(&mut self, next: &[Next]) -> usize {
+        let passed = |it: &Next| self.passed_over.get(it).copied().unwrap_or(0);
+        let chosen = (0..next.len()).rev().max_by_key(|place| passed(&next[*place])).unwrap_or(0);
+        let others = next.iter().filter(|it| **it != next[chosen]);
+        self.passed_over = others.map(|it| (it.clone(), passed(it) + 1)).collect();
+        chosen
+    }
+
+    /// `None`: no lots decide.
+    fn draw(&mut self, count: usize) -> Option<usize> {
+        let state = self.lots.as_mut()?;
         *state ^= *state << 13;
         *state ^= *state >> 7;
         *state ^= *state << 17;
-        usize::try_from(*state % u64::try_from(count).unwrap_or(1)).unwrap_or(0)
+        usize::try_from(*state % u64::try_from(count).unwrap_or(1)).ok()
     }
 
     async fn run_activity(&mut self, place: usize) {

@@ -141,6 +141,30 @@ async fn locked_accounts_are_never_overdrawn_in_any_order() {
     }
 }
 
+#[orchestration]
+async fn polls(ctx: Context) -> Result<bool, Failure> {
+    for _ in 0..100 {
+        if ctx.entity::<Account>("ann").add(0).await? > 0 {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+#[orchestration]
+async fn funds(ctx: Context) -> Result<i64, Failure> {
+    let cents = ctx.call(double, 1).await?;
+    ctx.entity::<Account>("ann").add(cents.into()).await
+}
+
+#[tokio::test]
+async fn an_activity_has_its_turn_beside_an_orchestration_that_never_pauses() {
+    let mut hub =
+        TestHub::new().orchestration(polls).orchestration(funds).activity(double).entity::<Account>();
+    hub.start(funds, ());
+    assert!(hub.run(polls, ()).await.output().unwrap());
+}
+
 /// All that callers are given.
 mod shared {
     use crate::{EntityContext, Failure, entity};
