@@ -129,6 +129,11 @@ impl Outbox {
         Ok(())
     }
 
+    /// Whether its stream has ended.
+    pub(super) fn has_ended(&self) -> bool {
+        self.lock().stage == Stage::Ended
+    }
+
     /// Tells the server that the worker takes no more.
     pub(super) fn leave(&self) {
         let mut inside = self.lock();

@@ -179,6 +179,14 @@ pub(super) fn activity(
     let (shared, way) = (Arc::clone(shared), way.clone());
     tokio::spawn(async move {
         let permit = Arc::clone(&shared.activities).acquire_owned().await;
+        // Its server hands it out again. Begun all the same, each lost stream would leave more to wait for a place.
+        match &way {
+            Way::Calls(stream) if stream.has_changed().is_err() => {
+                return give_back(&shared, Kind::Activity, token);
+            }
+            Way::Stream(outbox, _) if outbox.has_ended() => return,
+            Way::Calls(_) | Way::Stream(..) => {}
+        }
         let (context, input) = (ActivityContext::new(&request), request.input.take());
         let observer = &shared.registry.observer;
         let result = tokio::select! {
@@ -423,7 +431,8 @@ mod tests {
         let mut shared = shared(stopping);
         let waits = |_: ActivityContext, _: u32| std::future::pending::<Result<(), Failure>>();
         shared.registry.add_activity("waits".to_owned(), waits);
-        let (shared, way) = (Arc::new(shared), Way::Calls(watch::channel(()).1));
+        let (_lives, stream) = watch::channel(());
+        let (shared, way) = (Arc::new(shared), Way::Calls(stream));
         let (in_hand, mut all_done) = mpsc::channel(1);
         // The second waits for the place of the first.
         for token in ["a", "b"] {
@@ -435,6 +444,23 @@ mod tests {
         tokio::task::yield_now().await;
         assert_eq!(in_hand.strong_count(), 3);
         drop((stop, in_hand));
+        assert_eq!(tokio::time::timeout(Duration::from_secs(60), all_done.recv()).await, Ok(None));
+    }
+
+    #[tokio::test]
+    async fn an_activity_is_not_begun_once_its_stream_is_lost() {
+        let (_stop, stopping) = watch::channel(false);
+        let mut shared = shared(stopping);
+        let waits = |_: ActivityContext, _: u32| std::future::pending::<Result<(), Failure>>();
+        shared.registry.add_activity("waits".to_owned(), waits);
+        let (shared, (lives, stream)) = (Arc::new(shared), watch::channel(()));
+        let place = Arc::clone(&shared.activities).acquire_owned().await;
+        let (in_hand, mut all_done) = mpsc::channel(1);
+        let request =
+            pb::ActivityRequest { name: "waits".into(), input: Some("1".into()), ..Default::default() };
+        activity(&shared, request, "a".to_owned(), (in_hand, &Way::Calls(stream)));
+        tokio::task::yield_now().await;
+        drop((lives, place));
         assert_eq!(tokio::time::timeout(Duration::from_secs(60), all_done.recv()).await, Ok(None));
     }
 
