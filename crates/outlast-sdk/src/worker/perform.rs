@@ -399,7 +399,7 @@ async fn abandon(shared: &Shared, kind: Kind, completion_token: String) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::registry::Registry;
     use crate::worker::{Limits, Protocol};
@@ -407,7 +407,7 @@ mod tests {
     /// A task's future is copied several times before it runs, and again when it ends.
     const FUTURE_BYTES_MAX: usize = 2_560;
 
-    fn shared(stopping: watch::Receiver<bool>) -> Shared {
+    pub(in crate::worker) fn shared(stopping: watch::Receiver<bool>) -> Shared {
         let limits = Limits {
             orchestrations_max: 1,
             activities_max: 1,

@@ -121,7 +121,7 @@ impl Session<'_> {
         let ended = loop {
             tokio::select! {
                 biased;
-                () = told_to(stopping) => break self.drain(&mut items).await,
+                () = told_to(stopping) => break self.drain(&mut items, &mut silence).await,
                 came = self.next(&mut items) => match came {
                     Ok(Some(came)) => {
                         silence.broken();
@@ -247,7 +247,7 @@ impl Session<'_> {
 
     /// Keeps the stream open while work is in hand, because the server takes a closed stream for a dead
     /// worker and would hand the work to another. What still comes goes back.
-    async fn drain(&self, items: &mut Items) -> Ended {
+    async fn drain(&self, items: &mut Items, silence: &mut Silence) -> Ended {
         let outbox = match &*items {
             Items::Published(_) => None,
             Items::Batched(batched) => Some(batched.outbox.clone()),
@@ -258,9 +258,14 @@ impl Session<'_> {
             tokio::select! {
                 biased;
                 came = self.next(items) => match came {
-                    Ok(Some(came)) => came.into_iter().for_each(|item| self.refuse(item, outbox.as_ref())),
+                    Ok(Some(came)) => {
+                        silence.broken();
+                        came.into_iter().for_each(|item| self.refuse(item, outbox.as_ref()));
+                    }
                     Ok(None) | Err(_) => return Ended::Stopped,
                 },
+                // What it has not settled goes by calls then.
+                () = silence.too_long() => return Ended::Stopped,
                 () = tokio::time::sleep(DRAIN_LOOK) => {}
             }
         }
@@ -315,4 +320,29 @@ impl Silence {
 
 fn describe(status: &Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::stream::pending;
+    use hyper::body::Frame;
+    use tonic::codec::Codec as _;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_worker_that_stops_does_not_wait_for_a_silent_stream() {
+        let shared = Arc::new(perform::tests::shared(watch::channel(true).1));
+        let body = http_body_util::StreamBody::new(pending::<Result<Frame<prost::bytes::Bytes>, Status>>());
+        let reader = outlast_proto::codec::Codec::<(), pb::WorkItem>::default().decoder();
+        let mut items = Items::Published(Streaming::new_request(reader, body, None, None));
+        let (in_hand, connected) = (mpsc::channel(1).0, watch::channel(true).0);
+        let _unsettled = in_hand.clone();
+        let session = Session { shared: &shared, in_hand: &in_hand, connected: &connected };
+        let (limit, began) = (shared.limits.silence_max, Instant::now());
+        let drained = tokio::time::timeout(2 * limit, session.drain(&mut items, &mut Silence::new(limit)))
+            .await
+            .is_ok();
+        assert!(drained && began.elapsed() >= limit);
+    }
 }
