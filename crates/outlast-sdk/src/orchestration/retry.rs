@@ -46,7 +46,7 @@ pub struct Retry {
 }
 
 impl Retry {
-    /// A policy of so many attempts, the first delay growing twofold up to one hour.
+    /// A policy of so many attempts, the first delay growing twofold up to one hour; a longer one stays as it is.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -58,7 +58,7 @@ impl Retry {
             attempts_max,
             delay_first,
             backoff: 2.0,
-            delay_max: Duration::from_secs(3600),
+            delay_max: delay_first.max(Duration::from_secs(3600)),
             give_up_after: None,
             only_if: |_| true,
         }
@@ -142,6 +142,12 @@ mod tests {
         let delays: Vec<u64> = (1..=5).map(|attempt| policy.delay_after(attempt).as_secs()).collect();
         assert_eq!(delays, [1, 2, 4, 5, 5]);
         assert_eq!(policy.delay_after(u32::MAX), Duration::from_secs(5));
+    }
+
+    #[test]
+    fn a_long_first_delay_is_not_cut_short() {
+        let day = Duration::from_secs(86_400);
+        assert_eq!([1, 2].map(|attempt| Retry::new(4, day).delay_after(attempt)), [day, day]);
     }
 
     #[test]
