@@ -25,7 +25,7 @@ use crate::{time, value};
 
 /// The result of a call, when it has one: [`Context::call`](crate::Context::call).
 ///
-/// Dropping it changes nothing: the call has been made.
+/// Dropping it takes nothing back: the call has been made. It is not [tried again](Call::retry) then.
 ///
 /// ```
 /// # use outlast_sdk::{activity, ActivityContext, Context, Failure};
@@ -80,6 +80,9 @@ impl<T, E> Call<T, E> {
     }
 
     /// Tries again as the policy says when it fails. Say so where the call is made.
+    ///
+    /// Further attempts are made only while the call is awaited: dropped, or beaten by a timeout, it makes no more. To
+    /// have it tried again beside something else, await both together.
     ///
     /// All attempts share one [idempotency key](crate::ActivityContext::idempotency_key).
     ///
@@ -286,6 +289,8 @@ impl<T, E> SubOrchestration<T, E> {
     }
 
     /// Starts it again as the policy says when it fails.
+    ///
+    /// As with [`Call::retry`], only while it is awaited.
     ///
     /// An attempt that is due while entities are locked is not made: the call fails with [`LOCK_RULES`](crate::LOCK_RULES).
     ///
