@@ -46,7 +46,14 @@ fn cancelled_lock_requests_are_passed_over_a_page_at_a_time() {
     let cancel = |number| MessageBody::CancelLocks(CancelLocks { request: request(number) });
     peer.send((1..count).map(cancel));
     let unlock = UnlockEntity { entity: "@lock@1".to_owned(), section: section(0) };
-    let mut effects = peer.send(std::iter::once(MessageBody::UnlockEntity(unlock)));
+    let messages = vec![Message { body: Some(MessageBody::UnlockEntity(unlock.clone())) }];
+    let first = peer.sent + 1;
+    let page = ReceiveMessages { from: 9, from_lineage: LINEAGE, to_lineage: LINEAGE, first, messages };
+    let rounds = peer.machine.rounds_of(&Command::ReceiveMessages(page));
+    assert!(rounds < 20, "{rounds}");
+    // What comes with it passes over no more of them.
+    let behind = (count + 1..count + 4).map(|number| MessageBody::LockEntities(request(number)));
+    let mut effects = peer.send(std::iter::once(MessageBody::UnlockEntity(unlock)).chain(behind));
     let mut pages = 0;
     loop {
         let advance = effects.iter().find_map(|effect| match effect {

@@ -151,6 +151,7 @@ pub(in crate::partition::apply) fn advance(state: &mut State, command: &AdvanceE
     } else if !entity.row.advancing {
         return Ok(());
     }
+    entity.row.advancing = false;
     state.settle(entity)
 }
 

@@ -15,8 +15,13 @@ use crate::mutants;
 use crate::partition::command::{LockEntities, LocksGranted, MessageBody, Moment, Section};
 use crate::partition::state::entities::mailbox::MailKind;
 use crate::partition::state::entities::{Entity, length};
+use crate::partition::state::queue::Look;
 use crate::partition::state::{State, keys};
 use crate::rows::{Loaded, Row};
+
+/// The edition from which on further pages of cancelled requests are left to entries of their own, however many
+/// messages for the entity one entry has.
+const ONE_PAGE_SINCE: u32 = 4;
 
 /// A lock that is held.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -91,12 +96,18 @@ impl State<'_> {
     /// Gives a free entity to the lock request that is first in its mailbox, if one is.
     pub(super) fn hand_on_lock(&mut self, entity: &mut Entity) -> Loaded<()> {
         self.lose_lock_by_mistake(entity)?;
+        if entity.row.advancing && self.edition >= ONE_PAGE_SINCE {
+            return Ok(());
+        }
         entity.row.advancing = false;
         let mut passed = 0;
         while entity.row.lock.is_none() && length(entity.row.ahead) == 0 {
             if passed >= limits::CASCADE_ROWS_MAX {
                 entity.row.advancing = true;
                 break;
+            }
+            if passed == 1 {
+                self.want_lock_requests(entity)?;
             }
             let Some(request) = self.take_lock_request(entity)? else { break };
             passed += 1;
@@ -107,6 +118,18 @@ impl State<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Asks whether a page of the requests that are first still count: one that was cancelled is seldom alone, and each
+    /// that is missed begins the entry again.
+    fn want_lock_requests(&self, entity: &Entity) -> Loaded<()> {
+        let mut wanted = Vec::new();
+        entity.waiting_queue().look(&self.tx, entity.row.waiting, |item| {
+            let MailKind::Lock(request) = MailKind::read(item) else { return Look::Enough };
+            wanted.push(keys::lock_request(entity.row.number, &request.section));
+            if wanted.len() < limits::CASCADE_ROWS_MAX { Look::Further } else { Look::Enough }
+        })?;
+        self.tx.want(wanted)
     }
 
     fn lock(&mut self, entity: &mut Entity, request: LockEntities) -> Loaded<()> {
