@@ -19,7 +19,7 @@ use crate::partition::listing;
 use crate::partition::outstanding::{self, outbox_page};
 use crate::partition::state::activities::{ActivityRow, DETACHED};
 use crate::partition::state::finished::FinishedRow;
-use crate::partition::state::history::{Audience, event_in_full, events_in_full, past, read_chunk};
+use crate::partition::state::history::{Audience, events_in_full, past, read_chunk};
 use crate::partition::state::inbox::InboxItem;
 use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::keys;
@@ -478,16 +478,16 @@ pub fn history(
     let chunks = row.history.unwrap_or_default().chunks();
     let mut chunk = u32::try_from(cursor >> 32).unwrap_or(u32::MAX);
     let mut skip = usize::try_from(cursor & u64::from(u32::MAX)).unwrap_or(0);
-    let mut events: Vec<RecordedEvent> = Vec::new();
+    let (mut events, mut visible) = (Vec::new(), Vec::new());
     let mut bytes = 0_usize;
     while chunk < chunks && events.len() < limit && bytes < HISTORY_PAGE_BYTES {
         let stored = tx.bytes(&keys::history(row.number, chunk))?.unwrap_or_default();
         let all = read_chunk(&stored).expect("a history chunk is read once when it is loaded");
         let count = all.len();
         for (audience, event) in all.into_iter().skip(skip) {
-            let event = event_in_full(&tx, event)?;
-            bytes = bytes.saturating_add(event.len());
-            events.push(RecordedEvent { event, visible: audience == Audience::All });
+            bytes = bytes.saturating_add(whole_bytes(&event));
+            events.push(event);
+            visible.push(audience == Audience::All);
             skip += 1;
             if events.len() >= limit || bytes >= HISTORY_PAGE_BYTES {
                 break;
@@ -499,6 +499,8 @@ pub fn history(
         }
     }
     let next = (chunk < chunks).then(|| (u64::from(chunk) << 32) | u64::try_from(skip).unwrap_or(0));
+    let events = events_in_full(&tx, events)?.into_iter().zip(visible);
+    let events = events.map(|(event, visible)| RecordedEvent { event, visible }).collect();
     Ok(Some(HistoryPage { execution: row.execution.clone(), events, next }))
 }
 

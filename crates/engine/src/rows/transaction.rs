@@ -52,6 +52,11 @@ impl<'a> Transaction<'a> {
         Ok(self.value(key)?.map(Value::kept))
     }
 
+    /// How many rows it has changed so far: all of that is done again when one is missed.
+    pub(crate) fn rows_changed(&self) -> usize {
+        self.changes.len()
+    }
+
     /// Asks for all of these at once, so that they are not missed one by one.
     pub(crate) fn want(&self, keys: impl IntoIterator<Item = Key>) -> Loaded<()> {
         let unknown = |key: &Key| !self.changes.contains_key(key) && self.rows.cell(key).is_none();

@@ -2,7 +2,7 @@
 //!
 //! Not here: all that transcripts can tell (`scenarios`).
 
-use engine::event::{Action, ActionKind, CompleteOrchestration, ScheduleTask};
+use engine::event::{Action, ActionKind, CompleteOrchestration, CreateSubOrchestration, ScheduleTask};
 use engine::id::{InstanceId, PartitionId};
 use engine::limits::{NOTE_BYTES_MAX, REWIND_BYTES_MAX};
 use engine::partition::StatusName;
@@ -10,8 +10,8 @@ use engine::partition::command::*;
 use engine::partition::effect::{Effect, Refusal, Reply};
 use engine::partition::view;
 
-use crate::payloads::{answer, start, store, turn};
-use crate::support::{LINEAGE, Machine, Memory};
+use crate::payloads::{answer, name, start, store, turn};
+use crate::support::{LINEAGE, Machine, Memory, raise_epoch};
 
 #[test]
 fn a_message_of_an_unknown_kind_behind_a_gap_acknowledges_nothing() {
@@ -120,6 +120,61 @@ fn a_long_inbox_is_not_loaded_chunk_by_chunk() {
     };
     let rounds = machine.rounds_of(&Command::CompleteOrchestrationTurn(answer));
     assert!(due.delivered == 201 && rounds < 30, "{rounds}");
+}
+
+#[test]
+fn a_large_turn_is_not_begun_again_for_each_partition_of_its_children() {
+    let mut machine = Machine::new(Memory::Keeps);
+    let Command::RaiseEpoch(first) = raise_epoch() else { panic!("an epoch") };
+    let id = InstanceId::parse("a").unwrap();
+    machine.apply(Command::RaiseEpoch(RaiseEpoch {
+        partition: id.partition(256).0,
+        partitions: 256,
+        ..first
+    }));
+    machine.apply(start("a", "1"));
+    let due = turn(&mut machine, &id, 4 << 20);
+    let action = |id| {
+        let child =
+            CreateSubOrchestration { instance_id: format!("c{id}"), name: "n".into(), ..Default::default() };
+        let task = ScheduleTask { name: "n".into(), ..Default::default() };
+        let kind =
+            if id < 300 { ActionKind::ScheduleTask(task) } else { ActionKind::CreateSubOrchestration(child) };
+        Action { id, kind: Some(kind) }
+    };
+    let answer = CompleteOrchestrationTurn {
+        instance: "a".into(),
+        execution: due.execution,
+        epoch: machine.epoch(),
+        turn: due.turn,
+        delivered: due.delivered,
+        actions: (1..1_000).map(action).collect(),
+        ..Default::default()
+    };
+    let answer = Command::CompleteOrchestrationTurn(answer);
+    let rounds = machine.rounds_of(&answer);
+    assert!(machine.apply(answer).1.len() > 1_500 && rounds < 20, "{rounds}");
+}
+
+#[test]
+fn a_page_of_history_asks_for_its_large_values_at_once() {
+    let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
+    machine.apply(start("a", "1"));
+    for letter in 'a'..='z' {
+        machine.apply(store(letter.try_into().unwrap(), 9, 0..9, 1_000));
+        let mut input = format!("big.{letter}9");
+        name(&mut input);
+        machine.apply(Command::RaiseEvent(RaiseEvent {
+            instance: "a".into(),
+            input: Some(input),
+            ..Default::default()
+        }));
+    }
+    let due = turn(&mut machine, &id, 4 << 20);
+    answer(&mut machine, &due, Vec::new());
+    assert!(machine.ask(|rows| view::history(rows, &id, 0, 100)).unwrap().events.len() > 26);
+    let rounds = machine.rounds(|rows| view::history(rows, &id, 0, 100));
+    assert!(rounds < 10, "{rounds}");
 }
 
 #[test]

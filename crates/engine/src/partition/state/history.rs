@@ -243,7 +243,7 @@ pub(crate) fn events_in_full(tx: &Transaction, events: Vec<Bytes>) -> Loaded<Vec
 }
 
 /// An encoded event with its large texts in their places.
-pub(crate) fn event_in_full(tx: &Transaction, event: Bytes) -> Loaded<Bytes> {
+fn event_in_full(tx: &Transaction, event: Bytes) -> Loaded<Bytes> {
     if !has_reference(&event) {
         return Ok(event);
     }

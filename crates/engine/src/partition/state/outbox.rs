@@ -6,6 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use crate::id::{InstanceId, PartitionId};
+use crate::limits;
 use crate::mutants;
 use crate::partition::command::{Message, MessageBody};
 use crate::partition::state::{State, keys};
@@ -39,6 +40,10 @@ impl State<'_> {
     pub(crate) fn send(&mut self, target: &InstanceId, body: MessageBody) -> Loaded<()> {
         let to = target.partition(self.meta.partitions);
         let key = keys::outbox_cursor(to);
+        if self.tx.rows_changed() >= limits::CASCADE_ROWS_MAX && self.tx.bytes(&key).is_err() {
+            // A large entry is not begun again for each partition.
+            self.tx.want((0..self.meta.partitions).map(|to| keys::outbox_cursor(PartitionId(to))))?;
+        }
         let mut cursor: OutboxCursor = self.tx.get(&key)?.unwrap_or_default();
         cursor.last += 1;
         if mutants::active(mutants::OUTBOX_DELETED_BEFORE_ACKNOWLEDGEMENT) && cursor.last > 1 {
