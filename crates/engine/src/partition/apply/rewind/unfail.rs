@@ -262,33 +262,28 @@ impl Passed {
     fn go_from(self, history: &History, reading: &Reading, asked_last: usize) -> Option<usize> {
         let last = reading.turns.len().saturating_sub(1);
         let own = history.last().and_then(|(_, event)| failure(event));
-        let quotes_one_of = |met: &[(usize, String)]| {
+        let quoted = |met: Vec<(usize, String)>| {
             // Every text has the empty one in it.
-            let quotes =
-                met.iter().map(|(_, quote)| quote).filter(|it| !it.is_empty() || self == Self::IfSuspected);
+            let quotes = met.iter().map(|(asked, quote)| (quote.as_str(), *asked));
+            let quotes = quotes.filter(|(quote, _)| !quote.is_empty() || self == Self::IfSuspected);
             let causes = std::iter::successors(own, |failure| failure.inner_failure.as_deref());
-            quotes_any(causes.map(|cause| cause.error_message.as_str()), quotes.cloned().collect())
+            first_quoted(causes.map(|cause| cause.error_message.as_str()), quotes.collect())
         };
         let met = |is_meant: &dyn Fn(usize) -> bool| unanswered(history, reading, is_meant);
         match self {
             Self::All => Some(0),
-            Self::IfSuspected => (quotes_one_of(&met(&|turn| turn < last))
+            Self::IfSuspected => (quoted(met(&|turn| turn < last)).is_some()
                 || was_rewound_in_vain(history, reading))
             .then_some(0),
-            Self::IfTheCause if quotes_one_of(&met(&|turn| !reading.is_passed(turn, asked_last))) => None,
-            Self::IfTheCause => {
-                // What had failed before the cause was asked for may have been caught at an earlier join.
-                let passed = met(&|turn| reading.is_passed(turn, asked_last));
-                let ends: Vec<usize> = (0..passed.len()).collect();
-                let first = ends.partition_point(|end| !passed.get(..=*end).is_some_and(quotes_one_of));
-                passed.get(first).map(|(asked, _)| *asked)
-            }
+            Self::IfTheCause if quoted(met(&|turn| !reading.is_passed(turn, asked_last))).is_some() => None,
+            // What had failed before the cause was asked for may have been caught at an earlier join.
+            Self::IfTheCause => quoted(met(&|turn| reading.is_passed(turn, asked_last))),
         }
     }
 }
 
 /// How the texts of the failures begin that it met in these turns, in silence or at its end; each with the place at
-/// which the last step that failed so was first asked for, and in that order.
+/// which the last step that failed so was first asked for.
 fn unanswered(
     history: &History,
     reading: &Reading,
@@ -305,21 +300,34 @@ fn unanswered(
             *asked = (*asked).max(*reading.retries.first_asked.get(&at).unwrap_or(&step.asked));
         }
     }
-    let mut met: Vec<(usize, String)> = latest.into_iter().map(|(quote, asked)| (asked, quote)).collect();
-    met.sort();
-    met
+    latest.into_iter().map(|(quote, asked)| (asked, quote)).collect()
 }
 
-/// Whether any text has any of the quotes in it, without going through the texts once for each.
-fn quotes_any<'a>(mut texts: impl Iterator<Item = &'a str>, mut quotes: Vec<String>) -> bool {
-    quotes.sort();
-    quotes.dedup_by(|longer, shorter| longer.starts_with(shorter.as_str()));
-    // None begins another now, so only the last that is not greater can begin this.
-    let is_quote = |rest: &str| {
-        let before = quotes.partition_point(|quote| quote.as_str() <= rest).checked_sub(1);
-        before.and_then(|at| quotes.get(at)).is_some_and(|quote| rest.starts_with(quote.as_str()))
+/// A quote among others, which are in the order of their texts.
+struct Quote<'a> {
+    text: &'a str,
+    /// The longest other with which it begins.
+    begins_with: Option<usize>,
+    /// The least place of it and of all with which it begins.
+    place: usize,
+}
+
+/// The least place of the quotes that any text has in it. Goes through the texts once.
+fn first_quoted<'a>(texts: impl Iterator<Item = &'a str>, mut placed: Vec<(&str, usize)>) -> Option<usize> {
+    // Whatever begins a text begins the last quote that is not greater, too.
+    let longest = |quotes: &[Quote], text: &str| {
+        let last = quotes.partition_point(|quote| quote.text <= text).checked_sub(1);
+        let mut shorter = std::iter::successors(last, |at| quotes.get(*at)?.begins_with);
+        shorter.find_map(|at| quotes.get(at).filter(|it| text.starts_with(it.text)).map(|it| (at, it.place)))
     };
-    texts.any(|text| (0..=text.len()).filter_map(|at| text.get(at..)).any(is_quote))
+    placed.sort_unstable();
+    let mut quotes = Vec::new();
+    for (text, own) in placed {
+        let (begins_with, place) = longest(&quotes, text).unzip();
+        quotes.push(Quote { text, begins_with, place: own.min(place.unwrap_or(own)) });
+    }
+    let rests = texts.flat_map(|text| (0..=text.len()).filter_map(|at| text.get(at..)));
+    rests.filter_map(|rest| Some(longest(&quotes, rest)?.1)).min()
 }
 
 /// Whether it has failed in its first turn after a rewind.
@@ -371,10 +379,12 @@ mod tests {
         let words = ["", "a", "ab", "abc", "b", "bä", "ä", "cab"];
         for text in ["", "c", "ac", "cabd", "xbäx", "ä"] {
             for chosen in 0..1_u32 << words.len() {
-                let quotes = (0..).zip(words).filter(|(bit, _)| chosen >> bit & 1 == 1);
-                let quotes: Vec<String> = quotes.map(|(_, word)| word.to_owned()).collect();
-                let is_there = quotes.iter().any(|quote| text.contains(quote.as_str()));
-                assert_eq!(super::quotes_any([text].into_iter(), quotes), is_there, "{text} {chosen:b}");
+                let quotes = words.into_iter().zip([6, 4, 1, 5, 7, 0, 3, 2]).enumerate();
+                let quotes: Vec<_> =
+                    quotes.filter(|(bit, _)| chosen >> bit & 1 == 1).map(|(_, it)| it).collect();
+                let first =
+                    quotes.iter().filter(|(quote, _)| text.contains(quote)).map(|(_, place)| *place).min();
+                assert_eq!(super::first_quoted([text].into_iter(), quotes), first, "{text} {chosen:b}");
             }
         }
     }
