@@ -24,6 +24,10 @@ const AT_ONCE: usize = 4;
 /// How often a command and its texts are brought before their author is told to come again.
 const TRIES: usize = 3;
 
+/// What a short text counts as. Those that are apart for what is in them go as many at once as would fill a part: a
+/// commit for each of thousands would outlast the keeping of the first.
+const SHORT_BYTES: usize = 2 << 10;
+
 /// Bytes of large texts that wait in one node; who comes then is told to come again.
 const NODE_BYTES_MAX: usize = 256 << 20;
 const KIB: usize = 1 << 10;
@@ -77,11 +81,15 @@ impl Uploads {
         let _place = place.await.map_err(|_| Unavailable::Overloaded)?;
         for _ in 0..TRIES {
             let mut last = None;
-            let mut whole = true;
+            let (mut whole, mut told) = (true, 0);
             for part in payloads.iter().flat_map(|payload| payload.parts(self.apart)) {
-                if let Some(part) = last.replace(part) {
-                    whole = store(member, admission, part).await?;
+                let Some(part) = last.replace(part) else { continue };
+                told += part.part.len().max(SHORT_BYTES);
+                if part.bytes as usize <= self.apart.above_bytes && told < self.apart.part_bytes {
+                    member.route.tell(request(part.into()));
+                    continue;
                 }
+                (whole, told) = (store(member, admission, part).await?, 0);
                 if !whole {
                     break;
                 }

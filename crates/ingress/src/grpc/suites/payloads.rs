@@ -89,6 +89,32 @@ async fn a_text_like_a_reference_is_kept_as_a_value_and_refused_as_a_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_short_texts_like_references_do_not_take_a_commit_each() {
+    const COUNT: u64 = 600;
+    let bench = Bench::new().await;
+    let mut worker = bench.worker(everything()).await;
+    bench.start("a", "n").await;
+    let (_, token) = worker.turn().await;
+    let task = |number| {
+        let input = Some(format!("\u{10FFFF}{number}"));
+        Asked::ScheduleTask(proto::ScheduleTaskAction { name: "t".into(), input, ..Default::default() })
+    };
+    let commits = || bench.node.metrics().log.syncs.get();
+    let before = commits();
+    worker.answer(&token, (0..COUNT).map(task).collect()).await.expect("accepted");
+    assert!(commits() - before < COUNT / 2, "{} commits", commits() - before);
+    assert!(
+        worker
+            .activity()
+            .await
+            .0
+            .input
+            .is_some_and(|input| input.starts_with('\u{10FFFF}') && input.len() < 9)
+    );
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn values_that_together_are_more_than_a_work_item_hold_the_instance_with_the_reason() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
