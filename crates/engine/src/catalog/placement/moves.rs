@@ -166,12 +166,12 @@ pub fn weakened_by(cluster: Cluster<'_>, node: NodeId) -> Vec<(HubId, PartitionI
             return None;
         }
         let (wish, after) = if placement.hub == CATALOG {
-            let field = seeds_field(&others, &loads, &now, &Absent::default());
+            let field = seeds_field(&others, &loads, &now, cluster.absent);
             (Wish::of_seeds(cluster.hubs)?, field.nodes(&field.choose()))
         } else {
             let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;
             let wish = Wish { one_domain_is_fine: true, ..Wish::of(hub) };
-            (wish, place(&others, &loads, wish, &now).ok()?.nodes)
+            (wish, place(&counted_on(&others, &now, cluster.absent), &loads, wish, &now).ok()?.nodes)
         };
         note(&mut loads, placement, &after);
         let warning = newly_fatal(&warnings(cluster.nodes, &now, wish), warnings(&others, &after, wish))?;
@@ -189,9 +189,11 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
         let (before, wish) = (Wish::of(hub), Wish::of(wanted));
         let min = now.len().min(wish.target).max(if wish.min > before.min { wish.min } else { 0 });
         let wish = Wish { min, one_domain_is_fine: true, ..wish };
-        let mut heard = cluster.nodes.to_vec();
-        heard.retain(|node| now.contains(&node.id) || cluster.absent.bars(node.id).is_none());
-        let after = match place(&heard, &loads, wish, &now) {
+        // Of too many, those that are silent go first.
+        let mut stay = now.clone();
+        stay.sort_by_key(|node| cluster.absent.is_silent(*node));
+        while stay.len() > wish.target && stay.pop_if(|node| cluster.absent.is_silent(*node)).is_some() {}
+        let after = match place(&counted_on(cluster.nodes, &stay, cluster.absent), &loads, wish, &now) {
             Ok(after) => after,
             Err(why) => return Some(format!("partition {partition}: {why}")),
         };
@@ -205,6 +207,11 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
         note(&mut loads, placement, &after.nodes);
     }
     None
+}
+
+/// The nodes that keep a replica or can get one now.
+fn counted_on(nodes: &[NodeView], keep: &[NodeId], absent: &Absent) -> Vec<NodeView> {
+    nodes.iter().filter(|node| keep.contains(&node.id) || absent.bars(node.id).is_none()).cloned().collect()
 }
 
 /// The first partition of a hub that would not get as many replicas as are `wanted`, and for how many it finds nodes.

@@ -212,3 +212,25 @@ fn a_drain_weakens_the_catalog_only_where_no_number_of_seeds_survives_as_much() 
     assert!(!weakened(&[3, 1, 1], Survive::Host, 5), "no hub is to survive a region");
     assert!(!weakened(&[2, 2, 1], Survive::Region, 1), "five seeds become three");
 }
+
+#[test]
+fn no_drain_and_no_shrinking_is_let_through_for_a_node_that_is_silent() {
+    let judged = |zones: [&str; 5], on: &[u64], is_silent: bool| {
+        let nodes: &Vec<NodeView> = &(1..).zip(zones).map(|(id, zone)| node(id, zone, "", "")).collect();
+        let hubs = &[hub(1, Survive::Zone, on.len().try_into().unwrap())];
+        let (placements, changing, mut absent) =
+            (&[placement(1, 0, &ids(on))], &BTreeSet::new(), Absent::default());
+        absent
+            .nodes
+            .extend(is_silent.then_some((NodeId(5), Absence { since: absent.at, replaced_at: None })));
+        let cluster = Cluster { nodes, hubs, placements, changing, absent: &absent };
+        let three = HubView { replicas_target: 3, ..hubs[0].clone() };
+        (weakened_by(cluster, NodeId(4)).is_empty(), obstacle_to(cluster, &hubs[0], &three).is_none())
+    };
+    for is_silent in [false, true] {
+        let (may_drain, _) = judged(["/eu/a", "/eu/a", "/eu/b", "/eu/c", "/eu/c"], &[1, 3, 4], is_silent);
+        let (_, may_shrink) =
+            judged(["/eu/a", "/eu/a", "/eu/b", "/eu/b", "/eu/c"], &[1, 2, 3, 4, 5], is_silent);
+        assert_eq!((may_drain, may_shrink), (!is_silent, !is_silent));
+    }
+}
