@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::catalog::placement::{Outlook, outlook};
-use engine::catalog::{PlacementView, ReplicaView};
+use engine::catalog::{CATALOG, PlacementView, ReplicaView};
 use engine::id::{HubId, NodeId, PartitionId};
 use server::node::layout::Layout;
 
@@ -38,11 +38,19 @@ fn sets(layout: &Layout, placement: &PlacementView) -> Vec<PlacementView> {
         replicas: voters.iter().map(located).collect(),
         ..placement.clone()
     };
-    match (layout.joint.get(&group), layout.voters.get(&group)) {
+    let mut sets = match (layout.joint.get(&group), layout.voters.get(&group)) {
         (Some(halves), _) => halves.iter().map(|half| of(half.as_slice())).collect(),
         (None, Some(voters)) => vec![of(voters.as_slice())],
         (None, None) => vec![placement.clone()],
+    };
+    // Nodes serve while most of the seeds let them, and a node is one as soon as the catalog is placed on it.
+    let is_placed = |set: &PlacementView| {
+        set.replicas.len() == placement.replicas.len() && set.replicas.iter().all(|it| it.node != NOWHERE)
+    };
+    if placement.hub == CATALOG && !sets.iter().any(is_placed) {
+        sets.push(placement.clone());
     }
+    sets
 }
 
 /// The replicas that vote, with one that does until another has taken its place.

@@ -253,6 +253,17 @@ fn a_replica_on_a_full_disk_saves_nothing() {
 }
 
 #[test]
+fn a_loss_is_fatal_that_leaves_too_few_seeds_whoever_votes() {
+    let mut layout = layout();
+    layout.placements[0].replicas = layout.placements[1].replicas.clone();
+    layout.placements.truncate(1);
+    layout.voters.insert((HubId(0), PartitionId(0)), vec![1]);
+    layout.absent.nodes.insert(NodeId(3), Absence { since: std::time::Duration::ZERO, replaced_at: None });
+    let stops: Vec<usize> = plan(&layout).levels[0].domains.iter().map(|it| it.stops).collect();
+    assert_eq!(stops, [1, 1, 0]);
+}
+
+#[test]
 fn no_loss_is_promised_to_be_survived_while_voters_change_or_are_not_known() {
     let catalog = (HubId(0), PartitionId(0));
     for (voters, is_joint, losses) in [
