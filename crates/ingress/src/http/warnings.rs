@@ -222,7 +222,9 @@ pub(super) fn silent(node: &NodeView, absent: &Absent) -> Option<Warning> {
     let Absence { since, replaced_at } = absent.nodes.get(&node.id)?;
     let then = match replaced_at {
         None => "its replicas stay, because half of all nodes or more are silent".to_owned(),
-        Some(at) if *at <= absent.at => "others take the place of its replicas".to_owned(),
+        Some(at) if *at <= absent.at => {
+            "others take the place of its replicas where a node is left for them".to_owned()
+        }
         Some(at) => format!("its replicas are replaced in {}", span(*at - absent.at)),
     };
     let how = if absent.failed.contains(&node.id) { "without a working disk" } else { "silent" };
@@ -322,7 +324,10 @@ mod tests {
             warnings[0].detail.clone()
         };
         assert_eq!(told(Some(minutes(17))), "n2 silent for 3 min, its replicas are replaced in 7 min");
-        assert_eq!(told(Some(minutes(9))), "n2 silent for 3 min, others take the place of its replicas");
+        assert_eq!(
+            told(Some(minutes(9))),
+            "n2 silent for 3 min, others take the place of its replicas where a node is left for them"
+        );
         assert!(told(None).ends_with("its replicas stay, because half of all nodes or more are silent"));
     }
 }

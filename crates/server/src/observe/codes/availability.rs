@@ -47,7 +47,7 @@ super::codes! { AVAILABILITY_CODES
     Error NOT_SERVING "OL-4009" "the node hears too few seeds and serves nobody" {
         "Nodes serve only while more than half of the seeds, the nodes that hold the catalog, let them. This node has heard too few of them for `serving.lease`: they are down, or it is cut off."
         "It leads no partition until it hears them again. Requests wait 15 seconds, or up to 45 where their deadline allows, and are refused then, with nothing changed. Workers and clients are asked to connect again, so that a balancer can take them elsewhere. Nothing acknowledged is lost, and everything goes on by itself."
-        "Bring the seeds back, or the network: `outlast status` on this node names those that are missing."
+        "Bring the seeds back, or the network: `outlast status` on this node names those that are missing. Where the second of two nodes was lost while the first was drained, resume the first and let another join."
     }
     Error HISTORY_OVER "OL-4010" "a replica's history is over" {
         "A partition has begun a new history without this replica, which was given up as lost, and has come back. The log line names the partition."

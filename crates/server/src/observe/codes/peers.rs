@@ -136,7 +136,7 @@ super::codes! { PEER_CODES
     Warning NODE_SILENT "OL-5033" "a node is silent" {
         "No node of the cluster hears it: it is down, or cut off. A node whose log has failed (OL-S001) or stalled (OL-S016) counts as silent too, though it answers."
         "Its replicas are missing until it is back. After `placement.replace_after` others take their place where there are nodes for them; not while half of all nodes or more are silent."
-        "Start it again, or mend its network or disk. If it is gone for good, wait until its replicas are replaced, then `outlast node remove --force`."
+        "Start it again, or mend its network or disk. If it is gone for good, wait until its replicas are replaced (of three nodes, only once another has joined: `outlast cluster plan` says what has nowhere to go), then `outlast node remove --force`."
     }
     Warning CATALOG_NOT_KEPT "OL-5034" "what the catalog says is not kept" {
         "The node keeps what it heard last of task hubs and nodes in `DATA_DIR/cluster/catalog`, for a start at which the catalog has no majority. The file cannot be written, or is damaged."

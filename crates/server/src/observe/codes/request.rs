@@ -216,7 +216,7 @@ super::codes! { REQUEST_CODES
     Error NODE_CANNOT_DRAIN "OL-2062" "the node is needed" {
         "A node was to be drained, but for some of its replicas there is no other node, or none that lets them survive what they are to. The message names the first of them."
         "Nothing was changed; the node goes on as before."
-        "Add a node, resume one that is draining, or want fewer replicas (`outlast hub replicate`). With `outlast node drain NODE --force` it is drained all the same, and can then be decommissioned; what has nowhere to go stays on it."
+        "Add a node, resume one that is draining, or want fewer replicas (`outlast hub replicate`). With `outlast node drain NODE --force` it is drained all the same; what has nowhere to go stays on it, and until that has left it cannot be decommissioned."
     }
     Error HUB_NOT_PLACEABLE "OL-2063" "the task hub cannot be placed" {
         "There are not the nodes that the task hub's replicas need. The message counts those that are left and says why others are not."
