@@ -31,7 +31,7 @@ use super::{check, convert, entities, status};
 const PAGE_DEFAULT: usize = 100;
 /// Instances in a page at most; Python's default is "all".
 const PAGE_MAX: usize = 1_000;
-/// Reads of each partition for one page of ended instances.
+/// Reads of each partition for one stretch of ended instances.
 const SPAN_READS_MAX: usize = 8;
 /// Instances purged at once for one call.
 const AT_ONCE: usize = 64;
@@ -100,21 +100,38 @@ pub(super) async fn list_ids(
     let Some(statuses) = convert::statuses(&request.runtime_status) else {
         return Ok(proto::ListInstanceIdsResponse::default());
     };
-    let span = Span {
+    let mut span = Span {
         from: request.completed_time_from.map_or(Timestamp::ZERO, check::time),
         to: request.completed_time_to.map_or(Timestamp::MAX, check::time),
         after: ByCompletion::parse(request.last_instance_key.as_deref())?,
         statuses,
     };
-    in_bulk(&hub, ended_within(&hub, &span, size)).await
+    // The SDKs' export of histories takes an empty page for the last. Others have their turn between two stretches.
+    let mut rows = size + 1;
+    loop {
+        let (found, last) = in_bulk(&hub, ended_within(&hub, &span, size, rows)).await?;
+        if found.is_empty() && last.is_some() {
+            (span.after, rows) = (last, PAGE_MAX + 1);
+            continue;
+        }
+        let instance_ids = found.into_iter().map(|at| at.instance.as_str().to_owned()).collect();
+        let last_instance_key = last.map(|last| last.to_text());
+        return Ok(proto::ListInstanceIdsResponse { instance_ids, last_instance_key });
+    }
 }
 
-async fn ended_within(hub: &Hub, span: &Span, size: usize) -> Result<proto::ListInstanceIdsResponse, Status> {
+/// The first `size` in a stretch that is read so many `rows` at a time, and from where to go on.
+async fn ended_within(
+    hub: &Hub,
+    span: &Span,
+    size: usize,
+    rows: usize,
+) -> Result<(Vec<ByCompletion>, Option<ByCompletion>), Status> {
     let mut found = Vec::new();
     // Everything up to here has been looked at, in every partition.
     let mut seen: Option<ByCompletion> = None;
     for (some, upto) in
-        bulk::each(0..hub.partitions(), |number| span.read(hub, PartitionId(number), size + 1)).await?
+        bulk::each(0..hub.partitions(), |number| span.read(hub, PartitionId(number), rows)).await?
     {
         found.extend(some);
         seen = [seen, upto].into_iter().flatten().min();
@@ -126,9 +143,7 @@ async fn ended_within(hub: &Hub, span: &Span, size: usize) -> Result<proto::List
     let more = found.len() > size;
     found.truncate(size);
     let last = if more { found.last().cloned() } else { seen };
-    let last_instance_key = last.map(|last| last.to_text());
-    let instance_ids = found.into_iter().map(|at| at.instance.as_str().to_owned()).collect();
-    Ok(proto::ListInstanceIdsResponse { instance_ids, last_instance_key })
+    Ok((found, last))
 }
 
 /// Which ended instances are asked for.

@@ -483,6 +483,25 @@ async fn ended_instances_are_listed_by_time_and_purged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_page_of_ended_instances_is_empty_while_more_is_to_come() {
+    let bench = Bench::new().await;
+    let mut client = bench.client.clone();
+    for id in (0..200).map(|number| format!("a{number}")) {
+        bench.start(&id, "n").await;
+        let end = proto::TerminateRequest { instance_id: id, ..Default::default() };
+        client.terminate_instance(end).await.expect("it ends");
+    }
+    let mut worker = bench.worker(everything()).await;
+    bench.start("z", "n").await;
+    let (_, token) = worker.turn().await;
+    worker.answer(&token, vec![done("1")]).await.expect("accepted");
+    let runtime_status = vec![proto::OrchestrationStatus::Completed.into()];
+    let request = proto::ListInstanceIdsRequest { page_size: 1, runtime_status, ..Default::default() };
+    assert_eq!(client.list_instance_ids(request).await.expect("a page").into_inner().instance_ids, ["z"]);
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn instances_are_ended_without_their_workers_and_those_that_cannot_be_are_named() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
