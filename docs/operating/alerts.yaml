@@ -52,6 +52,13 @@ groups:
         annotations:
           summary: "No node knows a leader for {{ $value }} partitions of task hub {{ $labels.hub }}"
           next: "outlast partition list {{ $labels.hub }}; outlast explain OL-5032"
+      - alert: OutlastWitnessFull
+        expr: outlast_partitions_witness_full > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The witness {{ $labels.instance }} is full for {{ $value }} partitions, which take no new work without it"
+          next: "outlast node list; outlast explain OL-4011"
       - alert: OutlastPartitionHalted
         expr: outlast_partitions_halted > 0
         labels: { severity: critical }

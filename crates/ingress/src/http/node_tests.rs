@@ -181,6 +181,9 @@ async fn who_waits_is_told_when_the_hub_is_deleted() {
     };
     let (answer, _) = tokio::join!(client.get("/api/v1/hubs/orders/instances/x/wait?timeout=60"), delete);
     assert_eq!(answer.0, 410, "{answer:?}");
+    hub.metrics().turns_without_worker.set(1);
+    server.node().measure();
+    assert_eq!(hub.metrics().turns_without_worker.get(), 0, "no alert stands for what is deleted");
     server.stop().await.expect("it stops");
 }
 

@@ -6,8 +6,8 @@
 //! full takes no command at all. Not here: what is held, and how it is given up (`core`, `storing`).
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Arc, PoisonError};
 
 use engine::partition::command::Command;
 use engine::partition::schedules::command::Change;
@@ -110,6 +110,12 @@ impl Node {
         self.metrics.log.unstored_bytes.set(gauge(self.changes.held()));
         self.queued.measure(&self.metrics.partitions);
         self.measure_leases();
+        let closed = self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        // Gauges go by name, which another hub may have by now.
+        closed
+            .values()
+            .filter(|hub| self.open_hub_named(&hub.name).is_none())
+            .for_each(|hub| hub.measure_closed());
         self.disk_room.look();
     }
 }

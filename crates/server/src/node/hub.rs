@@ -123,6 +123,17 @@ impl Hub {
         metrics.events_handed_out.inner().store(counts.events_new, Ordering::Relaxed);
     }
 
+    /// Sets the gauges of a hub that is deleted: nothing of it waits for anybody.
+    pub(super) fn measure_closed(&self) {
+        let it = self.metrics();
+        let waiting = [&it.turns_waiting, &it.activities_waiting, &it.batches_waiting];
+        let untaken = [&it.turns_without_worker, &it.activities_without_worker, &it.batches_without_worker];
+        let out = [&it.turns_in_flight, &it.activities_in_flight, &it.batches_in_flight];
+        for gauge in waiting.into_iter().chain(untaken).chain(out).chain([&it.workers]) {
+            gauge.set(0);
+        }
+    }
+
     /// Which site owns it, as the catalog last said to this node; `None`: it has not said.
     pub fn lease(&self) -> watch::Receiver<Option<Lease>> {
         self.links.lease.subscribe()

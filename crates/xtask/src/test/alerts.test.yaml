@@ -127,3 +127,17 @@ tests:
             exp_annotations:
               summary: "3 writes wait on the disk of east, some maybe for ten minutes: a partition is not led"
               next: outlast node queued list; outlast status
+  - name: a witness fills up while a site is down
+    interval: 10s
+    input_series:
+      - series: outlast_partitions_witness_full{instance="third"}
+        values: 0x5 2x20
+    alert_rule_test:
+      - { eval_time: 1m, alertname: OutlastWitnessFull }
+      - eval_time: 3m
+        alertname: OutlastWitnessFull
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: third }
+            exp_annotations:
+              summary: "The witness third is full for 2 partitions, which take no new work without it"
+              next: outlast node list; outlast explain OL-4011

@@ -41,6 +41,8 @@ struct Shown {
 pub struct LeaseSeen {
     /// The hub.
     pub hub: String,
+    /// The catalog has not told of its lease: nothing but `leaderless` is known.
+    pub is_unheard: bool,
     /// Every site and whether it owns the hub; none where another node says so.
     pub sites: Vec<(String, bool)>,
     /// The epoch.
@@ -62,11 +64,12 @@ pub struct LeaseSeen {
 impl LeaseMetrics {
     /// Shows this and nothing else.
     pub fn show(&self, all: &[LeaseSeen]) {
-        let of_hubs = [&self.epoch, &self.unowned, &self.moving, &self.behind, &self.leaderless];
+        let of_hubs = [&self.leaderless, &self.epoch, &self.unowned, &self.moving, &self.behind];
         let mut now = Shown::default();
         for seen in all {
-            let numbers = [seen.epoch, seen.unowned, seen.moving, seen.behind, seen.leaderless];
-            for (family, number) in of_hubs.into_iter().zip(numbers) {
+            let numbers = [seen.leaderless, seen.epoch, seen.unowned, seen.moving, seen.behind];
+            let known = if seen.is_unheard { 1 } else { numbers.len() };
+            for (family, number) in of_hubs.into_iter().zip(numbers).take(known) {
                 family.get_or_create(&of_hub(&seen.hub)).set(i64::try_from(number).unwrap_or(i64::MAX));
             }
             now.hubs.insert(seen.hub.clone());
@@ -147,5 +150,15 @@ mod tests {
         assert_eq!(lines(), ["outlast_lease_epoch{hub=\"orders\"} 3"], "another node says who owns it");
         metrics.leases.show(&[]);
         assert!(lines().is_empty());
+    }
+
+    #[test]
+    fn that_nobody_leads_is_shown_before_the_lease_is_heard_of() {
+        let metrics = Metrics::new("", Duration::ZERO);
+        let hub = "orders".to_owned();
+        metrics.leases.show(&[LeaseSeen { hub, is_unheard: true, leaderless: 8, ..LeaseSeen::default() }]);
+        let text = metrics.classic();
+        let of_hub: Vec<&str> = text.lines().filter(|line| line.contains("{hub=")).collect();
+        assert_eq!(of_hub, [r#"outlast_partitions_without_leader{hub="orders"} 8"#]);
     }
 }

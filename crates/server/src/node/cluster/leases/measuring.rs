@@ -26,9 +26,15 @@ impl Node {
         let now = timestamp(self.clock().wall());
         let see = |hub: &Arc<Hub>| {
             let lease = hub.lease().borrow().clone();
-            lease.map(|lease| seen(hub, &lease, (&sites, now)))
+            let seen = lease.map(|lease| seen(hub, &lease, (&sites, now)));
+            // As after a start without a majority, when it matters most that nobody leads.
+            let unheard =
+                || LeaseSeen { hub: hub.name().to_owned(), is_unheard: true, ..LeaseSeen::default() };
+            let is_led = |id: &PartitionId| hub.route(*id).is_some_and(|route| route.is_led());
+            let leaderless = hub.partition_ids().filter(|id| !is_led(id)).count() as u64;
+            LeaseSeen { leaderless, ..seen.unwrap_or_else(unheard) }
         };
-        self.metrics.leases.show(&self.open_hub_list().iter().filter_map(see).collect::<Vec<_>>());
+        self.metrics.leases.show(&self.open_hub_list().iter().map(see).collect::<Vec<_>>());
     }
 }
 
@@ -58,7 +64,7 @@ fn seen(hub: &Hub, lease: &Lease, (sites, now): (&BTreeSet<String>, Timestamp)) 
         behind: count(&|id| {
             is_led_here(id) && hub.dispatch().lease_epoch(id).is_some_and(|epoch| epoch.0 < lease.given().0)
         }),
-        leaderless: count(&|id| hub.route(id).is_none_or(|route| !route.is_led())),
+        ..LeaseSeen::default()
     }
 }
 
