@@ -71,6 +71,11 @@ pub(super) fn plan(sight: &Sight, party: Party<'_>) -> Plan {
     let of_hub = sight.layout.placements.iter().filter(|it| it.hub == HubId(sight.lease.hub));
     let (there, elsewhere): (Vec<_>, Vec<_>) =
         of_hub.partition(|placement| placement.replicas.iter().any(|replica| ids.contains(&replica.node)));
+    let answers = |node: NodeId| ids.contains(&node) && sight.up.contains(&node);
+    let unheard = there.iter().filter(|it| !it.replicas.iter().any(|replica| answers(replica.node))).count();
+    if unheard > 0 && !ids.is_disjoint(&sight.up) {
+        plan.against.push(format!("{unheard} partitions have no replica at {site} on a node that answers"));
+    }
     if there.is_empty() {
         plan.against.push(format!("no partition has a replica at {site}"));
     } else if !elsewhere.is_empty() {

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 
 use axum::body::Body;
 use engine::catalog::{
-    Command, Lease, LeaseCause, LeaseChange, LeaseMove, LeaseReturn, Party, Refusal, Reply,
+    Command, Lease, LeaseCause, LeaseChange, LeaseMove, LeaseReturn, NodeView, Party, Refusal, Reply,
 };
 use engine::id::NodeId;
 use serde_json::{Value, json};
@@ -186,6 +186,19 @@ async fn a_dry_run_says_what_speaks_against_a_move_and_changes_nothing() {
     );
     assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1["epoch"], 1);
     assert_eq!(ask(&api, "POST", path, json!({ "to": "north", "mode": "forced" })).await.0, 200);
+}
+
+#[test]
+fn a_replica_on_a_node_that_does_not_answer_leads_nothing_although_its_site_does() {
+    let mut sight = Leased::default().sight("orders").expect("it is there");
+    let to = Party { site: "north", app: "" };
+    let empty = NodeView { id: NodeId(9), ..sight.layout.nodes[2].clone() };
+    sight.layout.nodes.push(empty);
+    sight.up.insert(NodeId(9));
+    let told = r#"1 partitions have no replica at site "north" on a node that answers"#;
+    assert_eq!(plan(&sight, to).against, [told]);
+    sight.up.insert(NodeId(3));
+    assert!(plan(&sight, to).against.is_empty());
 }
 
 #[tokio::test]
