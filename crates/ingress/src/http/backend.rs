@@ -179,6 +179,8 @@ pub trait Backend: Send + Sync + 'static {
     fn reports(&self) -> Answer<'_, Vec<Report>>;
     /// What is wrong with the locks of each hub that says so in time.
     fn locks(&self) -> Answer<'_, Vec<(HubId, HubLocks)>>;
+    /// The lease of each open hub, as the catalog told it last.
+    fn leases_heard(&self) -> Result<Vec<Lease>, Problem>;
     /// Which node this is, and what is wrong with it.
     fn findings(&self) -> Result<(NodeId, Vec<Finding>), Problem>;
     /// What the catalog said last, where the node keeps that: one that is alone has no need to.

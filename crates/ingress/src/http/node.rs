@@ -369,6 +369,10 @@ impl Backend for NodeApi {
         })
     }
 
+    fn leases_heard(&self) -> Result<Vec<Lease>, Problem> {
+        Ok(self.node()?.open_hub_list().iter().filter_map(|hub| hub.lease().borrow().clone()).collect())
+    }
+
     fn findings(&self) -> Result<(NodeId, Vec<Finding>), Problem> {
         let node = self.node()?;
         // Some of it is read from gauges.

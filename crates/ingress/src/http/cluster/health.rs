@@ -11,8 +11,9 @@ use engine::catalog::health::{
     self, About, Finding, Health, Kind, Policy, Report, SOURCE_OWN, Subject, Verdict,
 };
 use engine::catalog::placement::Cluster;
-use engine::catalog::{Command, EDITION, Refusal, Reply};
+use engine::catalog::{Command, EDITION, Lease, Ownership, Refusal, Reply};
 use engine::id::{HubId, PartitionId};
+use engine::time::Timestamp;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use server::auth::{Action, Resource};
@@ -166,6 +167,11 @@ pub(in super::super) async fn show(
             }));
         }
     }
+    for lease in app.backend.leases_heard()? {
+        if let Some(findings) = found.get_mut(&Subject::from(Kind::Hub(HubId(lease.hub)))) {
+            findings.extend(of_lease(&layout, &lease, app.backend.wall()));
+        }
+    }
     let (me, own) = app.backend.findings()?;
     let me = layout.node(me).map_or(Kind::Cluster, |node| Kind::Node(node.id));
     found.entry(me.into()).or_default().extend(own);
@@ -211,6 +217,31 @@ fn far_behind(layout: &Layout) -> Vec<((HubId, PartitionId), Finding)> {
         }
     }
     found
+}
+
+/// That a hub has no owner, or would have none without its site although another has replicas of it.
+fn of_lease(layout: &Layout, lease: &Lease, now: Timestamp) -> Option<Finding> {
+    let owner = &lease.owner;
+    if lease.policy.ownership() == Ownership::EverySite {
+        return None;
+    }
+    if lease.unowned_since.is_some() {
+        let told = format!("site {owner:?} owns it and is gone: nobody brings it forward");
+        return Some(Finding::own(codes::LEASE_UNOWNED.id, Health::Error, told));
+    }
+    let placed = layout.placements.iter().filter(|it| it.hub.0 == lease.hub).flat_map(|it| &it.replicas);
+    let nodes = placed.filter_map(|replica| layout.node(replica.node)).filter(|node| !node.witness);
+    let others: BTreeSet<&String> = nodes.map(|node| &node.site).filter(|site| *site != owner).collect();
+    let why = if others.is_empty() {
+        return None;
+    } else if others.iter().all(|site| lease.policy.drained.contains(site)) {
+        "the other sites are drained"
+    } else if !lease.policy.fails_over(now) {
+        "its failover is paused"
+    } else {
+        return None;
+    };
+    Some(Finding::own("failover", Health::Warning, format!("it stops with site {owner:?}: {why}")))
 }
 
 fn of_lack(lack: Lack) -> Finding {
@@ -376,5 +407,25 @@ mod tests {
         };
         let told: Vec<_> = far_behind(&layout).into_iter().map(|(_, finding)| finding.description).collect();
         assert_eq!(told, ["its replica on 3 lacks 4097 entries"]);
+    }
+
+    #[test]
+    fn a_hub_without_an_owner_is_in_error_and_one_that_cannot_fail_over_has_a_warning() {
+        let mut layout = super::super::tests::layout();
+        layout
+            .nodes
+            .iter_mut()
+            .zip(["east", "west", "north"])
+            .for_each(|(it, site)| it.site = site.to_owned());
+        layout.nodes[2].witness = true;
+        let mut lease = Lease { hub: 1, owner: "east".to_owned(), ..Lease::default() };
+        let health = |lease: &Lease| of_lease(&layout, lease, Timestamp::ZERO).map(|it| it.health);
+        assert_eq!(health(&lease), None);
+        lease.policy.drained.push("west".to_owned());
+        assert_eq!(health(&lease), Some(Health::Warning));
+        lease.unowned_since = Some(Timestamp::ZERO.into());
+        assert_eq!(health(&lease), Some(Health::Error));
+        lease.policy.set_ownership(Ownership::EverySite);
+        assert_eq!(health(&lease), None, "workers of every site go on");
     }
 }

@@ -96,6 +96,10 @@ impl Backend for Fake {
         answer(Vec::new())
     }
 
+    fn leases_heard(&self) -> Result<Vec<Lease>, Problem> {
+        Ok(vec![self.leased.now().0])
+    }
+
     fn findings(&self) -> Result<(NodeId, Vec<catalog::health::Finding>), Problem> {
         Ok((NodeId(1), Vec::new()))
     }
