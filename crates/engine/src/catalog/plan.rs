@@ -5,7 +5,9 @@
 
 use bytes::Bytes;
 
-use crate::catalog::{Audited, Refusal, Reply, State};
+use crate::catalog::rows::{hub_key, lease_key, placed_key, placement_key};
+use crate::catalog::{Audited, Command, Refusal, Reply, State};
+use crate::id::{HubId, PartitionId};
 use crate::partition::command::RequestId;
 use crate::rows::Loaded;
 
@@ -40,6 +42,7 @@ impl State<'_> {
         if plan.version != self.charter().version {
             return Ok(Reply::Refused(Refusal::PlanOutdated));
         }
+        self.want_new_hubs(plan)?;
         let before = self.meta.clone();
         self.is_planned = true;
         for step in &plan.steps {
@@ -56,5 +59,20 @@ impl State<'_> {
         }
         self.meta.plan = plan.token.clone();
         Ok(Reply::Noted)
+    }
+
+    /// Asks for the rows of all hubs that a plan creates: each that is missed would begin it again.
+    fn want_new_hubs(&self, plan: &ApplyPlan) -> Loaded<()> {
+        let (mut hub, mut keys) = (HubId(self.meta.hubs), Vec::new());
+        for step in &plan.steps {
+            let Some(Command::CreateHub(create)) = &step.command else { continue };
+            hub.0 = hub.0.saturating_add(1);
+            keys.extend([hub_key(&create.name), lease_key(hub)]);
+            for (partition, placed) in (0..).map(PartitionId).zip(&create.placements) {
+                keys.push(placement_key(hub, partition));
+                keys.extend(placed.nodes.iter().map(|node| placed_key(*node, hub, partition)));
+            }
+        }
+        self.tx.want(keys)
     }
 }

@@ -115,14 +115,14 @@ impl State<'_> {
 
     /// Removes a hub's placements.
     pub(super) fn forget_placements(&mut self, hub: HubId) -> Loaded<()> {
+        let mut keys = Vec::new();
         for (key, bytes) in self.tx.range(&Range::all(rows::placements(hub), usize::MAX))? {
             let row: PlacementRow = decode(&bytes);
-            for part in &row.replicas {
-                self.tx.remove(placed_key(part.node, hub, partition_of(&key)))?;
-            }
-            self.tx.remove(key)?;
+            keys.extend(row.replicas.iter().map(|part| placed_key(part.node, hub, partition_of(&key))));
+            keys.push(key);
         }
-        Ok(())
+        self.tx.want(keys.iter().cloned())?;
+        keys.into_iter().try_for_each(|key| self.tx.remove(key))
     }
 
     /// Whether some partition has no placement of its own, and so is on node 1.

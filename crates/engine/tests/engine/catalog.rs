@@ -516,6 +516,29 @@ fn a_thousand_nodes_and_no_more() {
     assert_eq!(machine.apply(register("last".to_owned())), Reply::Refused(Refusal::NodesFull));
 }
 
+#[test]
+fn many_hubs_and_many_replicas_come_and_go_without_an_attempt_for_each() {
+    let mut machine = Machine::default();
+    machine.apply(Command::RaiseEdition(RaiseEdition { to: EDITION, nodes: Vec::new() }));
+    machine.apply(Line::of("register a join=1").command());
+    let create = |number: usize, partitions: u32| {
+        let placements = (0..partitions).map(|_| Placed { nodes: vec![1] }).collect();
+        let (name, key) = (format!("h{number}"), Bytes::from_static(&[7; HUB_KEY_BYTES]));
+        Command::CreateHub(CreateHub { name, partitions, key, placements, ..CreateHub::default() })
+    };
+    let step = |number| Audited { by: "ann".to_owned(), command: Some(create(number, 1)), request: None };
+    let (token, version) = (Bytes::from_static(b"p"), machine.see(charter).version);
+    // The machine gives up after a thousand.
+    let plan = ApplyPlan { token, version, steps: (1..=1_000).map(step).collect(), request: None };
+    assert_eq!(machine.apply(Command::ApplyPlan(plan)), Reply::Noted);
+    machine.apply(create(0, 1_024));
+    machine.apply(Command::DeleteHub(DeleteHub { name: "h0".to_owned() }));
+    assert!(matches!(
+        machine.apply(Command::RemoveHub(RemoveHub { name: "h0".to_owned() })),
+        Reply::Removed(_)
+    ));
+}
+
 fn set_state(node: u64, state: NodeState, version: Option<u64>) -> Command {
     Command::SetNodeState(SetNodeState { node, state: state.into(), version })
 }

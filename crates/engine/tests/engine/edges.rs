@@ -156,25 +156,38 @@ fn a_large_turn_is_not_begun_again_for_each_partition_of_its_children() {
     assert!(machine.apply(answer).1.len() > 1_500 && rounds < 20, "{rounds}");
 }
 
-#[test]
-fn a_page_of_history_asks_for_its_large_values_at_once() {
-    let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
+/// A machine whose instance `a` was raised 26 events, each with a large value of its own.
+fn with_large_values() -> Machine {
+    let mut machine = Machine::led(Memory::Keeps);
     machine.apply(start("a", "1"));
     for letter in 'a'..='z' {
         machine.apply(store(letter.try_into().unwrap(), 9, 0..9, 1_000));
         let mut input = format!("big.{letter}9");
         name(&mut input);
-        machine.apply(Command::RaiseEvent(RaiseEvent {
-            instance: "a".into(),
-            input: Some(input),
-            ..Default::default()
-        }));
+        let event = RaiseEvent { instance: "a".into(), input: Some(input), ..Default::default() };
+        machine.apply(Command::RaiseEvent(event));
     }
+    machine
+}
+
+#[test]
+fn a_page_of_history_asks_for_its_large_values_at_once() {
+    let (mut machine, id) = (with_large_values(), InstanceId::parse("a").unwrap());
     let due = turn(&mut machine, &id, 4 << 20);
     answer(&mut machine, &due, Vec::new());
     assert!(machine.ask(|rows| view::history(rows, &id, 0, 100)).unwrap().events.len() > 26);
     let rounds = machine.rounds(|rows| view::history(rows, &id, 0, 100));
     assert!(rounds < 10, "{rounds}");
+}
+
+#[test]
+fn an_entry_that_lets_many_large_values_go_is_not_begun_again_for_each() {
+    let mut machine = with_large_values();
+    let end = Command::Terminate(Terminate { instance: "a".into(), ..Default::default() });
+    let follows = |effect| if let Effect::FollowUp(command) = effect { Some(*command) } else { None };
+    let sweep = machine.apply(end).0.into_iter().find_map(follows).unwrap();
+    let rounds = machine.rounds_of(&sweep);
+    assert!(machine.apply(sweep).1.len() > 2 * 26 && rounds < 20, "{rounds}");
 }
 
 #[test]

@@ -92,6 +92,7 @@ fn beside_failure<'a>(state: &State, instance: &Instance, actions: &'a [Action])
     if beside.is_empty() || is_long {
         return Ok(Vec::new());
     }
+    state.want_outbox_cursors()?;
     let mut confirmed: BTreeMap<i32, Confirmed> = BTreeMap::new();
     for (_, event) in state.whole_history(instance)? {
         match role(&event) {

@@ -41,8 +41,7 @@ impl State<'_> {
         let to = target.partition(self.meta.partitions);
         let key = keys::outbox_cursor(to);
         if self.tx.rows_changed() >= limits::CASCADE_ROWS_MAX && self.tx.bytes(&key).is_err() {
-            // A large entry is not begun again for each partition.
-            self.tx.want((0..self.meta.partitions).map(|to| keys::outbox_cursor(PartitionId(to))))?;
+            self.want_outbox_cursors()?;
         }
         let mut cursor: OutboxCursor = self.tx.get(&key)?.unwrap_or_default();
         cursor.last += 1;
@@ -53,6 +52,11 @@ impl State<'_> {
         self.tx.insert_bytes(keys::outbox(to, cursor.last), Bytes::from(message.encode_to_vec()));
         self.send_effect(to, cursor.last);
         self.tx.put(key, &cursor)
+    }
+
+    /// For an entry that is dear to begin again: it is not, for each partition that it sends to.
+    pub(crate) fn want_outbox_cursors(&self) -> Loaded<()> {
+        self.tx.want((0..self.meta.partitions).map(|to| keys::outbox_cursor(PartitionId(to))))
     }
 
     /// What this entry has put into the outbox of partition 0.

@@ -142,6 +142,7 @@ impl State<'_> {
         });
         moved.retain(|_, step| *step != 0);
         self.tx.want(moved.keys().map(|reference| keys::payload(reference.hash)))?;
+        self.want_idle_places(&moved)?;
         for (reference, step) in moved {
             let found = self.tx.get::<PayloadRow>(&keys::payload(reference.hash))?;
             let named_early = mutants::active(mutants::PAYLOAD_NAMED_BEFORE_ITS_PARTS);
@@ -162,6 +163,21 @@ impl State<'_> {
             self.put_payload(reference.hash, found, row)?;
         }
         Ok(Named::Here)
+    }
+
+    /// Asks for all places in the list of idle texts that these leave or take, so that they are not missed one by one.
+    fn want_idle_places(&self, moved: &BTreeMap<Reference, i64>) -> Loaded<()> {
+        let mut listed = Vec::new();
+        for (Reference { hash, .. }, step) in moved {
+            let Some(row) = self.tx.get::<PayloadRow>(&keys::payload(*hash))? else { continue };
+            if row.is_idle() {
+                listed.push(keys::payload_idle(row.until(), *hash));
+            }
+            if row.references.saturating_add_signed(*step) == 0 {
+                listed.push(keys::payload_idle(row.until().max(self.at), *hash));
+            }
+        }
+        self.tx.want(listed)
     }
 
     /// Removes a page of what nothing names and whose time is over. True: there is more.
