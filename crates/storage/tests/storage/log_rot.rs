@@ -413,42 +413,6 @@ fn a_missing_segment_is_refused_by_name() {
 }
 
 #[test]
-fn segments_before_a_gap_stay_while_anything_is_damaged() {
-    let disk = SimDisk::new(6);
-    let mut workload = Workload::new(12, 3, 900);
-    let (mut log, _) = open(&disk).unwrap();
-    for _ in 0..50 {
-        log.append(&workload.next_batch()).unwrap();
-        log.sync().unwrap();
-    }
-    drop(log);
-    let mut segments = disk.list(Path::new(DIR)).unwrap();
-    segments.retain(|path| path.extension().is_some_and(|name| name == "log"));
-    segments.sort();
-    disk.remove(&segments[1]).unwrap();
-    let mut opened = 0;
-    for offset in (0..Options::small().segment_bytes).step_by(200) {
-        let disk = disk.fork(offset);
-        assert!(disk.flip_bit(segments.last().unwrap(), offset, 0));
-        opened += u32::from(open(&disk).is_ok());
-        assert!(disk.exists(&segments[0]).unwrap(), "at {offset}");
-    }
-    assert!(opened > 0, "damage has hidden that the missing one is needed");
-}
-
-#[test]
-fn a_newest_segment_that_was_cut_short_is_refused_wherever_it_ends() {
-    let (disk, ..) = small_log(Left::Noted);
-    for offset in (0..Options::small().segment_bytes).step_by(56) {
-        let disk = disk.fork(offset);
-        disk.open(&segment(1), platform::Mode::ReadWrite).unwrap().set_len(offset).unwrap();
-        let refused = open(&disk).map(|_| ());
-        let is_named = matches!(&refused, Err(Error::CorruptLog { file, offset: at, .. }) if (file, *at) == (&segment(1), offset));
-        assert!(is_named, "at {offset}: {refused:?}");
-    }
-}
-
-#[test]
 fn a_group_whose_only_append_is_lost_is_not_forgotten_in_silence() {
     let disk = SimDisk::new(7);
     let (mut log, _) = open(&disk).unwrap();

@@ -9,6 +9,7 @@ mod contract;
 mod golden;
 mod log_crash;
 mod log_fault;
+mod log_files;
 mod log_rot;
 mod log_salvage;
 mod log_tail;

@@ -1,0 +1,59 @@
+//! A node log whose files somebody has moved or copied in part.
+//!
+//! Not here: bits that flip (`log_rot`).
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use platform::fault::SimDisk;
+use platform::{Disk, Mode};
+use storage::Error;
+use storage::log::{NodeLog, Options, Recovered};
+use storage::testing::model::Workload;
+
+const DIR: &str = "/data/log";
+
+fn open(disk: &SimDisk) -> Result<(NodeLog, Recovered), Error> {
+    NodeLog::open(Arc::new(disk.clone()), Path::new(DIR), Options::small())
+}
+
+/// A log that was not closed after so many synced appends, and its segments in order.
+fn killed_after(appends: usize) -> (SimDisk, Vec<PathBuf>) {
+    let (disk, mut workload) = (SimDisk::new(6), Workload::new(12, 3, 900));
+    let (mut log, _) = open(&disk).unwrap();
+    for _ in 0..appends {
+        log.append(&workload.next_batch()).unwrap();
+        log.sync().unwrap();
+    }
+    let mut segments = disk.list(Path::new(DIR)).unwrap();
+    segments.retain(|path| path.extension().is_some_and(|name| name == "log"));
+    segments.sort();
+    (disk, segments)
+}
+
+#[test]
+fn segments_before_a_gap_stay_while_anything_is_damaged() {
+    let (disk, segments) = killed_after(50);
+    disk.remove(&segments[1]).unwrap();
+    let mut opened = 0;
+    for offset in (0..Options::small().segment_bytes).step_by(200) {
+        let disk = disk.fork(offset);
+        assert!(disk.flip_bit(segments.last().unwrap(), offset, 0));
+        opened += u32::from(open(&disk).is_ok());
+        assert!(disk.exists(&segments[0]).unwrap(), "at {offset}");
+    }
+    assert!(opened > 0, "damage has hidden that the missing one is needed");
+}
+
+#[test]
+fn a_newest_segment_that_was_cut_short_is_refused_wherever_it_ends() {
+    let (disk, segments) = killed_after(20);
+    let newest = segments.last().unwrap();
+    for offset in (0..Options::small().segment_bytes).step_by(56) {
+        let disk = disk.fork(offset);
+        disk.open(newest, Mode::ReadWrite).unwrap().set_len(offset).unwrap();
+        let refused = open(&disk).map(|_| ());
+        let is_named = matches!(&refused, Err(Error::CorruptLog { file, offset: at, .. }) if (file, *at) == (newest, offset));
+        assert!(is_named, "at {offset}: {refused:?}");
+    }
+}
