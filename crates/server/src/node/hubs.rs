@@ -572,7 +572,7 @@ impl Node {
 
 /// Does it to its end, also when who asked for it goes away: on a node alone nobody else would close what the
 /// catalog has deleted.
-pub async fn to_its_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+async fn to_its_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
     match tokio::spawn(work).await {
         Ok(done) => done,
         Err(failed) => match failed.try_into_panic() {

@@ -44,7 +44,7 @@ use self::cluster::{Hearing, Place, Seats};
 pub use self::hub::Hub;
 pub use self::hub_tasks::follow_late_changes;
 pub(crate) use self::hub_tasks::{for_each_led_partition, for_each_open_hub};
-pub use self::hubs::{HUB_DEFAULT, HubError, to_its_end};
+pub use self::hubs::{HUB_DEFAULT, HubError};
 use self::layout::Layout;
 use self::log_writer::SharedLog;
 use self::member::Member;

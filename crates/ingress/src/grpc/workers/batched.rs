@@ -5,14 +5,13 @@
 //! for company. Not here: what an answer means (`answers`).
 
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::pin::Pin;
-use std::sync::Arc;
+use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use engine::limits::PAYLOAD_BYTES_MIN;
-use futures_util::future::poll_immediate;
 use futures_util::stream::{BoxStream, FuturesUnordered, try_unfold};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use hyper::body::Incoming;
@@ -20,8 +19,9 @@ use outlast_proto::durable_task::EntityBatchResult;
 use outlast_proto::worker::{Refusal, ToWorker};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use server::node::{Hub, to_its_end};
+use server::node::Hub;
 use server::observe::codes;
+use server::partition::messages::Unavailable;
 use tokio_stream::Stream;
 use tonic::Status;
 
@@ -41,9 +41,11 @@ const ITEMS: u32 = 1;
 const BATCH_BYTES: usize = 256 << 10;
 /// Answers on their way to their partitions. A worker with more is read no further.
 const ANSWERING_MAX: usize = 20_000;
+/// After once to twice this a message that has not left counts as unread.
+const UNREAD_AFTER: Duration = Duration::from_secs(1);
 
 /// Opens a worker's stream.
-pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Work, Status> {
+pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Said, Status> {
     let mut incoming = messages(body, Arc::clone(&call.shared));
     let first = unary::in_time(incoming.try_next(), &call.shared.options).await??;
     call.is_still_known()?;
@@ -55,7 +57,7 @@ pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Work, St
     let shared = Arc::clone(&call.shared);
     let items = stream::open(call, opening, keeps).await?;
     let answering = FuturesUnordered::new();
-    Ok(Work {
+    let work = Arc::new(Mutex::new(Work {
         items,
         site,
         incoming: Some(incoming),
@@ -63,7 +65,13 @@ pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Work, St
         shared,
         answering,
         unsettled: Unsettled::default(),
-    })
+        refused: Vec::new(),
+        failed: None,
+        asked: 0,
+        is_sending: false,
+    }));
+    tokio::spawn(look_after(Arc::downgrade(&work)));
+    Ok(Said(work))
 }
 
 fn messages(body: Incoming, shared: Arc<Shared>) -> Messages {
@@ -77,7 +85,7 @@ type Messages = BoxStream<'static, Result<FromWorker, Status>>;
 type Answering = Pin<Box<dyn Future<Output = (u64, Option<Refusal>)> + Send>>;
 
 /// One worker's stream.
-pub(in crate::grpc) struct Work {
+struct Work {
     items: WorkItems,
     /// Where the worker is.
     site: String,
@@ -87,6 +95,13 @@ pub(in crate::grpc) struct Work {
     shared: Arc<Shared>,
     answering: FuturesUnordered<Answering>,
     unsettled: Unsettled,
+    /// Answers that did not count, of which the worker was not told yet.
+    refused: Vec<Refusal>,
+    /// Why it is to end, where that was found while nothing could be sent.
+    failed: Option<Status>,
+    /// How often it was asked for a message, and whether it had one the last time.
+    asked: u64,
+    is_sending: bool,
 }
 
 /// The worker's messages by number, as far as they have answers that are not settled.
@@ -161,17 +176,15 @@ impl Work {
         self.unsettled.opened(number, answers);
         for answer in turns {
             let (shared, hub) = (Arc::clone(&self.shared), Arc::clone(&self.hub));
-            // The last part of a turn stands for all of them.
-            let bytes = if answer.chunk_index.is_some() { usize::MAX } else { answer.encoded_len() };
-            self.settle(bytes, Box::pin(settle_turn(shared, hub, number, answer)));
+            self.answering.push(Box::pin(settle_turn(shared, hub, number, answer)));
         }
         for answer in activities {
             let (hub, site) = (Arc::clone(&self.hub), self.site.clone());
-            self.settle(answer.encoded_len(), Box::pin(settle_activity(hub, number, answer, site)));
+            self.answering.push(Box::pin(settle_activity(hub, number, answer, site)));
         }
         for answer in batches {
             let (shared, hub) = (Arc::clone(&self.shared), Arc::clone(&self.hub));
-            self.settle(answer.encoded_len(), Box::pin(settle_batch(shared, hub, number, answer)));
+            self.answering.push(Box::pin(settle_batch(shared, hub, number, answer)));
         }
         for token in returned {
             answers::give_back(&self.hub, &token);
@@ -179,23 +192,31 @@ impl Work {
         Ok(())
     }
 
-    /// Begins with an answer of so many bytes.
-    fn settle(&self, bytes: usize, answering: Answering) {
-        self.answering.push(if bytes < PAYLOAD_BYTES_MIN {
-            answering
-        } else {
-            Box::pin(by_itself(answering))
-        });
+    /// Takes note of the answers that are settled by now.
+    fn settle(&mut self, context: &mut Context<'_>) {
+        while let Poll::Ready(Some((number, refusal))) = self.answering.poll_next_unpin(context) {
+            self.unsettled.settled(number);
+            self.refused.extend(refusal);
+        }
+    }
+
+    /// Goes on with what the worker says while it reads nothing.
+    fn go_on_unread(&mut self, context: &mut Context<'_>) {
+        let heard = self.hear(context);
+        self.settle(context);
+        let flooded =
+            (self.refused.len() > ANSWERING_MAX).then(|| status::unavailable(&Unavailable::Overloaded));
+        if let Some(why) = heard.err().or(flooded) {
+            self.incoming = None;
+            self.failed.get_or_insert(why);
+        }
     }
 
     /// What there is to say; empty if nothing.
     fn say(&mut self, context: &mut Context<'_>) -> Result<BytesMut, Status> {
         let mut said = BytesMut::new();
-        let mut refused = Vec::new();
-        while let Poll::Ready(Some((number, refusal))) = self.answering.poll_next_unpin(context) {
-            self.unsettled.settled(number);
-            refused.extend(refusal);
-        }
+        self.settle(context);
+        let refused = std::mem::take(&mut self.refused);
         let settled = self.unsettled.news();
         if settled.is_some() || !refused.is_empty() {
             let settled = ToWorker { settled: settled.unwrap_or(0), refused, items: Vec::new() };
@@ -212,32 +233,55 @@ impl Work {
     }
 }
 
-/// An answer with large texts holds room that all hubs of the node share, and a stream stands still while its worker
-/// reads nothing: so it goes on in a task. It begins here, since the parts of a turn count in their order.
-async fn by_itself(mut answering: Answering) -> (u64, Option<Refusal>) {
-    match poll_immediate(&mut answering).await {
-        Some(settled) => settled,
-        None => to_its_end(answering).await,
-    }
-}
-
 fn put_item(out: &mut BytesMut, item: &Bytes) {
     encode_key(ITEMS, WireType::LengthDelimited, out);
     encode_varint(u64::try_from(item.len()).unwrap_or(u64::MAX), out);
     out.put_slice(item);
 }
 
-impl Stream for Work {
+/// What a worker is sent.
+pub(in crate::grpc) struct Said(Arc<Mutex<Work>>);
+
+fn lock(work: &Mutex<Work>) -> MutexGuard<'_, Work> {
+    work.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Stream for Said {
     type Item = Result<Bytes, Status>;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let said = self.hear(context).and_then(|()| self.say(context));
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let mut work = lock(&self.0);
+        let heard = work.failed.take().map_or_else(|| work.hear(context), Err);
+        let said = heard.and_then(|()| work.say(context));
+        work.asked += 1;
+        work.is_sending = said.as_ref().is_ok_and(|said| !said.is_empty());
         match said {
             Ok(said) if !said.is_empty() => Poll::Ready(Some(Ok(said.freeze()))),
-            Ok(_) if self.incoming.is_none() && self.answering.is_empty() => Poll::Ready(None),
+            Ok(_) if work.incoming.is_none() && work.answering.is_empty() => Poll::Ready(None),
             Ok(_) => Poll::Pending,
             Err(status) => Poll::Ready(Some(Err(status))),
         }
+    }
+}
+
+/// A stream is not asked for more while its worker does not read, and its answers hold what others need: room for
+/// messages and large texts, places at partitions. So this drives them then, until the stream is asked again or gone.
+async fn look_after(work: Weak<Mutex<Work>>) {
+    let mut before = None;
+    while let Some(asked) = work.upgrade().map(|work| lock(&work).asked) {
+        let stands_still = before.replace(asked) == Some(asked);
+        let mut pause = pin!(tokio::time::sleep(UNREAD_AFTER));
+        poll_fn(|context| {
+            if let Some(work) = work.upgrade().filter(|_| stands_still) {
+                let mut work = lock(&work);
+                // One that has nothing to send waits itself, and is not to lose its wake-ups to this task.
+                if work.is_sending && work.asked == asked {
+                    work.go_on_unread(context);
+                }
+            }
+            pause.as_mut().poll(context)
+        })
+        .await;
     }
 }
 
@@ -281,8 +325,6 @@ fn refusal(completion_token: String, status: &Status) -> Refusal {
 
 #[cfg(test)]
 mod tests {
-    use tokio::sync::oneshot;
-
     use super::*;
 
     #[test]
@@ -307,19 +349,5 @@ mod tests {
         put_item(&mut said, &item.encode_to_vec().into());
         let read = ToWorker::decode(said.freeze()).expect("a message");
         assert_eq!(read.items, [item.clone(), item]);
-    }
-
-    #[tokio::test]
-    async fn a_large_answer_gives_its_room_back_although_its_stream_stands_still() {
-        let ((commit, committed), (room, is_free)) = (oneshot::channel::<()>(), oneshot::channel::<()>());
-        let mut answering = Box::pin(by_itself(Box::pin(async move {
-            committed.await.expect("it is committed");
-            drop(room);
-            (7, None)
-        })));
-        assert_eq!(poll_immediate(&mut answering).await, None);
-        commit.send(()).expect("it waits");
-        assert!(is_free.await.is_err());
-        assert_eq!(answering.await, (7, None));
     }
 }

@@ -250,6 +250,28 @@ async fn a_stream_whose_message_finds_no_room_ends_and_its_work_goes_to_the_next
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn answers_of_a_worker_that_reads_nothing_are_carried_out() {
+    let bench = Bench::new().await;
+    let mut worker = Lister::connect(&bench).await;
+    bench.start("a", "n").await;
+    let (_, token) = worker.next().await;
+    // More than its window takes.
+    for number in 0..5 {
+        let (instance_id, input) = (format!("large-{number}"), Some("x".repeat(1 << 20)));
+        let start =
+            proto::CreateInstanceRequest { instance_id, name: "n".into(), input, ..Default::default() };
+        bench.client.clone().start_instance(start).await.expect("it starts");
+    }
+    let output = "y".repeat(1 << 20);
+    worker.say(turn(&token, vec![done(&output)])).await;
+    assert_eq!(bench.wait("a").await.output, Some(output));
+    worker.all_settled().await;
+    assert_eq!(worker.refused, []);
+    drop(worker);
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_that_stands_still_within_a_message_ends_and_its_work_goes_to_another() {
     use http_body_util::{BodyExt as _, StreamBody};
     use tokio_stream::StreamExt as _;
