@@ -41,7 +41,7 @@ struct Shown {
 pub struct LeaseSeen {
     /// The hub.
     pub hub: String,
-    /// The catalog has not told of its lease: nothing but `leaderless` is known.
+    /// The catalog has not told of its lease, or too long ago: nothing but `leaderless` is known.
     pub is_unheard: bool,
     /// Every site and whether it owns the hub; none where another node says so.
     pub sites: Vec<(String, bool)>,
@@ -71,6 +71,9 @@ impl LeaseMetrics {
             let known = if seen.is_unheard { 1 } else { numbers.len() };
             for (family, number) in of_hubs.into_iter().zip(numbers).take(known) {
                 family.get_or_create(&of_hub(&seen.hub)).set(i64::try_from(number).unwrap_or(i64::MAX));
+            }
+            for family in of_hubs.into_iter().skip(known) {
+                family.remove(&of_hub(&seen.hub));
             }
             now.hubs.insert(seen.hub.clone());
             for (site, owns) in &seen.sites {
@@ -153,9 +156,10 @@ mod tests {
     }
 
     #[test]
-    fn that_nobody_leads_is_shown_before_the_lease_is_heard_of() {
+    fn that_nobody_leads_is_all_that_is_shown_while_the_lease_is_not_heard_of() {
         let metrics = Metrics::new("", Duration::ZERO);
         let hub = "orders".to_owned();
+        metrics.leases.show(&[LeaseSeen { hub: hub.clone(), unowned: 9, ..LeaseSeen::default() }]);
         metrics.leases.show(&[LeaseSeen { hub, is_unheard: true, leaderless: 8, ..LeaseSeen::default() }]);
         let text = metrics.classic();
         let of_hub: Vec<&str> = text.lines().filter(|line| line.contains("{hub=")).collect();

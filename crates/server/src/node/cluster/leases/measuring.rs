@@ -25,7 +25,8 @@ impl Node {
         let sites: BTreeSet<String> = sites.chain([self.gateway().site().to_owned()]).collect();
         let now = timestamp(self.clock().wall());
         let see = |hub: &Arc<Hub>| {
-            let lease = hub.lease().borrow().clone();
+            // What a node has heard before it was cut off would keep alerts firing for a hub that is well again.
+            let lease = hub.lease().borrow().clone().filter(|_| self.gateway().serves());
             let seen = lease.map(|lease| seen(hub, &lease, (&sites, now)));
             // As after a start without a majority, when it matters most that nobody leads.
             let unheard =
