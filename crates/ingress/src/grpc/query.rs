@@ -312,7 +312,10 @@ async fn purge_filtered(
         let ids: Vec<String> = page.items.into_iter().map(|(_, view)| view.instance.to_string()).collect();
         count += in_bulk(hub, purge_all(call, hub, &ids, &like)).await?;
         match page.next {
-            Some(next) if deadline.is_none_or(|deadline| clock.monotonic() < deadline) => from = next,
+            // The next call begins at the beginning again: one that has purged nothing would never get further.
+            Some(next) if count == 0 || deadline.is_none_or(|deadline| clock.monotonic() < deadline) => {
+                from = next
+            }
             next => return Ok((count, next.is_none())),
         }
     }

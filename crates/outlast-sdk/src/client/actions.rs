@@ -83,18 +83,22 @@ impl Client {
     /// # Errors
     /// The server did not answer.
     pub async fn purge(&self, instance_id: &str) -> Result<u32, Error> {
-        self.purge_request(pb::purge_instances_request::Request::InstanceId(instance_id.to_owned())).await
+        Ok(self
+            .purge_request(pb::purge_instances_request::Request::InstanceId(instance_id.to_owned()))
+            .await?
+            .0)
     }
 
+    /// How many were deleted, and whether the server has stopped before the end.
     pub(super) async fn purge_request(
         &self,
         which: pb::purge_instances_request::Request,
-    ) -> Result<u32, Error> {
+    ) -> Result<(u32, bool), Error> {
         let request =
             pb::PurgeInstancesRequest { request: Some(which), recursive: true, is_orchestration: true };
         let answer = self.link.stub().purge_instances(self.link.unary(request)).await;
         let answer = answer.map_err(|status| self.link.error(&status))?.into_inner();
-        Ok(u32::try_from(answer.deleted_instance_count).unwrap_or(0))
+        Ok((u32::try_from(answer.deleted_instance_count).unwrap_or(0), answer.is_complete == Some(false)))
     }
 
     /// Lets a failed instance go on where it failed: the failed steps are forgotten and made again.

@@ -199,8 +199,17 @@ impl Client {
             created_time_from: query.created_from.map(time::to_wire),
             created_time_to: query.created_to.map(time::to_wire),
             runtime_status: query.statuses(),
-            timeout: None,
+            // However many there are, each call is answered in time.
+            timeout: (self.link.deadline / 2).try_into().ok(),
         };
-        self.purge_request(pb::purge_instances_request::Request::PurgeInstanceFilter(filter)).await
+        let which = pb::purge_instances_request::Request::PurgeInstanceFilter(filter);
+        let mut all = 0_u32;
+        loop {
+            let (count, has_more) = self.purge_request(which.clone()).await?;
+            all = all.saturating_add(count);
+            if !has_more || count == 0 {
+                return Ok(all);
+            }
+        }
     }
 }

@@ -259,6 +259,7 @@ async fn a_purge_stops_at_its_time_and_goes_on_when_it_is_asked_again() {
     }
     assert_eq!(counts.iter().sum::<i32>(), 150);
     assert!(counts.len() > 2 && counts.iter().all(|count| *count <= 64), "{counts:?}");
+    assert!(counts.iter().rev().skip(1).all(|count| *count > 0), "each gets further: {counts:?}");
     assert!(bench.get("stays").await.is_some());
     bench.stop().await;
 }
