@@ -10,7 +10,7 @@ use engine::partition::command::*;
 use engine::partition::effect::{Effect, Refusal, Reply};
 use engine::partition::view;
 
-use crate::payloads::{answer, name, start, store, turn};
+use crate::payloads::{answer, completion, name, start, store, turn};
 use crate::support::{LINEAGE, Machine, Memory, raise_epoch};
 
 #[test]
@@ -110,15 +110,8 @@ fn a_long_inbox_is_not_loaded_chunk_by_chunk() {
     let event = RaiseEvent { instance: "a".into(), input: Some("x".repeat(5_000)), ..Default::default() };
     (0..200).for_each(|_| drop(machine.apply(Command::RaiseEvent(event.clone()))));
     let due = turn(&mut machine, &id, 4 << 20);
-    let answer = CompleteOrchestrationTurn {
-        instance: "a".into(),
-        execution: due.execution,
-        epoch: machine.epoch(),
-        turn: due.turn,
-        delivered: due.delivered,
-        ..Default::default()
-    };
-    let rounds = machine.rounds_of(&Command::CompleteOrchestrationTurn(answer));
+    let answer = completion(&machine, &due, Vec::new());
+    let rounds = machine.rounds_of(&answer);
     assert!(due.delivered == 201 && rounds < 30, "{rounds}");
 }
 
@@ -142,16 +135,7 @@ fn a_large_turn_is_not_begun_again_for_each_partition_of_its_children() {
             if id < 300 { ActionKind::ScheduleTask(task) } else { ActionKind::CreateSubOrchestration(child) };
         Action { id, kind: Some(kind) }
     };
-    let answer = CompleteOrchestrationTurn {
-        instance: "a".into(),
-        execution: due.execution,
-        epoch: machine.epoch(),
-        turn: due.turn,
-        delivered: due.delivered,
-        actions: (1..1_000).map(action).collect(),
-        ..Default::default()
-    };
-    let answer = Command::CompleteOrchestrationTurn(answer);
+    let answer = completion(&machine, &due, (1..1_000).map(action).collect());
     let rounds = machine.rounds_of(&answer);
     assert!(machine.apply(answer).1.len() > 1_500 && rounds < 20, "{rounds}");
 }

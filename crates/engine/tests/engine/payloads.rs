@@ -101,7 +101,12 @@ pub(crate) fn turn(machine: &mut Machine, id: &InstanceId, bytes_max: usize) -> 
 }
 
 pub(crate) fn answer(machine: &mut Machine, turn: &view::Turn, actions: Vec<Action>) -> WriteSet {
-    let command = CompleteOrchestrationTurn {
+    machine.apply(completion(machine, turn, actions)).1
+}
+
+/// What [`answer`] applies.
+pub(crate) fn completion(machine: &Machine, turn: &view::Turn, actions: Vec<Action>) -> Command {
+    Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
         instance: turn.instance.as_str().to_owned(),
         execution: turn.execution.clone(),
         epoch: machine.epoch(),
@@ -110,8 +115,7 @@ pub(crate) fn answer(machine: &mut Machine, turn: &view::Turn, actions: Vec<Acti
         delivered: turn.delivered,
         actions,
         ..CompleteOrchestrationTurn::default()
-    };
-    machine.apply(Command::CompleteOrchestrationTurn(command)).1
+    })
 }
 
 #[test]
