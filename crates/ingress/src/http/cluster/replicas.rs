@@ -92,8 +92,7 @@ pub(in super::super) async fn rebuild(
     }
     let few = || stays("fewer than two other replicas would be left to make it from".to_owned());
     let command = without(placement, replica.replica).ok_or_else(few)?;
-    let works = |node: &NodeId| !layout.absent.is_silent(*node) && !layout.absent.full.contains(node);
-    let heard = command.nodes.iter().copied().map(NodeId).filter(works).count();
+    let heard = command.nodes.iter().filter(|node| layout.absent.bars(NodeId(**node)).is_none()).count();
     if heard * 2 <= command.nodes.len() {
         return Err(stays(format!(
             "it is needed: only {heard} of the {} others are heard and have room",

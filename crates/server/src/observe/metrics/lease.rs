@@ -67,13 +67,17 @@ impl LeaseMetrics {
         let of_hubs = [&self.leaderless, &self.epoch, &self.unowned, &self.moving, &self.behind];
         let mut now = Shown::default();
         for seen in all {
-            let numbers = [seen.leaderless, seen.epoch, seen.unowned, seen.moving, seen.behind];
-            let known = if seen.is_unheard { 1 } else { numbers.len() };
-            for (family, number) in of_hubs.into_iter().zip(numbers).take(known) {
-                family.get_or_create(&of_hub(&seen.hub)).set(i64::try_from(number).unwrap_or(i64::MAX));
-            }
-            for family in of_hubs.into_iter().skip(known) {
-                family.remove(&of_hub(&seen.hub));
+            let heard = |number| (!seen.is_unheard).then_some(number);
+            let [epoch, unowned, moving, behind] =
+                [seen.epoch, seen.unowned, seen.moving, seen.behind].map(heard);
+            for (family, number) in
+                of_hubs.into_iter().zip([Some(seen.leaderless), epoch, unowned, moving, behind])
+            {
+                if let Some(number) = number {
+                    family.get_or_create(&of_hub(&seen.hub)).set(i64::try_from(number).unwrap_or(i64::MAX));
+                } else {
+                    family.remove(&of_hub(&seen.hub));
+                }
             }
             now.hubs.insert(seen.hub.clone());
             for (site, owns) in &seen.sites {

@@ -262,9 +262,9 @@ impl Passed {
     fn go_from(self, history: &History, reading: &Reading, asked_last: usize) -> Option<usize> {
         let last = reading.turns.len().saturating_sub(1);
         let own = history.last().and_then(|(_, event)| failure(event));
-        let quoted = |met: Vec<(usize, String)>| {
+        let quoted = |met: BTreeMap<String, usize>| {
             // Every text has the empty one in it.
-            let quotes = met.iter().map(|(asked, quote)| (quote.as_str(), *asked));
+            let quotes = met.iter().map(|(quote, asked)| (quote.as_str(), *asked));
             let quotes = quotes.filter(|(quote, _)| !quote.is_empty() || self == Self::IfSuspected);
             let causes = std::iter::successors(own, |failure| failure.inner_failure.as_deref());
             first_quoted(causes.map(|cause| cause.error_message.as_str()), quotes.collect())
@@ -288,7 +288,7 @@ fn unanswered(
     history: &History,
     reading: &Reading,
     is_meant: &dyn Fn(usize) -> bool,
-) -> Vec<(usize, String)> {
+) -> BTreeMap<String, usize> {
     let mut latest: BTreeMap<String, usize> = BTreeMap::new();
     for step in &reading.steps {
         if let Standing::Failed { at, turn } = step.standing
@@ -300,7 +300,7 @@ fn unanswered(
             *asked = (*asked).max(*reading.retries.first_asked.get(&at).unwrap_or(&step.asked));
         }
     }
-    latest.into_iter().map(|(quote, asked)| (asked, quote)).collect()
+    latest
 }
 
 /// A quote among others, which are in the order of their texts.
