@@ -34,8 +34,8 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     let found = survey::survey(&*disk, dir)?;
     check_presence(dir, &found, known)?;
     check_one_log(dir, &found)?;
-    check_length(&*disk, dir, &found)?;
-    let (outcome, damage) = replay(&*disk, dir, &found)?;
+    let Replayed { outcome, damage, newest_bytes } = replay(&*disk, dir, &found)?;
+    check_length(&*disk, dir, &found, newest_bytes)?;
     check_oldest(&*disk, dir, &found, outcome.oldest, known)?;
     if outcome.roster == Roster::GroupsMayBeMissing {
         // A roll call would list those that are known, and the next start would take them for all.
@@ -94,14 +94,9 @@ fn check_one_log(dir: &Path, found: &Survey) -> Result<(), Error> {
 }
 
 /// A segment has its size before it has its name. The newest, cut short since, would pass for a log that ends there.
-fn check_length(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<(), Error> {
+fn check_length(disk: &dyn Disk, dir: &Path, found: &Survey, said: u64) -> Result<(), Error> {
     let Some(newest) = found.ordinals.last().copied() else { return Ok(()) };
-    let first = found.reading.steps.iter().find_map(|step| match step {
-        Step::Append(frames) => frames.first().is_some_and(|it| it.ordinal == newest).then_some(frames),
-        Step::Lost { .. } => None,
-    });
-    let said = first.map(|frames| Pages::new(disk, dir).append(frames)).transpose()?;
-    let made = said.map_or(0, |append| append.segment_bytes).max(APART);
+    let made = said.max(APART);
     let Segment { path: file, size, .. } = segment::open(disk, dir, newest, Mode::Read)?;
     if size >= made {
         return Ok(());
@@ -178,7 +173,16 @@ fn has_remnant(found: &Survey, newest: u64, bytes: &[u8]) -> bool {
         || Header::follows(from(note), sequence, chain)
 }
 
-fn replay(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<(Outcome, Vec<Damage>), Error> {
+/// What the appends say.
+struct Replayed {
+    outcome: Outcome,
+    damage: Vec<Damage>,
+    /// The size that the newest segment was made with; 0 where nothing in it says so.
+    newest_bytes: u64,
+}
+
+fn replay(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<Replayed, Error> {
+    let mut newest_bytes = 0;
     let (mut replay, mut pages, mut damage) = (Replay::default(), Pages::new(disk, dir), Vec::new());
     for step in &found.reading.steps {
         match step {
@@ -186,6 +190,9 @@ fn replay(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<(Outcome, Vec<D
                 let append = pages.append(frames)?;
                 let Some(first) = frames.first() else { continue };
                 replay.take(&append, first.header.sequence, first.ordinal);
+                if found.ordinals.last() == Some(&first.ordinal) {
+                    newest_bytes = newest_bytes.max(append.segment_bytes);
+                }
             }
             Step::Lost { from, .. } => {
                 let Some(place) = step.damage(dir) else { continue };
@@ -194,7 +201,7 @@ fn replay(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<(Outcome, Vec<D
             }
         }
     }
-    Ok((replay.finish(), damage))
+    Ok(Replayed { outcome: replay.finish(), damage, newest_bytes })
 }
 
 /// The newest segment, ready to go on in.
