@@ -139,15 +139,17 @@ pub(super) fn of_locks(hub: &model::Hub) -> Vec<Warning> {
 
 /// What is wrong with who owns a hub.
 pub(super) fn owner_missed(hub: &str, lease: &Lease) -> Vec<Warning> {
-    let is_gone = lease.unowned_since.is_some().then(|| {
-        warning(&codes::LEASE_UNOWNED, format!("hub {hub}: site {:?} owns it and is gone", lease.owner))
-    });
-    let is_everybodys = (lease.policy.ownership() == Ownership::EverySite)
-        .then(|| warning(&codes::OWNED_BY_EVERY_SITE, format!("hub {hub}")));
+    // Where every site brings it forward, nobody waits for the one that is named as its owner.
+    let unusual = if lease.policy.ownership() == Ownership::EverySite {
+        Some(warning(&codes::OWNED_BY_EVERY_SITE, format!("hub {hub}")))
+    } else {
+        let detail = || format!("hub {hub}: site {:?} owns it and is gone", lease.owner);
+        lease.unowned_since.map(|_| warning(&codes::LEASE_UNOWNED, detail()))
+    };
     let drained = &lease.policy.drained;
     let is_drained = (!drained.is_empty())
         .then(|| warning(&codes::SITE_DRAINED, format!("hub {hub}: not to {}", drained.join(", "))));
-    is_gone.into_iter().chain(is_everybodys).chain(is_drained).collect()
+    unusual.into_iter().chain(is_drained).collect()
 }
 
 /// That the catalog does not answer; what is shown was heard then, or never since the node began.
@@ -329,5 +331,15 @@ mod tests {
             "n2 silent for 3 min, others take the place of its replicas where a node is left for them"
         );
         assert!(told(None).ends_with("its replicas stay, because half of all nodes or more are silent"));
+    }
+
+    #[test]
+    fn a_hub_of_every_site_misses_no_owner() {
+        let mut lease = Lease { unowned_since: Some(Timestamp::ZERO.into()), ..Lease::default() };
+        let told =
+            |lease: &Lease| owner_missed("orders", lease).into_iter().map(|it| it.code).collect::<Vec<_>>();
+        assert_eq!(told(&lease), [codes::LEASE_UNOWNED.id]);
+        lease.policy.set_ownership(Ownership::EverySite);
+        assert_eq!(told(&lease), [codes::OWNED_BY_EVERY_SITE.id]);
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use engine::catalog::{Lease, LeaseCause};
+use engine::catalog::{Lease, LeaseCause, Ownership};
 use engine::id::PartitionId;
 use engine::time::Timestamp;
 
@@ -69,9 +69,22 @@ fn seen(hub: &Hub, lease: &Lease, (sites, now): (&BTreeSet<String>, Timestamp)) 
     }
 }
 
-/// Since when a hub has no owner that could bring it forward.
+/// Since when a hub waits for an owner that could bring it forward; one that every site brings forward never does.
 fn unowned_since(lease: &Lease) -> Option<Timestamp> {
     let fails_over = lease.moving.as_ref().filter(|moving| moving.cause() == LeaseCause::Failover);
     let since = lease.unowned_since.or_else(|| fails_over.map(|moving| moving.began));
-    since.map(Timestamp::from)
+    since.filter(|_| lease.policy.ownership() != Ownership::EverySite).map(Timestamp::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hub_of_every_site_waits_for_no_owner() {
+        let mut lease = Lease { unowned_since: Some(Timestamp::ZERO.into()), ..Lease::default() };
+        assert_eq!(unowned_since(&lease), Some(Timestamp::ZERO));
+        lease.policy.set_ownership(Ownership::EverySite);
+        assert_eq!(unowned_since(&lease), None);
+    }
 }
