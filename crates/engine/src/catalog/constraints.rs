@@ -115,6 +115,9 @@ pub struct SetReplication {
     /// With how few it can do.
     #[prost(uint32, tag = "4")]
     pub min: u32,
+    /// The version of the charter that it was worked out at, if it is to count only at that one.
+    #[prost(uint64, optional, tag = "5")]
+    pub version: Option<u64>,
 }
 
 impl From<&HubView> for SetReplication {
@@ -124,6 +127,7 @@ impl From<&HubView> for SetReplication {
             survive: hub.survive.into(),
             target: hub.replicas_target,
             min: hub.replicas_min,
+            version: None,
         }
     }
 }
@@ -168,6 +172,9 @@ impl State<'_> {
             return Ok(Reply::Refused(Refusal::PlacementInvalid));
         }
         let Some(mut row) = self.row(&command.name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
+        if command.version.is_some_and(|version| version != self.charter().version) {
+            return Ok(Reply::Refused(Refusal::PlanOutdated));
+        }
         (row.survive, row.replicas_target, row.replicas_min) = (survive, target, min);
         self.store(&row)?;
         Ok(Reply::Noted)

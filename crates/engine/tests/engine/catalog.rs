@@ -232,6 +232,7 @@ impl<'a> Line<'a> {
                 survive: self.number("survive").try_into().unwrap(),
                 target: self.number("target").try_into().unwrap(),
                 min: self.number("min").try_into().unwrap(),
+                version: self.value("version").parse().ok(),
             }),
             "capacity" => Command::SetNodeCapacity(SetNodeCapacity {
                 node: name.parse().unwrap(),
@@ -390,7 +391,7 @@ pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 24] = [
+pub(crate) const TRANSCRIPTS: [&str; 25] = [
     "nodes.txt",
     "placement.txt",
     "seeds.txt",
@@ -413,6 +414,7 @@ pub(crate) const TRANSCRIPTS: [&str; 24] = [
     "drains.txt",
     "sent-again.txt",
     "replication.txt",
+    "replication-twice.txt",
     "lease-site-gone.txt",
     "lease-undelete.txt",
 ];

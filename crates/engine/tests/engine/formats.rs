@@ -259,6 +259,7 @@ fn the_catalogs_rows_of_version_1_are_read_as_they_were_written() {
         ("catalog-drains.txt", "drains.txt"),
         ("catalog-sent-again.txt", "sent-again.txt"),
         ("catalog-replication.txt", "replication.txt"),
+        ("catalog-replication-twice.txt", "replication-twice.txt"),
         ("catalog-lease-site-gone.txt", "lease-site-gone.txt"),
         ("catalog-lease-undelete.txt", "lease-undelete.txt"),
     ];

@@ -10,6 +10,7 @@ use axum::extract::State;
 use engine::catalog::placement::{loads, obstacle_to};
 use engine::catalog::{
     Command, HubView, PlacementPolicy, REPLICAS_MIN, Refusal, Reply, SetNodeCapacity, SetPlacementPolicy,
+    SetReplication,
 };
 use serde::{Deserialize, Serialize};
 use server::auth::{Action, Resource};
@@ -23,7 +24,7 @@ use super::super::model::{Hub, HubSurvive, validate_replicas, whole_number};
 use super::super::problem::Problem;
 use super::super::specification::routes::check_unlocked;
 use super::super::{App, shapes};
-use super::routes::{NodePath, find, find_hub};
+use super::routes::{JUDGEMENTS_MAX, NodePath, find, find_hub};
 use super::{ClusterNode, shaped};
 
 /// Where a task hub's replicas may be. A domain is a path like `/region/zone` and holds all below it.
@@ -138,16 +139,20 @@ pub(in super::super) async fn place(
     let after = HubView { placement: policy.clone(), ..hub.clone() };
     check_unlocked(&layout)?;
     if !dry_run {
-        change_hub(&app, Command::SetPlacementPolicy(SetPlacementPolicy { name, policy })).await?;
+        let command = Command::SetPlacementPolicy(SetPlacementPolicy { name, policy });
+        change_hub(&app, command).await?.map_err(not_changed)?;
     }
     Ok(JsonBody(shapes::hub(&after, None)))
 }
 
-async fn change_hub(app: &App, command: Command) -> Result<(), Problem> {
+async fn change_hub(app: &App, command: Command) -> Result<Result<(), Refusal>, Problem> {
     let reply = app.backend.change_access(audited(app.caller()?.name(), command)).await?;
-    let Reply::Refused(refusal) = reply else { return Ok(()) };
+    Ok(if let Reply::Refused(refusal) = reply { Err(refusal) } else { Ok(()) })
+}
+
+fn not_changed(refusal: Refusal) -> Problem {
     let code = if refusal == Refusal::NotFound { &codes::HUB_NOT_FOUND } else { barred(refusal) };
-    Err(Problem::new(code, refusal.to_string()))
+    Problem::new(code, refusal.to_string())
 }
 
 /// How many replicas a task hub is to have, and what for. What is not named stays as it is.
@@ -189,17 +194,22 @@ pub(in super::super) async fn replicate(
     Json(wanted): Json<HubReplication>,
 ) -> Result<JsonBody<Hub>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&name))?;
-    let layout = app.backend.layout().await?;
-    let hub = find_hub(&layout, &name)?;
-    let after = wanted.applied_to(hub)?;
-    if !force && let Some(why) = obstacle(&layout, hub, &after) {
-        return Err(refused(why));
+    for _ in 0..JUDGEMENTS_MAX {
+        let layout = app.backend.layout().await?;
+        let hub = find_hub(&layout, &name)?;
+        let after = wanted.applied_to(hub)?;
+        if !force && let Some(why) = obstacle(&layout, hub, &after) {
+            return Err(refused(why));
+        }
+        check_unlocked(&layout)?;
+        // What was not named is sent as it was read, and would undo what another has changed since.
+        let command = SetReplication { version: Some(layout.charter.version), ..(&after).into() };
+        let done = if dry_run { Ok(()) } else { change_hub(&app, Command::SetReplication(command)).await? };
+        if done != Err(Refusal::PlanOutdated) {
+            return done.map(|()| JsonBody(shapes::hub(&after, None))).map_err(not_changed);
+        }
     }
-    check_unlocked(&layout)?;
-    if !dry_run {
-        change_hub(&app, Command::SetReplication((&after).into())).await?;
-    }
-    Ok(JsonBody(shapes::hub(&after, None)))
+    Err(not_changed(Refusal::PlanOutdated))
 }
 
 /// How much a node may hold.

@@ -32,8 +32,8 @@ use super::{ClusterNode, ClusterNodeList, ClusterPlan, Partition, PartitionList,
 const REASONS_MAX: usize = 3;
 /// The edition from which on a drain names the version that it was judged at.
 const DRAIN_VERSION_SINCE: u32 = 3;
-/// How often a drain is judged where other changes come in between.
-const DRAIN_TRIES_MAX: usize = 5;
+/// How often a change is judged where others come in between.
+pub(super) const JUDGEMENTS_MAX: usize = 5;
 
 /// `{node}` of a path: a number or a name.
 #[derive(Debug)]
@@ -129,7 +129,7 @@ pub(in super::super) async fn drain(
     Params(draining): Params<Draining>,
 ) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
-    for _ in 0..DRAIN_TRIES_MAX {
+    for _ in 0..JUDGEMENTS_MAX {
         let layout = app.backend.layout().await?;
         let found = find(&layout, &node)?;
         // One that is draining was judged, insisted on or planned.

@@ -73,7 +73,12 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
     ask("hub create default --partitions 2 --replicas 1 --preferred-leader-domain /eu/b");
     let mut shop = Shop::open(&cluster, (0, 0));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
-    let grown = ask("hub replicate default --replicas 3 --survive zone");
+    // Neither of two changes at one moment undoes the other.
+    std::thread::scope(|both| {
+        both.spawn(|| ask("hub replicate default --replicas 3"));
+        both.spawn(|| ask("hub replicate default --survive zone --force"));
+    });
+    let grown = ask("hub show default");
     assert!(grown["replicas"] == 3 && grown["survive"] == "zone", "{grown}");
     is_on(&cluster, [1, 2, 3], 2);
 
