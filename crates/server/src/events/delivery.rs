@@ -164,7 +164,7 @@ impl Run {
         };
         let mut courier = Courier::new(terms, upto);
         let Some(mut growth) = self.hub.feed_growth(self.partition) else { return };
-        let mut asked = *growth.borrow();
+        let (mut asked, mut failure) = (*growth.borrow(), None);
         loop {
             let step = courier.next(self.now());
             let done = match step {
@@ -176,7 +176,7 @@ impl Run {
                 }
                 Step::Post(events) => {
                     let outcome = self.post(&events).await;
-                    self.count(&outcome, &events);
+                    failure = self.count(&outcome, &events, failure.as_deref());
                     courier.on_posted(outcome, self.now());
                     // New events do not wait for thousands of letters.
                     if growth.has_changed().unwrap_or(false) {
@@ -245,7 +245,9 @@ impl Run {
         self.hub.event_origin(self.partition, self.lineage)
     }
 
-    fn count(&self, outcome: &Outcome, events: &[LifecycleEvent]) {
+    /// Gives why the post has failed, if it has; `before`: that of the post before it, which is not told again.
+    fn count(&self, outcome: &Outcome, events: &[LifecycleEvent], before: Option<&str>) -> Option<String> {
+        let (hub, subscription) = (self.hub.name(), &self.subscription.name);
         let count = u64::try_from(events.len()).unwrap_or(u64::MAX);
         let metrics = self.hub.metrics();
         match outcome {
@@ -254,14 +256,17 @@ impl Run {
             }
             Outcome::Refused(why) => {
                 metrics.events_refused.inc_by(count);
-                let (hub, subscription) = (self.hub.name(), &self.subscription.name);
                 tracing::warn!(code = codes::EVENT_REFUSED.id, hub, subscription, %why, "a receiver refuses an event; it is kept as a letter");
             }
             Outcome::Failed(why) => {
                 metrics.posts_failed.inc();
-                tracing::debug!(hub = self.hub.name(), subscription = self.subscription.name, %why, "a post failed");
+                if before != Some(why) {
+                    tracing::warn!(code = codes::POST_FAILED.id, hub, subscription, %why, "a post has failed; it is made again");
+                }
+                return Some(why.clone());
             }
         }
+        None
     }
 }
 

@@ -113,4 +113,9 @@ super::codes! { WORK_CODES
         "Nothing is sent to it and nothing is forgotten: its events wait, up to `events.keep`, for a leader that knows it."
         "Give all nodes the same `[events]`. If the subscription is over, name it in `events.retired`."
     }
+    Warning POST_FAILED "OL-3024" "lifecycle events do not reach their receiver" {
+        "A post of lifecycle events got no answer, or one that neither takes nor refuses them. The message says why; it is written when posts begin to fail, and when the reason changes."
+        "Nothing is lost: they are posted again for `events.retry_for`, and kept as letters after that. Later events wait behind them."
+        "Look at the receiver, its certificate and the subscription's `url` and `secret`. `outlast events subscriptions` shows how many wait."
+    }
 }
