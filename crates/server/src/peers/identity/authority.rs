@@ -11,8 +11,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm, date_time_ymd,
 };
-use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
 
 use super::validity::is_signed;
 use super::{ClusterId, Unusable, host_of};
@@ -127,6 +127,13 @@ impl Authority {
             let why = format!("{name:?} is a name by which nodes know each other");
             return Err(Unusable::Text { what: "the names", why });
         }
+        let is_no_host =
+            |name: &&String| ServerName::try_from(name.strip_prefix("*.").unwrap_or(name)).is_err();
+        if let Some(name) = names.iter().find(is_no_host) {
+            let why =
+                format!("{name:?} is neither the name of a host nor an address, without scheme and port");
+            return Err(Unusable::Text { what: "the names", why });
+        }
         let key = new_key()?;
         let params = params_for(names, vec![ExtendedKeyUsagePurpose::ServerAuth], now)?;
         let signed = params.signed_by(&Point(&key.public), &self.issuer);
@@ -199,15 +206,17 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_a_nodes_name_for_clients() {
+    fn nobody_gets_a_nodes_name_for_clients_nor_one_that_no_host_has() {
         let authority = Authority::found(ClusterId([7; 16]), NOW).unwrap();
         let sign = |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
             authority.sign_for_clients(&names, NOW)
         };
-        assert!(sign(&["orders.example", "127.0.0.1"]).is_ok());
+        assert!(sign(&["orders.example", "*.orders.example", "127.0.0.1", "::1"]).is_ok());
         let node = host_of(ClusterId([7; 16]), NodeId(1));
-        for name in [node.as_str(), "NODE.Outlast", "x.outlast."] {
+        for name in
+            [node.as_str(), "NODE.Outlast", "x.outlast.", "a.example:4443", "https://a", "a,b", "[::1]", ""]
+        {
             assert!(sign(&["orders.example", name]).is_err(), "{name}");
         }
     }
