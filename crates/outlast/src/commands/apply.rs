@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ingress::http::Specification;
 use serde_json::{Value, json};
 use server::observe::codes;
 
@@ -75,5 +76,8 @@ fn read(file: &Path) -> Result<Value, Failed> {
         Failed::new(Exit::Usage, &codes::BODY_INVALID, happened).not_happened("nothing was changed")
     };
     let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
-    toml::from_str(&text).map_err(|error| wrong(error.to_string()))
+    // The server would point into JSON, which nobody has written.
+    toml::from_str::<Specification>(&text)
+        .and_then(|_| toml::from_str(&text))
+        .map_err(|error| wrong(error.to_string()))
 }

@@ -183,7 +183,7 @@ impl State<'_> {
         policy: &LeasePolicy,
         before: Option<&LeasePolicy>,
     ) -> Loaded<Option<Refusal>> {
-        if !policy::is_allowed(policy) {
+        if policy.flaw().is_some() {
             return Ok(Some(Refusal::LeaseInvalid));
         }
         for site in policy.sites_beyond(before) {

@@ -36,7 +36,7 @@ impl State<'_> {
         sites: &[String],
     ) -> Loaded<Option<Refusal>> {
         let Some(lease) = lease_of(&self.tx, hub)?.kept_from(sites) else { return Ok(None) };
-        if !is_allowed(&lease.policy) {
+        if lease.policy.flaw().is_some() {
             return Ok(Some(Refusal::LeaseInvalid));
         }
         self.tx.put(lease_key(HubId(lease.hub)), &lease).map(|()| None)
@@ -44,6 +44,23 @@ impl State<'_> {
 }
 
 impl LeasePolicy {
+    /// The part for which it cannot be kept, if there is one.
+    pub fn flaw(&self) -> Option<&'static str> {
+        let parts = [
+            ("ownership", Ownership::try_from(self.ownership).is_ok()),
+            ("other_apps", OtherApps::try_from(self.other_apps).is_ok()),
+            ("fail_back", fail_back::is_consistent(self)),
+            ("activities", has_activities(self)),
+            ("grants", self.grants.len() <= PARTIES_MAX && self.grants.iter().all(names_somebody)),
+            (
+                "drained",
+                self.drained.len() <= PARTIES_MAX && self.drained.iter().all(|site| nodes::is_site(site)),
+            ),
+            ("silence_max", self.silence_ms == 0 || SILENCE_MS.contains(&self.silence_ms)),
+        ];
+        parts.into_iter().find_map(|(part, is_allowed)| (!is_allowed).then_some(part))
+    }
+
     /// The sites that it gives the hub or some of its work, and that the policy `before` has not: each needs a node that
     /// can lead.
     pub fn sites_beyond<'a>(&'a self, before: Option<&'a Self>) -> impl Iterator<Item = &'a str> {
@@ -55,19 +72,6 @@ impl LeasePolicy {
         let trusted = self.grants.iter().map(|grant| &grant.site).filter(|site| !site.is_empty());
         at_one.map(|place| &place.site).chain(trusted).chain(&self.preferred).map(String::as_str)
     }
-}
-
-/// Whether a policy can be kept, all its parts together.
-pub(super) fn is_allowed(policy: &LeasePolicy) -> bool {
-    Ownership::try_from(policy.ownership).is_ok()
-        && OtherApps::try_from(policy.other_apps).is_ok()
-        && fail_back::is_consistent(policy)
-        && has_activities(policy)
-        && policy.grants.len() <= PARTIES_MAX
-        && policy.grants.iter().all(names_somebody)
-        && policy.drained.len() <= PARTIES_MAX
-        && policy.drained.iter().all(|site| nodes::is_site(site))
-        && (policy.silence_ms == 0 || SILENCE_MS.contains(&policy.silence_ms))
 }
 
 fn has_activities(policy: &LeasePolicy) -> bool {

@@ -139,6 +139,19 @@ async fn a_plan_judges_a_drain_by_the_replicas_that_it_wants() {
 }
 
 #[tokio::test]
+async fn a_lease_that_the_catalog_would_refuse_is_not_planned() {
+    for (lease, part) in
+        [(json!({"grants": [{}]}), "grants"), (json!({"activities": {"": "owner"}}), "activities")]
+    {
+        let body = json!({"specification": {"hubs": {"orders": {"lease": lease}}}});
+        let request = request("POST", "/api/v1/cluster/apply").header("content-type", "application/json");
+        let request = request.body(Body::from(body.to_string())).expect("a request");
+        let problem = Api::new(Fake::default()).send(request).await.json();
+        assert!(problem["detail"].to_string().contains(&format!("lease.{part}")), "{problem}");
+    }
+}
+
+#[tokio::test]
 async fn a_node_is_drained_only_where_all_that_it_holds_can_leave() {
     let (status, problem) = ask("POST", "/api/v1/nodes/n3/drain").await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2062")));

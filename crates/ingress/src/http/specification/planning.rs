@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 
 use engine::catalog::placement::shortfall_of;
 use engine::catalog::{
-    Charter, Command, DeleteHub, HubView, Lease, LeasePolicy, Lock, NodeState, NodeView, Ownership,
-    PlacementPolicy, SetCharter, SetNodeCapacity, SetNodeState, SetPlacementPolicy, SetReplication,
-    UndeleteHub, WorkerGrant,
+    Charter, Command, DeleteHub, HubView, Lease, LeasePolicy, Lock, Mode, NodeState, NodeView, Ownership,
+    PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, Refusal, SetCharter, SetNodeCapacity, SetNodeState,
+    SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
 };
 use engine::time::Timestamp;
 use server::node::access::deed;
@@ -143,6 +143,15 @@ async fn create(
     let mut hub = app.backend.new_hub(new, layout.clone()).await?;
     layout.planned.extend(hub.placements.iter().cloned());
     let mut detail = format!("{} partitions", hub.partitions);
+    detail.extend((hub.mode() == Mode::Speculative).then(|| ", speculative".to_owned()));
+    if wanted.survive.is_some() || wanted.replicas.is_some() || wanted.replicas_min.is_some() {
+        let (survive, target) = (hub.survive, wanted.replicas.unwrap_or(REPLICAS_TARGET));
+        let min = wanted.replicas_min.unwrap_or(REPLICAS_MIN.min(target));
+        detail += &format!(", {}", SetReplication { survive, target, min, ..SetReplication::default() });
+        let found = hub.placements.iter().map(|placed| placed.nodes.len()).min().unwrap_or(1);
+        let is_short = u32::try_from(found).is_ok_and(|found| found < target);
+        detail.extend(is_short.then(|| format!(" (not reached for now: it finds nodes for {found})")));
+    }
     detail.extend(hub.placement.iter().map(|policy| format!(", {policy}")));
     if let Some(lease) = &wanted.lease {
         let before = hub.policy.take().unwrap_or_default();
@@ -231,7 +240,9 @@ fn policy(
         policy.failover_paused_until = until.filter(|until| *until > now).map(Into::into);
     }
     check_new_sites(layout, before, &policy)?;
-    Ok(policy)
+    let invalid =
+        |part| Problem::new(&codes::BODY_INVALID, format!("lease.{part}: {}", Refusal::LeaseInvalid));
+    policy.flaw().map(invalid).map_or(Ok(policy), Err)
 }
 
 /// What was written of a lease, in one line.

@@ -74,10 +74,14 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
     let mut shop = Shop::open(&cluster, (0, 0));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     // Neither of two changes at one moment undoes the other.
-    std::thread::scope(|both| {
-        both.spawn(|| ask("hub replicate default --replicas 3"));
-        both.spawn(|| ask("hub replicate default --survive zone --force"));
-    });
+    let begin = |change: [&str; 2]| {
+        cluster.nodes[0]
+            .server()
+            .outlast(&[&["hub", "replicate", "default", "--force"], &change[..]].concat())
+    };
+    for change in [["--replicas", "3"], ["--survive", "zone"]].map(begin) {
+        change.succeeded();
+    }
     let grown = ask("hub show default");
     assert!(grown["replicas"] == 3 && grown["survive"] == "zone", "{grown}");
     is_on(&cluster, [1, 2, 3], 2);
@@ -97,6 +101,12 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
     ask("hub replicate default --replicas 1 --force");
     is_on(&cluster, [2], 2);
     assert_eq!(plan().as_array().map(Vec::len), Some(0));
+    std::fs::write(&file, "[hubs.new]\npartitions = 1\nreplicas = 9\nmode = 'speculative'\n")
+        .expect("it is written");
+    let whole = "1 partitions, speculative, replicas=9 replicas_min=2 survive=host (not reached for now: it finds nodes for 3)";
+    assert_eq!(plan()[0]["detail"], whole);
+    std::fs::write(&file, "[hubs.new]\nmode = 'quick'\n").expect("it is written");
+    assert!(why_not(&format!("cluster apply {}", file.display()), 2).contains("line 2"));
     // Those of the catalog and of another hub.
     let has = ask("node show n3")["replicas"].as_u64().expect("a count");
     for (beside, shortfall) in [
