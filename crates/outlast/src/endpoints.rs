@@ -3,7 +3,7 @@
 //! `DIR/endpoints.json` is how tests and the demo find a server that chose its ports itself. It is
 //! replaced whole, so a reader sees an old one or a new one, never half of one.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -78,10 +78,22 @@ pub(crate) fn marked(address: &str, is_guarded: bool) -> String {
 pub(crate) fn server(global: &Global) -> String {
     if let Some(server) = &global.server {
         let server = server.trim_end_matches('/');
-        return if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
+        if server.contains("://") {
+            return server.to_owned();
+        }
+        let scheme = if global.ca.is_some() && !is_here(server) { "https" } else { "http" };
+        return format!("{scheme}://{server}");
     }
     let here = Endpoints::read(Path::new(DATA_DIR_DEFAULT)).and_then(|here| here.url());
     here.unwrap_or_else(|| SERVER_DEFAULT.to_owned())
+}
+
+/// Whether an address, with its scheme or without, leads to this machine without crossing a network.
+pub(crate) fn is_here(server: &str) -> bool {
+    let Ok(uri) = server.parse::<http::Uri>() else { return false };
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost")
+        || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback() || ip.is_unspecified())
 }
 
 #[cfg(test)]
@@ -119,5 +131,17 @@ mod tests {
         mine.remove(&dir);
         assert_eq!(Endpoints::read(&dir), None);
         std::fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn only_loopback_is_here() {
+        for here in ["localhost:4002", "http://127.0.0.2:4002", "http://[::1]:4002", "LOCALHOST"] {
+            assert!(is_here(here), "{here}");
+        }
+        for there in
+            ["orders.example:4443", "http://10.0.0.1", "http://localhost@orders.example", "localhost.example"]
+        {
+            assert!(!is_here(there), "{there}");
+        }
     }
 }

@@ -12,7 +12,8 @@ use tonic::metadata::AsciiMetadataValue;
 
 use crate::error::Error;
 
-/// Who asks, and whom to trust: for a server that is reached by `https`.
+/// Who asks, and whom to trust: for a server that is reached by `https`. With it, an address of another machine that
+/// has no scheme is taken for that.
 ///
 /// ```no_run
 /// # use outlast_sdk::{Access, Client, Worker};

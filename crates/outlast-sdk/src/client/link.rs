@@ -26,6 +26,8 @@ pub(crate) type Stub = TaskHubSidecarServiceClient<Transport>;
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
     transport: Transport,
+    /// Whether the address says if it is encrypted.
+    has_scheme: bool,
     stub: Stub,
     proof: Option<AsciiMetadataValue>,
     pub(super) hub: Option<AsciiMetadataValue>,
@@ -43,7 +45,8 @@ fn stub(transport: &Transport) -> Stub {
 
 impl Link {
     pub(crate) fn new(address: &str, hub: Option<&str>, worker: Option<&str>) -> Result<Self, Error> {
-        let uri = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
+        let has_scheme = address.contains("://");
+        let uri = if has_scheme { address.to_owned() } else { format!("http://{address}") };
         let transport = Transport::new(&uri).ok_or_else(|| Error::Address(address.to_owned()))?;
         let stub = stub(&transport);
         let header = |text: Option<&str>| {
@@ -53,6 +56,7 @@ impl Link {
         };
         let mut link = Self {
             transport,
+            has_scheme,
             stub,
             proof: None,
             hub: header(hub)?,
@@ -64,9 +68,11 @@ impl Link {
         Ok(link)
     }
 
-    /// The same with a proof of who asks.
+    /// The same with a proof of who asks, which crosses no network unencrypted unless the address says `http://`.
     pub(crate) fn access(mut self, access: &Access) -> Self {
-        self.transport = self.transport.trusting(access.authorities.as_ref());
+        if self.transport.is_encrypted() || !(self.has_scheme || self.transport.is_here()) {
+            self.transport = self.transport.encrypted(access.authorities.as_ref());
+        }
         self.stub = stub(&self.transport);
         self.proof = Some(access.proof.clone());
         self.describe();
@@ -127,5 +133,25 @@ impl Link {
 
     pub(crate) fn error(&self, status: &Status) -> Error {
         Error::from_status(status, self.deadline)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_encrypted_on_a_network_unless_the_address_says_otherwise() {
+        let access = Access::token("olt_secret").unwrap();
+        for (address, is_encrypted) in [
+            ("orders.example:4001", true),
+            ("https://localhost:4001", true),
+            ("http://orders.example:4001", false),
+            ("localhost:4001", false),
+            ("[::1]:4001", false),
+        ] {
+            let link = Link::new(address, None, None).unwrap().access(&access);
+            assert_eq!(link.transport.is_encrypted(), is_encrypted, "{address}");
+        }
     }
 }

@@ -90,11 +90,21 @@ impl Transport {
         Self(Arc::new(Shared { authority, host, tls, open, opening }))
     }
 
-    /// A connection to the same address that trusts these authorities, where they are given.
-    pub(super) fn trusting(&self, authorities: Option<&RootCertStore>) -> Self {
-        let tls = self.0.tls.clone();
-        let tls = tls.map(|tls| authorities.map_or(tls, |known| access::tls(Some(known.clone()))));
-        Self::to(self.0.authority.clone(), tls)
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.0.tls.is_some()
+    }
+
+    /// Whether it leads to this machine without crossing a network.
+    pub(super) fn is_here(&self) -> bool {
+        let host = self.0.authority.host().trim_matches(['[', ']']);
+        host.eq_ignore_ascii_case("localhost")
+            || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+    }
+
+    /// An encrypted connection to the same address that trusts these authorities, where they are given.
+    pub(super) fn encrypted(&self, authorities: Option<&RootCertStore>) -> Self {
+        let kept = self.0.tls.clone().filter(|_| authorities.is_none());
+        Self::to(self.0.authority.clone(), kept.or_else(|| Some(access::tls(authorities.cloned()))))
     }
 
     fn usable(&self) -> Option<SendRequest<Body>> {
@@ -324,7 +334,7 @@ mod tests {
     #[test]
     fn an_address_without_a_port_has_that_of_its_scheme() {
         for (address, host) in [("https://a", "a:443"), ("http://a", "a:80"), ("https://a:4001", "a:4001")] {
-            let transport = Transport::new(address).unwrap().trusting(None);
+            let transport = Transport::new(address).unwrap();
             assert_eq!(format!("{:?}", transport.0.host), format!("{:?}", Host::new(host)));
         }
     }

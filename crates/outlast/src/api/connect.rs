@@ -20,6 +20,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::cli::Global;
+use crate::endpoints;
 use crate::failed::Failed;
 
 /// How long the first frame of HTTP/2 may take.
@@ -75,13 +76,18 @@ pub(super) fn authorities_in(path: &Path) -> Result<RootCertStore, Failed> {
     Ok(roots)
 }
 
-/// What proves who asks: the token of a file, or of the variable.
-pub(super) fn proof(global: &Global) -> Result<Option<HeaderValue>, Failed> {
+/// What proves who asks: the token of a file, or of the variable. It never crosses a network unencrypted.
+pub(super) fn proof(global: &Global, server: &str) -> Result<Option<HeaderValue>, Failed> {
     let unreadable = |path: &Path, error| Failed::usage(format!("--token-file {}: {error}", path.display()));
     let token = match &global.token_file {
         Some(path) => Some(std::fs::read_to_string(path).map_err(|error| unreadable(path, error))?),
         None => std::env::var("OUTLAST_TOKEN").ok(),
     };
+    if token.is_some() && !server.starts_with("https://") && !endpoints::is_here(server) {
+        return Err(Failed::usage(format!("the token could be read on its way to {server}"))
+            .not_happened("nothing was sent")
+            .next("name the server by https://, or leave out --token-file and OUTLAST_TOKEN if it wants no proof"));
+    }
     token.as_deref().map(bearer).transpose()
 }
 

@@ -75,7 +75,7 @@ impl Api {
     pub(crate) fn of(global: &Global) -> Self {
         let server = endpoints::server(global);
         let known = connect::authorities(global, &server);
-        let (known, proof, trouble) = match (known, connect::proof(global)) {
+        let (known, proof, trouble) = match (known, connect::proof(global, &server)) {
             (Ok(known), Ok(proof)) => (known, proof, None),
             (Err(failed), _) | (_, Err(failed)) => (RootCertStore::empty(), None, Some(failed)),
         };
@@ -275,7 +275,7 @@ impl Api {
     fn stranger(&self, how: &str) -> Failed {
         let happened = format!("what answers at {} ({how}) is not the HTTP API of a server", self.server);
         Failed::new(Exit::Failure, &codes::ROUTE_NOT_FOUND, happened).next(
-            "name the server's HTTP address with --server URL; its default port is 4002, and 4001 is for SDKs",
+            "name the server's HTTP address with --server URL, by https:// if it has a certificate; its default port is 4002, and 4001 is for SDKs",
         )
     }
 }

@@ -74,6 +74,10 @@ fn a_new_user_opens_a_node_by_the_page() {
     assert!(shell(&dir, "", &elsewhere).succeeded().contains("orders"));
     let nobody = elsewhere.replace("OUTLAST_TOKEN_FILE=ann.token", "");
     assert!(shell(&dir, "", &nobody).failed_with(3).contains("OL-2070"));
+    let in_clear = elsewhere.replace(&format!("https://{open}"), "http://orders.invalid:4443");
+    assert!(shell(&dir, "", &in_clear).failed_with(2).contains("could be read on its way"));
+    let unlimited = "outlast credential create bob --role operator --hub orders";
+    assert!(shell(&dir, &server.http(), unlimited).failed_with(2).contains("--for-hub orders"));
     let stranger = elsewhere.replace("OUTLAST_CA=ca.pem", "");
     assert!(shell(&dir, "", &stranger).failed_with(6).contains("--ca FILE"));
 

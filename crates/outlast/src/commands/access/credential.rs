@@ -95,6 +95,7 @@ impl Credential {
                 output::print(&list.text(&look))?;
             }
             Self::Create { name, roles, hubs, app, valid, certificate } => {
+                let scope = scope(&hubs, global)?;
                 let roles: Vec<String> = roles.iter().map(|role| word(*role)).collect();
                 let expires = jiff::Timestamp::now() + parse_valid(&valid)?;
                 let proof = if certificate { "certificate" } else { "token" };
@@ -108,7 +109,9 @@ impl Credential {
                 let text = Single { item: &created, columns: &[], id: "token" }.text(&look);
                 output::print(&if text.trim().is_empty() { token } else { text })?;
                 if !global.quiet && !certificate {
-                    note("it is shown this once; keep it where only its holder can read it");
+                    note(&format!(
+                        "it is for {scope}, and shown this once; keep it where only its holder can read it"
+                    ));
                 }
             }
             Self::Revoke { name, consent } => {
@@ -121,6 +124,21 @@ impl Credential {
             }
         }
         Ok(Exit::Done)
+    }
+}
+
+/// For which task hubs a credential will be, in words. `--hub` looks as if it said so, and would limit nothing.
+fn scope(hubs: &[String], global: &Global) -> Result<String, Failed> {
+    match hubs {
+        [] if global.hub == "default" => Ok("all task hubs".to_owned()),
+        [] => {
+            let hub = &global.hub;
+            let next =
+                format!("say `--for-hub {hub}`; one for all task hubs is made without --hub and OUTLAST_HUB");
+            let failed = Failed::usage(format!("--hub {hub} does not keep a credential to that task hub"));
+            Err(failed.not_happened("none was created").next(&next))
+        }
+        hubs => Ok(hubs.join(", ")),
     }
 }
 
