@@ -17,8 +17,8 @@ use super::node::NodeApi;
 use super::queued::of_queue;
 use super::shapes;
 use super::warnings::{
-    catalog_silent, clock_wrong, degraded, ending, in_doubt, not_serving, of_locks, of_others, of_work,
-    one_domain, owner_missed, removed, silent, slow, stuck, stuck_entities, warning,
+    catalog_silent, clock_wrong, degraded, ending, in_doubt, misnamed, not_serving, of_locks, of_others,
+    of_work, one_domain, owner_missed, removed, silent, slow, stuck, stuck_entities, warning,
 };
 
 /// How long one part of the status may take; there are two, one after the other.
@@ -46,6 +46,7 @@ impl NodeApi {
                 known.hubs.clone()
             }
         };
+        warnings.extend(misnamed(&self.config, &views));
         warnings.extend(removed(node));
         warnings.extend(in_doubt(node));
         warnings.extend(clock_wrong(node));

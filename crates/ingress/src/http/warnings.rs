@@ -10,6 +10,7 @@ use engine::catalog::placement::{Absence, Absent, all_in_one};
 use engine::catalog::{CredentialView, HubView, Lease, NodeView, Ownership, Party};
 use engine::id::NodeId;
 use engine::time::Timestamp;
+use server::config::Config;
 use server::dispatch::{GivenBack, Kind, Queue};
 use server::node::{Hub, Node};
 use server::observe::{codes, rfc3339};
@@ -152,6 +153,16 @@ pub(super) fn owner_missed(hub: &str, lease: &Lease) -> Vec<Warning> {
     unusual.into_iter().chain(is_drained).collect()
 }
 
+/// Settings that are about no hub. While there is none at all, no other can have been meant.
+pub(super) fn misnamed(config: &Config, hubs: &[HubView]) -> Vec<Warning> {
+    let kept = config.hubs.retention.names().map(|name| ("hubs.retention".to_owned(), name));
+    let fed = config.events.hubs.iter().map(|name| ("events.hubs".to_owned(), name));
+    let posted = config.events.subscriptions.iter().map(|it| (format!("events.{}.hub", it.name), &it.hub));
+    let is_unknown = |name: &str| name != "*" && !hubs.is_empty() && hubs.iter().all(|hub| hub.name != name);
+    let unknown = kept.chain(fed).chain(posted).filter(|(_, name)| is_unknown(name));
+    unknown.map(|(key, name)| warning(&codes::SETTING_NAMES_NO_HUB, format!("{key} names {name}"))).collect()
+}
+
 /// That the catalog does not answer; what is shown was heard then, or never since the node began.
 pub(super) fn catalog_silent(heard_at: Duration) -> Warning {
     let detail = match heard_at {
@@ -258,6 +269,8 @@ fn work_of(count: usize, kind: Kind, name: &str, version: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use server::config::{Loader, Profile};
+
     use super::super::cluster::tests::layout;
     use super::*;
 
@@ -341,5 +354,15 @@ mod tests {
         assert_eq!(told(&lease), [codes::LEASE_UNOWNED.id]);
         lease.policy.set_ownership(Ownership::EverySite);
         assert_eq!(told(&lease), [codes::OWNED_BY_EVERY_SITE.id]);
+    }
+
+    #[test]
+    fn a_setting_that_is_about_no_hub_is_told() {
+        let file = "hubs.retention = ['Orders=forever', 'orders=2d', '*=1h']\nevents.hubs = ['*', 'ordres']";
+        let loaded = Loader::new(Profile::Serve).file("o.toml", file).load().expect("it loads");
+        let told: Vec<String> =
+            misnamed(&loaded.config, &layout().hubs).into_iter().map(|it| it.detail).collect();
+        assert_eq!(told, ["hubs.retention names Orders", "events.hubs names ordres"]);
+        assert_eq!(misnamed(&loaded.config, &[]), []);
     }
 }

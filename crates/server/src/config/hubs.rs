@@ -68,6 +68,11 @@ impl Retention {
         self.0.get(hub).or_else(|| self.0.get("*")).copied().flatten()
     }
 
+    /// The hubs that are named, and `*`.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
     /// Reads the setting, or says what is wrong with each of its texts.
     pub(super) fn build((value, origin): &(Value, Origin), problems: &mut Vec<Problem>) -> Self {
         let mut retention = Self::default();

@@ -266,7 +266,7 @@ super::codes! { REQUEST_CODES
     Error CREDENTIAL_EXISTS "OL-2072" "a credential of this name exists" {
         "A credential was to be created under a name that is taken."
         "Nothing was changed; the existing credential goes on."
-        "Choose another name. To change a token, create another one, use it, then revoke the old one."
+        "Choose another name. To change a token, create another credential with the `--app` that `outlast credential list` shows for this one, use it, then revoke this one."
     }
     Error CREDENTIAL_INVALID "OL-2073" "this cannot be a credential" {
         "A credential has a name of 1 to 64 letters, digits, `-`, `_` or `.`, at least one role, and at most 64 task hubs; there are at most 1,000."

@@ -58,6 +58,11 @@ super::codes! { START_CODES
         "The node did not start: without a certificate nobody could be sure whom he speaks with."
         "Correct the file or the setting. `outlast cluster certificate` makes one that fits."
     }
+    Warning SETTING_NAMES_NO_HUB "OL-1017" "a setting names a task hub that does not exist" {
+        "`hubs.retention`, `events.hubs` or an `[events.NAME]` of this node names a task hub, and the cluster has others but none of that name. Capitals count."
+        "If the name has a slip, the hub that was meant goes without the setting: it is purged as `*` says, or its events are neither kept nor sent."
+        "Compare with `outlast hub list`; correct the setting and start the node again, or create the hub."
+    }
     Warning PORT_SKIPPED "OL-1020" "a convenience address is taken" {
         "An address of `grpc.listen_if_free` is in use by another process."
         "The node runs without it; clients reach it at the addresses of `grpc.listen`."
