@@ -1,7 +1,7 @@
 //! Brings large texts to their partition ahead of the command that names them, within bounds.
 //!
-//! A part goes when the one before it is committed, so others of the partition wait behind one part and
-//! not behind all of them; the last one and the command go together. What a partition has forgotten
+//! As many bytes as a part may have go when those before them are committed, so others of the partition wait behind
+//! one part and not behind all of them; the last one and the command go together. What a partition has forgotten
 //! meanwhile, because another replica leads or nobody named it for too long, is brought again.
 //! Not here: which texts are large (`payloads`).
 
@@ -22,10 +22,10 @@ use crate::peers::route::Answered;
 /// Commands with large texts on their way to one partition; others wait their turn.
 const AT_ONCE: usize = 4;
 /// How often a command and its texts are brought before their author is told to come again.
-const TRIES: usize = 3;
+const TRIES: u32 = 3;
 
-/// What a short text counts as. Those that are apart for what is in them go as many at once as would fill a part: a
-/// commit for each of thousands would outlast the keeping of the first.
+/// What a short text counts as. Texts go as many at once as would fill a part: a commit for each of hundreds would outlast
+/// the keeping of the first.
 const SHORT_BYTES: usize = 2 << 10;
 
 /// Bytes of large texts that wait in one node; who comes then is told to come again.
@@ -79,13 +79,15 @@ impl Uploads {
         // Whoever waits holds room that others want, and where nobody leads all do.
         let place = tokio::time::timeout_at(hold::until(), self.places.acquire());
         let _place = place.await.map_err(|_| Unavailable::Overloaded)?;
-        for _ in 0..TRIES {
+        for attempt in 0..TRIES {
+            // The way may be so slow that the first was forgotten before the last had come.
+            let apart = Apart { keep: self.apart.keep * 4_u32.pow(attempt), ..self.apart };
             let mut last = None;
             let (mut whole, mut told) = (true, 0);
-            for part in payloads.iter().flat_map(|payload| payload.parts(self.apart)) {
+            for part in payloads.iter().flat_map(|payload| payload.parts(apart)) {
                 let Some(part) = last.replace(part) else { continue };
                 told += part.part.len().max(SHORT_BYTES);
-                if part.bytes as usize <= self.apart.above_bytes && told < self.apart.part_bytes {
+                if told < apart.part_bytes {
                     member.route.tell(request(part.into()));
                     continue;
                 }
