@@ -168,6 +168,12 @@ impl Group {
         self.driver.wants_snapshot()
     }
 
+    /// Whether it still listens for a leader, as an only voter that [may have company](Config::may_have_company). Ticks
+    /// in which nobody could be heard are to be kept from it.
+    pub fn listens(&self) -> bool {
+        self.driver.listens()
+    }
+
     /// Whether this replica is the only voter.
     pub fn is_lone_voter(&self) -> bool {
         self.driver.is_lone_voter()

@@ -58,6 +58,9 @@ pub struct Config {
     pub heartbeat_ticks: u32,
     /// Ticks in which a leader is asked for nothing before its group dozes.
     pub doze_ticks: u32,
+    /// Whether others may vote by now although its own log does not say so, as that of an older copy would not. An only
+    /// voter then listens for a leader before it elects itself.
+    pub may_have_company: bool,
     /// Seed of the election timeouts: the same seed and replica draw the same numbers.
     pub seed: u64,
     /// Sizes that bound memory and messages.
@@ -74,6 +77,7 @@ impl Config {
             election_ticks,
             heartbeat_ticks,
             doze_ticks,
+            may_have_company: false,
             seed: 0,
             limits: Limits::default(),
         }

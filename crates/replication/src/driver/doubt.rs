@@ -20,7 +20,7 @@ use super::Driver;
 use crate::error::{Error, Refusal};
 use crate::format::Doubt;
 use crate::mutants;
-use crate::types::{LogId, Proof, ReplicaId};
+use crate::types::{Config, LogId, Proof, ReplicaId};
 
 /// So many heartbeats in a row are no message that was garbled.
 const HEARTBEATS_BEYOND_MAX: u8 = 3;
@@ -73,6 +73,11 @@ impl Doubt {
     }
 }
 
+/// How long an only voter that may have company listens: others elect one of them in half of it.
+pub(super) fn listens_ticks(config: &Config) -> u32 {
+    config.election_ticks.saturating_mul(4)
+}
+
 impl Driver {
     /// How durable terms and votes have to be. Where others hear of them they are vouched for, so they
     /// are never in a tail that is cut off: what may be lost are only entries of the leader of the
@@ -94,8 +99,22 @@ impl Driver {
         self.doubt.is_above(self.node.store().last()) && !mutants::active("blank-replica-is-a-candidate")
     }
 
+    /// See [`crate::Group::listens`].
+    pub(crate) fn listens(&self) -> bool {
+        self.listens_ticks > 0
+    }
+
+    /// Another speaks as a leader. What it says may not fit an older copy, and so may not count; but it is there.
+    pub(super) fn listen_anew(&mut self) {
+        if self.listens() {
+            let is_alone = self.members().is_only_voter(self.replica());
+            self.listens_ticks = if is_alone { listens_ticks(&self.config) } else { 0 };
+        }
+    }
+
     /// Time passes, so that a leader that is gone is missed and others get its vote.
     pub(super) fn tick_without_candidacy(&mut self) {
+        self.listens_ticks = self.listens_ticks.saturating_sub(1);
         let raft = &mut self.node.raft;
         raft.election_elapsed = raft.election_timeout().min(raft.election_elapsed + 1);
     }

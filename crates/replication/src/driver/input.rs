@@ -54,6 +54,9 @@ impl Driver {
             Heard::AskRead { read, haste } => return self.asked_read(from, read, haste),
             Heard::ReadReady { read, index } => return self.heard_read(from, read, index),
         };
+        if matches!(incoming.kind, Kind::Append | Kind::Heartbeat) {
+            self.listen_anew();
+        }
         let verdict = validate::check(&self.node.raft, &incoming, self.durable >= self.urgent);
         self.note_fork(&incoming, verdict);
         let verdict = verdict?;

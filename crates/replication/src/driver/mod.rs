@@ -85,6 +85,8 @@ pub(crate) struct Driver {
     established: Option<u64>,
     /// A lone voter elects itself once everything known to be committed has been given out.
     campaign_due: bool,
+    /// Ticks for which it is no candidate yet; see [`Config::may_have_company`].
+    listens_ticks: u32,
     /// Every voter has the log up to here, vouched for, as a leader said.
     all_matched: u64,
     /// Members that were sent a state and have not caught up, each with the last index in that state.
@@ -131,7 +133,7 @@ impl Driver {
         let outcome = match input {
             // A replica whose log is being replaced is no candidate.
             Input::Tick if self.installing.is_some() => Ok(()),
-            Input::Tick if self.is_below_floor() => {
+            Input::Tick if self.is_below_floor() || self.listens() => {
                 self.tick_without_candidacy();
                 Ok(())
             }

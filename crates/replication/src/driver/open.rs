@@ -30,6 +30,7 @@ use storage::{GroupLog, Record};
 use super::Driver;
 use super::agreement::Agreement;
 use super::doubt::Ballot;
+use super::doubt::listens_ticks;
 use super::dozing::Dozing;
 use super::held::Held;
 use super::witness::Full;
@@ -80,6 +81,7 @@ impl Driver {
         assert!(node.raft.check_quorum, "CheckQuorumOn");
         assert!(node.raft.pre_vote || mutants::active("pre-vote-off"), "PreVoteOn");
         let mut timeouts = Timeouts::new(config.seed, replica, config.election_ticks);
+        let listens = lone && config.may_have_company;
         let mut driver = Self {
             timeout: timeouts.draw(),
             timeouts,
@@ -97,7 +99,8 @@ impl Driver {
             records,
             own_empty: None,
             established: None,
-            campaign_due: lone,
+            campaign_due: lone && !listens,
+            listens_ticks: if listens { listens_ticks(&config) } else { 0 },
             reads_asked: 0,
             all_matched: 0,
             carried: BTreeMap::new(),

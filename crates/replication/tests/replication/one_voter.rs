@@ -301,3 +301,16 @@ fn configuration_that_makes_no_sense_is_refused() {
     assert!(bad(vec![ReplicaId(1), ReplicaId(1)]));
     assert!(bad(vec![ReplicaId(1), ReplicaId(0)]));
 }
+
+#[test]
+fn one_that_may_have_company_listens_before_it_elects_itself() {
+    let mut node = Node::open(MemoryLog::default(), 0);
+    let config = Config { may_have_company: true, ..config() };
+    node.group = Group::open(config, None, LogId::default()).expect("it opens");
+    let ticks = (0..100).take_while(|_| {
+        node.settle();
+        node.group.step(Input::Tick).expect("time passes");
+        node.established == 0
+    });
+    assert!((41..=51).contains(&ticks.count()));
+}

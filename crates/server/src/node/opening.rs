@@ -171,7 +171,7 @@ impl Node {
         // The memory of an open file goes when the file rests; that of its replica stays.
         let open = || storage::tables::copy::open(Arc::clone(&disk), &path, compacted, options.clone());
         let tables = Arc::new(super::threads::apart(open)?);
-        let config = self.group_config(key, seated.voters.clone());
+        let config = self.group_config(key, seated);
         self.stores.send(store_writer::Job::Opened(Arc::downgrade(&tables)));
         let applied = tables.applied()?;
         let applied = replication::LogId { term: applied.term, index: applied.index };
@@ -249,8 +249,9 @@ impl Node {
 
     /// How a group is set up. Elections are drawn differently on each replica; entries for members that
     /// are behind are held up to a limit, after which they get a copy of the rows. A witness has none.
-    fn group_config(&self, key: GroupKey, voters: Vec<ReplicaId>) -> replication::Config {
-        let mut config = replication::Config::new(key, voters);
+    fn group_config(&self, key: GroupKey, seated: &Seated) -> replication::Config {
+        let mut config = replication::Config::new(key, seated.voters.clone());
+        config.may_have_company = seated.may_have_company;
         config.seed = key.partition;
         config.limits.catch_up_bytes_max = self.config.node.catch_up_bytes_max;
         config.limits.behind_bytes_max = match ReplicaId(key.replica).is_witness() {
@@ -297,12 +298,19 @@ pub struct Seated {
     pub voters: Vec<ReplicaId>,
     /// Where the others are.
     pub others: BTreeMap<u64, NodeId>,
+    /// Whether the catalog has placed others, or may have without this node's knowing.
+    pub may_have_company: bool,
 }
 
 impl Seated {
     /// The only replica of a group, as every group on one node has it.
     pub(in crate::node) fn first() -> Self {
-        Self { replica: FIRST_REPLICA, voters: vec![FIRST_REPLICA], others: BTreeMap::new() }
+        Self {
+            replica: FIRST_REPLICA,
+            voters: vec![FIRST_REPLICA],
+            others: BTreeMap::new(),
+            may_have_company: false,
+        }
     }
 }
 

@@ -347,7 +347,7 @@ impl Partition {
                 self.awaited = 0;
                 self.tick_aside();
                 self.tick_heirs();
-                if !self.gives_way() {
+                if !self.gives_way() && !self.listens_in_vain() {
                     self.feed(replication::Input::Tick)?;
                 }
                 self.ask_how_far(at, now)?;

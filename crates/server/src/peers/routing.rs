@@ -11,6 +11,7 @@ use engine::id::{Epoch, HubId, NodeId, PartitionId};
 use tokio::sync::watch;
 
 use super::frame::Leads;
+use crate::observe::codes;
 use crate::partition::address::Address;
 use crate::partition::mutants;
 
@@ -62,45 +63,72 @@ enum Holder<H> {
     Node(NodeId),
 }
 
+impl<H> Holder<H> {
+    /// `None`: this one.
+    fn node(&self) -> Option<NodeId> {
+        if let Self::Node(node) = self { Some(*node) } else { None }
+    }
+}
+
 /// What is known of one partition.
 ///
-/// Invariant: `highest` never falls, and `holder` led in `highest`.
+/// Invariant: `highest` never falls, and `holder` and `rival` led in `highest`.
 #[derive(Debug, Clone)]
 struct Known<H> {
     highest: Rank,
     holder: Option<Holder<H>>,
+    /// A second one: either is an older copy that has elected itself. It counts when the first is gone.
+    rival: Option<NodeId>,
 }
 
 impl<H> Default for Known<H> {
     fn default() -> Self {
-        Self { highest: Rank::default(), holder: None }
+        Self { highest: Rank::default(), holder: None, rival: None }
     }
 }
 
 impl<H> Known<H> {
     /// Somebody leads; whether this is news.
     fn begins(&mut self, holder: Holder<H>, rank: Rank) -> bool {
-        let counts = rank >= self.highest || mutants::active("older-leader-comes-back");
-        if counts {
-            (self.highest, self.holder) = (rank, Some(holder));
-        }
-        counts
-    }
-
-    /// A leadership has ended; whether anybody led until then.
-    fn ended(&mut self, rank: Rank) -> bool {
-        if rank < self.highest {
+        if rank < self.highest && !mutants::active("older-leader-comes-back") {
             return false;
         }
-        self.highest = rank;
+        let other = self
+            .holder
+            .as_ref()
+            .map(Holder::node)
+            .filter(|node| rank == self.highest && *node != holder.node());
+        match (other, holder.node()) {
+            (Some(_), Some(second)) => {
+                self.rival = Some(second);
+                return false;
+            }
+            (Some(first), None) => self.rival = first,
+            (None, _) => self.rival = self.rival.filter(|_| rank == self.highest),
+        }
+        (self.highest, self.holder) = (rank, Some(holder));
+        true
+    }
+
+    /// The leadership of a node has ended, `None`: of this one; whether anybody led until then and does no more.
+    fn ended(&mut self, node: Option<NodeId>, rank: Rank) -> bool {
+        if rank <= self.highest {
+            return rank == self.highest && self.without(node);
+        }
+        (self.highest, self.rival) = (rank, None);
         self.holder.take().is_some()
     }
 
     /// A node is not heard any more; whether it led.
     fn lost(&mut self, node: NodeId) -> bool {
-        let led = matches!(self.holder, Some(Holder::Node(holder)) if holder == node);
-        if led && !mutants::active("lost-node-still-leads") {
-            self.holder = None;
+        !mutants::active("lost-node-still-leads") && self.without(Some(node))
+    }
+
+    fn without(&mut self, node: Option<NodeId>) -> bool {
+        self.rival.take_if(|rival| Some(*rival) == node);
+        let led = self.holder.as_ref().is_some_and(|holder| holder.node() == node);
+        if led {
+            self.holder = self.rival.take().map(Holder::Node);
         }
         led
     }
@@ -184,7 +212,7 @@ impl Routing {
     pub(super) fn ended(&self, key: Key, rank: Rank) -> Vec<NodeId> {
         let mut inside = self.lock();
         if let Some(entry) = inside.entries.get_mut(&key)
-            && entry.known.ended(rank)
+            && entry.known.ended(None, rank)
         {
             entry.tell();
         }
@@ -204,11 +232,20 @@ impl Routing {
         }
         let entry = inside.entries.entry(key).or_default();
         let moved = match leads.ended {
-            true => entry.known.ended(rank),
+            true => entry.known.ended(Some(from), rank),
             false => entry.known.begins(Holder::Node(from), rank),
         };
         if moved {
             entry.tell();
+        } else if !leads.ended && rank == entry.known.highest {
+            let (code, hub, partition) = (codes::ROWS_DISPUTED.id, leads.hub, leads.partition);
+            tracing::error!(
+                code,
+                hub,
+                partition,
+                second = from.0,
+                "two nodes lead a partition: one is an older copy"
+            );
         }
         moved
     }
@@ -283,7 +320,7 @@ mod tests {
     fn say(known: &mut Known<()>, who: u64, (term, ended): (u64, bool)) {
         let holder = if who == 0 { Holder::Here(()) } else { Holder::Node(NodeId(who)) };
         match ended {
-            true => known.ended(rank(term)),
+            true => known.ended(holder.node(), rank(term)),
             false => known.begins(holder, rank(term)),
         };
     }
@@ -330,7 +367,7 @@ mod tests {
         assert!(known.begins(Holder::Node(NodeId(3)), rank(6)), "heard again, it still leads");
         let restored = Rank { lineage: 2, term: 1 };
         assert!(known.begins(Holder::Here(()), restored), "a younger lineage counts whatever its term");
-        assert!(!known.ended(rank(6)));
+        assert!(!known.ended(Some(NodeId(3)), rank(6)));
         assert_eq!(known.holder, Some(Holder::Here(())));
     }
 
@@ -359,6 +396,18 @@ mod tests {
             let found = checks.iter().any(|check| std::panic::catch_unwind(check).is_err());
             mutants::set(None);
             assert!(found, "{bug} is found");
+        }
+    }
+
+    #[test]
+    fn a_second_leader_of_one_rank_counts_only_when_the_first_is_gone() {
+        for first in [Holder::Here(()), Holder::Node(NodeId(2))] {
+            let mut known = Known::default();
+            assert!(known.begins(first.clone(), rank(2)) && !known.begins(Holder::Node(NodeId(3)), rank(2)));
+            let mut other = known.clone();
+            assert!(!known.ended(Some(NodeId(3)), rank(2)));
+            assert!(other.ended(first.node(), rank(2)));
+            assert_eq!((known.holder, other.holder), (Some(first), Some(Holder::Node(NodeId(3)))));
         }
     }
 }

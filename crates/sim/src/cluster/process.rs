@@ -436,6 +436,7 @@ impl Process {
             replica: ReplicaId(setup.replica_on(node_id(life.node))),
             voters: setup.first_voters().map(ReplicaId).collect(),
             others: (1..=setup.nodes).map(NodeId).map(|node| (setup.replica_on(node), node)).collect(),
+            may_have_company: false,
         };
         for partition in (0..setup.partitions).map(PartitionId) {
             process.open(setup, disk, partition, &seated)?;
@@ -449,7 +450,7 @@ impl Process {
         let known = self.recovered.keys().find_map(replica);
         let founds = (self.life == Life { node: 0, number: 1 }).then_some(1);
         let replica = ReplicaId(known.or(founds)?);
-        Some(Seated { replica, voters: vec![ReplicaId(1)], others: BTreeMap::new() })
+        Some(Seated { replica, voters: vec![ReplicaId(1)], others: BTreeMap::new(), may_have_company: false })
     }
 
     /// Opens a replica with what the disk holds of it.
@@ -468,6 +469,7 @@ impl Process {
         let applied = tables.applied()?;
         let applied = replication::LogId { term: applied.term, index: applied.index };
         let config = group_config(setup, key, seated.voters.clone());
+        let config = Config { may_have_company: seated.may_have_company, ..config };
         let group = match self.suspects.take(key) {
             Some(suspect) => Group::open_blank(config, suspect),
             None => Group::open(config, log, applied),

@@ -123,7 +123,9 @@ impl World {
             resident.learn_all(others(placement));
             resident.learn(resident.replica, life.node);
             let is_to_stay = stays(layout, group(partition), resident.replica);
-            let wanted = MembersWanted::of(placement, &resident.nodes);
+            let wanted = MembersWanted::of(placement, resident.replica, &resident.nodes, |node| {
+                !layout.absent.is_silent(node) || server::node::cluster::placing::is_given_up(layout, node)
+            });
             self.feed(life, partition, Event::Wanted(wanted))?;
             if !is_to_stay {
                 self.ask_group(life, partition, Asked::Question(Question::Members), Call::Leaves(partition));

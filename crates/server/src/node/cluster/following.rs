@@ -13,6 +13,7 @@ use engine::catalog::{self, HubView, Mode, PlacementView, RegisterNode};
 use engine::id::{HubId, NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
 
+use super::placing::is_given_up;
 use super::{Broken, leases};
 use crate::node::hub::mismatch;
 use crate::node::layout::{LastAsked, Layout};
@@ -239,12 +240,15 @@ impl Node {
 
     /// Says to every replica here where the others are and who should take part.
     fn tell_wanted(&self, layout: &Layout) {
+        let (me, connected) = (self.gateway().me(), self.hearing.connected());
+        // Nobody waits for a node that is given up: only a leader can put another in its place.
+        let is_heard = |node| node == me || connected.contains(&node) || is_given_up(layout, node);
         for (seat, address) in self.seats.all() {
             let Some(placement) = layout.placement(seat.hub, seat.partition) else { continue };
             for (replica, node) in others(placement) {
                 seat.learn(replica, node);
             }
-            let wanted = MembersWanted::of(placement, &seat.heard());
+            let wanted = MembersWanted::of(placement, seat.key.replica, &seat.heard(), is_heard);
             if !seat.knows(&wanted) {
                 address.send(Event::Wanted(wanted));
             }
@@ -308,11 +312,16 @@ impl Node {
 pub fn seated(layout: &Layout, (hub, partition): (HubId, PartitionId), node: NodeId) -> Option<Seated> {
     let placement = layout.placement(hub, partition)?;
     let replica = placement.replicas.iter().find(|replica| replica.node == node)?;
-    Some(Seated {
-        replica: ReplicaId(replica.replica),
+    Some(seated_as(layout, placement, replica.replica))
+}
+
+fn seated_as(layout: &Layout, placement: &PlacementView, replica: u64) -> Seated {
+    Seated {
+        replica: ReplicaId(replica),
         voters: placement.first.iter().copied().map(ReplicaId).collect(),
         others: others(placement),
-    })
+        may_have_company: layout.is_kept || placement.replicas.iter().any(|placed| placed.replica != replica),
+    }
 }
 
 /// The same, or the one that the node had when it stopped, if that was another: its group may need it until others
@@ -329,9 +338,7 @@ pub fn kept_or_placed(
     let placed = seated(layout, group, node);
     let is_placed = |replica: &&u64| placed.as_ref().is_some_and(|placed| placed.replica.0 == **replica);
     let Some(kept) = kept.iter().find(is_placed).or(kept.first()) else { return placed };
-    let placement = layout.placement(group.0, group.1)?;
-    let voters = placement.first.iter().copied().map(ReplicaId).collect();
-    Some(Seated { replica: ReplicaId(*kept), voters, others: others(placement) })
+    Some(seated_as(layout, layout.placement(group.0, group.1)?, *kept))
 }
 
 /// Whether a replica is to stay where it is, as far as the catalog knows of its partition.

@@ -34,18 +34,27 @@ pub struct MembersWanted {
     pub replicas: BTreeSet<ReplicaId>,
     /// On whose nodes some of those are to be, though they are none of them; with who is to be there.
     pub in_the_way: BTreeMap<ReplicaId, ReplicaId>,
+    /// Whether there are others than the replica that is told, and its node hears none of theirs.
+    pub are_unheard: bool,
 }
 
 impl MembersWanted {
-    /// What a placement wants, where replicas were heard of on these nodes.
-    pub fn of(placement: &PlacementView, heard: &BTreeMap<u64, NodeId>) -> Self {
+    /// What a placement wants of replica `own`, where replicas were heard of on these nodes.
+    pub fn of(
+        placement: &PlacementView,
+        own: u64,
+        heard: &BTreeMap<u64, NodeId>,
+        is_heard_now: impl Fn(NodeId) -> bool,
+    ) -> Self {
+        let others = || placement.replicas.iter().filter(|it| it.replica != own);
+        let are_unheard = others().count() > 0 && !others().any(|it| is_heard_now(it.node));
         let replicas = placement.replicas.iter().map(|replica| ReplicaId(replica.replica)).collect();
         let there = heard.iter().filter_map(|(replica, node)| {
             let heir = placement.replicas.iter().find(|heir| heir.node == *node)?;
             Some((ReplicaId(*replica), ReplicaId(heir.replica)))
         });
         let in_the_way = there.filter(|(replica, _)| !BTreeSet::contains(&replicas, replica)).collect();
-        Self { replicas, in_the_way }
+        Self { replicas, in_the_way, are_unheard }
     }
 }
 
@@ -85,6 +94,12 @@ impl Partition {
     /// Who should take part from now on.
     pub(in crate::partition) fn on_wanted(&mut self, wanted: MembersWanted) {
         self.wanted_members = (!wanted.replicas.is_empty()).then_some(wanted);
+    }
+
+    /// Whether it listens for a leader and could hear none, so that this time does not count.
+    pub(in crate::partition) fn listens_in_vain(&self) -> bool {
+        let are_unheard = || self.wanted_members.as_ref().is_some_and(|wanted| wanted.are_unheard);
+        self.group.listens() && (!self.tuning.serving.lasts() || are_unheard())
     }
 
     /// Hands leadership to the first that can take it, of those first that were heard lately and not asked in vain:
@@ -346,7 +361,7 @@ mod tests {
     /// The voters after each step that changes them, where replica 1 leads and nothing is refused.
     fn voters_on_the_way(wanted: &[u64], in_the_way: &[(u64, u64)]) -> Vec<Vec<u64>> {
         let in_the_way = in_the_way.iter().map(|(old, new)| (ReplicaId(*old), ReplicaId(*new))).collect();
-        let wanted = MembersWanted { replicas: set(wanted), in_the_way };
+        let wanted = MembersWanted { replicas: set(wanted), in_the_way, are_unheard: false };
         let (mut members, mut voters) = (members(&[1, 2, 3], &[]), Vec::new());
         for _ in 0..10 {
             let [Step::Change(changes), ..] = &sight(&members, &wanted).steps()[..] else { break };
@@ -443,10 +458,16 @@ mod tests {
             left: Vec::new(),
         };
         let heard = [(1, 1), (2, 2), (3, 3), (4, 4), (5, 1)].map(|(replica, node)| (replica, NodeId(node)));
-        let wanted = MembersWanted::of(&placement, &heard.into());
+        let wanted = MembersWanted::of(&placement, 2, &heard.into(), |_| true);
+        let is_own = |node| placement.replicas.iter().any(|it| it.replica == 2 && it.node == node);
+        assert!(MembersWanted::of(&placement, 2, &heard.into(), is_own).are_unheard);
         assert_eq!(
             wanted,
-            MembersWanted { replicas: set(&[2, 3, 5]), in_the_way: [(ReplicaId(1), ReplicaId(5))].into() }
+            MembersWanted {
+                replicas: set(&[2, 3, 5]),
+                in_the_way: [(ReplicaId(1), ReplicaId(5))].into(),
+                are_unheard: false
+            }
         );
         let members = members(&[1, 2, 3], &[4]);
         let ways = [removal(ReplicaId(1)), Step::Change(vec![MemberChange::Learner(ReplicaId(5))])];

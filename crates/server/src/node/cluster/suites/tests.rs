@@ -11,6 +11,8 @@ mod leading;
 mod lease;
 #[path = "mending_tests.rs"]
 mod mending;
+#[path = "restoring_tests.rs"]
+mod restoring;
 #[path = "room_tests.rs"]
 mod room;
 #[path = "serving_tests.rs"]

@@ -1,0 +1,88 @@
+//! A node that is put back to a copy of the time when its replicas were their partitions' only ones.
+//!
+//! Not here: copies of replicas that had company, and of the catalog's only one (`mending`).
+
+use engine::catalog::{PlaceReplicas, SetReplication};
+
+use super::leading::end;
+use super::*;
+
+async fn replicate(member: &Member, target: u32) {
+    let name = member.hub().await.name().to_owned();
+    let set = catalog::Command::SetReplication(SetReplication {
+        name,
+        target,
+        min: 1,
+        ..SetReplication::default()
+    });
+    until(async || member.node.change_layout(set.clone()).await == Ok(catalog::Reply::Noted)).await;
+}
+
+/// The node that has the only replica of the first partition, once that is so.
+async fn alone_with_it(member: &Member) -> NodeId {
+    let hub = member.hub().await.id();
+    let alone = async || {
+        let members = member.node.members(hub, PartitionId(0)).await.ok()?;
+        let placement = member.node.layout().await.ok()?.placement(hub, PartitionId(0))?.clone();
+        let [only] = placement.replicas.as_slice() else { return None };
+        (members == Membership::of_voters([replication::ReplicaId(only.replica)])).then_some(only.node)
+    };
+    until(async || alone().await.is_some()).await;
+    alone().await.expect("it stays")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_of_when_a_replica_was_alone_follows_those_who_have_come_since() {
+    let net = Net::new();
+    let mut members = three(&net).await;
+    replicate(&members[0], 1).await;
+    let id = alone_with_it(&members[0]).await;
+    let restored = members.remove(members.iter().position(|member| member.id == id).expect("a member"));
+    let disk = restored.end(&net).await;
+    let (older, restored) = (disk.fork(7), start(&net, id.0, disk).await);
+    replicate(&restored, 3).await;
+    restored.has_voters(3).await;
+    let hub = members[0].hub().await;
+    let orders = (0..16).map(|number| format!("order-{number}"));
+    for order in orders.clone() {
+        assert!(matches!(begin(&hub, &order).await, Reply::Started { .. }));
+    }
+
+    restored.end(&net).await;
+    members.push(start(&net, id.0, older).await);
+    let there = members[2].hub().await;
+    for order in orders {
+        assert!(
+            there.instance(&instance(&order), false).await.expect("an answer").is_some(),
+            "{order} is lost"
+        );
+    }
+    members[0].has_caught_up(id).await;
+    drop(there);
+    end(&net, members.try_into().unwrap_or_else(|_| panic!("three")), hub).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_only_replica_goes_on_after_a_restart_when_the_node_that_it_was_to_go_to_is_given_up() {
+    let net = Net::new();
+    let mut members = three(&net).await;
+    replicate(&members[0], 1).await;
+    let id = alone_with_it(&members[0]).await;
+    let hub = members[0].hub().await.id();
+    let holder = members.remove(members.iter().position(|member| member.id == id).expect("a member"));
+    let (lost, other) = (members.remove(0), members.remove(0));
+    let nodes = vec![lost.id.0];
+    lost.end(&net).await;
+    until(async || {
+        let Ok(layout) = holder.node.layout().await else { return false };
+        let version = layout.placement(hub, PartitionId(0)).expect("it is placed").version;
+        let place = PlaceReplicas { hub: hub.0, partition: 0, version, nodes: nodes.clone() };
+        let placed = holder.node.change_layout(catalog::Command::PlaceReplicas(place)).await;
+        matches!(placed, Ok(catalog::Reply::Placement(_)))
+    })
+    .await;
+    let holder = start(&net, id.0, holder.end(&net).await).await;
+    until(async || holder.node.members(hub, PartitionId(0)).await.is_ok()).await;
+    tokio::join!(holder.end(&net), other.end(&net));
+    net.cable.unplug();
+}
