@@ -235,4 +235,17 @@ mod tests {
         let found = Loader::new(Profile::Serve).file("o.toml", &file).load().expect_err("it is wrong").0;
         assert!(found[0].to_string().contains("events.mail.hub: no task hub"), "{found:?}");
     }
+
+    #[test]
+    fn a_subscription_that_names_another_hub_does_not_end_that_of_this_one() {
+        let table = "[events.mail]\nhub = 'order'\nurl = 'http://localhost/'\nsecret = 'whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw'";
+        let events = |file: &str| {
+            Loader::new(Profile::Serve).file("o.toml", file).load().expect("it loads").config.events
+        };
+        assert!(events(table).names("order", "mail") && !events(table).names("orders", "mail"));
+        assert!(
+            events(&table.replace("[events.mail]", "[events]\nretired = ['mail']\n[events.mail]"))
+                .names("orders", "mail")
+        );
+    }
 }

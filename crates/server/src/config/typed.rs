@@ -203,13 +203,10 @@ impl Events {
             .then_some(ConfigureFeed { keep: self.keep, subscriptions })
     }
 
-    /// Whether these settings say what is to become of a subscription.
-    pub fn names(&self, subscription: &str) -> bool {
-        self.subscriptions
-            .iter()
-            .map(|known| &known.name)
-            .chain(&self.retired)
-            .any(|name| name == subscription)
+    /// Whether these settings say what is to become of a subscription of a hub. One of that name for another hub does not.
+    pub fn names(&self, hub: &str, subscription: &str) -> bool {
+        let of_hub = self.subscriptions.iter().filter(|known| known.hub == hub);
+        of_hub.map(|known| &known.name).chain(&self.retired).any(|name| name == subscription)
     }
 }
 

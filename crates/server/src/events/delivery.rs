@@ -121,7 +121,8 @@ impl Serving {
     async fn configure(&self, partition: PartitionId) -> Result<Standing, Unavailable> {
         let (standing, settings) = (self.hub.feed(partition).await?, &self.shared.node.config().events);
         let names = standing.subscriptions.iter().map(|known| &known.name);
-        let unknown: Vec<&String> = names.clone().filter(|name| !settings.names(name)).collect();
+        let unknown: Vec<&String> =
+            names.clone().filter(|name| !settings.names(self.hub.name(), name)).collect();
         let mut keep = self.keep;
         if !unknown.is_empty() {
             let (code, hub) = (codes::SUBSCRIPTION_UNKNOWN.id, self.hub.name());
