@@ -1,8 +1,8 @@
 //! Cron expressions of five fields, and the ticks they mean in a time zone.
 //!
 //! Minute, hour, day of the month, month, day of the week (0 and 7 are Sunday): `*`, numbers, names,
-//! ranges, steps, lists. As in other crons, a day counts if either of two restricted day fields names
-//! it.
+//! ranges, steps, lists. Where both day fields leave days out, by a step too, a day counts if either
+//! names it.
 //!
 //! Where clocks change: an expression that names every hour ticks by real time, so that every quarter
 //! of an hour stays one. Otherwise a tick at a time that does not exist comes when the clocks pass over
@@ -56,6 +56,20 @@ impl Cron {
         };
         let ever = cron.next_after(Timestamp::UNIX_EPOCH, &TimeZone::UTC);
         ever.map(|_| cron).ok_or_else(|| format!("{text:?} names no day that there is"))
+    }
+
+    /// Refuses a step that is longer than its field, as `*/90` of minutes: it would tick each time that the field begins.
+    /// [`Self::parse`] takes it, since schedules may have been stored with one.
+    pub fn check_steps(text: &str) -> Result<(), String> {
+        for (field, values) in text.split_whitespace().zip([60_u32, 24, 31, 12, 7]) {
+            let mut steps = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
+            if steps.any(|step| step > values) {
+                return Err(format!(
+                    "{field:?} has a step above {values}, and would tick more often; use an interval"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// The first tick after a time.
@@ -308,5 +322,13 @@ mod tests {
             ticks("*/30 * * * *", "Europe/Berlin", "2026-10-25T00:00:00Z", 4),
             ["2026-10-25T00:30:00Z", "2026-10-25T01:00:00Z", "2026-10-25T01:30:00Z", "2026-10-25T02:00:00Z"]
         );
+    }
+
+    #[test]
+    fn a_step_is_no_longer_than_its_field() {
+        assert_eq!(Cron::check_steps("*/60 */24 */31 */12 */7"), Ok(()));
+        for wrong in ["*/90 * * * *", "0 1,*/48 * * *", "0 0 */45 * *"] {
+            assert!(Cron::check_steps(wrong).is_err() && Cron::parse(wrong).is_ok(), "{wrong}");
+        }
     }
 }

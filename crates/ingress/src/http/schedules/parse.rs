@@ -99,7 +99,7 @@ fn expression(text: String) -> Result<String, Problem> {
     if text.len() > CRON_BYTES_MAX {
         return Err(invalid(format!("cron: it has more than {CRON_BYTES_MAX} bytes")));
     }
-    Cron::parse(&text).map_err(|why| invalid(format!("cron: {why}")))?;
+    Cron::parse(&text).and(Cron::check_steps(&text)).map_err(|why| invalid(format!("cron: {why}")))?;
     Ok(text)
 }
 
