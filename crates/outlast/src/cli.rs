@@ -5,7 +5,8 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::parser::ValueSource;
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::{
@@ -21,6 +22,16 @@ pub(crate) struct Cli {
     pub(crate) global: Global,
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+impl Cli {
+    /// Reads the command line.
+    pub(crate) fn read() -> Result<Self, clap::Error> {
+        let typed = Self::command().try_get_matches()?;
+        let mut cli = Self::from_arg_matches(&typed)?;
+        cli.global.is_hub_typed = typed.value_source("hub") == Some(ValueSource::CommandLine);
+        Ok(cli)
+    }
 }
 
 /// Flags of every command.
@@ -40,6 +51,9 @@ pub(crate) struct Global {
     /// Task hub
     #[arg(long, global = true, env = "OUTLAST_HUB", value_name = "NAME", default_value = "default")]
     pub(crate) hub: String,
+    /// Whether `--hub` stands on the command line. Where all hubs are meant without it, the variable narrows nothing.
+    #[arg(skip)]
+    pub(crate) is_hub_typed: bool,
     /// Form of the data on standard output
     #[arg(short, long, global = true, value_enum, value_name = "FORM", default_value = "table")]
     pub(crate) output: Form,

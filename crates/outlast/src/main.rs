@@ -15,14 +15,13 @@ mod output;
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use platform::real::Allocator;
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
-    match cli::Cli::try_parse() {
+    match cli::Cli::read() {
         Ok(cli) => match commands::run(cli) {
             Ok(exit) => exit.into(),
             Err(failed) => failed.report(),

@@ -86,8 +86,14 @@ pub(in super::super) async fn policy(
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let Sight { mut lease, layout, .. } = app.backend.sight_of_lease(hub.clone()).await?;
     new.drain.iter().try_for_each(|site| check_site(&layout, site))?;
+    let revoked = new.revoke.as_ref().map(|of| &of.site).filter(|site| !site.is_empty());
+    let taken_back: Vec<String> = new.resume.iter().chain(revoked).cloned().collect();
     let is_dry = new.dry_run;
     let wanted = merged(lease.policy.clone(), new, app.backend.wall())?;
+    // A site that has lost its last node can still be taken out; a slip in a name would pass for done.
+    if wanted == lease.policy {
+        taken_back.iter().try_for_each(|site| check_site(&layout, site))?;
+    }
     check_new_sites(&layout, &lease.policy, &wanted)?;
     if asked_by(&wanted).is_some_and(|url| Some(url) != asked_by(&lease.policy)) {
         // Nodes post to it from where they stand, and that is no task hub's own.

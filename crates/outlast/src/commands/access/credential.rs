@@ -130,7 +130,7 @@ impl Credential {
 /// For which task hubs a credential will be, in words. `--hub` looks as if it said so, and would limit nothing.
 fn scope(hubs: &[String], global: &Global) -> Result<String, Failed> {
     match hubs {
-        [] if global.hub == "default" => Ok("all task hubs".to_owned()),
+        [] if !global.is_hub_typed && global.hub == "default" => Ok("all task hubs".to_owned()),
         [] => {
             let hub = &global.hub;
             let next =

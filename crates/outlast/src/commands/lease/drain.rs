@@ -32,7 +32,7 @@ pub(super) async fn drain(api: &Api, global: &Global, site: &str, moving: Moving
     let api = api.dry_if(moving.dry_run);
     let body = moving.body(json!({ "release": true, "from": site }));
     let (mut told, mut is_unknown) = (Vec::new(), false);
-    let hubs = hubs(&api).await?;
+    let hubs = hubs(&api, global).await?;
     for hub in &hubs {
         let at = format!("{}/lease", path::hub(hub));
         let closed = json!({ "drain": site, "dry_run": moving.dry_run });
@@ -86,7 +86,7 @@ fn may_have_moved(moved: &Result<Value, Failed>) -> bool {
 pub(super) async fn resume(api: &Api, global: &Global, site: &str, dry_run: bool) -> Result<Exit, Failed> {
     let api = api.dry_if(dry_run);
     let mut told = Vec::new();
-    let hubs = hubs(&api).await?;
+    let hubs = hubs(&api, global).await?;
     for hub in &hubs {
         let opened = json!({ "resume": site, "dry_run": dry_run });
         let item = api.post(&format!("{}/lease/policy", path::hub(hub)), Some(&opened)).await;
@@ -103,8 +103,11 @@ fn stopped(failed: Failed, hubs: &[String], done: usize, dry_run: bool) -> Faile
     if dry_run || done == 0 { failed } else { failed.after(done, hubs.len(), &hubs[done]) }
 }
 
-/// Hubs that are not deleted.
-async fn hubs(api: &Api) -> Result<Vec<String>, Failed> {
+/// The hub of `--hub`, or else all that are not deleted.
+async fn hubs(api: &Api, global: &Global) -> Result<Vec<String>, Failed> {
+    if global.is_hub_typed {
+        return Ok(vec![global.hub.clone()]);
+    }
     let document = api.get("/api/v1/hubs").await?;
     let all = document["hubs"].as_array().into_iter().flatten();
     let active = all.filter(|hub| hub["state"] == "active").filter_map(|hub| hub["name"].as_str());

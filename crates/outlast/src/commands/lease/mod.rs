@@ -9,6 +9,7 @@ mod policy;
 pub(crate) mod singleton;
 mod tables;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
@@ -86,7 +87,7 @@ pub(crate) enum Lease {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Let a task hub go back by itself to the site that it prefers, or not any more
+    /// Let a task hub go back by itself to the site that it prefers, or not any more. Of what was said before nothing stays
     FailBack {
         /// The hub
         hub: String,
@@ -120,14 +121,14 @@ pub(crate) enum Lease {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Keep task hubs away from a site, for maintenance: those that it owns go to others
+    /// Keep task hubs away from a site, for maintenance: those that it owns go to others. All, or that of --hub
     Drain {
         /// The site
         site: String,
         #[command(flatten)]
         moving: Moving,
     },
-    /// Let task hubs go to a site again that was drained; none does by that
+    /// Let task hubs go to a site again that was drained; none does by that. All, or that of --hub
     Resume {
         /// The site
         site: String,
@@ -204,10 +205,10 @@ pub(crate) enum Lease {
 #[derive(Debug, Args)]
 pub(crate) struct Workers {
     /// Those at this site [default: at every site]
-    #[arg(long, required_unless_present = "app")]
+    #[arg(long, required_unless_present = "app", value_parser = NonEmptyStringValueParser::new())]
     site: Option<String>,
     /// Those of this app, as their credentials say [default: of every app that may have the hub's work]
-    #[arg(long)]
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     app: Option<String>,
     /// Change nothing, only say what would be
     #[arg(long)]

@@ -23,6 +23,14 @@ fn a_drained_site_gives_its_hub_away_and_is_given_none_until_it_is_resumed() {
         ask(&["hub", "create", hub, "--partitions", "1"]);
         ask(&["hub", "delete", hub, "--yes"]);
     }
+    ask(&["hub", "create", "other", "--partitions", "1"]);
+    let only = ask(&["lease", "drain", "south", "--hub", "other"]);
+    assert_eq!((only["hubs"].as_array().map(Vec::len), &only["hubs"][0]["hub"]), (Some(1), &json!("other")));
+    ask(&["--hub", "other", "lease", "resume", "south"]);
+    ask(&["hub", "delete", "other", "--yes"]);
+    for slip in [&["resume", "wset"][..], &["revoke", "default", "--site", "wset"]] {
+        assert!(cluster.ask_in_vain(0, &[&["lease"], slip].concat(), 2).contains("no node is at site"));
+    }
     let dry = of_default(&ask(&["lease", "drain", "west", "--dry-run"]));
     assert_eq!(dry["moved"]["go"], true, "{dry}");
     has_one_owner(&cluster, "west");
