@@ -30,6 +30,8 @@ use crate::unread::Unread;
 
 /// Bytes in an idempotency key.
 const KEY_BYTES_MAX: usize = 256;
+/// Stands for metadata that is not ASCII.
+const UNREADABLE: &str = "\u{fffd}";
 
 /// Who asks for what, before it is known who that is.
 #[derive(Debug, Clone)]
@@ -105,8 +107,9 @@ impl Call {
         }
     }
 
+    /// What cannot be read is not absent, which would mean a default: it is a text that nothing accepts.
     fn text(&self, key: &str) -> Option<&str> {
-        self.metadata.get(key)?.to_str().ok()
+        Some(self.metadata.get(key)?.to_str().unwrap_or(UNREADABLE))
     }
 
     /// What the caller's gRPC library calls itself.
@@ -192,8 +195,8 @@ impl Call {
     fn idempotency_key(&self) -> Result<Option<&str>, Status> {
         match self.text("idempotency-key") {
             None => Ok(None),
-            Some(key) if key.is_empty() || key.len() > KEY_BYTES_MAX => {
-                let told = format!("an idempotency key has 1 to {KEY_BYTES_MAX} bytes");
+            Some(key) if key.is_empty() || key == UNREADABLE || key.len() > KEY_BYTES_MAX => {
+                let told = format!("an idempotency key has 1 to {KEY_BYTES_MAX} bytes of ASCII");
                 Err(status::invalid(&codes::IDEMPOTENCY_KEY_INVALID, told))
             }
             Some(key) => Ok(Some(key)),

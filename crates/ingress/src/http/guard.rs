@@ -18,7 +18,7 @@ use server::auth::PROBE_HEADER;
 use server::observe::codes;
 
 use super::problem::Problem;
-use super::{App, CALLER, openapi, permits};
+use super::{App, CALLER, extract, openapi, permits};
 use crate::unread::Unread;
 
 const HEADERS: [(HeaderName, &str); 6] = [
@@ -61,14 +61,27 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     response
 }
 
-/// Refuses a query that would be passed over: `?dry_run=true` must not be carried out for real.
-pub(super) async fn query(request: Request, next: Next) -> Response {
+/// Refuses a query or a body that would be passed over: `dry_run` in the wrong one must not be carried out for real.
+pub(super) async fn passed_over(mut request: Request, next: Next) -> Result<Response, Problem> {
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str);
-    let has_query = request.uri().query().is_some_and(|query| !query.is_empty());
-    if has_query && openapi::takes_no_query(method_label(request.method()), route) {
-        return Problem::new(&codes::PARAMETER_INVALID, "this operation takes no query").into_response();
+    let passes_over = openapi::passes_over(method_label(request.method()), route);
+    if passes_over.query && request.uri().query().is_some_and(|query| !query.is_empty()) {
+        return Err(Problem::new(&codes::PARAMETER_INVALID, "this operation takes no query"));
     }
-    next.run(request).await
+    if passes_over.body {
+        let (head, body) = request.into_parts();
+        says_nothing(Request::from_parts(head.clone(), body)).await?;
+        request = Request::from_parts(head, Body::empty());
+    }
+    Ok(next.run(request).await)
+}
+
+/// Refuses a body, but for what clients send that have to send something.
+pub(super) async fn says_nothing(request: Request) -> Result<(), Problem> {
+    match extract::read(request, &()).await?.trim_ascii() {
+        b"" | b"{}" | b"null" => Ok(()),
+        _ => Err(Problem::new(&codes::BODY_INVALID, "this operation takes no body")),
+    }
 }
 
 /// Has the large answer of a read wait for room. Not `/metrics`, which is needed most when there is none.

@@ -186,7 +186,7 @@ pub fn router(
         .layer(DefaultBodyLimit::max(settings.body_bytes_max))
         .layer(from_fn_with_state(app.clone(), queued::wish))
         .layer(from_fn(guard::room))
-        .layer(from_fn(guard::query))
+        .layer(from_fn(guard::passed_over))
         .layer(from_fn_with_state(app.clone(), guard::guard))
         .with_state(app)
 }

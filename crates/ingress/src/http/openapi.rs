@@ -3,7 +3,7 @@
 //! Operations are described at their handlers; what all of them share is added here. A test checks
 //! that description and router agree, path by path and method by method.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
@@ -138,9 +138,8 @@ fn never_null(schema: &mut Object) {
 
 fn bound(path: &str, name: &str, schema: &mut Object) {
     let (shortest, longest, pattern) = match name {
-        "hub" => (1, 64, "^[A-Za-z][A-Za-z0-9_-]*$"),
+        "hub" | "taskHub" => (1, 64, "^[A-Za-z][A-Za-z0-9_-]*$"),
         // In the query of Durable Functions what is empty is absent.
-        "taskHub" => (0, 64, "^([A-Za-z][A-Za-z0-9_-]*)?$"),
         "version" | "op" => (0, 1_024, "^[^\\x00-\\x1f\\x7f-\\x9f]*$"),
         "id" if path.contains("/entities/") => {
             (3, 100, "^@[^@\\x00-\\x1f\\x7f-\\x9f]+@[^\\x00-\\x1f\\x7f-\\x9f]*$")
@@ -178,24 +177,34 @@ pub fn document() -> &'static str {
     &DOCUMENT
 }
 
-/// Method and path of what changes something and has no parameter in its query.
-static WITHOUT_QUERY: LazyLock<BTreeSet<(&str, String)>> = LazyLock::new(|| {
+/// What an operation that changes something would pass over.
+#[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "either may be, and both")]
+pub(super) struct PassesOver {
+    pub(super) query: bool,
+    pub(super) body: bool,
+}
+
+/// By method and path.
+static PASSED_OVER: LazyLock<BTreeMap<(&str, String), PassesOver>> = LazyLock::new(|| {
     let is_of_query =
         |it: &RefOr<Parameter>| matches!(it, RefOr::T(it) if it.parameter_in == ParameterIn::Query);
-    let mut found = BTreeSet::new();
+    let mut found = BTreeMap::new();
     for (path, item) in Api::openapi().paths.paths {
         for (method, operation) in [("POST", item.post), ("PUT", item.put), ("DELETE", item.delete)] {
-            if operation.is_some_and(|it| !it.parameters.iter().flatten().any(is_of_query)) {
-                found.insert((method, path.clone()));
-            }
+            let Some(operation) = operation else { continue };
+            let query = !operation.parameters.iter().flatten().any(is_of_query);
+            found
+                .insert((method, path.clone()), PassesOver { query, body: operation.request_body.is_none() });
         }
     }
     found
 });
 
-/// Whether this changes something, and would pass over whatever a query says.
-pub(super) fn takes_no_query(method: &'static str, route: &str) -> bool {
-    method != "GET" && WITHOUT_QUERY.contains(&(method, route.to_owned()))
+/// Nothing, of a read and of what is not described here.
+pub(super) fn passes_over(method: &'static str, route: &str) -> PassesOver {
+    let found = (method != "GET").then(|| PASSED_OVER.get(&(method, route.to_owned())));
+    found.flatten().copied().unwrap_or_default()
 }
 
 /// The description as a page without scripts.

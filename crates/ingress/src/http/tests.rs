@@ -315,6 +315,7 @@ async fn bad_requests_are_told_apart() {
         (api.plain("PUT", "/api/v1/hubs").await, 405, "OL-2025"),
         (api.plain("POST", "/api/v1/hubs/orders/lease/move?dry_run=true").await, 400, "OL-2023"),
         (api.plain("POST", &format!("{start}/a/terminate?recursive=false")).await, 400, "OL-2023"),
+        (api.post("/api/v1/nodes/n1/drain", json!({"dry_run": true})).await, 422, "OL-2021"),
         (api.plain("POST", "/api/v1/hubs/orders").await, 405, "OL-2025"),
         (api.plain("POST", "/api/v1/hubs/orders/rename").await, 404, "OL-2024"),
         (body("text/plain", "{}".to_owned()).await, 415, "OL-2022"),

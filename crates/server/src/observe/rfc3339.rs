@@ -46,7 +46,8 @@ fn split(time: jiff::Timestamp) -> Option<(i64, i32)> {
 
 /// Reads a date, or a date and a time, as UTC; `None` if it is none.
 pub fn parse_civil(text: &str) -> Option<(i64, i32)> {
-    let civil: jiff::civil::DateTime = text.parse().ok()?;
+    // The library would pass over the name of a zone.
+    let civil: jiff::civil::DateTime = text.parse().ok().filter(|_| !text.contains('['))?;
     let nearest = if civil.year() < 0 { jiff::Timestamp::MIN } else { jiff::Timestamp::MAX };
     split(jiff::tz::Offset::UTC.to_timestamp(civil).unwrap_or(nearest))
 }

@@ -43,6 +43,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Call {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refused> {
         let query = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri)
             .map_err(|error| Problem::new(&codes::PARAMETER_INVALID, error.body_text()))?;
+        check_hub(&query.0)?;
         let path = path_values(parts, state).await?;
         let is_encrypted = parts.extensions.get::<Arc<Visitor>>().is_some();
         Ok(Self {
@@ -53,6 +54,22 @@ impl<S: Send + Sync> FromRequestParts<S> for Call {
             is_encrypted,
         })
     }
+}
+
+/// A slip in naming the hub would have an instance of `default` read or changed, which may well have the same id.
+fn check_hub(query: &[(String, String)]) -> Result<(), Refused> {
+    let is_like =
+        |name: &str| ["taskhub", "hub"].contains(&name.replace(['_', '-'], "").to_ascii_lowercase().as_str());
+    let mut first = None;
+    for (name, value) in query.iter().filter(|(name, _)| is_like(name)) {
+        if !name.eq_ignore_ascii_case("taskHub") {
+            return Err(unreadable("a parameter", name, "taskHub"));
+        }
+        if value.is_empty() || *first.get_or_insert(value) != value {
+            return Err(unreadable(name, value, "one name: leave it out if `default` is meant"));
+        }
+    }
+    Ok(())
 }
 
 impl Call {
@@ -82,11 +99,14 @@ impl Call {
         self.query.iter().find(wanted).map(|(_, value)| value.as_str())
     }
 
-    /// Refuses a parameter that is empty or none of these, for a call that would destroy more without it.
+    /// Refuses a parameter that is empty, said twice or none of these, for a call that would destroy more without it.
     pub(super) fn has_only(&self, known: &[&str]) -> Result<(), Refused> {
         for (name, value) in &self.query {
             if !known.iter().any(|known| known.eq_ignore_ascii_case(name)) {
                 return Err(unreadable("a parameter", name, &format!("one of {}", known.join(", "))));
+            }
+            if !name.eq_ignore_ascii_case("runtimeStatus") && self.all(name).any(|other| other != value) {
+                return Err(unreadable(name, value, "the only value of its name"));
             }
             if value.split(',').all(|word| word.trim().is_empty())
                 && !["code", "connection"].contains(&name.as_str())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json as JsonBody;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use engine::id::InstanceId;
 use engine::partition::command::{Command, Purge, PurgeFilter};
 use engine::partition::effect::{Refusal, Reply};
@@ -15,7 +15,6 @@ use server::auth::{Action, Resource};
 use server::observe::codes;
 use server::peers::bulk;
 
-use super::super::App;
 use super::super::backend::Wanted;
 use super::super::extract::parse_id;
 use super::super::model::{Instance, Status};
@@ -23,6 +22,7 @@ use super::super::problem::Problem;
 use super::super::refused::unavailable;
 use super::super::routes::actions::refused;
 use super::super::routes::instances::not_found;
+use super::super::{App, guard};
 use super::Refused;
 use super::call::Call;
 use super::instances::filter;
@@ -36,9 +36,15 @@ const TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Removes a finished instance and its history.
 #[utoipa::path(delete, path = "/runtime/webhooks/durabletask/instances/{id}", tag = "instances", operation_id = "purge", params(("id" = String, Path), super::openapi::Addressing), responses((status = 200, body = PurgeResult)))]
-pub(super) async fn one(State(app): State<App>, call: Call) -> Result<JsonBody<PurgeResult>, Refused> {
+pub(super) async fn one(
+    State(app): State<App>,
+    call: Call,
+    request: Request,
+) -> Result<JsonBody<PurgeResult>, Refused> {
     let (hub, id) = (call.hub(), call.id()?);
     app.allow(Action::Purge, Resource::Instance(&hub, &id))?;
+    call.has_only(&["taskHub", "connection", "code"])?;
+    guard::says_nothing(request).await?;
     match purge(&app, hub.clone(), id.clone(), None).await? {
         0 => match app.backend.instance(hub, id.clone()).await? {
             Some(_) => {
@@ -65,10 +71,15 @@ const PARAMETERS: [&str; 7] = [
 
 /// Removes the finished instances that pass a filter.
 #[utoipa::path(delete, path = "/runtime/webhooks/durabletask/instances", tag = "instances", operation_id = "purgeMany", params(super::openapi::Addressing, super::openapi::Purging), responses((status = 200, body = PurgeResult, description = "How many went; where there are more than could be removed in time, ask again")))]
-pub(super) async fn many(State(app): State<App>, call: Call) -> Result<JsonBody<PurgeResult>, Refused> {
+pub(super) async fn many(
+    State(app): State<App>,
+    call: Call,
+    request: Request,
+) -> Result<JsonBody<PurgeResult>, Refused> {
     let hub = call.hub();
     app.allow(Action::Purge, Resource::Hub(&hub))?;
     call.has_only(&PARAMETERS)?;
+    guard::says_nothing(request).await?;
     if call.time("createdTimeFrom")?.is_none() {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "createdTimeFrom is missing").into());
     }

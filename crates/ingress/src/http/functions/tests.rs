@@ -191,13 +191,35 @@ async fn the_description_and_the_routes_agree() {
 
 #[tokio::test]
 async fn a_purge_with_a_filter_that_is_empty_or_misspelt_removes_nothing() {
-    for filter in
-        ["createdTimeTo=", "createdTimeUntil=2001-01-01", "runtimeStatus=", "runtimeStatus=,", "taskHub="]
-    {
+    for filter in [
+        "createdTimeTo=",
+        "createdTimeUntil=2001-01-01",
+        "runtimeStatus=",
+        "runtimeStatus=,",
+        "taskHub=",
+        "createdTimeFrom=2030-01-01",
+        "createdTimeTo=2001-01-01T00:00:00%5BAsia/Tokyo%5D",
+    ] {
         let api = Api::new(node());
         let path = format!("/runtime/webhooks/durabletask/instances?createdTimeFrom=2000-01-01&{filter}");
         assert_eq!(api.plain("DELETE", &path).await.status, 400, "{filter}");
         assert!(api.asked().is_empty(), "{filter}");
+    }
+}
+
+#[tokio::test]
+async fn a_slip_in_naming_the_hub_destroys_nothing_in_the_default_one() {
+    for (method, rest) in [
+        ("DELETE", "a?task_hub=orders"),
+        ("DELETE", "a?taskHub="),
+        ("POST", "a/terminate?taskHub="),
+        ("POST", "a/terminate?task_hub=orders"),
+        ("POST", "a/suspend?taskHub=default&taskHub=orders"),
+    ] {
+        let api = Api::new(node());
+        let path = format!("/runtime/webhooks/durabletask/instances/{rest}");
+        assert_eq!(api.plain(method, &path).await.status, 400, "{rest}");
+        assert!(api.asked().is_empty(), "{rest}");
     }
 }
 
