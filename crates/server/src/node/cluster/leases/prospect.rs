@@ -15,15 +15,16 @@ use futures_util::stream::FuturesUnordered;
 use tokio::task::JoinSet;
 
 use crate::dispatch::{Fitness, Needed, NeededKind};
-use crate::node::hub::mismatch;
 use crate::node::layout::Layout;
 use crate::node::{Hub, Node};
 use crate::partition::messages::{Answer, Question, Unavailable};
 
-/// How long a partition may take to answer.
+/// How long a partition may take to answer one question. It is asked many, each of them some round trips.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// A leader hears of workers a moment after it begins to lead: a "no" is asked for again, so often, after so long.
 const AGAIN: (u32, Duration) = (5, Duration::from_millis(200));
+/// Not after so long: what was said last is then no word of a moment ago.
+const AGAIN_WITHIN: Duration = Duration::from_secs(10);
 /// Open instances of a partition that are looked at, in pages.
 const PAGES_MAX: usize = 16;
 const PAGE: usize = 256;
@@ -55,9 +56,11 @@ pub struct Prospect {
 impl Node {
     /// Asks all partitions of a hub what they would find with another owner.
     pub async fn prospect(&self, hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Prospect {
+        let until = self.clock().monotonic() + AGAIN_WITHIN;
         let mut prospect = ask_all(hub, layout, to).await;
         for _ in 0..AGAIN.0 {
-            if prospect.untaken.is_empty() && prospect.silent.is_empty() {
+            if (prospect.untaken.is_empty() && prospect.silent.is_empty()) || self.clock().monotonic() > until
+            {
                 break;
             }
             tokio::time::sleep(AGAIN.1).await;
@@ -122,10 +125,7 @@ async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Prospect {
             ..Fitness::default()
         };
         let hub = Arc::clone(hub);
-        asked.spawn(async move {
-            let answer = tokio::time::timeout(ANSWER_WAIT, ask(&hub, partition, fitness, PAGES_MAX)).await;
-            (partition, answer.ok().and_then(Result::ok))
-        });
+        asked.spawn(async move { (partition, ask(&hub, partition, fitness, PAGES_MAX).await) });
     }
     let mut prospect = Prospect::default();
     while let Some(Ok((partition, answer))) = asked.join_next().await {
@@ -147,7 +147,7 @@ pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to:
     for partition in partitions {
         let fitness = Fitness { site: to.site.to_owned(), app: to.app.to_owned(), ..Fitness::default() };
         let answer = tokio::time::timeout(ALL_WAIT, ask(hub, *partition, fitness, usize::MAX)).await;
-        if !matches!(answer, Ok(Ok((fitness, _))) if fitness.needed.is_empty()) {
+        if !matches!(answer, Ok(Some((fitness, _))) if fitness.needed.is_empty()) {
             return false;
         }
     }
@@ -161,18 +161,18 @@ pub(super) fn replicas_at(layout: &Layout, (hub, partition): (&Hub, PartitionId)
     replicas.iter().filter(|replica| is_there(replica.node)).map(|replica| replica.replica).collect()
 }
 
-/// Asks one partition, which is told which orchestrations it has open; whether there are more.
+/// Asks one partition, which is told which orchestrations it has open; whether there are more. `None`: it does not answer.
 async fn ask(
     hub: &Hub,
     partition: PartitionId,
     mut fitness: Fitness,
     pages_max: usize,
-) -> Result<(Fitness, bool), Unavailable> {
+) -> Option<(Fitness, bool)> {
     let (mut open, mut after) = (BTreeSet::new(), None);
     for _ in 0..pages_max {
         let statuses = vec![StatusName::Pending, StatusName::Running, StatusName::Suspended];
         let filter = InstancesFilter { statuses, ..InstancesFilter::default() };
-        let page = hub.instances(partition, filter, after, PAGE).await?;
+        let page = in_time(hub.instances(partition, filter, after, PAGE)).await?;
         open.extend(page.instances.into_iter().map(|view| Needed {
             kind: NeededKind::Orchestration.into(),
             name: view.name,
@@ -184,8 +184,12 @@ async fn ask(
         }
     }
     fitness.needed = open.into_iter().collect();
-    match hub.question(partition, Question::Fitness(fitness)).await? {
-        Answer::Fitness(fitness) => Ok((fitness, after.is_some())),
-        _ => Err(mismatch()),
-    }
+    let Answer::Fitness(fitness) = in_time(hub.question(partition, Question::Fitness(fitness))).await? else {
+        return None;
+    };
+    Some((fitness, after.is_some()))
+}
+
+async fn in_time<T>(answer: impl Future<Output = Result<T, Unavailable>>) -> Option<T> {
+    tokio::time::timeout(ANSWER_WAIT, answer).await.ok()?.ok()
 }
