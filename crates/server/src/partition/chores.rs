@@ -20,6 +20,8 @@ use crate::node::payloads::part_of;
 
 /// Children that one entry rewinds: a small message writes a whole history again.
 const REWINDS_MAX: usize = 8;
+/// What a narrow link is taken to carry, twice over, within `Tuning::resend_after`.
+const BYTES_IN_A_WAIT: usize = 512 << 10;
 
 /// Follow-ups proposed in one round. Of timers that are due together each fires a page
 /// ([`engine::limits::CASCADE_ROWS_MAX`]); those of one round have one time.
@@ -156,6 +158,7 @@ impl Partition {
             rewinds += usize::from(matches!(message.body, Some(MessageBody::RewindChild(_))));
             rewinds <= REWINDS_MAX
         });
+        let before = outputs.perform.len();
         if let (Some(first), Some(last)) = (found.first(), found.last()) {
             let upto = self.provide(to, (first.0, last.0), outputs)?;
             found.retain(|(sequence, _)| *sequence <= upto);
@@ -163,12 +166,12 @@ impl Partition {
         let (Some(first), Some(last)) = (found.first().map(|m| m.0), found.last().map(|m| m.0)) else {
             return Ok(());
         };
-        let again_at = self.again_at();
-        let Some(leader) = &mut self.leader else { return Ok(()) };
-        let sent = leader.sent.entry(to).or_default();
-        sent.upto = last;
-        // It is the oldest that has been waited for long enough: those behind a gap are not taken.
-        sent.again_at.get_or_insert(again_at);
+        let provided = outputs.perform[before..].iter().map(|perform| match perform {
+            Perform::Provide { part, .. } => part.part.len(),
+            _ => 0,
+        });
+        let bytes: usize = provided.chain(found.iter().map(|(_, message)| message.encoded_len())).sum();
+        self.note_sent(to, last, bytes);
         let messages = ReceiveMessages {
             from: self.machine.partition().0,
             from_lineage: self.lineage.0,
@@ -180,8 +183,16 @@ impl Partition {
         Ok(())
     }
 
-    fn again_at(&mut self) -> Timestamp {
-        self.time.at(self.node_time).plus(self.tuning.resend_after)
+    /// A page is on its way. Sent again while it still is, a long one would fill a narrow link with copies of itself.
+    fn note_sent(&mut self, to: PartitionId, last: u64, bytes: usize) {
+        let (now, wait) = (self.time.at(self.node_time), self.tuning.resend_after);
+        let Some(leader) = &mut self.leader else { return };
+        let sent = leader.sent.entry(to).or_default();
+        let waits = u32::try_from(bytes / BYTES_IN_A_WAIT).unwrap_or(u32::MAX);
+        sent.long.extend((waits > 0).then_some((last, waits)));
+        sent.upto = last;
+        // It is the oldest that has been waited for long enough: those behind a gap are not taken.
+        sent.again_at.get_or_insert(now.plus(sent.patience(wait)));
     }
 
     /// Gives a partition the large texts that messages for it name, so that they are there first; up to
@@ -227,11 +238,12 @@ impl Partition {
         upto: u64,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        let again_at = self.again_at();
+        let (now, wait) = (self.time.at(self.node_time), self.tuning.resend_after);
         let Some(leader) = &mut self.leader else { return Ok(()) };
         let sent = leader.sent.entry(from).or_default();
         if upto > sent.acknowledged {
-            (sent.acknowledged, sent.again_at) = (upto, Some(again_at));
+            sent.long.retain(|(last, _)| *last > upto);
+            (sent.acknowledged, sent.again_at) = (upto, Some(now.plus(sent.patience(wait))));
         }
         if sent.acknowledged >= sent.upto {
             sent.upto = sent.acknowledged;
@@ -249,6 +261,7 @@ impl Partition {
             if sent.again_at.is_some_and(|at| at <= now) && !mutants::active("messages-never-sent-again") {
                 sent.again_at = None;
                 sent.upto = sent.acknowledged;
+                sent.long.clear();
                 silent.push(*to);
             }
         }

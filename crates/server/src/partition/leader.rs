@@ -40,6 +40,15 @@ pub(super) struct Sent {
     pub acknowledged: u64,
     /// When to send what is unacknowledged again.
     pub again_at: Option<Timestamp>,
+    /// Pages that are slow on a narrow link: the last number of each, and how many usual waits it has for its bytes.
+    pub long: Vec<(u64, u32)>,
+}
+
+impl Sent {
+    /// How long the next acknowledgement may take, where that of a short page may take `wait`.
+    pub(super) fn patience(&self, wait: Duration) -> Duration {
+        wait.saturating_mul(self.long.iter().fold(1, |sum, (_, waits)| sum.saturating_add(*waits)))
+    }
 }
 
 /// Next steps of cascades. They run at most two portions ahead of what is committed: every answer waits for all that was

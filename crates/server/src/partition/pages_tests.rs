@@ -44,6 +44,19 @@ fn a_partition_that_writes_nothing_pauses_before_it_sends_again() {
 }
 
 #[test]
+fn a_long_page_is_waited_for_by_its_bytes() {
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    solo.start_order();
+    assert_eq!(solo.complete_turn(vec![ping(1, 2 << 20)]), Reply::Done);
+    let sent = (0..60).map(|_| {
+        solo.now = solo.now.plus(Tuning::default().resend_after / 10);
+        solo.round(Vec::new());
+        pages(&solo).len()
+    });
+    assert_eq!(sent.filter(|pages| *pages == 1).count(), 49, "five waits");
+}
+
+#[test]
 fn a_message_that_is_lost_is_sent_again_although_others_keep_following_it() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.start_order();
