@@ -10,8 +10,9 @@ use tokio::sync::Semaphore;
 use super::hold;
 use crate::partition::messages::{Answer, Question, Unavailable};
 
-/// Bytes of large answers on their way to one node. Half of what a leader's node keeps for a session before it ends it.
-const BYTES_MAX: u32 = 32 << 20;
+/// Bytes of large answers on their way to one node. A link of 2 MB/s carries them while a call is held, and a leader's
+/// node keeps three times as much for a session before it ends it.
+const BYTES_MAX: u32 = 20 << 20;
 
 /// The room that a node has for large answers.
 #[derive(Debug)]
@@ -67,9 +68,9 @@ mod tests {
             pending().await
         };
         let mut reads: Vec<_> = (0..9).map(|_| Box::pin(downloads.ask(ASKED, large))).collect();
-        for expected in [3, 4, 5] {
+        for expected in [2, 3, 4] {
             assert!(reads.iter_mut().all(|read| read.now_or_never().is_none()));
-            assert_eq!(coming.get(), expected, "three at once, and another for each that is given up");
+            assert_eq!(coming.get(), expected, "two at once, and another for each that is given up");
             drop(reads.remove(0));
         }
         let short = downloads.ask(ASKED, |_| ready(Ok(Answer::Instance(None))));

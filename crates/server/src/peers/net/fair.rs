@@ -7,7 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::peers::frame::{Call, Frame, Kind, Raft};
+use engine::limits::PAYLOAD_BYTES_MIN;
+
+use crate::peers::frame::{Call, Frame, Kind, Raft, Told};
 
 /// What a flow may say in one round.
 const ROUND_BYTES: u64 = 64 << 10;
@@ -21,6 +23,8 @@ enum Flow {
     Consensus { hub: u32, partition: u32 },
     /// Commands for one partition: one comes after the parts of its large values.
     Commands { hub: u32, partition: u32 },
+    /// Large answers to questions: nothing waits for them but who has asked.
+    Downloads,
     /// Whether a node may serve, and what time it is.
     NodeLease,
     /// Questions, answers, work, waits and who leads: these count on each other's order.
@@ -36,6 +40,9 @@ impl Flow {
             Some(Kind::Raft(Raft { hub, partition, .. })) => Self::Entries { hub, partition },
             Some(Kind::Call(Call { hub, partition, ref request, .. })) if !request.is_empty() => {
                 Self::Commands { hub, partition }
+            }
+            Some(Kind::Told(Told { ref outcome, .. })) if outcome.len() > PAYLOAD_BYTES_MIN => {
+                Self::Downloads
             }
             Some(Kind::AsksLease(_) | Kind::GrantsLease(_)) => Self::NodeLease,
             _ => Self::Rest,
@@ -137,5 +144,15 @@ mod tests {
             }
         }
         assert!(pushed == popped && queue.ends.is_empty());
+    }
+
+    #[test]
+    fn a_short_answer_goes_before_long_ones() {
+        let told = |bytes: usize| Frame::from(Kind::Told(Told { call: 1, outcome: vec![0; bytes].into() }));
+        let mut queue = Fair::default();
+        for bytes in [LONG, LONG, 40] {
+            queue.push(bytes, told(bytes));
+        }
+        assert_eq!(queue.pop(), Some((40, told(40))));
     }
 }
