@@ -319,9 +319,8 @@ impl Backend for NodeApi {
     fn layout_as_heard(&self, voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)> {
         Box::pin(async move {
             let node = self.node()?;
-            let asked = node.layout_with_voters(&voters, SOON);
-            if let Ok(Ok(layout)) = tokio::time::timeout(LAYOUT_WITHIN, asked).await {
-                return Ok((layout, None));
+            if let Ok(Ok(layout)) = tokio::time::timeout(LAYOUT_WITHIN, node.layout()).await {
+                return Ok((node.with_voters(layout, &voters, SOON).await, None));
             }
             let mut layout = node.layout_heard_last();
             if layout.nodes.is_empty() {

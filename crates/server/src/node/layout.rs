@@ -291,7 +291,11 @@ impl Node {
 
     /// The whole layout, and who votes in some partitions, where their leaders say so in time.
     pub async fn layout_with_voters(&self, of: &VotersOf, within: Duration) -> Result<Layout, Unavailable> {
-        let mut layout = self.layout().await?;
+        Ok(self.with_voters(self.layout().await?, of, within).await)
+    }
+
+    /// Adds to a layout who votes in some partitions, where their leaders say so in time.
+    pub async fn with_voters(&self, mut layout: Layout, of: &VotersOf, within: Duration) -> Layout {
         let hub = match of {
             VotersOf::Hub(name) => layout.hubs.iter().find(|view| view.name == *name).map(|view| view.id),
             VotersOf::Catalog | VotersOf::All => Some(CATALOG),
@@ -311,7 +315,7 @@ impl Node {
             }
             layout.lags.insert(group, following.lags);
         }
-        Ok(layout)
+        layout
     }
 
     /// Partitions of open hubs that nobody leads, as far as this node hears: the hub, and which.
