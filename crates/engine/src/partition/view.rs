@@ -465,6 +465,8 @@ pub fn finished(
 
 /// A page of a history ends with the event that brings it to this size.
 const HISTORY_PAGE_BYTES: usize = 4 << 20;
+/// About so many short events fill a stored chunk. Those that a page is likely to need are asked for at once.
+const EVENTS_IN_A_CHUNK: usize = 64;
 
 /// Events of the present execution from `cursor` on: 0, or what the page before said.
 pub fn history(
@@ -478,6 +480,8 @@ pub fn history(
     let chunks = row.history.unwrap_or_default().chunks();
     let mut chunk = u32::try_from(cursor >> 32).unwrap_or(u32::MAX);
     let mut skip = usize::try_from(cursor & u64::from(u32::MAX)).unwrap_or(0);
+    let likely = limit / EVENTS_IN_A_CHUNK;
+    tx.want((chunk..chunks).take(likely).map(|chunk| keys::history(row.number, chunk)))?;
     let (mut events, mut visible) = (Vec::new(), Vec::new());
     let mut bytes = 0_usize;
     while chunk < chunks && events.len() < limit && bytes < HISTORY_PAGE_BYTES {

@@ -25,6 +25,8 @@ use super::call::Call;
 use super::workers::dotnet;
 use super::{status, unary};
 
+/// Events that a partition is asked for at once; it may be some round trips away.
+const PAGE_EVENTS_MAX: usize = 2_048;
 /// Events in one chunk.
 const CHUNK_EVENTS_MAX: usize = 100;
 /// Bytes of a chunk after which another one is begun.
@@ -104,7 +106,7 @@ impl Reader {
 
     async fn read(&self, after: u64) -> Result<HistoryPage, Status> {
         let id = self.instance.as_str();
-        let page = self.hub.history(&self.instance, after, CHUNK_EVENTS_MAX).await;
+        let page = self.hub.history(&self.instance, after, PAGE_EVENTS_MAX).await;
         let page = page.map_err(|error| status::unavailable(&error))?;
         let page = page.ok_or_else(|| status::refusal(Refusal::InstanceNotFound, id))?;
         match &self.execution {
@@ -127,11 +129,13 @@ fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
 /// A page's events as messages of a bounded size.
 fn chunks(events: impl Iterator<Item = RecordedEvent>) -> Vec<Bytes> {
     let mut chunks = Vec::new();
-    let mut chunk = BytesMut::new();
+    let (mut chunk, mut count) = (BytesMut::new(), 0);
     for RecordedEvent { event, .. } in events {
-        if !chunk.is_empty() && chunk.len() + event.len() > CHUNK_BYTES {
+        if count == CHUNK_EVENTS_MAX || (count > 0 && chunk.len() + event.len() > CHUNK_BYTES) {
             chunks.push(chunk.split().freeze());
+            count = 0;
         }
+        count += 1;
         encode_key(EVENTS, WireType::LengthDelimited, &mut chunk);
         encode_varint(u64::try_from(event.len()).unwrap_or(u64::MAX), &mut chunk);
         chunk.put_slice(&event);
@@ -157,9 +161,10 @@ mod tests {
     #[test]
     fn chunks_are_history_chunks_of_a_bounded_size() {
         let events = [("a", 100_000), ("b", 100_000), ("c", 100_000), ("d", 1_000_000), ("e", 1)];
-        let chunks = chunks(events.into_iter().map(|(name, bytes)| recorded(name, bytes)));
+        let chunks =
+            chunks(events.into_iter().chain([("f", 1); 150]).map(|(name, bytes)| recorded(name, bytes)));
         let decoded = chunks.iter().map(|chunk| proto::HistoryChunk::decode(chunk.clone()).expect("a chunk"));
         let counts: Vec<usize> = decoded.map(|chunk| chunk.events.len()).collect();
-        assert_eq!(counts, [2, 1, 1, 1]);
+        assert_eq!(counts, [2, 1, 1, 100, 51]);
     }
 }
