@@ -212,7 +212,7 @@ pub const SETTINGS: &[Setting] = &[
         "peers.advertise",
         Kind::Text,
         "auto",
-        "`HOST:PORT` at which other nodes reach this one. `auto`: the address it was given when it joined. Set it when a node has moved.",
+        "`HOST:PORT` at which other nodes reach this one. `auto`: the one that it had last, at first that with which it joined. Set it when a node has moved, and to take back a wrong one.",
     ),
     setting(
         "peers.moved",
@@ -371,13 +371,13 @@ pub const SETTINGS: &[Setting] = &[
         "work.item_bytes_max",
         Kind::Bytes { min: 4 * MIB, max: 256 * MIB },
         "4MiB",
-        "The largest work item that workers are sent: history and values together. The published SDKs accept 4 MiB in one message unless they are told otherwise; raise it together with that. A worker that is connected to another node than the leader's is sent at most 39 MiB.",
+        "The largest work item that workers are sent: history and values together. The published SDKs accept 4 MiB in one message unless they are told otherwise; raise it together with that. A worker that is connected to another node than the leader's is sent at most 39 MiB. The same on all nodes: a leader with less fails the activities that are larger.",
     ),
     setting(
         "work.redeliveries_max",
         Kind::Count { min: 1, max: 1_000 },
         "10",
-        "How often a work item is handed out, the first time included, to workers that go away with it. Beyond it an instance or an entity is held as stuck, an activity fails, with the reason.",
+        "How often a work item is handed out, the first time included, to workers that go away with it. Beyond it an instance or an entity is held as stuck, an activity fails, with the reason. The same on all nodes.",
     ),
     setting(
         "work.termination_wait",

@@ -92,7 +92,7 @@ super::codes! { AVAILABILITY_CODES
     Warning CREDENTIAL_ENDS "OL-4023" "a credential ends soon" {
         "The time for which a credential was made is over in less than two weeks; the message says whose."
         "Everything goes on until then. From then on its workers and clients are refused (OL-2070)."
-        "Create another one (`outlast credential create`), give it to who uses this one, then revoke the old one."
+        "Create another one (`outlast credential create`) with the `--app` that `outlast credential list` shows for this one, give it to who uses this one, then revoke the old one."
     }
     Error QUEUE_FULL "OL-4030" "no more writes are queued" {
         "A write that no leader could be reached for was to be queued, and this node has 10,000 of them, or 64 MiB, already."

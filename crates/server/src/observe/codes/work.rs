@@ -16,7 +16,7 @@ super::codes! { WORK_CODES
     Warning WORK_ITEM_TOO_LARGE "OL-3003" "a work item is too large" {
         "The history and inbox of an instance, or the values of an activity or an entity, make a work item of more than `work.item_bytes_max`, which workers do not accept. The published ones take 4 MiB unless they are told otherwise."
         "An instance is held as stuck, and nothing of it is lost (OL-3009). So is an entity, but calls of it fail (OL-3016). An activity is failed with this reason. Others are not affected."
-        "Let the workers accept more (`max_receive_message_length` of their gRPC channel) and raise `work.item_bytes_max`; or let the orchestration use continue-as-new and pass references instead of data. A worker that asks for history in chunks can take an instance as it is. Then `outlast instance resume ID`, or `outlast entity resume ID`."
+        "Let the workers accept more (`max_receive_message_length` of their gRPC channel) and raise `work.item_bytes_max`; or let the orchestration use continue-as-new and pass references instead of data. A worker that asks for history in chunks can take an instance as it is. Then `outlast instance resume ID`, or `outlast entity resume ID`; an instance that has failed by its activity goes on with `outlast instance rewind ID`."
     }
     Warning REDELIVERED_TOO_OFTEN "OL-3004" "a work item failed with too many workers" {
         "Each worker that took the work item went away, took too long or gave an answer that cannot be used, `work.redeliveries_max` times."
@@ -100,7 +100,7 @@ super::codes! { WORK_CODES
     }
     Warning EVENT_REFUSED "OL-3021" "a receiver refuses lifecycle events" {
         "A receiver answered 400, 410, 413 or 422 to an event: it will not take it, however often it is sent."
-        "The event is kept as a letter, and the next one is sent."
+        "The event is kept as a letter, and the next one is sent. A subscription has at most 10,000 letters in a partition: beyond that the event counts as missed, and is only in the feed."
         "Look at the receiver, then send it again: `outlast events dead`, `outlast events resend`."
     }
     Error NO_AUTHORITIES "OL-3022" "no certificates of authorities were found" {
