@@ -41,6 +41,13 @@ impl PlacementPolicy {
         (!self.required.is_empty() && !is_in(&self.required)).then_some("outside the required domains")
     }
 
+    /// [`Self::bars`], and a node that does not say where it is, since that may be an invalid domain. For whoever
+    /// chooses nodes: `apply` goes on accepting what earlier versions have chosen.
+    pub fn keeps_off(&self, fault_domain: &str) -> Option<&'static str> {
+        let may_be_invalid = fault_domain.is_empty() && !self.invalid.is_empty();
+        self.bars(fault_domain).or(may_be_invalid.then_some("in no domain, so perhaps in an invalid one"))
+    }
+
     /// Whether leaders are wanted on this node.
     pub fn prefers(&self, node: &NodeView) -> bool {
         !node.witness
@@ -195,5 +202,20 @@ impl State<'_> {
         let Some(policy) = policy else { return Ok(false) };
         let domain = self.known(node)?.map(|row| row.fault_domain).unwrap_or_default();
         Ok(policy.bars(&domain).is_some() && !mutants::active(mutants::PLACED_WHERE_IT_IS_BARRED))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_in_no_domain_is_chosen_only_where_none_is_invalid() {
+        let policy = PlacementPolicy { invalid: vec!["/us".to_owned()], ..PlacementPolicy::default() };
+        assert_eq!(
+            ["", "/eu", "/us/a"].map(|domain| policy.keeps_off(domain).is_some()),
+            [true, false, true]
+        );
+        assert_eq!((PlacementPolicy::ANYWHERE.keeps_off(""), policy.bars("")), (None, None));
     }
 }

@@ -84,7 +84,7 @@ pub fn barred(
     now: &[NodeId],
 ) -> Option<&'static str> {
     let is_full = !now.contains(&node.id) && node.room(loads.get(&node.id).copied().unwrap_or(0)) == 0;
-    policy.bars(&node.fault_domain).or(is_full.then_some("full"))
+    policy.keeps_off(&node.fault_domain).or(is_full.then_some("full"))
 }
 
 /// What a layout does not give, although somebody wants it.
@@ -135,7 +135,7 @@ pub fn warnings(nodes: &[NodeView], chosen: &[NodeId], wish: Wish) -> Vec<Warnin
         warnings.push(Warning::FewReplicas { placed, target });
     }
     for node in nodes.iter().filter(|node| chosen.contains(&node.id)) {
-        let why = wish.policy.bars(&node.fault_domain);
+        let why = wish.policy.keeps_off(&node.fault_domain);
         warnings.extend(why.map(|is| Warning::Misplaced(Passed { node: node.name.clone(), is })));
     }
     let level = Level::of(wish.survive);

@@ -84,7 +84,7 @@ pub(in super::super) async fn rebuild(
     let node = find(&layout, &on)?;
     let replica = placement.replicas.iter().find(|replica| replica.node == node.id);
     let replica = replica.ok_or_else(|| stays(format!("{} has no replica of it", node.name)))?;
-    if view.placement.bars(&node.fault_domain).is_some() || node.capacity == Some(0) {
+    if view.placement.keeps_off(&node.fault_domain).is_some() || node.capacity == Some(0) {
         return Err(stays(format!(
             "{} may get no new one; this one leaves when another node can take it",
             node.name
