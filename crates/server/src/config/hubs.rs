@@ -13,7 +13,6 @@ use super::typed::Read;
 use super::value::{Kind, Value};
 use crate::observe::codes;
 
-/// From an hour on: who writes `6m` may mean months.
 const KEPT: Kind = Kind::Duration { min: 3_600_000, max: u64::MAX };
 
 /// `[hubs]`
@@ -68,6 +67,14 @@ impl Retention {
         self.0.get(hub).or_else(|| self.0.get("*")).copied().flatten()
     }
 
+    /// A name that none of these hubs has, and that is kept for longer than `hub`, which goes by `*`: with a slip in
+    /// the name, it may be the one that was meant.
+    pub fn slip(&self, hub: &str, is_hub: impl Fn(&str) -> bool) -> Option<&str> {
+        let keep = self.of(hub).filter(|_| !self.0.contains_key(hub))?;
+        let longer = self.0.iter().filter(|(_, named)| named.is_none_or(|named| named > keep));
+        longer.map(|(name, _)| name.as_str()).find(|name| !is_hub(name))
+    }
+
     /// The hubs that are named, and `*`.
     pub fn names(&self) -> impl Iterator<Item = &String> {
         self.0.keys()
@@ -96,6 +103,9 @@ impl Retention {
             Some(Value::Duration(keep)) => Some(keep),
             _ => None,
         };
+        if time.ends_with(['m', 's']) {
+            return Err(format!("`{time}` is not in hours or days: `m` would be minutes, not months"));
+        }
         match self.0.insert(hub.to_owned(), keep) {
             Some(_) => Err(format!("`{hub}` is named twice")),
             None => Ok(()),
@@ -120,10 +130,24 @@ mod tests {
     }
 
     #[test]
+    fn a_longer_time_for_a_hub_that_is_not_there_puts_that_of_all_others_in_doubt() {
+        let slip = |text: &str, hub: &str| {
+            let loaded = Loader::new(Profile::Serve).flag("--keep", "hubs.retention", text).load();
+            let retention = loaded.expect("it loads").config.hubs.retention;
+            retention.slip(hub, |name| ["ledger", "mail"].contains(&name)).map(str::to_owned)
+        };
+        assert_eq!(slip("Ledger=forever,mail=1d,*=30d", "ledger").as_deref(), Some("Ledger"));
+        assert_eq!(slip("Ledger=forever,mail=1d,*=30d", "mail"), None);
+        assert_eq!(slip("Ledger=1d,*=30d", "ledger"), None);
+        assert_eq!(slip("ledger=forever,*=30d", "mail"), None);
+    }
+
+    #[test]
     fn a_retention_that_may_be_meant_otherwise_is_refused() {
         for (text, why) in [
             ("30d", "`30d` names no task hub"),
             ("orders=6m", "`6m` is too small"),
+            ("orders=84m", "`84m` is not in hours or days"),
             ("orders=0", "`0` is too small"),
             ("orders=30d,orders=1d", "`orders` is named twice"),
         ] {

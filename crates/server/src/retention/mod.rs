@@ -21,6 +21,7 @@ use futures_util::future::join_all;
 use prost::Message as _;
 
 use crate::node::{Hub, Node, for_each_led_partition, for_each_open_hub};
+use crate::observe::codes;
 use crate::partition::PURGE_FILTER_SINCE;
 use crate::partition::clock::timestamp;
 use crate::partition::messages::Unavailable;
@@ -68,10 +69,35 @@ impl Purger {
         }
     }
 
+    /// Whether the hub goes by `*` only for a slip in another name. What is purged does not come back when that is mended.
+    async fn may_not_be_meant(&self) -> Result<bool, Unavailable> {
+        let (retention, hub) = (&self.node.config().hubs.retention, self.hub.name());
+        // Where every name might be a slip and none would matter, the catalog need not be there.
+        if retention.slip(hub, |_| false).is_none() {
+            return Ok(false);
+        }
+        let hubs = self.node.hubs().await?;
+        let Some(named) = retention.slip(hub, |name| hubs.iter().any(|it| it.name == name)) else {
+            return Ok(false);
+        };
+        let (code, partition) = (codes::SETTING_NAMES_NO_HUB.id, self.partition.0);
+        tracing::warn!(
+            code,
+            hub,
+            partition,
+            named,
+            "nothing is purged by `*` while `hubs.retention` names a hub that does not exist"
+        );
+        Ok(true)
+    }
+
     /// Purges what is due now.
     async fn look(&self) -> Result<(), Unavailable> {
         // An older node would pass over the age. And a clock that nobody has confirmed may be wrong since the start.
         if self.node.gateway().agreed().edition() < PURGE_FILTER_SINCE || !self.node.knows_time() {
+            return Ok(());
+        }
+        if self.may_not_be_meant().await? {
             return Ok(());
         }
         let due = timestamp(self.node.clock().wall()).minus(self.keep);

@@ -60,7 +60,7 @@ super::codes! { START_CODES
     }
     Warning SETTING_NAMES_NO_HUB "OL-1017" "a setting names a task hub that does not exist" {
         "`hubs.retention`, `events.hubs` or an `[events.NAME]` of this node names a task hub, and the cluster has others but none of that name. Capitals count."
-        "If the name has a slip, the hub that was meant goes without the setting: it is purged as `*` says, or its events are neither kept nor sent."
+        "If the name has a slip, the hub that was meant goes without the setting: its events are neither kept nor sent. While a name that is no hub's has a longer retention than `*`, nothing is purged by `*`."
         "Compare with `outlast hub list`; correct the setting and start the node again, or create the hub."
     }
     Warning PORT_SKIPPED "OL-1020" "a convenience address is taken" {
