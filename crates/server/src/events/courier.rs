@@ -20,6 +20,9 @@ const PAUSE_FIRST: Duration = Duration::from_secs(1);
 /// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
+/// What is settled is acknowledged after so long, although more is on its way.
+const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(1);
+
 /// How long to wait after so many failures in a row, the last one included.
 pub fn pause_after(failures: u32) -> Duration {
     PAUSE_FIRST.saturating_mul(1 << failures.saturating_sub(1).min(10)).min(PAUSE_MAX)
@@ -89,6 +92,8 @@ pub struct Courier {
     /// The last event that somebody has answered for.
     settled: u64,
     acknowledged: u64,
+    /// Since when something may be settled and not acknowledged.
+    owes_since: Duration,
     read: VecDeque<LifecycleEvent>,
     batch: Option<Batch>,
     dead: Vec<Undelivered>,
@@ -101,6 +106,8 @@ pub struct Courier {
     /// How far that has come, and which it has found that are not posted yet.
     letters_after: u64,
     wanted_again: VecDeque<LifecycleEvent>,
+    /// Steps for letters before the next read of events, which may never run out: as many as the last read had posts.
+    letters_turn: usize,
 }
 
 /// How far a look for something new is.
@@ -126,6 +133,7 @@ impl Courier {
             terms,
             settled: acknowledged,
             acknowledged,
+            owes_since: Duration::ZERO,
             read: VecDeque::new(),
             batch: None,
             dead: Vec::new(),
@@ -135,6 +143,7 @@ impl Courier {
             for_letters: Look::Due,
             letters_after: 0,
             wanted_again: VecDeque::new(),
+            letters_turn: 0,
         }
     }
 
@@ -143,8 +152,13 @@ impl Courier {
         if now < self.pause_until {
             return Step::Pause(self.pause_until - now);
         }
-        if self.owes(self.terms.acknowledged_together) {
+        let is_late = self.owed() > 0 && now >= self.owes_since + ACKNOWLEDGED_WITHIN;
+        if is_late || self.owed() >= self.terms.acknowledged_together {
+            self.owes_since = now;
             return self.acknowledgement();
+        }
+        if self.owed() == 0 && self.batch.is_none() {
+            self.owes_since = now;
         }
         if self.batch.is_none() {
             self.batch = self.take(now);
@@ -157,24 +171,27 @@ impl Courier {
         if let Some(batch) = &self.batch {
             return Step::Post(batch.events.clone());
         }
-        if self.for_events != Look::Done {
+        let has_letters = !self.wanted_again.is_empty() || self.for_letters != Look::Done;
+        if self.for_events != Look::Done && !(has_letters && self.letters_turn > 0) {
             self.for_events = Look::Begun;
             return Step::Read { after: self.settled };
         }
+        self.letters_turn = self.letters_turn.saturating_sub(1);
         if let Some(event) = self.wanted_again.pop_front() {
             let batch = Batch { events: vec![event], is_letter: true, attempts: 0, since: now };
             return Step::Post(self.batch.insert(batch).events.clone());
         }
-        if self.for_letters != Look::Done {
+        // Or letters that have just been posted would be found wanted again.
+        if self.for_letters != Look::Done && self.dead.is_empty() && self.delivered.is_empty() {
             self.for_letters = Look::Begun;
             return Step::ReadLetters { after: self.letters_after };
         }
-        if self.owes(1) { self.acknowledgement() } else { Step::Rest }
+        if self.owed() > 0 { self.acknowledgement() } else { Step::Rest }
     }
 
-    /// Whether so many events, or any letter, are settled and not acknowledged.
-    fn owes(&self, events: u64) -> bool {
-        self.settled - self.acknowledged >= events || !self.dead.is_empty() || !self.delivered.is_empty()
+    /// About how many events and letters are settled and not acknowledged.
+    fn owed(&self) -> u64 {
+        (self.settled - self.acknowledged).max((self.dead.len() + self.delivered.len()) as u64)
     }
 
     fn acknowledgement(&self) -> Step {
@@ -205,6 +222,7 @@ impl Courier {
     /// Committed events beyond those known; none: there are no more for now.
     pub fn on_read(&mut self, events: Vec<LifecycleEvent>) {
         self.for_events = self.for_events.after(!events.is_empty());
+        self.letters_turn = events.len().div_ceil(self.terms.batch.max(1));
         self.read.extend(events);
     }
 
@@ -324,12 +342,12 @@ mod tests {
         ]);
         assert_eq!(posted(courier.next(at(0))), [5, 7]);
         courier.on_posted(Outcome::Taken, at(0));
+        assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 0 });
+        courier.on_letters(Vec::new());
         assert_eq!(courier.next(at(0)), Step::Read { after: 7 });
         courier.on_read(vec![event(8, Lifecycle::Purged)]);
         assert_eq!(courier.next(at(0)), Step::Read { after: 8 });
         courier.on_read(Vec::new());
-        courier.next(at(0));
-        courier.on_letters(Vec::new());
         assert!(
             matches!(courier.next(at(0)), Step::Acknowledge(told) if told.upto == 8 && told.dead.is_empty())
         );
@@ -408,5 +426,36 @@ mod tests {
         courier.on_grown(Growth::Letters);
         courier.on_letters(vec![letter(3, false)]);
         assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 0 }, "unless somebody has asked since");
+    }
+
+    #[test]
+    fn letters_have_their_turn_while_events_keep_coming_and_refusals_share_an_acknowledgement() {
+        let (mut courier, mut letters, mut acknowledgements) = (courier(1), Vec::new(), 0);
+        let letter = |number| DeadLetter {
+            event: event(number, Lifecycle::Started),
+            why: String::new(),
+            attempts: 1,
+            at: Timestamp::ZERO,
+            again: true,
+        };
+        for _ in 0..100 {
+            match courier.next(at(0)) {
+                Step::Read { after } => {
+                    courier.on_read((1..=8).map(|more| event(after + more, Lifecycle::Started)).collect())
+                }
+                Step::ReadLetters { after } => courier.on_letters((after + 1..=4).map(letter).collect()),
+                Step::Post(events) => {
+                    letters.extend(Some(events[0].number).filter(|number| *number <= 4));
+                    courier.on_posted(Outcome::Refused("no".to_owned()), at(0));
+                }
+                Step::Acknowledge(_) => {
+                    acknowledgements += 1;
+                    courier.on_acknowledged();
+                }
+                other => panic!("{other:?}"),
+            }
+        }
+        assert_eq!(letters, [1, 2, 3, 4]);
+        assert!((1..=3).contains(&acknowledgements), "{acknowledgements}");
     }
 }

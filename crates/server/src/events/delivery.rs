@@ -25,10 +25,10 @@ use crate::node::{Hub, Node, for_each_led_partition, for_each_open_hub};
 use crate::observe::codes;
 use crate::partition::messages::Unavailable;
 
-/// Events read at once.
-const PAGE: usize = 64;
+/// Events read at once. A read and an acknowledgement each take a round trip between nodes, in which nothing is posted.
+const PAGE: usize = 512;
 /// Each acknowledgement is an entry of the log.
-const ACKNOWLEDGED_TOGETHER: u64 = 64;
+const ACKNOWLEDGED_TOGETHER: u64 = 512;
 
 /// What all couriers of a node share.
 #[derive(Debug)]
@@ -167,6 +167,10 @@ impl Run {
         let Some(mut growth) = self.hub.feed_growth(self.partition) else { return };
         let (mut asked, mut failure) = (*growth.borrow(), None);
         loop {
+            // New events do not wait for thousands of letters, nor letters for events.
+            if growth.has_changed().unwrap_or(false) {
+                tell_growth(&mut courier, &mut growth, &mut asked);
+            }
             let step = courier.next(self.now());
             let done = match step {
                 Step::Read { after } => self.read(&mut courier, after).await,
@@ -179,10 +183,6 @@ impl Run {
                     let outcome = self.post(&events).await;
                     failure = self.count(&outcome, &events, failure.as_deref());
                     courier.on_posted(outcome, self.now());
-                    // New events do not wait for thousands of letters.
-                    if growth.has_changed().unwrap_or(false) {
-                        tell_growth(&mut courier, &mut growth, &mut asked);
-                    }
                     Ok(())
                 }
                 Step::Pause(pause) => {
