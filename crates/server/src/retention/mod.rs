@@ -29,9 +29,9 @@ use crate::partition::messages::Unavailable;
 /// The edition from which on a partition says which children an instance has.
 const CHILDREN_SINCE: u32 = 4;
 /// Instances that are purged together, and children that are read together.
-const PAGE: usize = 32;
-/// Between two pages: years of instances may be due at once, and other work goes on.
-const PAUSE: Duration = Duration::from_millis(100);
+const PAGE: usize = 64;
+/// From one page to the next at least: years of instances may be due at once, and other work goes on.
+const PAUSE: Duration = Duration::from_millis(200);
 /// Between two looks at a partition.
 const REST: Duration = Duration::from_secs(10 * 60);
 
@@ -103,6 +103,7 @@ impl Purger {
         let due = timestamp(self.node.clock().wall()).minus(self.keep);
         let mut after = None;
         loop {
+            let pause = tokio::time::sleep(PAUSE);
             let page = self.hub.finished(self.partition, Timestamp::ZERO..due, after, PAGE).await?;
             let goes_on = join_all(page.iter().map(|ended| self.purge(&ended.instance, due))).await;
             let goes_on: Vec<bool> = goes_on.into_iter().collect::<Result<_, _>>()?;
@@ -110,7 +111,7 @@ impl Purger {
                 return Ok(());
             }
             after = page.last().map(|last| (last.at, last.instance.clone()));
-            tokio::time::sleep(PAUSE).await;
+            pause.await;
         }
     }
 
