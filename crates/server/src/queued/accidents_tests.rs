@@ -123,7 +123,7 @@ impl World {
 
     /// The node sends the next queued write, unless it dies before or after.
     fn send(&mut self) {
-        let Some(attempt) = self.store.begin(PLACE).expect("the disk works") else { return };
+        let Some(attempt) = self.store.begin(PLACE, &[]).expect("the disk works") else { return };
         let Attempt { number, command, is_first, .. } = attempt;
         if self.chance.chance(100) {
             return self.power_fails();

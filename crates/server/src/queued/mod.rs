@@ -18,6 +18,7 @@ use engine::id::{InstanceId, LogId};
 use engine::partition::command::{Command, RequestId};
 use engine::partition::effect::Reply;
 use platform::{Clock, Disk};
+use tokio::sync::Notify;
 
 pub use self::sending::run;
 pub(crate) use self::store::FILE;
@@ -42,6 +43,7 @@ pub struct Queued {
     store: Mutex<Store>,
     /// As of the last change, or later: who tells of a disk that hangs must not wait for it.
     summary: Mutex<Summary>,
+    one_ended: Notify,
 }
 
 #[derive(Debug, Clone)]
@@ -65,7 +67,7 @@ impl Queued {
     /// Reads what was queued before.
     pub fn open(disk: Arc<dyn Disk>, data_dir: &Path, clock: Arc<dyn Clock>) -> Self {
         let store = Store::open(disk, data_dir, clock, LIMITS);
-        Self { summary: Mutex::new(Summary::of(&store)), store: Mutex::new(store) }
+        Self { summary: Mutex::new(Summary::of(&store)), store: Mutex::new(store), one_ended: Notify::new() }
     }
 
     fn store(&self) -> MutexGuard<'_, Store> {
@@ -77,8 +79,30 @@ impl Queued {
     fn change<T>(&self, how: impl FnOnce(&mut Store) -> T) -> T {
         let mut store = self.store();
         let outcome = tokio::task::block_in_place(|| how(&mut store));
-        *self.summary.lock().unwrap_or_else(PoisonError::into_inner) = Summary::of(&store);
+        let now = Summary::of(&store);
+        let waiting = now.waiting;
+        if std::mem::replace(&mut *self.summary.lock().unwrap_or_else(PoisonError::into_inner), now).waiting
+            > waiting
+        {
+            self.one_ended.notify_waiters();
+        }
         outcome
+    }
+
+    /// Waits a while for the writes that are queued for the same instance. They go one for each round trip: a caller who
+    /// is told at once that his is queued as well would keep them from ever running out.
+    async fn lets_pass(&self, write: &Write) {
+        let passed = async {
+            loop {
+                let ended = self.one_ended.notified();
+                if !self.store().is_behind(write, true) {
+                    return;
+                }
+                ended.await;
+            }
+        };
+        // After that it is queued behind them.
+        let _late = tokio::time::timeout(LEADER_PATIENCE, passed).await;
     }
 
     fn summary(&self) -> Summary {
@@ -205,6 +229,9 @@ impl Wish {
         if let Some(route) = route.filter(|_| !is_led && !is_behind(false)) {
             is_led = route.leads_within(LEADER_PATIENCE).await.is_ok();
         }
+        if is_led {
+            self.queued.lets_pass(&write).await;
+        }
         let mut why = Unavailable::NotLeading;
         if is_led && !is_behind(true) {
             let began_ms = self.queued.store().now_ms();
@@ -258,6 +285,7 @@ pub(crate) fn verb(command: &Command) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use engine::partition::command::RaiseEvent;
+    use futures_util::FutureExt as _;
     use platform::fault::{SimClock, SimDisk};
 
     use super::*;
@@ -272,5 +300,19 @@ mod tests {
             .unwrap();
         let meanwhile = queued.change(|_| (queued.waiting(), queued.undecided(), queued.trouble()));
         assert_eq!(meanwhile, (1, Vec::new(), None));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_new_write_waits_for_those_of_its_instance_alone() {
+        let (disk, dir) = (Arc::new(SimDisk::new(1)), Path::new("/data"));
+        disk.create_dir_all(dir).unwrap();
+        let queued = Queued::open(disk, dir, Arc::new(SimClock::new(Duration::from_secs(1))));
+        let [own, other] = ["a", "b"].map(|id| Write { instance: id.to_owned(), ..Write::default() });
+        let number =
+            queued.change(|store| store.push(own.clone(), Command::RaiseEvent(RaiseEvent::default())));
+        let mut waits = Box::pin(queued.lets_pass(&own));
+        assert_eq!([(&mut waits).now_or_never(), queued.lets_pass(&other).now_or_never()], [None, Some(())]);
+        queued.drop_write(number.unwrap()).unwrap();
+        assert_eq!(waits.now_or_never(), Some(()));
     }
 }

@@ -1,4 +1,4 @@
-//! Sends queued writes when their partition is led again: those of a partition one after the other, in order.
+//! Sends queued writes when their partition is led again: those of an instance one after the other, in order.
 //!
 //! Not here: which of them may be sent without a person (`store`).
 
@@ -20,7 +20,9 @@ use crate::partition::mutants;
 const EVERY: Duration = Duration::from_millis(500);
 /// The same, after the disk did not work.
 const EVERY_BROKEN: Duration = Duration::from_secs(30);
-/// Writes of one partition in a round. More may keep coming, and the others wait for the round's end.
+/// Instances of one partition of which a write is on its way.
+const AT_ONCE: usize = 32;
+/// How often those are sent in a round. More may keep coming, and the others wait for the round's end.
 const ROUND_MAX: usize = 256;
 
 /// Sends what is queued on a node until `stop`.
@@ -58,9 +60,18 @@ async fn send(node: &Node, place: (u32, u32)) -> Result<bool, Trouble> {
         settle_starts(queued, &hub, place).await?;
     }
     for _ in 0..ROUND_MAX {
-        let next = if is_led() { queued.change(|store| store.begin(place))? } else { None };
-        let Some(attempt) = next else { return Ok(false) };
-        if !send_one(queued, &hub, attempt).await? {
+        let mut begun = Vec::new();
+        while begun.len() < AT_ONCE && is_led() {
+            match queued.change(|store| store.begin(place, &begun)) {
+                Ok(Some(attempt)) => begun.push(attempt),
+                Err(trouble) if begun.is_empty() => return Err(trouble),
+                // What is marked as sent has to be.
+                Ok(None) | Err(_) => break,
+            }
+        }
+        let sent = join_all(begun.into_iter().map(|attempt| send_one(queued, &hub, attempt))).await;
+        let goes_on: Vec<bool> = sent.into_iter().collect::<Result<_, _>>()?;
+        if goes_on.is_empty() || goes_on.contains(&false) {
             return Ok(false);
         }
     }

@@ -324,9 +324,11 @@ impl Store {
         })
     }
 
-    /// The next write of a partition, which from now on may have been carried out.
-    pub(super) fn begin(&mut self, place: (u32, u32)) -> Result<Option<Attempt>, Trouble> {
-        let next = self.sendable().find(|(_, write)| (write.hub, write.partition) == place);
+    /// The next write of a partition, of another instance than those that are `begun`. From now on it may have been
+    /// carried out.
+    pub(super) fn begin(&mut self, place: (u32, u32), begun: &[Attempt]) -> Result<Option<Attempt>, Trouble> {
+        let is_free = |write: &Write| begun.iter().all(|it| it.instance != write.instance);
+        let next = self.sendable().find(|(_, write)| (write.hub, write.partition) == place && is_free(write));
         let Some((number, mut write)) = next.map(|(number, write)| (number, write.clone())) else {
             return Ok(None);
         };
@@ -486,7 +488,7 @@ mod tests {
 
     /// The next write, as `instance name`; it is left as if the process died while it was sent.
     fn next(store: &mut Store) -> Option<String> {
-        let Attempt { instance, command, .. } = store.begin(PLACE).expect("the disk works")?;
+        let Attempt { instance, command, .. } = store.begin(PLACE, &[]).expect("the disk works")?;
         let Command::RaiseEvent(event) = command else { panic!("an event") };
         Some(format!("{instance} {}", event.name))
     }
@@ -515,6 +517,15 @@ mod tests {
         for (instance, name) in [("a", "one"), ("b", "two"), ("a", "three")] {
             store.push(write(instance), event(name)).expect("there is room");
         }
+        let mut begun = Vec::new();
+        while let Some(attempt) = store.begin(PLACE, &begun).expect("the disk works") {
+            begun.push(attempt);
+        }
+        assert_eq!(
+            begun.iter().map(|it| it.number).collect::<Vec<_>>(),
+            [1, 2],
+            "one of each instance at once"
+        );
         let mut store = world.reopen(store);
         for (number, expected) in [(1, "a one"), (2, "b two"), (3, "a three")] {
             assert_eq!(next(&mut store).as_deref(), Some(expected));
@@ -588,13 +599,13 @@ mod tests {
         let mut store = world.open(9);
         store.push(write("a"), event("one")).expect("there is room");
         for is_first in [true, false] {
-            let attempt = store.begin(PLACE).expect("the disk works").expect("a write");
+            let attempt = store.begin(PLACE, &[]).expect("the disk works").expect("a write");
             assert_eq!(attempt.is_first, is_first);
         }
         assert_eq!(store.retry(1), Ok(true));
         world.clock.advance(Duration::from_millis(KNOWN_MS));
         assert_eq!(standings(&store), [Standing::Waiting]);
-        assert!(store.begin(PLACE).expect("the disk works").expect("a write").is_first);
+        assert!(store.begin(PLACE, &[]).expect("the disk works").expect("a write").is_first);
     }
 
     #[test]
