@@ -173,6 +173,12 @@ groups:
         annotations:
           summary: "A receiver of the events of task hub {{ $labels.hub }} does not take them"
           next: "outlast events subscriptions --hub {{ $labels.hub }}"
+      - alert: OutlastEventsMissed
+        expr: sum by (hub) (increase(outlast_lifecycle_events_total{result="missed"}[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A receiver is so far behind that it has missed events of task hub {{ $labels.hub }}"
+          next: "outlast events subscriptions --hub {{ $labels.hub }}; outlast explain OL-3025"
       - alert: OutlastWebhookRefuses
         expr: sum by (hub) (increase(outlast_lifecycle_events_total{result="refused"}[10m])) > 0
         labels: { severity: warning }

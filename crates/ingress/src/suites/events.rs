@@ -253,7 +253,7 @@ async fn what_a_receiver_refuses_is_kept_and_sent_again_when_somebody_asks() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_that_was_refused_is_sent_again_however_much_it_is() {
-    const MANY: usize = 300;
+    const MANY: usize = 600;
     let (receiver, url) = Receiver::start(&[StatusCode::BAD_REQUEST; MANY]).await;
     let (server, client) = server(&one_partition().await, &url, "cloudevents").await;
     for _ in 0..MANY {
@@ -285,4 +285,37 @@ async fn a_node_that_does_not_know_a_subscription_keeps_its_events_until_it_is_r
     let (last, client) = start(&disk, &[("events.hubs", "orders"), ("events.retired", "mail,post")]).await;
     until(&client, |all| *all == json!([])).await;
     last.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lower_bound_cuts_nothing_that_waits_and_what_a_bound_has_cut_is_counted() {
+    for (keep, missed) in [("1000", 0), ("100", 64)] {
+        let (disk, (receiver, url)) = (one_partition().await, Receiver::start(&[]).await);
+        let mail = |keep, hub| {
+            [
+                ("events.keep", keep),
+                ("events.mail.hub", hub),
+                ("events.mail.url", url.as_str()),
+                ("events.mail.secret", SECRET),
+            ]
+        };
+        let (server, client) = start(&disk, &mail(keep, "orders")).await;
+        until(&client, |all| all[0]["name"] == "mail").await;
+        server.stop().await.expect("it stops");
+        // With a slip in the hub's name nothing is sent, and the subscription stays.
+        let (server, client) = start(&disk, &mail("100", "ordres")).await;
+        for _ in 0..200 {
+            client.call("POST", INSTANCES, Some(json!({"name": "Order"}))).await;
+        }
+        server.stop().await.expect("it stops");
+
+        let (server, client) = start(&disk, &mail("100", "orders")).await;
+        until(&client, |all| all[0]["waiting"] == 0 && all[0]["missed"] == missed).await;
+        assert_eq!(receiver.took(200 - missed).await.len(), 200 - missed);
+        let hub = server.node().hub("orders").await.expect("it is open");
+        assert_eq!(hub.metrics().events_missed.get(), missed as u64);
+        let feed = hub.feed(engine::id::PartitionId(0)).await.expect("an answer");
+        assert_eq!(feed.keep.to_string(), keep);
+        server.stop().await.expect("it stops");
+    }
 }

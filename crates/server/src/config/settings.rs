@@ -290,7 +290,7 @@ pub const SETTINGS: &[Setting] = &[
         "hubs.retention",
         Kind::Texts,
         "",
-        "For how long task hubs keep instances that have ended, each as `HUB=TIME`, such as `orders=30d`: from `1h` on, or `forever`. `*` is every hub that is not named. Older instances are purged, and gone for good; a hub of which nothing is said keeps everything. The same on all nodes.",
+        "For how long task hubs keep instances that have ended, each as `HUB=TIME`, such as `orders=30d`: in hours or days, from `1h` on, or `forever`. `*` is every hub that is not named. Older instances are purged, and gone for good; a hub of which nothing is said keeps everything. The same on all nodes.",
     ),
     in_dev(
         setting(
@@ -401,7 +401,7 @@ pub const SETTINGS: &[Setting] = &[
         "events.keep",
         Kind::Count { min: 100, max: 10_000_000 },
         "100000",
-        "Lifecycle events that a partition keeps. A receiver that is further behind misses the oldest ones.",
+        "Lifecycle events that a partition keeps. A receiver that is further behind misses the oldest ones. The same on all nodes.",
     ),
     setting(
         "events.posts_max",

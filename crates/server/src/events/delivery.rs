@@ -129,6 +129,12 @@ impl Serving {
             tracing::warn!(code, hub, partition = partition.0, subscriptions = ?unknown, "events wait for a node that knows their receiver");
             keep = keep.max(standing.keep);
         }
+        // This node may be the last that has not been told to keep more for a receiver that is down.
+        let is_behind = |upto: u64| standing.last.saturating_sub(upto) > keep;
+        let goes_on = |name: &String| self.subscriptions.iter().any(|(known, _)| known.name == *name);
+        if standing.subscriptions.iter().any(|known| goes_on(&known.name) && is_behind(known.upto)) {
+            keep = keep.max(standing.keep);
+        }
         let wanted: BTreeSet<&String> =
             self.subscriptions.iter().map(|(known, _)| &known.name).chain(unknown).collect();
         // A leader before this one may have stopped in the middle of forgetting.
@@ -209,6 +215,18 @@ impl Run {
 
     async fn read(&self, courier: &mut Courier, after: u64) -> Result<(), Unavailable> {
         let events = self.hub.feed_events(self.partition, after, PAGE).await?;
+        let missed = events.first().map_or(0, |first| first.number.saturating_sub(after + 1));
+        if missed > 0 {
+            self.hub.metrics().events_missed.inc_by(missed);
+            let (hub, subscription) = (self.hub.name(), &self.subscription.name);
+            tracing::warn!(
+                code = codes::EVENTS_MISSED.id,
+                hub,
+                subscription,
+                missed,
+                "events were forgotten before they were posted"
+            );
+        }
         courier.on_read(events);
         Ok(())
     }

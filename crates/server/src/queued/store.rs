@@ -18,6 +18,7 @@ use prost::Message as _;
 use storage::tables::Options;
 use storage::{Applied, Batch, Durability, Tables};
 
+use crate::observe::codes;
 use crate::partition::mutants;
 
 /// In the data directory.
@@ -372,6 +373,12 @@ impl Store {
     /// A write waits no more. `false`: there is none that does.
     pub(super) fn end(&mut self, number: u64, ended: Ended, refused: String) -> Result<bool, Trouble> {
         self.change(number, |write| {
+            if ended == Ended::Refused {
+                // Only so many are kept, and their callers have gone away content.
+                let (code, hub, Write { instance, verb, .. }) =
+                    (codes::QUEUED_REFUSED.id, &write.hub_name, &*write);
+                tracing::warn!(code, number, hub, instance, verb, why = refused, "a queued write is refused");
+            }
             write.set_ended(ended);
             write.refused = refused;
         })

@@ -46,6 +46,11 @@ pub fn next_after(spec: &Spec, after: Timestamp) -> Option<Timestamp> {
     Some(next).filter(|next| end.is_none_or(|end| *next < end))
 }
 
+/// Whether this program knows what its expression and its zone mean. If not, there would seem to be no next tick.
+pub fn is_readable(spec: &Spec) -> bool {
+    spec.cron.as_ref().is_none_or(|cron| Cron::parse(cron).is_ok() && zone(&spec.zone).is_some())
+}
+
 /// A time zone by its name; UTC where there is none.
 pub fn zone(name: &str) -> Option<TimeZone> {
     if name.is_empty() { Some(TimeZone::UTC) } else { TimeZone::get(name).ok() }
@@ -326,5 +331,16 @@ mod tests {
         let view = ScheduleView { last, fired, triggered, ..view(CatchUp::All, Overlap::Skip, 120) };
         assert_eq!(sent_at(&view, &instance_id("nightly", at(60))), fired);
         assert_eq!(sent_at(&view, "nightly:0123456789ab"), triggered);
+    }
+
+    #[test]
+    fn what_only_a_later_version_knows_is_not_readable() {
+        let spec = |cron: &str, zone: &str| Spec {
+            cron: Some(cron.to_owned()),
+            zone: zone.to_owned(),
+            ..Spec::default()
+        };
+        let specs = [spec("0 0 * * *", "Europe/Oslo"), spec("0 0 L * *", ""), spec("0 0 * * *", "Mars/Gale")];
+        assert_eq!(specs.each_ref().map(is_readable), [true, false, false]);
     }
 }

@@ -104,6 +104,12 @@ impl Ticks {
         let view = self.in_turn(partition, || self.hub.schedule(partition, name.to_owned())).await?;
         let Some(view) = view.map(ScheduleView::without_texts) else { return Ok(Attempt::Settled) };
         let Some(tick) = view.next else { return Ok(Attempt::Settled) };
+        if !plan::is_readable(&view.spec) {
+            let (code, hub) = (codes::SCHEDULE_UNREADABLE.id, self.hub.name());
+            tracing::error!(code, hub, schedule = name, "a schedule is left to a leader that can read it");
+            // Its task is ended when it is changed.
+            return std::future::pending().await;
+        }
         let ended = self.end_of_runs(&view).await?;
         let previous = ended.as_ref().map_or(Previous::Open, |at| Previous::Ended(*at));
         // A log does not follow a clock that jumps forward, and would refuse every tick that is chosen by it.

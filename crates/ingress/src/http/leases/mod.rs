@@ -180,7 +180,7 @@ pub struct LeaseReceipt {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub log_positions: Vec<LeaseLogPosition>,
     /// Writes of the epoch until then whose callers were told that their outcome is not known (`OL-4002`): look at
-    /// these instances. At most 100; those of a node that was lost are not among them.
+    /// these instances. At most 100, of the last 15 minutes before; those of a node that was lost are not among them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unsettled: Vec<UnsettledWrite>,
 }

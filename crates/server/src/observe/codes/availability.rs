@@ -67,7 +67,7 @@ super::codes! { AVAILABILITY_CODES
     Error ROWS_DISPUTED "OL-4013" "replicas differ, and nobody knows which is right" {
         "Two replicas have come to different rows with the same entries, and no majority agrees with either: the third is a witness, is down, or differs too. Or their logs have forked: most nodes were put back to older copies, and another has kept what they lost. The log line names the partition."
         "The partition goes on with its leader's rows. If those are the wrong ones, so may its answers be. After a fork it lacks steps that were acknowledged, and the replica that has them does not follow. Nor is it removed, so no new one of that partition opens on its node."
-        "If nodes were put back, stop the one that was not and copy its data directory; to give up what only it has, start it once with `OUTLAST_PLACEMENT__DISCARD_FORKED=true` and rebuild those of its replicas that are still named. Otherwise start the third replica's node if it is down: it decides. Else look for the cause (memory, disk, different versions), have the replica that you trust lead (`outlast partition move-leader`), and make the other anew (`outlast partition rebuild`)."
+        "Where two nodes lead a partition, stop the one that was put back. If most nodes were put back, stop the one that was not and copy its data directory; to give up what only it has, start it once with `OUTLAST_PLACEMENT__DISCARD_FORKED=true` and rebuild those of its replicas that are still named. Otherwise start the third replica's node if it is down: it decides. Else look for the cause (memory, disk, different versions), have the replica that you trust lead (`outlast partition move-leader`), and make the other anew (`outlast partition rebuild`)."
     }
     Warning ONE_DOMAIN "OL-4014" "one fault domain has all of a task hub" {
         "All nodes name the same fault domain, or are in one of those that the task hub is to survive the loss of. Somebody has accepted that, or it came about later."
@@ -118,5 +118,10 @@ super::codes! { AVAILABILITY_CODES
         "Another node, or a watchdog, has reported an error of that node: a full disk, a halted partition, a replica that differs."
         "This node may serve as always, while the cluster survives less than it should. What a node says of itself stands for up to 25 seconds after it is over."
         "`outlast health show` says what was reported."
+    }
+    Warning QUEUED_REFUSED "OL-4035" "a queued write was refused" {
+        "A write that this node had queued has reached its partition, which does not take it. The message says which, and why."
+        "It is not carried out and not sent again, although its caller was told that it is queued. Later writes of its instance go on."
+        "Send it anew if it is still wanted. `outlast node queued list` has the last thousand writes that have ended."
     }
 }

@@ -118,4 +118,14 @@ super::codes! { WORK_CODES
         "Nothing is lost: they are posted again for `events.retry_for`, and kept as letters after that. Later events wait behind them."
         "Look at the receiver, its certificate and the subscription's `url` and `secret`. `outlast events subscriptions` shows how many wait."
     }
+    Warning EVENTS_MISSED "OL-3025" "a receiver has missed lifecycle events" {
+        "A subscription was further behind than `events.keep`, and the partition has forgotten events that were not posted to it. The message says how many, of all types."
+        "The receiver never gets these. The instances themselves are as they were."
+        "Let the receiver answer sooner, raise the subscription's `batch` or `events.keep`, and have it look at the instances of that time."
+    }
+    Error SCHEDULE_UNREADABLE "OL-3026" "this node cannot read a schedule" {
+        "A schedule's expression or time zone was accepted by a later version than that of the node that leads its partition."
+        "It does not tick under this leader. Nothing of it is changed: under one that can read it, it goes on as its catch-up says."
+        "Upgrade this node."
+    }
 }

@@ -83,6 +83,8 @@ pub struct HubMetrics {
     pub events_delivered: Counter,
     /// Lifecycle events that a receiver refused.
     pub events_refused: Counter,
+    /// Lifecycle events that were forgotten before a receiver was given them.
+    pub events_missed: Counter,
     /// Posts of lifecycle events that failed and are repeated.
     pub posts_failed: Counter,
 }
@@ -204,6 +206,7 @@ impl HubFamilies {
             workers_refused: self.workers_refused.get_or_create_owned(&plain),
             events_delivered: self.deliveries.get_or_create_owned(&and("result", "taken")),
             events_refused: self.deliveries.get_or_create_owned(&and("result", "refused")),
+            events_missed: self.deliveries.get_or_create_owned(&and("result", "missed")),
             posts_failed: self.posts_failed.get_or_create_owned(&plain),
         }
     }
@@ -250,7 +253,7 @@ impl HubFamilies {
             |name, values: &[&'static str]| values.iter().map(|value| (name, *value)).collect::<Vec<_>>();
         let more = [
             of("status", &["pending", "running", "suspended", "completed", "failed", "terminated"]),
-            of("result", &["completed", "failed", "taken", "refused"]),
+            of("result", &["completed", "failed", "taken", "refused", "missed"]),
             of("kind", &["turn", "activity", "entity"]),
             of("trouble", &["orphaned", "deadlock"]),
         ];
