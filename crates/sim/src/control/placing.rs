@@ -27,7 +27,7 @@ pub(super) struct Placing {
     unsure: BTreeSet<PartitionId>,
     /// Those that have not.
     changing: BTreeSet<(HubId, PartitionId)>,
-    /// Those that count as settled only because a replica was lost on its way.
+    /// Those that count as settled only because a node was given up while a replica was coming or going.
     turned: Vec<PartitionId>,
     /// One more than when the moves were chosen.
     is_over: bool,
@@ -58,14 +58,14 @@ impl World {
         let Some(control) = self.control(life) else { return Ok(()) };
         let placing = &mut control.placing;
         let settled = members.is_some_and(|members| has_settled(&control.layout, group(partition), members));
-        let mut placed = control
+        let placed = control
             .layout
             .placement(group(partition).0, group(partition).1)
             .into_iter()
             .flat_map(|it| &it.replicas);
-        let lacks_one =
-            members.is_some_and(|members| placed.any(|it| !members.voters.contains(&ReplicaId(it.replica))));
-        placing.turned.extend((settled && lacks_one).then_some(partition));
+        let placed: BTreeSet<ReplicaId> = placed.map(|it| ReplicaId(it.replica)).collect();
+        let is_unfinished = members.is_some_and(|members| members.voters != placed);
+        placing.turned.extend((settled && is_unfinished).then_some(partition));
         let step = placing.moves.iter().find(|step| (step.hub, step.partition) == group(partition));
         let is_stuck =
             step.zip(following).is_some_and(|(step, it)| shrinks_to_the_unheard(&control.layout, step, it));
