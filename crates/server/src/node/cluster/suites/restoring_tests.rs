@@ -31,13 +31,19 @@ async fn alone_with_it(member: &Member) -> NodeId {
     alone().await.expect("it stays")
 }
 
+/// Three nodes whose hub has one replica: that of the first partition, and the two others.
+async fn one_and_others(net: &Net) -> (Member, Vec<Member>) {
+    let mut members = three(net).await;
+    replicate(&members[0], 1).await;
+    let id = alone_with_it(&members[0]).await;
+    (members.remove(members.iter().position(|member| member.id == id).expect("a member")), members)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_when_a_replica_was_alone_follows_those_who_have_come_since() {
     let net = Net::new();
-    let mut members = three(&net).await;
-    replicate(&members[0], 1).await;
-    let id = alone_with_it(&members[0]).await;
-    let restored = members.remove(members.iter().position(|member| member.id == id).expect("a member"));
+    let (restored, mut members) = one_and_others(&net).await;
+    let id = restored.id;
     let disk = restored.end(&net).await;
     let (older, restored) = (disk.fork(7), start(&net, id.0, disk).await);
     replicate(&restored, 3).await;
@@ -65,11 +71,8 @@ async fn a_copy_of_when_a_replica_was_alone_follows_those_who_have_come_since() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_only_replica_goes_on_after_a_restart_when_the_node_that_it_was_to_go_to_is_given_up() {
     let net = Net::new();
-    let mut members = three(&net).await;
-    replicate(&members[0], 1).await;
-    let id = alone_with_it(&members[0]).await;
-    let hub = members[0].hub().await.id();
-    let holder = members.remove(members.iter().position(|member| member.id == id).expect("a member"));
+    let (holder, mut members) = one_and_others(&net).await;
+    let (id, hub) = (holder.id, holder.hub().await.id());
     let (lost, other) = (members.remove(0), members.remove(0));
     let nodes = vec![lost.id.0];
     lost.end(&net).await;
