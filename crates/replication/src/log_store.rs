@@ -83,6 +83,16 @@ impl LogStore {
         changes.map(|entry| (entry.index, Change::decode(&entry.data))).collect()
     }
 
+    /// Whether `replica` is the only voter, or will be after one of the changes that were not given out yet.
+    pub(crate) fn leaves_alone(&self, replica: ReplicaId) -> bool {
+        let given_out = self.changes.last_key_value().map_or(0, |(index, _)| *index);
+        let to_come = self.changes_upto(u64::MAX).into_iter().filter(|(index, _)| *index > given_out);
+        let mut to_come = to_come.filter_map(|(_, change)| change);
+        let next = |members: &Membership| members.after(&to_come.next()?.0).ok();
+        std::iter::successors(Some(self.members().clone()), next)
+            .any(|members| members.is_only_voter(replica))
+    }
+
     /// A state takes the place of the whole log.
     pub(crate) fn install(&mut self, id: LogId, members: Membership) {
         (self.compacted, self.forgotten, self.base) = (id, id, members);

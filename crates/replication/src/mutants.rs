@@ -17,6 +17,7 @@ pub const ALL: &[&str] = &[
     "doubtful-vote-counts-in-full",
     "blank-replica-votes-below-its-floor",
     "blank-replica-is-a-candidate",
+    "alone-by-its-tables-only",
     "vote-leaves-unvouched",
     "lost-entries-go-unnoticed",
     "change-forgotten-at-compaction",

@@ -113,6 +113,8 @@ pub const WHOLE: &[&str] = &[
     "replica moved by hand",
     "replica rebuilt by hand",
     "node back whose disk had lied",
+    "only replica put back",
+    "older copy hears none who could tell it",
     "what a lying disk lost is noticed",
     "log rotted on a node of a cluster",
     "row rotted",

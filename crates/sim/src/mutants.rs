@@ -86,6 +86,8 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("recursion-stops-at-children", 29),
     ("blank-replica-votes-below-its-floor", 24),
     ("leader-stays-aside", 120),
+    ("alone-by-its-tables-only", 18),
+    ("only-voter-listens-to-nobody", 18),
 ];
 
 /// Seeded bugs of what a catalog says and what follows from it, such as replicas that move: whole clusters find them.
@@ -104,6 +106,8 @@ const CLUSTERS: &[&str] = &[
     "lost-entries-go-unnoticed",
     "blank-replica-votes-below-its-floor",
     "blank-replica-is-a-candidate",
+    "alone-by-its-tables-only",
+    "only-voter-listens-to-nobody",
     "decided-before-it-stood-still",
     "replicas-wait-for-the-catalog",
     "seeds-wait-for-the-catalog",

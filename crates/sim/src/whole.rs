@@ -91,7 +91,11 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
     (0..world.nodes.len()).for_each(|node| world.kill(node, Restart::PowerCut));
     world.look_again(false);
     everything_ends(world)?;
-    settles(world)
+    settles(world)?;
+    if world.setup.seed % 4 >= 2 {
+        world.put_an_only_replica_back()?;
+    }
+    Ok(())
 }
 
 /// Once the catalog has all its replicas, they hear each other no more; how far it had committed.
@@ -120,7 +124,7 @@ fn ends_without_catalog(world: &mut World, index: u64) -> Result<(), Violation> 
 
 /// ClusterSettles: once nothing goes wrong any more, the hub has one owner, each partition its epoch, and
 /// replicas are where the catalog wants them.
-fn settles(world: &mut World) -> Result<(), Violation> {
+pub(crate) fn settles(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
     while let Some(why) = world.unsettled() {
         require(world.now < until, "ClusterSettles", || {

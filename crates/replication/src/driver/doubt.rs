@@ -107,7 +107,7 @@ impl Driver {
     /// Another speaks as a leader. What it says may not fit an older copy, and so may not count; but it is there.
     pub(super) fn listen_anew(&mut self) {
         if self.listens() {
-            let is_alone = self.members().is_only_voter(self.replica());
+            let is_alone = self.node.store().leaves_alone(self.replica());
             self.listens_ticks = if is_alone { listens_ticks(&self.config) } else { 0 };
         }
     }

@@ -72,6 +72,10 @@ impl Driver {
     ) -> Result<Self, Error> {
         let replica = ReplicaId(config.group.replica);
         let lone = store.members().is_only_voter(replica) && !doubt.is_above(store.last());
+        // The tables may be of when it had company, and the log say that all have left since.
+        let may_be_alone =
+            if mutants::active("alone-by-its-tables-only") { lone } else { store.leaves_alone(replica) };
+        let listens = may_be_alone && config.may_have_company && !doubt.is_above(store.last());
         if lone && store.members().learners.is_empty() {
             store.forget(applied.index);
         }
@@ -81,7 +85,6 @@ impl Driver {
         assert!(node.raft.check_quorum, "CheckQuorumOn");
         assert!(node.raft.pre_vote || mutants::active("pre-vote-off"), "PreVoteOn");
         let mut timeouts = Timeouts::new(config.seed, replica, config.election_ticks);
-        let listens = lone && config.may_have_company;
         let mut driver = Self {
             timeout: timeouts.draw(),
             timeouts,

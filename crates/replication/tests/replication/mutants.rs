@@ -8,9 +8,14 @@ use replication::{Input, MemberChange, ReplicaId, Role, mutants};
 
 use crate::suspects;
 
-/// `sim` finds these: they take a second witness, a leader that lets entries wait for company, or a disk that lies.
-const FOUND_ELSEWHERE: [&str; 3] =
-    ["full-witness-becomes-a-voter", "entries-joined-elsewhere", "lost-entries-go-unnoticed"];
+/// `sim` finds these: they take a second witness, a leader that lets entries wait for company, or a disk that lies
+/// or is put back.
+const FOUND_ELSEWHERE: [&str; 4] = [
+    "full-witness-becomes-a-voter",
+    "entries-joined-elsewhere",
+    "lost-entries-go-unnoticed",
+    "alone-by-its-tables-only",
+];
 
 /// Seeds that find what is too rare for the first few hundred.
 const RARE: [u64; 1] = [1638];

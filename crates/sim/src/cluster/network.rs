@@ -42,6 +42,11 @@ impl Network {
         if self.random.chance(self.late) { usual + self.random.below(100 * MS) } else { usual }
     }
 
+    /// Cuts one link, in both directions.
+    pub fn cut(&mut self, one: usize, other: usize) {
+        self.cut.extend([(one, other), (other, one)]);
+    }
+
     /// Cuts a node off from all others; each direction with its own chance, at least one of them.
     pub fn isolate(&mut self, node: usize, nodes: usize) {
         let way = self.random.below(3);

@@ -19,6 +19,7 @@ mod leases;
 mod mending;
 mod operating;
 mod placing;
+mod putting_back;
 pub(crate) mod serving;
 mod settled;
 mod sites;

@@ -99,7 +99,8 @@ impl Partition {
     /// Whether it listens for a leader and could hear none, so that this time does not count.
     pub(in crate::partition) fn listens_in_vain(&self) -> bool {
         let are_unheard = || self.wanted_members.as_ref().is_some_and(|wanted| wanted.are_unheard);
-        self.group.listens() && (!self.tuning.serving.lasts() || are_unheard())
+        let is_deaf = || !self.tuning.serving.lasts() || are_unheard();
+        self.group.listens() && is_deaf() && !mutants::active("only-voter-listens-to-nobody")
     }
 
     /// Hands leadership to the first that can take it, of those first that were heard lately and not asked in vain:

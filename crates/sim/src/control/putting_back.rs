@@ -1,0 +1,74 @@
+//! A node is put back to when it had the only replica of a partition, which has grown and gone on since.
+//!
+//! Nothing of its own tells that copy from a replica that is still alone. Where it elects itself, a term has two
+//! leaders or a position two entries. Not here: a copy that cannot ask the catalog, which does lead (`FAULTS.md`).
+
+use engine::id::PartitionId;
+use platform::fault::Restart;
+
+use crate::cluster::World;
+use crate::cluster::process::CATALOG;
+use crate::cluster::queue::{MS, Micros};
+use crate::violation::Violation;
+use crate::whole::settles;
+
+/// Three times as long as an only voter listens, and less than silent nodes are waited for.
+const APART_MAX: Micros = 1_200 * MS;
+
+impl World {
+    /// In a cluster that has settled, has lost nothing, and could replace a node.
+    pub(crate) fn put_an_only_replica_back(&mut self) -> Result<(), Violation> {
+        let (partition, voters) = (PartitionId(0), self.setup.voters);
+        let is_whole = self.lost.is_empty() && self.liar.is_none() && self.harmed.is_empty();
+        if !is_whole || voters < 3 || !self.can_replace(&[0]) {
+            return Ok(());
+        }
+        self.replicate(1);
+        settles(self)?;
+        let Some(node) = self.leader(partition) else { return Ok(()) };
+        // At rest, or at any step of what comes next.
+        let is_moved = self.random.chance(400);
+        if self.random.chance(500) {
+            if is_moved {
+                self.move_by_hand(partition, None)
+            } else {
+                self.replicate(voters)
+            }
+            self.run(self.soon(0, 300 * MS), |_| false)?;
+        }
+        let copy = (self.stop_for_its_disk(node).fork(self.setup.seed), self.nodes[node].kept.clone());
+        if is_moved {
+            settles(self)?;
+            self.move_by_hand(partition, None);
+            settles(self)?;
+        }
+        self.replicate(voters);
+        settles(self)?;
+        self.start_aside(partition, "a1");
+        self.run(self.soon(50 * MS, 500 * MS), |_| false)?;
+        if !self.can_spare_at_rest(node) {
+            return Ok(());
+        }
+        self.marks.reach("only replica put back");
+        // For the others it is a disk that has lied about everything since.
+        self.take_away(node);
+        self.liar = Some(node);
+        let machine = &mut self.nodes[node];
+        (machine.disk, machine.kept) = copy;
+        machine.restart = Restart::ProcessKilled;
+        self.bring_liar_back()?;
+        self.keep_apart(node, partition);
+        self.run(self.soon(0, APART_MAX), |_| false)?;
+        self.network.mend();
+        settles(self)
+    }
+
+    /// Cuts a node off from those that have a partition, unless one of them leads the catalog.
+    fn keep_apart(&mut self, node: usize, partition: PartitionId) {
+        let others = self.holders(partition);
+        if self.leader(CATALOG).is_some_and(|leader| !others.contains(&leader)) {
+            self.marks.reach("older copy hears none who could tell it");
+            others.into_iter().for_each(|other| self.network.cut(node, other));
+        }
+    }
+}
