@@ -108,7 +108,7 @@ impl NodeApi {
         let stuck = stuck.chain(hubs.iter().flat_map(of_locks));
         // One look for both, so that they agree.
         let (is_ready, unserved) = (self.is_ready(), self.node().ok().and_then(|node| not_serving(node)));
-        let ready = is_ready && unserved.is_none();
+        let ready = is_ready && unserved.is_none() && !self.has_halted();
         let warnings = standing.chain(self.work_that_waits()).chain(stuck).chain(unserved).chain(silent);
         let warnings: Vec<Warning> = warnings.collect();
         NodeStatus {

@@ -77,6 +77,25 @@ fn a_node_whose_log_was_removed_acknowledges_nothing_more_and_says_why() {
     until_it_is(|| server.get("/readyz"), |said| said.contains(" 503 ") && said.contains("OL-S001"));
     let said = start().failed_with(UNAVAILABLE);
     assert!(said.contains("OL-4005") && said.contains("removed the file"), "{said}");
+    assert!(server.outlast(&["status"]).failed_with(UNAVAILABLE).contains("NOT READY"));
+}
+
+#[test]
+fn a_table_file_that_is_replaced_under_a_node_stops_its_partition_and_loses_nothing() {
+    const SETTINGS: &[(&str, &str)] =
+        &[("OUTLAST_HUBS__PARTITIONS", "1"), ("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1s")];
+    let scratch = Scratch::new();
+    let (data, copy) = (scratch.join("data"), scratch.join("copy"));
+    let mut server = Server::start_with(&data, SETTINGS);
+    server.ask(&["instance", "start", "order", "--id", "before"]);
+    until_it_is(|| server.metrics(), |lines| lines.iter().any(|it| it == "outlast_rows_unstored_bytes 0"));
+    let file = data.join("tables").join("hub-1-partition-0.redb");
+    std::fs::copy(&file, &copy).and_then(|_| std::fs::rename(&copy, &file)).expect("as rsync does");
+    server.ask(&["instance", "start", "order", "--id", "after"]);
+    until_it_is(|| server.log(), |log| log.contains("removed or replaced it while it was in use"));
+    server.outlast(&["instance", "start", "order"]).failed_with(UNAVAILABLE);
+    server.kill_and_restart();
+    server.ask(&["instance", "show", "after"]);
 }
 
 #[test]

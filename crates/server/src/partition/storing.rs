@@ -22,6 +22,8 @@ use super::replica::timeline::Timeline;
 
 impl Partition {
     pub(super) fn on_stored(&mut self, upto: u64) -> Result<(), Halt> {
+        // Here and not where it was stored: those may have been tables that a copy has replaced since.
+        self.tables.check_named()?;
         self.storing = Storing::Idle;
         self.stored = self.stored.max(upto);
         self.overlay.stored(upto);

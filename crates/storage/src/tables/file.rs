@@ -164,6 +164,17 @@ impl Tables {
         Ok(self.facts()?.applied())
     }
 
+    /// `Missing` where somebody has removed the file, or put another in its place: stores succeed, and no start
+    /// would find them.
+    pub fn check_named(&self) -> Result<(), Error> {
+        let path = &self.backend.path;
+        if self.backend.file.is_removed().map_err(Error::io("look at", path))? {
+            let why = "somebody has removed or replaced it while it was in use".to_owned();
+            return Err(Error::Missing { path: path.clone(), why });
+        }
+        Ok(())
+    }
+
     /// Syncs of the file since it was opened.
     pub fn syncs(&self) -> u64 {
         self.backend.syncs.load(Ordering::Relaxed)
