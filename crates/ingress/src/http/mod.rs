@@ -177,7 +177,7 @@ pub fn router(
     };
     let app = App { backend, metrics, http: Arc::new(settings.clone()), porter };
     let table = routes::table().into_iter().chain(functions::table());
-    table
+    let routed = table
         .fold(Router::new(), |router, (path, methods): (&str, MethodRouter<App>)| router.route(path, methods))
         .fallback(|| async { Problem::new(&codes::ROUTE_NOT_FOUND, "nothing is at this path") })
         .method_not_allowed_fallback(|| async {
@@ -188,5 +188,9 @@ pub fn router(
         .layer(from_fn(guard::room))
         .layer(from_fn(guard::passed_over))
         .layer(from_fn_with_state(app.clone(), guard::guard))
-        .with_state(app)
+        .with_state(app);
+    // A router's own layers come after it has chosen a route.
+    Router::new()
+        .fallback_service(routed)
+        .layer(axum::middleware::map_request(functions::spelling::as_routed))
 }

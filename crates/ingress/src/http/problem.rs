@@ -59,6 +59,26 @@ impl Problem {
         self.status.unwrap_or_else(|| status(self.code))
     }
 
+    /// The answer, with the detail once more under a name that callers of another API look for.
+    pub(super) fn with_detail_as(&self, member: &str) -> Response {
+        let mut body = serde_json::json!(self.body());
+        body[member] = self.detail.as_str().into();
+        self.answer(body)
+    }
+
+    fn answer(&self, body: impl Serialize) -> Response {
+        let mut response = (self.status(), Json(body)).into_response();
+        let kind = HeaderValue::from_static("application/problem+json");
+        response.headers_mut().insert(header::CONTENT_TYPE, kind);
+        if self.status() == StatusCode::UNAUTHORIZED {
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        if self.status() == StatusCode::SERVICE_UNAVAILABLE {
+            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        response
+    }
+
     fn body(&self) -> ProblemBody {
         ProblemBody {
             kind: format!("/api/v1/errors/{}", self.code.id),
@@ -98,16 +118,7 @@ impl From<Denied> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let mut response = (self.status(), Json(self.body())).into_response();
-        let kind = HeaderValue::from_static("application/problem+json");
-        response.headers_mut().insert(header::CONTENT_TYPE, kind);
-        if self.status() == StatusCode::UNAUTHORIZED {
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-        }
-        if self.status() == StatusCode::SERVICE_UNAVAILABLE {
-            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
-        }
-        response
+        self.answer(self.body())
     }
 }
 

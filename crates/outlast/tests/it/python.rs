@@ -1,11 +1,13 @@
 //! The published Python SDK against the real server, one scenario a test.
 //!
 //! Not here: the scenarios, which are `tests/sdk/python/scenarios.py`, `lives.py`, `versions.py`,
-//! `tokens.py` and `dotnet.py`.
+//! `tokens.py`, `dotnet.py` and `functions.py`.
 
 use crate::cluster::Cluster;
 use crate::program::{Program, python};
 use crate::scenarios::scenarios;
+use crate::scratch::Scratch;
+use crate::server::Server;
 
 scenarios!(with_kills python "scenarios.py", every_scenario_has_a_test:
     sequence,
@@ -100,4 +102,11 @@ fn thousands_of_lists_at_once_are_all_answered_through_a_gateway() {
     cluster.is_at_rest();
     cluster.move_leaders("n2");
     Program::start(python("lists.py").arg(cluster.grpc(0))).succeeded();
+}
+
+#[test]
+fn the_client_of_durable_functions_starts_lists_and_purges() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    Program::start(python("functions.py").args([server.grpc(), server.http()])).succeeded();
 }

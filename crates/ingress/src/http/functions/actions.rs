@@ -22,7 +22,8 @@ use super::super::routes::actions::refused;
 use super::super::routes::instances::not_found;
 use super::Refused;
 use super::call::{Call, Content};
-use super::payload::{quoted, started};
+use super::payload::quoted;
+use super::start;
 
 /// Delivers an external event; the body is its data.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/raiseEvent/{event}", tag = "instances", operation_id = "raiseEvent", params(("id" = String, Path), ("event" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing), request_body(content = serde_json::Value), responses((status = 202, description = "It is kept until the instance awaits it")))]
@@ -88,11 +89,12 @@ pub(super) async fn rewind(State(app): State<App>, call: Call) -> Result<StatusC
 }
 
 /// Starts an instance again with its input, under a new id unless its own is asked for.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/restart", tag = "instances", operation_id = "restart", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Restarting), responses((status = 202, body = super::payload::CheckStatus)))]
+#[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/restart", tag = "instances", operation_id = "restart", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Restarting, super::openapi::Waiting), responses((status = 202, body = super::payload::CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
 pub(super) async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let id = call.id()?;
     app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     let renamed = call.flag("restartWithNewInstanceId")?.unwrap_or(true);
+    let timeout = start::timeout(&app, &call)?;
     let Some(like) = app.backend.start_like(call.hub(), id.clone()).await? else {
         // The one operation for which an unknown instance is a bad request there.
         return Err(Refused(not_found(&id).answered_with(StatusCode::BAD_REQUEST)));
@@ -108,7 +110,7 @@ pub(super) async fn restart(State(app): State<App>, call: Call) -> Result<Respon
     };
     match app.backend.ask(call.hub(), target.clone(), command).await? {
         Reply::Refused(refusal) => Err(refused(refusal, &target).into()),
-        _ => Ok(started(&call, &target)),
+        _ => Ok(start::waited(&app, &call, target, timeout).await),
     }
 }
 

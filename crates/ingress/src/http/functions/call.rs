@@ -136,7 +136,11 @@ impl Call {
     /// A date, with or without time and offset; UTC where none is given.
     pub(super) fn time(&self, name: &str) -> Result<Option<Timestamp>, Refused> {
         let Some(text) = self.get(name) else { return Ok(None) };
-        let found = rfc3339::parse(text).or_else(|| rfc3339::parse_civil(text));
+        // Python writes the year of `datetime.min` as `1`.
+        let is_short = |(year, rest): &(&str, &str)| (1..4).contains(&year.len()) && rest.contains('T');
+        let padded = text.split_once('-').filter(is_short).map(|(year, rest)| format!("{year:0>4}-{rest}"));
+        let date = padded.as_deref().unwrap_or(text);
+        let found = rfc3339::parse(date).or_else(|| rfc3339::parse_civil(date));
         let (seconds, nanos) = found.ok_or_else(|| unreadable(name, text, "a date"))?;
         Ok(Some(Timestamp::new(seconds, nanos)))
     }

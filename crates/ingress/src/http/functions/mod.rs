@@ -13,6 +13,7 @@ mod instances;
 pub(super) mod openapi;
 mod payload;
 mod purge;
+pub(super) mod spelling;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -82,6 +83,7 @@ impl From<Problem> for Refused {
 
 impl IntoResponse for Refused {
     fn into_response(self) -> Response {
-        self.0.into_response()
+        // Its client in Python reads this member of every refusal of a start.
+        self.0.with_detail_as("ExceptionMessage")
     }
 }

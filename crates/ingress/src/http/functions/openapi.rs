@@ -36,6 +36,13 @@ pub(super) struct Starting {
     /// The orchestration's version.
     #[param(max_length = 1024)]
     version: Option<String>,
+}
+
+/// How long to wait for what was started.
+#[derive(Debug, IntoParams)]
+#[into_params(parameter_in = Query, rename_all = "camelCase")]
+#[expect(dead_code, reason = "describes parameters; `call` reads them")]
+pub(super) struct Waiting {
     /// Seconds to wait for the end, with fractions if need be; nothing: no wait.
     #[param(pattern = r"^([0-9]{1,6}(\.[0-9]{1,3})?)?$")]
     timeout: Option<String>,

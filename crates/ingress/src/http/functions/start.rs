@@ -25,14 +25,14 @@ use super::call::{Call, Content, unreadable};
 use super::payload::{CheckStatus, InstanceStatus, started};
 
 /// Starts an instance under an id of the server's choice. The body is its input: JSON, or nothing.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/orchestrators/{name}", tag = "orchestrators", operation_id = "start", params(("name" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing, super::openapi::Starting), request_body(content = Option<serde_json::Value>), responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
+#[utoipa::path(post, path = "/runtime/webhooks/durabletask/orchestrators/{name}", tag = "orchestrators", operation_id = "start", params(("name" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting), request_body(content = Option<serde_json::Value>), responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
 pub(super) async fn start(State(app): State<App>, call: Call, content: Content) -> Result<Response, Refused> {
     let id = parse_id(&app.backend.fresh_id())?;
     begin(app, call, id, content).await
 }
 
 /// Starts an instance under an id of the caller's choice.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/orchestrators/{name}/{id}", tag = "orchestrators", operation_id = "startAs", params(("name" = String, Path, min_length = 1, max_length = 1024), ("id" = String, Path), super::openapi::Addressing, super::openapi::Starting), request_body(content = Option<serde_json::Value>), responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
+#[utoipa::path(post, path = "/runtime/webhooks/durabletask/orchestrators/{name}/{id}", tag = "orchestrators", operation_id = "startAs", params(("name" = String, Path, min_length = 1, max_length = 1024), ("id" = String, Path), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting), request_body(content = Option<serde_json::Value>), responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
 pub(super) async fn start_as(
     State(app): State<App>,
     call: Call,
@@ -61,10 +61,7 @@ async fn begin(app: App, call: Call, id: InstanceId, content: Content) -> Result
     if let Reply::Refused(refusal) = app.backend.ask(hub.clone(), id.clone(), command).await? {
         return Err(refused(refusal, &id).into());
     }
-    match timeout.filter(|_| !Wish::is_queued()) {
-        Some(timeout) => waited(&app, &call, id, timeout).await,
-        None => Ok(started(&call, &id)),
-    }
+    Ok(waited(&app, &call, id, timeout).await)
 }
 
 fn finished_ones() -> ReusePolicy {
@@ -74,7 +71,7 @@ fn finished_ones() -> ReusePolicy {
 
 /// How long to wait: `timeout` in seconds, fractions allowed. `pollingInterval` is not needed,
 /// because nothing is polled here.
-fn timeout(app: &App, call: &Call) -> Result<Option<Duration>, Refused> {
+pub(super) fn timeout(app: &App, call: &Call) -> Result<Option<Duration>, Refused> {
     let Some(text) = call.get("timeout") else { return Ok(None) };
     let seconds: Option<f64> =
         text.parse().ok().filter(|seconds: &f64| seconds.is_finite() && *seconds >= 0.0);
@@ -82,14 +79,16 @@ fn timeout(app: &App, call: &Call) -> Result<Option<Duration>, Refused> {
     Ok(Some(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX).min(app.http.wait_max)))
 }
 
-async fn waited(app: &App, call: &Call, id: InstanceId, timeout: Duration) -> Result<Response, Refused> {
+/// The answer to a start: the instance's end, where that comes within `timeout`.
+pub(super) async fn waited(app: &App, call: &Call, id: InstanceId, timeout: Option<Duration>) -> Response {
+    let Some(timeout) = timeout.filter(|_| !Wish::is_queued()) else { return started(call, &id) };
     // It has been started: whoever is told of a failure now starts a second one.
     let found = app.wait(call.hub(), id.clone(), timeout).await.ok().flatten();
     let Some(instance) = found.filter(|instance| instance.status.is_final()) else {
-        return Ok(started(call, &id));
+        return started(call, &id);
     };
     if instance.status == Status::Completed {
-        return Ok(JsonBody(instance.output).into_response());
+        return JsonBody(instance.output).into_response();
     }
-    Ok((StatusCode::OK, JsonBody(InstanceStatus::of(instance, true, None))).into_response())
+    (StatusCode::OK, JsonBody(InstanceStatus::of(instance, true, None))).into_response()
 }
