@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
+use utoipa::openapi::Server;
 use utoipa::openapi::path::{Parameter, ParameterIn, PathItem};
 use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{ContentBuilder, Object, Ref, RefOr, ResponseBuilder, Schema};
 use utoipa::{Modify, OpenApi};
 
@@ -53,7 +55,7 @@ use super::{queued, singletons};
         actions::restart, actions::rewind,
     ),
     components(schemas(ProblemBody)),
-    modifiers(&Errors, &Bounds),
+    modifiers(&Errors, &Bounds, &ForGenerators),
 )]
 struct Api;
 
@@ -82,6 +84,20 @@ impl Modify for Errors {
                 operation.responses.responses.insert("default".to_owned(), RefOr::T(problem.clone()));
             }
         }
+    }
+}
+
+/// What generators of clients need: where to call, and how to prove who calls.
+pub(super) struct ForGenerators;
+
+impl Modify for ForGenerators {
+    fn modify(&self, openapi: &mut utoipa::openapi::OpenApi) {
+        openapi.servers = Some(vec![Server::new("/")]);
+        let bearer = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
+        openapi.components.get_or_insert_default().add_security_scheme("token", bearer);
+        // An open address asks for none.
+        openapi.security =
+            Some(vec![SecurityRequirement::new("token", [""; 0]), SecurityRequirement::default()]);
     }
 }
 

@@ -11,7 +11,7 @@ use utoipa::openapi::schema::{AnyOfBuilder, ObjectBuilder, Type};
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{IntoParams, Modify, OpenApi};
 
-use super::super::openapi::{Bounds, Errors, parameters_of};
+use super::super::openapi::{Bounds, Errors, ForGenerators, parameters_of};
 use super::super::problem::ProblemBody;
 use super::{actions, entities, instances, purge, start};
 
@@ -178,7 +178,7 @@ pub(super) struct Operation {
         entities::list, entities::list_named, entities::show, entities::signal, entities::delete,
     ),
     components(schemas(ProblemBody)),
-    modifiers(&Errors, &Bounds, &EmptyIsAbsent),
+    modifiers(&Errors, &Bounds, &EmptyIsAbsent, &ForGenerators),
 )]
 struct Api;
 
