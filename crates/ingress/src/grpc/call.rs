@@ -117,6 +117,11 @@ impl Call {
         self.text("user-agent")
     }
 
+    /// Whether an SDK in Go is calling.
+    pub(super) fn is_go(&self) -> bool {
+        self.agent().is_some_and(|agent| agent.contains("grpc-go/"))
+    }
+
     /// Whether the .NET SDK is calling, over either of its gRPC libraries.
     pub(super) fn is_dotnet(&self) -> bool {
         let agent = self.agent().unwrap_or_default();

@@ -33,7 +33,9 @@ pub(super) const BATCH_MAX: usize = 500;
 
 /// After so long a wait reads its instance again that nobody has shown it.
 const READ_AGAIN: Duration = Duration::from_secs(1);
-/// What clients of 2023 say in a policy: to start nothing where an instance has one of its statuses.
+/// What clients of 2023 say in a policy: to refuse the start, whatever status the instance has.
+const REFUSE: i32 = 0;
+/// To start nothing where it has one of the policy's statuses.
 const LEAVE: i32 = 1;
 /// To replace such an instance, also a running one.
 const REPLACE: i32 = 2;
@@ -62,6 +64,8 @@ pub(super) async fn start(
         tags: check::tags(request.tags)?,
         scheduled_start: check::scheduled_start(request.scheduled_start_timestamp),
         reuse: match request.orchestration_id_reuse_policy {
+            // It looks like the later policy, which would replace what has one of the statuses.
+            Some(policy) if policy.action == REFUSE && call.is_go() => None,
             Some(policy) => Some(reuse_policy(policy)?),
             None if left.is_some() => None,
             None => reuse_unsaid(call.shared.node.config().hubs.id_reuse_policy),

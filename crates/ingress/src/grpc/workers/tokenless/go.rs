@@ -66,7 +66,7 @@ impl Go {
     /// Set where the worker is one of these. Later SDKs state their slots or what they can do, and nothing else of theirs
     /// is written in Go.
     pub(in crate::grpc::workers) fn of(call: &Call, hub: &Arc<Hub>, asks_for_nothing: bool) -> Option<Self> {
-        let is_go = asks_for_nothing && call.agent().is_some_and(|agent| agent.contains("grpc-go/"));
+        let is_go = asks_for_nothing && call.is_go();
         is_go.then(|| Self { hub: Arc::clone(hub), latest: Arc::clone(&call.latest) })
     }
 
