@@ -122,6 +122,11 @@ impl Call {
         self.agent().is_some_and(|agent| agent.contains("grpc-go/"))
     }
 
+    /// Whether an SDK in Python is calling.
+    pub(super) fn is_python(&self) -> bool {
+        self.agent().is_some_and(|agent| agent.contains("grpc-python"))
+    }
+
     /// Whether the .NET SDK is calling, over either of its gRPC libraries.
     pub(super) fn is_dotnet(&self) -> bool {
         let agent = self.agent().unwrap_or_default();

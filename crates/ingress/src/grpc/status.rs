@@ -149,6 +149,11 @@ fn not_allowed(kind: &codes::Code, instance: &str, why: &str, what: &str) -> Sta
     coded(kind, Code::FailedPrecondition, told)
 }
 
+/// Whether it is what [`stale`] makes.
+pub(super) fn is_stale(status: &Status) -> bool {
+    status.message() == stale().message()
+}
+
 /// An answer to a work item that is not the worker's any more.
 pub(super) fn stale() -> Status {
     coded(

@@ -31,6 +31,7 @@ scenarios!(with_kills python "scenarios.py", every_scenario_has_a_test:
     children_of_earlier_executions_end_with_their_parent_and_go_with_it,
     terminating_goes_through_generations_without_waiting_for_each,
     terminating_alone_leaves_the_children,
+    a_turn_that_comes_too_late_disturbs_no_other_work,
     nobody_needs_to_be_there_to_terminate,
     purging_removes_what_is_finished_and_the_id_is_free_again,
     purging_by_filter,

@@ -108,8 +108,11 @@ pub(in crate::grpc) async fn complete_turn(
     let hub = call.hub().await?;
     tokenless::put_token_back(&hub, &mut answer);
     go::find_in_turn(&hub, &call.latest, &mut answer);
-    let settled = settle_turn(&call.shared.parts, &hub, answer).await;
-    told(&call, &hub, settled)
+    match settle_turn(&call.shared.parts, &hub, answer).await {
+        // From 1.13 on it ends its stream when a turn is refused, and every activity that it is doing would run again.
+        Err(why) if call.is_python() && status::is_stale(&why) => Ok(proto::CompleteTaskResponse {}),
+        settled => told(&call, &hub, settled),
+    }
 }
 
 pub(super) fn told(

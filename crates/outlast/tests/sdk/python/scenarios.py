@@ -556,6 +556,41 @@ def terminating_alone_leaves_the_children(server):
 
 
 @scenario
+def a_turn_that_comes_too_late_disturbs_no_other_work(server):
+    charging, in_turn, ended, may_end = (threading.Event() for _ in range(4))
+    runs = []
+
+    def charge_activity(context, _):
+        runs.append(1)
+        charging.set()
+        reached(may_end, "the other instances are over")
+
+    def order(context, _):
+        yield context.call_activity(charge_activity)
+
+    def slow(context, _):
+        in_turn.set()
+        reached(ended, "it is terminated")
+
+    def quick(context, _):
+        return 1
+
+    with server.worker(order, charge_activity, slow, quick):
+        instance = server.start(order)
+        reached(charging, "the activity runs")
+        other = server.start(slow)
+        reached(in_turn, "the turn is at the worker")
+        server.client.terminate_orchestration(other)
+        server.finished(other)
+        ended.set()
+        for _ in range(3):
+            server.output(server.start(quick))
+        may_end.set()
+        server.finished(instance)
+    assert server.ran(len(runs), 1), runs
+
+
+@scenario
 def nobody_needs_to_be_there_to_terminate(server):
     instance = server.start("no worker is connected")
     assert server.status(instance) == OrchestrationStatus.PENDING

@@ -170,7 +170,8 @@ def an_answer_after_a_purge_changes_nothing(hand):
     hand.start(instance=instance)
     again, new_token = hand.next(stream, "orchestratorRequest")
     assert again.instanceId == instance
-    hand.refused("CompleteOrchestratorTask", complete(turn, token, '"late"'), grpc.StatusCode.NOT_FOUND)
+    # Workers in Python are not told that a turn came too late.
+    hand.call("CompleteOrchestratorTask", complete(turn, token, '"late"'))
     hand.call("CompleteOrchestratorTask", complete(again, new_token, '"new"'))
     state = hand.call("GetInstance", pb.GetInstanceRequest(instanceId=instance, getInputsAndOutputs=True))
     assert state.orchestrationState.output.value == '"new"', state
