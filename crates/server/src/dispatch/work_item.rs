@@ -44,6 +44,8 @@ const ACTIVITY_TAGS: u32 = 7;
 
 /// `entityParameters` (field 5) with a reorder window (field 1) of zero.
 const ENTITY_PARAMETERS: [u8; 4] = [0x2a, 2, 0x0a, 0];
+/// The fields around a token that is repeated.
+const ECHO_BYTES_MAX: usize = 32;
 
 /// Work that has been built for a worker, and the epoch it was built in.
 #[derive(Debug, Clone)]
@@ -206,6 +208,8 @@ impl Item {
 
     /// The encoded `WorkItem`, unless it has more than `bytes_max` bytes, which workers would not accept.
     pub(super) fn encode(&self, token: &str, (past, bytes_max): (Past, usize), counts: &Counts) -> Encoded {
+        // Workers that repeat no token are sent it once more, in an event or as an id.
+        let echo = token.len() + ECHO_BYTES_MAX;
         let measure = |streamed_min| {
             let (field, length) = match self {
                 Self::Turn(turn, _) => (WORK_ITEM_ORCHESTRATOR, turn_len(turn, past, streamed_min)),
@@ -215,10 +219,10 @@ impl Item {
             (streamed_min, field, length, message_len(field, length) + string_len(WORK_ITEM_TOKEN, token))
         };
         // A short past too is left to who can read it, where it does not fit beside what is new.
-        let usual = Some(measure(STREAMED_PAST_BYTES_MIN)).filter(|(.., bytes)| *bytes <= bytes_max);
+        let usual = Some(measure(STREAMED_PAST_BYTES_MIN)).filter(|(.., bytes)| bytes + echo <= bytes_max);
         let (streamed_min, field, length, bytes) = usual.unwrap_or_else(|| measure(0));
-        if bytes > bytes_max {
-            return Encoded::TooLarge { bytes };
+        if bytes + echo > bytes_max {
+            return Encoded::TooLarge { bytes: bytes + echo };
         }
         let mut out = Vec::with_capacity(bytes);
         put_header(&mut out, field, length);

@@ -202,7 +202,7 @@ fn a_turn_larger_than_workers_accept_is_not_sent() {
 }
 
 #[test]
-fn a_turn_is_sent_up_to_the_last_byte_that_workers_accept() {
+fn a_turn_is_sent_up_to_the_last_byte_that_workers_accept_beside_a_second_token() {
     let item = turn(vec![stored(&[raised("a", &"x".repeat(WORK_ITEM_BYTES_MAX))])], &[raised("b", "1")]);
     let too_large = |bytes_max| match item.encode("t", (Past::Inline, bytes_max), &Counts::default()) {
         Encoded::TooLarge { bytes } => Some(bytes),
@@ -210,6 +210,8 @@ fn a_turn_is_sent_up_to_the_last_byte_that_workers_accept() {
     };
     let bytes = too_large(WORK_ITEM_BYTES_MAX).expect("it has more than its one value");
     assert_eq!([bytes - 1, bytes].map(too_large), [Some(bytes), None]);
+    let sent = item.encode("t", (Past::Inline, bytes), &Counts::default());
+    assert!(matches!(sent, Encoded::Bytes(sent) if sent.len() + "t".len() + ECHO_BYTES_MAX == bytes));
 }
 
 #[test]
