@@ -52,7 +52,10 @@ pub(crate) fn command(words: &Words, known: Option<&ScheduleView>, now: Moment) 
             });
         }
         "pause" => Change::Pause(PauseSchedule { reason: words.get("reason").unwrap_or_default() }),
-        "unpause" => Change::Resume(ResumeSchedule { next }),
+        "unpause" => Change::Resume(ResumeSchedule {
+            next,
+            generation: words.get("generation").map(|number| number.parse().unwrap()),
+        }),
         "trigger" => Change::Trigger(run(words, now)),
         "unschedule" => Change::Delete(DeleteSchedule {}),
         verb => panic!("unknown verb {verb:?}"),

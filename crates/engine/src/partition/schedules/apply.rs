@@ -65,13 +65,18 @@ pub(crate) fn change(state: &mut State, command: &ChangeSchedule) -> Loaded<Repl
     let Some(known) = state.tx.get::<ScheduleRow>(&rows::schedule(&command.name))? else {
         return Ok(Reply::Refused(Refusal::InstanceNotFound));
     };
-    let next = known.next;
+    let (next, generation) = (known.next, known.generation);
     let mut row = ScheduleRow { generation: state.id.index, updated: Some(state.at.into()), ..known };
     let row = match &command.change {
         Some(Change::Pause(pause)) if row.paused.is_none() => {
             Some(ScheduleRow { paused: Some(pause.reason.clone()), next: None, ..row })
         }
         Some(Change::Resume(resume)) if row.paused.is_some() => {
+            if state.edition >= UPDATES_CHECKED_SINCE
+                && resume.generation.is_some_and(|read| read != generation)
+            {
+                return Ok(Reply::Refused(Refusal::ScheduleChanged));
+            }
             let next = resume.next.map(|next| behind(next, row.last));
             Some(ScheduleRow { paused: None, next, ..row })
         }

@@ -139,6 +139,9 @@ pub struct ResumeSchedule {
     /// The first one.
     #[prost(message, optional, tag = "1")]
     pub next: Option<Moment>,
+    /// Of the schedule that `next` was computed from: refused where it has another by now.
+    #[prost(uint64, optional, tag = "2")]
+    pub generation: Option<u64>,
 }
 
 /// Gone.

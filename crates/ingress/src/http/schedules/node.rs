@@ -58,7 +58,7 @@ pub(in super::super) async fn put(hub: &Hub, now: Timestamp, command: PutSchedul
         None if !command.create => still_waiting(hub, &command).await?,
         next => next,
     };
-    let next = next.ok_or_else(|| invalid("end_at: it would have no tick, its end has come"))?;
+    let next = next.ok_or_else(|| invalid("end_at: it would have no tick from now until then"))?;
     if next > now.plus(HORIZON) {
         return Err(invalid("start_at: its first tick would be more than ten years from now"));
     }
@@ -86,9 +86,9 @@ pub(in super::super) async fn change(
     let change = match command.change {
         Some(Change::Resume(_)) => {
             let found = hub.schedule(home(hub, &name)?, name.clone()).await.map_err(unavailable)?;
-            let spec = found.ok_or_else(|| not_found(&name))?.spec;
-            let next = plan::next_after(&spec, now).map(Into::into);
-            Some(Change::Resume(ResumeSchedule { next }))
+            let found = found.ok_or_else(|| not_found(&name))?;
+            let next = plan::next_after(&found.spec, now).map(Into::into);
+            Some(Change::Resume(ResumeSchedule { next, generation: Some(found.generation) }))
         }
         Some(Change::Trigger(mut run)) => {
             run.tick = now.into();

@@ -176,7 +176,7 @@ pub(in super::super) async fn resume(
     repeat: Repeat,
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
-    let command = change_command(&name, repeat.request, Change::Resume(ResumeSchedule { next: None }))?;
+    let command = change_command(&name, repeat.request, Change::Resume(ResumeSchedule::default()))?;
     app.backend.change_schedule(hub.clone(), command).await?;
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
