@@ -315,6 +315,6 @@ fn a_schedule_that_was_triggered_is_read_as_it_was_written() {
     let (key, value) = written.trim_end().split_once(' ').unwrap();
     machine.store.insert(unhex(key).into(), unhex(value).into());
     let view = machine.ask(|rows| engine::partition::schedules::schedule(rows, "a")).unwrap();
-    assert!(!view.has_last_arrived, "its start is in the outbox");
+    assert_eq!(view.unacknowledged, 1..2, "its start is in the outbox");
     assert_eq!(view.triggered, Some(Timestamp::new(1_002, 0)));
 }

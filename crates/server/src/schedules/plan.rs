@@ -23,6 +23,8 @@ pub const MADE_UP_MAX: usize = 1_000;
 pub enum Previous {
     /// It does.
     Open,
+    /// It is not there: its start is on its way, or it was purged. That will be known soon.
+    Unseen,
     /// It has ended then; at [`Timestamp::ZERO`] where there was none, or nobody knows when.
     Ended(Timestamp),
 }
@@ -79,6 +81,7 @@ pub fn fire(view: &ScheduleView, previous: Previous, now: Timestamp) -> Option<F
     let waits = overlap == Overlap::Wait || (overlap == Overlap::Skip && (is_made_up || is_owed));
     let (run, mut skipped, next) = match previous {
         _ if view.is_next_unknown() => (None, 0, next_after(&view.spec, first)),
+        Previous::Unseen => return None,
         Previous::Open if waits => return None,
         Previous::Ended(at) if waits => choose(&view.spec, (first, at), now),
         Previous::Open | Previous::Ended(_) => choose(&view.spec, (first, Timestamp::ZERO), now),
@@ -167,10 +170,26 @@ pub fn instance_id(name: &str, tick: Timestamp) -> String {
     format!("{name}:{at}")
 }
 
-/// When the start of one of a schedule's last runs was sent: that of a tick may be long after the tick.
-pub(super) fn sent_at(view: &ScheduleView, instance: &str) -> Option<Timestamp> {
-    let is_of_tick = view.last.is_some_and(|tick| instance_id(&view.name, tick) == instance);
-    if is_of_tick { view.fired } else { view.triggered }
+/// Finds out, over several looks at a schedule, that the start of its last run has arrived: an instance that is not
+/// there after that was purged. Messages arrive in order, so it has once all have that waited at the first look.
+#[derive(Debug, Default)]
+pub(super) struct Arrival {
+    /// Runs that the schedule had started then.
+    started: u64,
+    /// The first message that is surely behind that start.
+    behind: Option<u64>,
+    /// Since when a tick has waited for this alone, which does not count against its grace.
+    pub(super) awaited_since: Option<Timestamp>,
+}
+
+impl Arrival {
+    pub(super) fn is_sure(&mut self, view: &ScheduleView) -> bool {
+        if std::mem::replace(&mut self.started, view.started) != view.started {
+            self.behind = None;
+        }
+        view.unacknowledged.is_empty()
+            || view.unacknowledged.start >= *self.behind.get_or_insert(view.unacknowledged.end)
+    }
 }
 
 #[cfg(test)]
@@ -198,7 +217,7 @@ mod tests {
             triggered: None,
             behind_at: None,
             as_of: None,
-            has_last_arrived: false,
+            unacknowledged: 0..0,
             last_instance: String::new(),
             started: 0,
             skipped: 0,
@@ -326,14 +345,6 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_was_started_by_hand_is_on_its_way_since_then() {
-        let (last, fired, triggered) = (Some(at(60)), Some(at(61)), Some(at(119)));
-        let view = ScheduleView { last, fired, triggered, ..view(CatchUp::All, Overlap::Skip, 120) };
-        assert_eq!(sent_at(&view, &instance_id("nightly", at(60))), fired);
-        assert_eq!(sent_at(&view, "nightly:0123456789ab"), triggered);
-    }
-
-    #[test]
     fn what_only_a_later_version_knows_is_not_readable() {
         let spec = |cron: &str, zone: &str| Spec {
             cron: Some(cron.to_owned()),
@@ -342,5 +353,26 @@ mod tests {
         };
         let specs = [spec("0 0 * * *", "Europe/Oslo"), spec("0 0 L * *", ""), spec("0 0 * * *", "Mars/Gale")];
         assert_eq!(specs.each_ref().map(is_readable), [true, false, false]);
+    }
+
+    #[test]
+    fn a_start_has_arrived_when_all_have_that_waited_with_it() {
+        let mut arrival = Arrival::default();
+        let mut is_sure = |started, unacknowledged| {
+            arrival.is_sure(&ScheduleView {
+                started,
+                unacknowledged,
+                ..view(CatchUp::Skip, Overlap::Skip, 0)
+            })
+        };
+        assert!(!is_sure(1, 5..90) && !is_sure(1, 89..200), "it may be the last of those");
+        assert!(is_sure(1, 90..300), "however many have come since");
+        assert!(!is_sure(2, 95..301), "that is of another run");
+        assert!(is_sure(3, 400..400));
+    }
+
+    #[test]
+    fn no_tick_is_passed_over_for_a_run_that_may_have_been_purged() {
+        assert_eq!(fire(&view(CatchUp::Skip, Overlap::Skip, 60), Previous::Unseen, at(60)), None);
     }
 }

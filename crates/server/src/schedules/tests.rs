@@ -122,7 +122,6 @@ async fn a_run_that_was_purged_holds_up_no_tick() {
     end_last_run(&hub, "report").await;
     let purge = Command::Purge(Purge { instance: "by-hand".to_owned(), ..Purge::default() });
     assert_eq!(hub.ask(&instance("by-hand"), purge).await, Ok(Reply::Purged { count: 1 }));
-    until(async || shown(&hub, "report").await.is_some_and(|view| view.has_last_arrived)).await;
     let _tickers = tickers(std::slice::from_ref(&member));
     has_started(&hub, "report", 2).await;
     assert_eq!(shown(&hub, "report").await.map(|view| view.skipped), Some(0));

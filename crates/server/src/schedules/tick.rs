@@ -14,7 +14,7 @@ use engine::partition::schedules::command::{FireSchedule, Overlap};
 use engine::time::Timestamp;
 use tokio::sync::Semaphore;
 
-use super::plan::{self, Previous};
+use super::plan::{self, Arrival, Previous};
 use crate::node::{Hub, Node};
 use crate::observe::codes;
 use crate::partition::clock::timestamp;
@@ -27,7 +27,7 @@ const ASKING_MAX: usize = 64;
 const SLEEP_MAX: Duration = Duration::from_secs(30);
 /// After an attempt that nothing came of.
 pub(super) const AGAIN: Duration = Duration::from_secs(1);
-/// For so long the instance of a run that cannot be seen may still be on its way.
+/// For so long the run of a tick that cannot be seen may still be on its way, where one was started by hand since.
 const ON_ITS_WAY: Duration = Duration::from_secs(30);
 /// A run is read again after so long without word of its end: unlike a client, a schedule has no deadline.
 const SILENCE_MAX: Duration = Duration::from_secs(5 * 60);
@@ -51,10 +51,11 @@ enum Attempt {
     Refused,
 }
 
-/// A run that has not ended, and for how long that is believed.
+/// A run that is not known to have ended.
 struct OpenRun {
     instance: InstanceId,
-    at_most: Duration,
+    /// It is there; else its start may be on its way.
+    is_seen: bool,
 }
 
 impl Ticks {
@@ -78,14 +79,16 @@ impl Ticks {
     /// Returns when the next tick of a schedule is committed, or there is none.
     pub(super) async fn fire(self: Arc<Self>, partition: PartitionId, name: String) {
         let mut watched: Option<(InstanceId, Watch)> = None;
+        let mut arrival = Arrival::default();
         loop {
             // In a box: it takes no room while the tick waits.
-            match Box::pin(self.attempt(partition, &name)).await {
+            match Box::pin(self.attempt(partition, &name, &mut arrival)).await {
                 Ok(Attempt::Settled) => return,
                 // A log that is behind goes a tenth faster.
                 Ok(Attempt::Early(by)) => tokio::time::sleep(SLEEP_MAX.min(by - by / 10)).await,
-                Ok(Attempt::Held(OpenRun { instance, at_most })) => match &watched {
+                Ok(Attempt::Held(OpenRun { instance, is_seen })) => match &watched {
                     Some((run, watch)) if *run == instance => {
+                        let at_most = if is_seen { SILENCE_MAX } else { AGAIN };
                         let _silent = tokio::time::timeout(at_most, watch.changed()).await;
                     }
                     // It may have ended just now, so it is read once more.
@@ -98,9 +101,14 @@ impl Ticks {
         }
     }
 
-    async fn attempt(&self, partition: PartitionId, name: &str) -> Result<Attempt, Unavailable> {
+    async fn attempt(
+        &self,
+        partition: PartitionId,
+        name: &str,
+        arrival: &mut Arrival,
+    ) -> Result<Attempt, Unavailable> {
         // No tick is missed for having waited behind thousands of others.
-        let began = self.now();
+        let began = arrival.awaited_since.take().unwrap_or_else(|| self.now());
         let view = self.in_turn(partition, || self.hub.schedule(partition, name.to_owned())).await?;
         let Some(view) = view.map(ScheduleView::without_texts) else { return Ok(Attempt::Settled) };
         let Some(tick) = view.next else { return Ok(Attempt::Settled) };
@@ -110,13 +118,20 @@ impl Ticks {
             // Its task is ended when it is changed.
             return std::future::pending().await;
         }
-        let ended = self.end_of_runs(&view).await?;
-        let previous = ended.as_ref().map_or(Previous::Open, |at| Previous::Ended(*at));
+        let ended = self.end_of_runs(&view, arrival.is_sure(&view)).await?;
+        let previous = match &ended {
+            Ok(at) => Previous::Ended(*at),
+            Err(run) if run.is_seen => Previous::Open,
+            Err(_) => Previous::Unseen,
+        };
         // A log does not follow a clock that jumps forward, and would refuse every tick that is chosen by it.
         let now = view.as_of.map_or(began, |as_of| as_of.min(began));
         match (plan::fire(&view, previous, now), ended) {
             (Some(command), _) => self.propose(partition, &view, command).await,
-            (None, Err(run)) if tick <= now => Ok(Attempt::Held(run)),
+            (None, Err(run)) if tick <= now => {
+                arrival.awaited_since = (!run.is_seen).then_some(began);
+                Ok(Attempt::Held(run))
+            }
             (None, _) => Ok(Attempt::Early(tick.since(now))),
         }
     }
@@ -141,7 +156,11 @@ impl Ticks {
     }
 
     /// When the run of the last tick has ended, and one that was started by hand since; or which of them has not.
-    async fn end_of_runs(&self, view: &ScheduleView) -> Result<Result<Timestamp, OpenRun>, Unavailable> {
+    async fn end_of_runs(
+        &self,
+        view: &ScheduleView,
+        has_last_arrived: bool,
+    ) -> Result<Result<Timestamp, OpenRun>, Unavailable> {
         let mut ended = Timestamp::ZERO;
         if view.spec.overlap == i32::from(Overlap::Allow) {
             return Ok(Ok(ended));
@@ -150,19 +169,17 @@ impl Ticks {
         let runs: BTreeSet<&String> = of_tick.iter().chain([&view.last_instance]).collect();
         for name in runs {
             let Ok(instance) = InstanceId::parse(name) else { continue };
-            let since_sent =
-                plan::sent_at(view, name).map(|sent| view.as_of.unwrap_or(self.now()).since(sent));
-            let has_arrived = view.has_last_arrived && *name == view.last_instance;
-            let on_its_way =
-                since_sent.filter(|_| !has_arrived).and_then(|since| ON_ITS_WAY.checked_sub(since));
+            let is_recent = |sent| view.as_of.unwrap_or(self.now()).since(sent) < ON_ITS_WAY;
+            let is_on_its_way = if *name == view.last_instance {
+                !has_last_arrived
+            } else {
+                view.fired.is_some_and(is_recent)
+            };
             let partition = instance.partition(self.hub.partitions());
-            match (self.in_turn(partition, || self.hub.instance(&instance, false)).await?, on_its_way) {
-                (Some(run), _) if run.status.is_terminal() => {
-                    ended = ended.max(run.completed.unwrap_or(ended))
-                }
-                (Some(_), _) => return Ok(Err(OpenRun { instance, at_most: SILENCE_MAX })),
-                (None, Some(at_most)) => return Ok(Err(OpenRun { instance, at_most })),
-                (None, None) => {}
+            match self.in_turn(partition, || self.hub.instance(&instance, false)).await? {
+                Some(run) if run.status.is_terminal() => ended = ended.max(run.completed.unwrap_or(ended)),
+                None if !is_on_its_way => {}
+                run => return Ok(Err(OpenRun { instance, is_seen: run.is_some() })),
             }
         }
         Ok(Ok(ended))

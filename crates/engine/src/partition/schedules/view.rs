@@ -2,8 +2,10 @@
 //!
 //! Not here: any change. As in `partition::view`, an answer may hold what is not committed yet.
 
+use std::ops;
+
 use crate::id::InstanceId;
-use crate::partition::command::{Message, MessageBody, Moment};
+use crate::partition::command::Moment;
 use crate::partition::schedules::command::Spec;
 use crate::partition::schedules::rows::{self, DUE, DueRow, SCHEDULE, ScheduleRow};
 use crate::partition::state::keys;
@@ -12,9 +14,6 @@ use crate::partition::state::outbox::OutboxCursor;
 use crate::partition::state::payloads::put_in_place;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
-
-/// Messages among which the start of a run is looked for.
-const SEARCHED_MAX: u64 = 32;
 
 /// A schedule as it stands.
 #[derive(Debug, Clone, PartialEq)]
@@ -49,8 +48,9 @@ pub struct ScheduleView {
     pub updated: Timestamp,
     /// The time in its log when it was read, where its partition was asked for it by name.
     pub as_of: Option<Timestamp>,
-    /// The start of `last_instance` is known to have arrived, so one that is not there was purged. Only by name, too.
-    pub has_last_arrived: bool,
+    /// The messages that the partition of `last_instance` has not acknowledged: its start is one of them, or has
+    /// arrived. Only by name, too.
+    pub unacknowledged: ops::Range<u64>,
 }
 
 fn shown(tx: &Transaction, name: &str, mut row: ScheduleRow) -> Loaded<ScheduleView> {
@@ -75,7 +75,7 @@ fn as_stored(name: &str, row: ScheduleRow) -> ScheduleView {
         created: time(row.created).unwrap_or_default(),
         updated: time(row.updated).unwrap_or_default(),
         as_of: None,
-        has_last_arrived: false,
+        unacknowledged: 0..0,
         spec: row.spec,
     }
 }
@@ -84,27 +84,16 @@ fn as_stored(name: &str, row: ScheduleRow) -> ScheduleView {
 pub fn schedule(rows: &WorkingSet, name: &str) -> Result<Option<ScheduleView>, Needs> {
     let tx = Transaction::new(rows);
     let Some(row) = tx.get::<ScheduleRow>(&rows::schedule(name))? else { return Ok(None) };
-    let has_last_arrived = has_arrived(&tx, &row.last_instance)?;
-    Ok(Some(ScheduleView { has_last_arrived, ..shown(&tx, name, row)? }))
+    let unacknowledged = unacknowledged(&tx, &row.last_instance)?;
+    Ok(Some(ScheduleView { unacknowledged, ..shown(&tx, name, row)? }))
 }
 
-/// Whether the start of a run has left the outbox; `false` also where that is too long to be searched.
-fn has_arrived(tx: &Transaction, run: &str) -> Loaded<bool> {
-    let Ok(id) = InstanceId::parse(run) else { return Ok(false) };
+/// The numbers of the messages that wait for the partition of a run.
+fn unacknowledged(tx: &Transaction, run: &str) -> Loaded<ops::Range<u64>> {
+    let Ok(id) = InstanceId::parse(run) else { return Ok(0..0) };
     let to = id.partition(tx.get::<MetaRow>(&keys::meta())?.unwrap_or_default().partitions);
     let cursor: OutboxCursor = tx.get(&keys::outbox_cursor(to))?.unwrap_or_default();
-    if cursor.last - cursor.acknowledged > SEARCHED_MAX {
-        return Ok(false);
-    }
-    let waiting = (cursor.acknowledged + 1..=cursor.last).map(|sequence| keys::outbox(to, sequence));
-    tx.want(waiting.clone())?;
-    for key in waiting {
-        let body = tx.get::<Message>(&key)?.and_then(|message| message.body);
-        if matches!(body, Some(MessageBody::StartDetached(start)) if start.instance == run) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    Ok(cursor.acknowledged + 1..cursor.last + 1)
 }
 
 /// Schedules after the one named, in order of their names.

@@ -42,8 +42,11 @@ pub(super) struct WireSchedule {
     updated: Moment,
     #[prost(message, optional, tag = "15")]
     as_of: Option<Moment>,
-    #[prost(bool, tag = "16")]
-    has_last_arrived: bool,
+    // 16 was a flag.
+    #[prost(uint64, tag = "17")]
+    unacknowledged_from: u64,
+    #[prost(uint64, tag = "18")]
+    unacknowledged_until: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -123,7 +126,8 @@ impl From<&ScheduleView> for WireSchedule {
             triggered: moment(view.triggered),
             behind_at: moment(view.behind_at),
             as_of: moment(view.as_of),
-            has_last_arrived: view.has_last_arrived,
+            unacknowledged_from: view.unacknowledged.start,
+            unacknowledged_until: view.unacknowledged.end,
             last_instance: view.last_instance.clone(),
             started: view.started,
             skipped: view.skipped,
@@ -146,7 +150,7 @@ impl From<WireSchedule> for ScheduleView {
             triggered: time(wire.triggered),
             behind_at: time(wire.behind_at),
             as_of: time(wire.as_of),
-            has_last_arrived: wire.has_last_arrived,
+            unacknowledged: wire.unacknowledged_from..wire.unacknowledged_until,
             last_instance: wire.last_instance,
             started: wire.started,
             skipped: wire.skipped,

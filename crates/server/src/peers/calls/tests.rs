@@ -149,7 +149,7 @@ fn schedule() -> ScheduleView {
         triggered: Some(at(3)),
         behind_at: Some(at(1)),
         as_of: Some(at(1)),
-        has_last_arrived: true,
+        unacknowledged: 3..7,
         last_instance: "nightly-1".to_owned(),
         started: 3,
         skipped: 4,
