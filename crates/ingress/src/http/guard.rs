@@ -40,7 +40,13 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str).to_owned();
     // A name that the certificate does not have is refused by the browser itself.
     let hosts = app.porter.is_none().then_some(app.http.hosts_allowed.as_slice());
-    let mut response = match check(request.headers(), hosts) {
+    // Balancers ask these under any name or none, and they tell a web page nothing.
+    let checked = if ["/healthz", "/readyz"].contains(&route.as_str()) {
+        Ok(())
+    } else {
+        check(request.headers(), hosts)
+    };
+    let mut response = match checked {
         Ok(()) if app.porter.is_some() => match permits::admit(request).await {
             Ok((Some(caller), request)) => CALLER.scope(caller, next.run(request)).await,
             Ok((None, request)) => next.run(request).await,

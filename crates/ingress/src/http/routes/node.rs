@@ -120,6 +120,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_balancer_needs_no_host_to_ask_for_readiness_and_nothing_else_is_told_without() {
+        let status = async |path| {
+            let request = http::Request::get(path).body(axum::body::Body::empty()).expect("a request");
+            Api::with(&[]).send(request).await.status
+        };
+        assert_eq!(status("/readyz").await, StatusCode::OK);
+        assert_eq!(status("/metrics").await, StatusCode::MISDIRECTED_REQUEST);
+    }
+
+    #[tokio::test]
     async fn metrics_count_requests_by_route_and_instances_by_status() {
         let api = Api::with(&[("x", Status::Running)]);
         api.get("/api/v1/hubs/orders/instances/x").await;
