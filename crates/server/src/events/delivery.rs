@@ -242,7 +242,7 @@ impl Run {
         let permit = Arc::clone(&self.posts).acquire_owned().await.ok();
         let origin = self.origin();
         let subscription = &self.subscription;
-        let (kind, body) = envelope::body(subscription.format, &origin, events);
+        let (kind, body) = envelope::body((subscription.format, subscription.batch), &origin, events);
         let mut id = events.first().map(|event| origin.id(event)).unwrap_or_default();
         // Receivers pass over an id that they know, and a repeat may have more events than the post before it.
         id.extend(events.iter().skip(1).map(|event| format!("-{}", event.number)).next_back());

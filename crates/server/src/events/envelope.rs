@@ -67,10 +67,15 @@ pub fn parse(text: &str) -> Option<Lifecycle> {
     Lifecycle::ALL.into_iter().find(|what| word(*what) == text)
 }
 
-/// A body and its type.
-pub fn body(format: Format, origin: &Origin, events: &[LifecycleEvent]) -> (&'static str, String) {
+/// A body and its type. `batch`: so many events a post may have. That decides its shape, so that a receiver does not
+/// meet another one with the first burst.
+pub fn body(
+    (format, batch): (Format, usize),
+    origin: &Origin,
+    events: &[LifecycleEvent],
+) -> (&'static str, String) {
     match (format, events) {
-        (Format::CloudEvents, [event]) => {
+        (Format::CloudEvents, [event]) if batch <= 1 => {
             ("application/cloudevents+json; charset=utf-8", cloud_event(origin, event).to_string())
         }
         (Format::CloudEvents, events) => {
@@ -227,7 +232,9 @@ mod tests {
             assert_eq!((&told["subject"], &told["data"]["site"]), (&site.into(), &site.into()));
             assert_eq!((&told["data"]["cause"], &told["data"]["epoch"]), (&"failover".into(), &5.into()));
         }
-        let (_, body) = body(Format::EventGrid, &origin, &[event(Lifecycle::Lost)]);
+        let kind = |batch| body((Format::CloudEvents, batch), &origin, &[event(Lifecycle::Lost)]).0;
+        assert!(!kind(1).contains("-batch") && kind(10).contains("-batch"), "whatever the load is");
+        let (_, body) = body((Format::EventGrid, 1), &origin, &[event(Lifecycle::Lost)]);
         let told: Value = serde_json::from_str(&body).expect("it is JSON");
         assert_eq!(
             (&told[0]["subject"], &told[0]["eventType"]),

@@ -82,7 +82,7 @@ pub(crate) async fn send(connections: &Connections, post: Post, timeout: Duratio
     for (name, value) in &post.headers {
         request = request.header(*name, value);
     }
-    let request = request.header(header::USER_AGENT, concat!("outlast/", env!("CARGO_PKG_VERSION")));
+    let request = request.header(header::USER_AGENT, format!("outlast/{}", outlast_proto::VERSION));
     let Ok(request) = request.body(Full::new(Bytes::from(post.body))) else {
         return Outcome::Refused("the event cannot be put into a request".to_owned());
     };
