@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::catalog::{HubView, Lease, Mode, Ownership, Survive};
+use engine::catalog::{HubView, Lease, Mode, Survive};
 use engine::event::{EventKind, FailureDetails, HistoryEvent as Event, Value, ValueKind};
 use engine::limits;
 use engine::partition::StatusName;
@@ -112,7 +112,7 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
 /// Who works on a hub, who stands by, and who was sent away lately.
 pub(super) fn workers(hub: &node::Hub, lease: &Lease, now: Duration) -> Vec<HubWorkers> {
     let owner = Whose::from(lease.party());
-    let is_everybodys = lease.policy.ownership() == Ownership::EverySite;
+    let is_everybodys = lease.is_every_sites();
     let connected = hub.dispatch().parties().into_iter().map(|((site, app), connected)| {
         let standing = if is_everybodys || owner.includes(&site, &app) {
             WorkersStanding::Works

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use engine::catalog::health::{self, Health, Report};
 use engine::catalog::placement::{Absence, Absent, all_in_one};
-use engine::catalog::{CredentialView, HubView, Lease, NodeView, Ownership, Party};
+use engine::catalog::{CredentialView, HubView, Lease, NodeView, Party};
 use engine::id::NodeId;
 use engine::time::Timestamp;
 use server::config::Config;
@@ -140,8 +140,7 @@ pub(super) fn of_locks(hub: &model::Hub) -> Vec<Warning> {
 
 /// What is wrong with who owns a hub.
 pub(super) fn owner_missed(hub: &str, lease: &Lease) -> Vec<Warning> {
-    // Where every site brings it forward, nobody waits for the one that is named as its owner.
-    let unusual = if lease.policy.ownership() == Ownership::EverySite {
+    let unusual = if lease.is_every_sites() {
         Some(warning(&codes::OWNED_BY_EVERY_SITE, format!("hub {hub}")))
     } else {
         let detail = || format!("hub {hub}: site {:?} owns it and is gone", lease.owner);
@@ -269,6 +268,8 @@ fn work_of(count: usize, kind: Kind, name: &str, version: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use engine::catalog::Ownership;
+
     use server::config::{Loader, Profile};
 
     use super::super::cluster::tests::layout;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use engine::catalog::{Lease, OtherApps, Ownership, Party};
+use engine::catalog::{Lease, OtherApps, Party};
 
 /// How long somebody is remembered who does not come back. Workers try again after half a minute at most.
 const KNOWN_FOR: Duration = Duration::from_secs(600);
@@ -30,7 +30,7 @@ impl Welcome {
     /// How workers of an app are received.
     pub fn of(lease: &Lease, app: &str) -> Self {
         let is_own = |owner: Party<'_>| owner.app.is_empty() || owner.app == app;
-        let is_everybodys = lease.policy.ownership() == Ownership::EverySite;
+        let is_everybodys = lease.is_every_sites();
         match lease.policy.other_apps() {
             _ if is_everybodys || is_own(lease.party()) || is_own(lease.given().1) => Self::Works,
             OtherApps::StandBy => Self::StandsBy,
@@ -80,6 +80,7 @@ impl Strangers {
 
 #[cfg(test)]
 mod tests {
+    use engine::catalog::Ownership;
     use engine::catalog::{LeaseMove, LeasePolicy};
 
     use super::*;

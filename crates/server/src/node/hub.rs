@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use engine::catalog::{Lease, Ownership};
+use engine::catalog::Lease;
 use engine::id::{EntityId, HubId, InstanceId, PartitionId};
 use engine::partition::command::{Command, Parent};
 use engine::partition::effect::Reply;
@@ -144,9 +144,8 @@ impl Hub {
         self.dispatch().allow(&lease.policy);
         self.links.lease.send_if_modified(|known| {
             let is_new = known.as_ref() != Some(lease);
-            let was_everybodys =
-                known.as_ref().is_some_and(|known| known.policy.ownership() == Ownership::EverySite);
-            if !was_everybodys && lease.policy.ownership() == Ownership::EverySite {
+            let was_everybodys = known.as_ref().is_some_and(|known| known.is_every_sites());
+            if !was_everybodys && lease.is_every_sites() {
                 let code = codes::OWNED_BY_EVERY_SITE.id;
                 tracing::warn!(
                     code,

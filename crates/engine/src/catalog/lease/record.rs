@@ -101,6 +101,11 @@ impl Lease {
             && (!elsewhere.is_empty() || activities.iter().any(may_be_there))
     }
 
+    /// Whether every site brings the hub forward, so that nobody waits for the one that is named as its owner.
+    pub fn is_every_sites(&self) -> bool {
+        self.policy.ownership() == Ownership::EverySite
+    }
+
     /// Whether it is on its way to somebody else than its owner.
     pub fn is_leaving(&self) -> bool {
         self.given().1 != self.party()

@@ -11,7 +11,7 @@ use engine::catalog::health::{
     self, About, Finding, Health, Kind, Policy, Report, SOURCE_OWN, Subject, Verdict,
 };
 use engine::catalog::placement::Cluster;
-use engine::catalog::{Command, EDITION, Lease, Ownership, Refusal, Reply};
+use engine::catalog::{Command, EDITION, Lease, Refusal, Reply};
 use engine::id::{HubId, PartitionId};
 use engine::time::Timestamp;
 use http::StatusCode;
@@ -222,7 +222,7 @@ fn far_behind(layout: &Layout) -> Vec<((HubId, PartitionId), Finding)> {
 /// That a hub has no owner, or would have none without its site although another has replicas of it.
 fn of_lease(layout: &Layout, lease: &Lease, now: Timestamp) -> Option<Finding> {
     let owner = &lease.owner;
-    if lease.policy.ownership() == Ownership::EverySite {
+    if lease.is_every_sites() {
         return None;
     }
     if lease.unowned_since.is_some() {
@@ -383,6 +383,7 @@ async fn change(app: &App, command: Command) -> Result<StatusCode, Problem> {
 
 #[cfg(test)]
 mod tests {
+    use engine::catalog::Ownership;
     use engine::catalog::{PlacementView, ReplicaView};
     use engine::id::NodeId;
 

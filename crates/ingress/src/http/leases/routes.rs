@@ -106,7 +106,7 @@ pub(in super::super) async fn policy(
     if is_dry || wanted == lease.policy {
         lease.policy = wanted;
     } else {
-        if lease.policy.ownership() != Ownership::EverySite && wanted.ownership() == Ownership::EverySite {
+        if !lease.is_every_sites() && wanted.ownership() == Ownership::EverySite {
             app.note("let-every-site-work", &hub, String::new()).await?;
         }
         lease = set_policy(&app, &layout, lease, wanted).await?;

@@ -197,8 +197,7 @@ fn plan_lease(
     if policy == lease.policy {
         return Ok(None);
     }
-    let is_opened =
-        policy.ownership() == Ownership::EverySite && lease.policy.ownership() != Ownership::EverySite;
+    let is_opened = policy.ownership() == Ownership::EverySite && !lease.is_every_sites();
     let set = Command::SetLeasePolicy(setting(layout, lease, policy));
     let step = step(("set-lease-policy", hub), told(wanted), None, set);
     Ok(Some(if is_opened { to_every_site(hub, step) } else { step }))

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use engine::catalog::{Lease, LeaseCause, Ownership};
+use engine::catalog::{Lease, LeaseCause};
 use engine::id::PartitionId;
 use engine::time::Timestamp;
 
@@ -73,11 +73,13 @@ fn seen(hub: &Hub, lease: &Lease, (sites, now): (&BTreeSet<String>, Timestamp)) 
 fn unowned_since(lease: &Lease) -> Option<Timestamp> {
     let fails_over = lease.moving.as_ref().filter(|moving| moving.cause() == LeaseCause::Failover);
     let since = lease.unowned_since.or_else(|| fails_over.map(|moving| moving.began));
-    since.filter(|_| lease.policy.ownership() != Ownership::EverySite).map(Timestamp::from)
+    since.filter(|_| !lease.is_every_sites()).map(Timestamp::from)
 }
 
 #[cfg(test)]
 mod tests {
+    use engine::catalog::Ownership;
+
     use super::*;
 
     #[test]
