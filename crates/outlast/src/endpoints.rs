@@ -3,7 +3,7 @@
 //! `DIR/endpoints.json` is how tests and the demo find a server that chose its ports itself. It is
 //! replaced whole, so a reader sees an old one or a new one, never half of one.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -90,10 +90,7 @@ pub(crate) fn server(global: &Global) -> String {
 
 /// Whether an address, with its scheme or without, leads to this machine without crossing a network.
 pub(crate) fn is_here(server: &str) -> bool {
-    let Ok(uri) = server.parse::<http::Uri>() else { return false };
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    host.eq_ignore_ascii_case("localhost")
-        || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback() || ip.is_unspecified())
+    server.parse::<http::Uri>().is_ok_and(|uri| uri.host().is_some_and(server::config::is_this_machine))
 }
 
 #[cfg(test)]

@@ -3,14 +3,13 @@
 //! These work on files of this machine, most with or without a server at work on them. Not here: joining, which
 //! `outlast serve --join` does, and what a cluster survives (`plan`), which a server knows.
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use server::config::{Kind, Value as Setting};
+use server::config::{Kind, Value as Setting, host_of, is_this_machine};
 use server::node::Platform;
 use server::observe::codes;
 use server::peers::Refusal;
@@ -279,9 +278,7 @@ impl TakeAuthority {
 
 /// What to know of a token with an address that only this machine reaches.
 fn near_only(address: &str) -> Option<String> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    let is_near = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|host| host.is_loopback());
-    is_near.then(|| {
+    is_this_machine(host_of(address)).then(|| {
         format!(
             "\nit is good on this machine only: this node is reached at {address}. For others start it once with \
              OUTLAST_PEERS__ADVERTISE=HOST:PORT, then make another token"

@@ -3,7 +3,7 @@
 //! Not here: the addresses that a node has heard of (`peers::identity::files`).
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use engine::catalog::is_address;
@@ -35,6 +35,27 @@ fn node_at(text: &str) -> Option<(NodeId, String)> {
     Some((NodeId(id.parse().ok()?), address.to_owned()))
 }
 
+/// The host of `HOST:PORT`.
+pub fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
+}
+
+/// A host that is a number, in brackets or not.
+fn number_of(host: &str) -> Option<IpAddr> {
+    host.trim_matches(['[', ']']).parse().ok()
+}
+
+/// Whether `HOST:PORT` is one to listen at everywhere, and none to be reached at.
+pub(crate) fn is_unspecified(address: &str) -> bool {
+    number_of(host_of(address)).is_some_and(|number| number.is_unspecified())
+}
+
+/// Whether a connection to a host stays on the machine that makes it, as one to `0.0.0.0` does.
+pub fn is_this_machine(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || number_of(host).is_some_and(|number| number.is_loopback() || number.is_unspecified())
+}
+
 impl Peers {
     /// `peers.moved`
     pub fn moved(&self) -> BTreeMap<NodeId, String> {
@@ -49,7 +70,10 @@ impl Peers {
             Some((key, format!("{wrong:?} is no address HOST:PORT")))
         });
         let moved = self.moved.iter().filter(|text| node_at(text).is_none());
-        single.chain(
+        let nowhere = self.advertise.as_deref().filter(|address| is_unspecified(address));
+        let nowhere = nowhere
+            .map(|address| ("peers.advertise", format!("no other machine reaches a node at {address}")));
+        single.chain(nowhere).chain(
             moved.map(|wrong| ("peers.moved", format!("{wrong:?} is not ID=HOST:PORT, with a number as ID"))),
         )
     }

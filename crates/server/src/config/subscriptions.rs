@@ -144,10 +144,7 @@ pub fn parse_url(text: &str) -> Result<Uri, &'static str> {
         Some("http") => {}
         Some(_) | None => return Err("must begin with https://"),
     }
-    let host = url.host().unwrap_or("").trim_start_matches('[').trim_end_matches(']');
-    let is_loopback = host.eq_ignore_ascii_case("localhost")
-        || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
-    if is_loopback {
+    if url.host().is_some_and(super::is_this_machine) {
         Ok(url)
     } else {
         Err("plain http may go to this machine only, localhost or a loopback address: use https")

@@ -593,6 +593,7 @@ mod tests {
             let wrong = Loader::new(Profile::Serve).flag("test", key, "host").load();
             assert!(wrong.expect_err("no port").to_string().contains("no address HOST:PORT"));
         }
+        assert!(Loader::new(Profile::Serve).flag("test", "peers.advertise", "[::]:4003").load().is_err());
     }
 
     #[test]

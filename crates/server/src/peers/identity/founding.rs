@@ -13,6 +13,7 @@ use platform::Entropy;
 use super::authority::{Authority, new_key};
 use super::files::{Files, Kept};
 use super::{ClusterId, Proof, Unusable};
+use crate::config::is_unspecified;
 use crate::observe::codes;
 use crate::peers::Refusal;
 
@@ -27,6 +28,12 @@ pub(super) fn check(name: &str, address: &str) -> Result<(), Refusal> {
     }
     if !is_address(address) {
         return Err(Refusal::new(&codes::PARAMETER_INVALID, format!("{address:?} is no address HOST:PORT")));
+    }
+    if is_unspecified(address) {
+        let text = format!(
+            "no other machine reaches a node at {address}: name this one; where it listens is `peers.listen`"
+        );
+        return Err(Refusal::new(&codes::PARAMETER_INVALID, text));
     }
     Ok(())
 }

@@ -4,7 +4,6 @@
 //! point leaves a directory that can ask again with the same token. Not here: who answers (`admitting`).
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use super::authority::NewKey;
 use super::files::{Files, Kept};
 use super::tokens::JoinToken;
 use super::{ClusterId, Fingerprint, Identity, Proof, founding, is_for};
+use crate::config::{host_of, is_this_machine};
 use crate::observe::codes;
 use crate::peers::Refusal;
 use crate::peers::net::greeting::Trouble;
@@ -108,7 +108,7 @@ pub fn move_to(files: &Files, token: &JoinToken, kept: Kept, address: &str) -> R
 /// Refuses an address at which only this machine reaches the node, where the cluster is on others. Nobody
 /// would notice until the node that connects to all of them is gone.
 fn check_reached(token: &JoinToken, address: &str) -> Result<(), Refusal> {
-    if !is_loopback(address) || is_loopback(&token.address) {
+    if !is_this_machine(host_of(address)) || is_this_machine(host_of(&token.address)) {
         return Ok(());
     }
     let text = format!(
@@ -117,14 +117,6 @@ fn check_reached(token: &JoinToken, address: &str) -> Result<(), Refusal> {
         token.address
     );
     Err(Refusal::new(&codes::JOIN_REFUSED, text))
-}
-
-/// Whether `HOST:PORT` leads from each machine to itself.
-fn is_loopback(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let number = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
-    host.eq_ignore_ascii_case("localhost")
-        || number.is_ok_and(|number| number.is_loopback() || number.is_unspecified())
 }
 
 /// Asks the node at an address, which has to be of this authority; and where one is named, `only` that one.

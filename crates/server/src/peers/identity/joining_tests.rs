@@ -210,7 +210,7 @@ async fn a_token_that_leads_to_another_cluster_is_refused_by_the_fingerprint() {
     check_refused(&files, &misled, "b", &codes::PEER_NOT_TRUSTED).await;
     let nobody = JoinToken { address: "127.0.0.1:1".to_owned(), ..token(&there, 8) };
     check_refused(&files, &nobody, "b", &codes::PEER_UNREACHABLE).await;
-    for (name, address) in [("no name", "h:1"), ("b", "no address"), ("b", "h:0")] {
+    for (name, address) in [("no name", "h:1"), ("b", "no address"), ("b", "h:0"), ("b", "0.0.0.0:1")] {
         let wanted = Wanted { address: address.to_owned(), ..wanted(name) };
         let refusal =
             join(&files, &token(&there, 9), wanted, &Way::default(), clock()).await.expect_err("refused");
@@ -235,7 +235,7 @@ async fn a_node_that_others_could_not_reach_does_not_join() {
     let first = first(1).await;
     let (_, files) = empty(2);
     let far = JoinToken { address: "a.example:4003".to_owned(), ..token(&first, 7) };
-    for address in ["127.0.0.1:4003", "localhost:4003", "[::1]:4003", "0.0.0.0:4003"] {
+    for address in ["127.0.0.1:4003", "localhost:4003", "[::1]:4003"] {
         let wanted = Wanted { address: address.to_owned(), ..wanted("b") };
         let refusal = join(&files, &far, wanted, &Way::default(), clock()).await.expect_err("refused");
         assert_eq!(refusal.code, &codes::JOIN_REFUSED);
