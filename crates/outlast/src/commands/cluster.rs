@@ -153,7 +153,7 @@ async fn break_lock(reason: String, global: &Global) -> Result<Exit, Failed> {
 impl Init {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { directory, name, address } = self;
-        let data = directory.find()?;
+        let data = directory.find_to_write()?;
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
         let files = Files::new(Arc::clone(&disk), &data);
         let kept = founding::found(&files, &name, &address, clock.wall(), &*entropy);
@@ -172,7 +172,7 @@ impl Init {
 impl Token {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { directory, valid } = self;
-        let data = directory.find()?;
+        let data = directory.find_to_write()?;
         let valid = parse_valid(&valid)?;
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
         let made = tokens::make(&Files::new(disk, &data), valid, clock.wall(), &*entropy);
@@ -251,7 +251,7 @@ impl NewAuthority {
 
 impl TakeAuthority {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let data = self.directory.find()?;
+        let data = self.directory.find_to_write()?;
         doctor::check(&data)?;
         let made = std::fs::read_to_string(&self.file);
         let made = made.map_err(|error| Failed::local(format!("{}: {error}", self.file.display())))?;

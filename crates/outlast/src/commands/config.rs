@@ -2,9 +2,11 @@
 //!
 //! Reads what a server would read, starts nothing. Other commands find their settings and their directory here.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use rustix::process::geteuid;
 use serde_json::{Value, json};
 use server::config::{Loaded, Loader, Origin, Problems, Profile};
 use server::observe::codes;
@@ -61,6 +63,22 @@ impl Directory {
         } else {
             DATA_DIR_DEFAULT.into()
         })
+    }
+
+    /// The same for a command that adds files, which the node must be able to read: those of root it could not.
+    pub(crate) fn find_to_write(self) -> Result<PathBuf, Failed> {
+        let data = self.find()?;
+        let found = ["cluster", "log", "."].into_iter().find_map(|folder| data.join(folder).metadata().ok());
+        match found.map(|folder| folder.uid()).filter(|owner| *owner != 0 && geteuid().is_root()) {
+            None => Ok(data),
+            Some(owner) => {
+                let happened =
+                    format!("{} is of user {owner}, who could not read what root writes", data.display());
+                Err(Failed::new(Exit::Failure, &codes::DATA_DIR_UNUSABLE, happened)
+                    .not_happened("nothing was written")
+                    .next(format!("run it as that user: sudo -u '#{owner}' outlast …; if the node runs as root, give it the directory")))
+            }
+        }
     }
 }
 

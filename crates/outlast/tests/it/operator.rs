@@ -158,6 +158,31 @@ fn a_hub_that_was_never_created_is_unknown_to_a_production_server() {
 }
 
 #[test]
+fn a_token_is_made_only_by_the_user_of_the_node() {
+    let scratch = Scratch::new();
+    let data = scratch.join("data");
+    let on_disk = |verb| Program::start(outlast().args(["cluster", verb, "--data"]).arg(&data));
+    on_disk("init").succeeded();
+    // Only root can give it away.
+    match std::os::unix::fs::chown(data.join("cluster"), Some(65_534), None) {
+        Ok(()) => contains(&on_disk("token").failed_with(FAILURE), &["OL-1004", "sudo -u '#65534'"]),
+        Err(_) => assert!(!on_disk("token").succeeded().is_empty()),
+    }
+}
+
+#[test]
+fn a_file_that_may_not_grow_is_named() {
+    let scratch = Scratch::new();
+    let (server, mut limited) =
+        (dev(&scratch.join("data"), ANY_PORT, ANY_PORT), std::process::Command::new("sh"));
+    limited
+        .args(["-c", "ulimit -f 64 && exec \"$@\"", "sh"])
+        .arg(server.get_program())
+        .args(server.get_args());
+    contains(&Program::start(&mut limited).failed_with(FAILURE), &["File too large"]);
+}
+
+#[test]
 fn commands_on_files_take_the_directory_that_the_settings_name() {
     let scratch = Scratch::new();
     let (data, file) = (scratch.join("data"), scratch.join("outlast.toml"));
