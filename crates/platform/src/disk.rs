@@ -8,6 +8,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustix::io::Errno;
+
 /// How a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
@@ -25,7 +27,12 @@ pub enum Mode {
 
 /// Whether the device could not do it (`EIO`), as opposed to a system that is short of memory or of descriptors.
 pub fn is_device_error(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+    Errno::from_io_error(error) == Some(Errno::IO)
+}
+
+/// Whether this process or the system has no descriptor left (`EMFILE`, `ENFILE`).
+pub fn lacks_descriptors(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
 /// One open file. Positions are absolute; there is no cursor to share.

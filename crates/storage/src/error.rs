@@ -103,6 +103,12 @@ impl Error {
         matches!(self, Self::CorruptTable { .. } | Self::Missing { .. })
     }
 
+    /// Whether there was no room or no descriptor, so that the same may succeed later.
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if platform::disk::lacks_descriptors(source))
+            || matches!(self, Self::Full { .. })
+    }
+
     /// The stable code of this kind of error.
     pub fn code(&self) -> &'static str {
         match self {

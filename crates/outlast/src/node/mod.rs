@@ -42,6 +42,8 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
     // Tools that rotate logs or renew certificates send this. Only at a terminal does it mean that the owner has gone.
     let is_at_terminal = std::io::stdin().is_terminal() || std::io::stderr().is_terminal();
     let _unheeded = (!is_at_terminal).then(|| signal(SignalKind::hangup())).transpose().map_err(system)?;
+    // A file that may not grow would end the process without a word; now the write fails, and that is told.
+    let _unheeded = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())).map_err(system)?;
     let mut server = tokio::select! {
         biased;
         started = Server::start(loaded.config, Platform { calm: Allocator::give_back, ..Platform::real() }) => started.map_err(|error| trouble::tell(&error, data))?,
@@ -62,7 +64,7 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
     };
     if let Err(error) = endpoints.write(data) {
         // The server is fine; only commands that look for it here will not find it.
-        note(&format!("{}: {error}", Endpoints::path(data).display()));
+        say(format!("{}: {error}", Endpoints::path(data).display()));
     }
     if !is_quiet {
         welcome(&endpoints, data);
@@ -77,7 +79,7 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
     tokio::select! {
         biased;
         stopped = server.stop() => stopped.map_err(|error| trouble::at_the_end(&error.to_string()))?,
-        () = told(&mut interrupt, &mut terminate) => note("told twice, stopping at once"),
+        () = told(&mut interrupt, &mut terminate) => say("told twice, stopping at once".to_owned()),
         () = tokio::time::sleep(patience) => return Err(trouble::stands_still(patience)),
     }
     bug.map_or(Ok(Exit::Done), |said| Err(trouble::broken(&said)))
@@ -95,10 +97,18 @@ async fn told(interrupt: &mut Signal, terminate: &mut Signal) {
 fn welcome(endpoints: &Endpoints, data: &Path) {
     let shown = |address: &SocketAddr| marked(&address.to_string(), endpoints.guarded.contains(address));
     let joined = |addresses: &[SocketAddr]| addresses.iter().map(shown).collect::<Vec<_>>().join(" and ");
-    note(&format!("outlast {} · data in {}", env!("CARGO_PKG_VERSION"), data.display()));
-    note(&format!("  SDKs  {}", joined(&endpoints.grpc)));
-    note(&format!("  API   {}", joined(&endpoints.http)));
-    note("  stop  ^C, or SIGTERM: what is in flight is finished, nothing is lost");
+    let lines = [
+        format!("outlast {} · data in {}", env!("CARGO_PKG_VERSION"), data.display()),
+        format!("  SDKs  {}", joined(&endpoints.grpc)),
+        format!("  API   {}", joined(&endpoints.http)),
+        "  stop  ^C, or SIGTERM: what is in flight is finished, nothing is lost".to_owned(),
+    ];
+    say(lines.join("\n"));
+}
+
+/// A note that nobody waits for: behind a pipe that is full, the node would hear no signal any more.
+fn say(text: String) {
+    drop(tokio::task::spawn_blocking(move || note(&text)));
 }
 
 fn install_log(loaded: &Loaded, global: &Global) -> Result<(), Failed> {
@@ -114,5 +124,8 @@ fn install_log(loaded: &Loaded, global: &Global) -> Result<(), Failed> {
         (true, Some(_)) => Output::TerminalWithoutColor,
     };
     let clock = || SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    log::install(&config, output, Box::new(clock)).map_err(|error| Failed::usage(error.to_string()))
+    log::install(&config, output, Box::new(clock)).map_err(|error| match error {
+        log::Error::Level(_) => Failed::usage(error.to_string()),
+        log::Error::Twice | log::Error::Thread(_) => Failed::local(error.to_string()),
+    })
 }

@@ -144,7 +144,7 @@ impl Node {
             return Err(Halt::Storage("its history is over, and others go on with a new one".to_owned()));
         }
         self.try_open(hub, machine, seated, with).inspect_err(|halt| {
-            if matches!(halt, Halt::Tables(storage::Error::Full { .. })) {
+            if matches!(halt, Halt::Tables(error) if error.is_shortage()) {
                 // Nothing is wrong with it, and the next who asks tries again.
                 return;
             }
@@ -162,6 +162,13 @@ impl Node {
         (links, mode): (Option<Arc<HubLinks>>, Mode),
     ) -> Result<Address, Halt> {
         let partition = machine.partition();
+        // Others may place more here than this node would have agreed to. With all of them open it could not be reached.
+        let (held, descriptors) = (self.seats.all().len() as u64, platform::real::descriptors_max());
+        if held >= descriptors / 4 * 3 && !matches!(machine, Machine::Catalog) {
+            let why =
+                format!("this node holds {held} replicas with {descriptors} descriptors: raise `ulimit -Hn`");
+            return Err(Halt::Storage(why));
+        }
         let key = group_key(hub, partition, seated.replica);
         let path = self.tables_path(hub, partition);
         let options = storage::tables::Options { cache_bytes: self.pages_of(machine), ..Default::default() };
@@ -330,12 +337,14 @@ pub(super) fn code_of(why: &Halt) -> &'static str {
 
 /// Says why a replica is not there.
 pub(super) fn stays_closed(hub: HubId, partition: PartitionId, why: &Halt) {
+    let is_short = matches!(why, Halt::Tables(error) if error.is_shortage());
+    let until = if is_short { "there is room" } else { "the next start" };
     tracing::error!(
         code = code_of(why),
         hub = hub.0,
         partition = partition.0,
         %why,
-        "a replica does not open; it stays closed until the next start, or until others replace it"
+        "a replica does not open; it stays closed until {until}, or until others replace it"
     );
 }
 

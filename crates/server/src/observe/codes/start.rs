@@ -21,7 +21,7 @@ super::codes! { START_CODES
     Error DATA_DIR_UNUSABLE "OL-1004" "the data directory cannot be used" {
         "The data directory cannot be created, opened or written. The message carries the system's reason."
         "The node did not start and nothing was changed."
-        "Check that the path is right, that the user the node runs as may write there, and that the file system is mounted read-write. Where too many files are open, raise `ulimit -Hn`: each replica needs one."
+        "Check that the path is right, that the user the node runs as may write there, and that the file system is mounted read-write. Where too many files are open, raise `ulimit -Hn`: each replica needs one. Where a file is too large, raise `ulimit -f`; where no thread starts, `ulimit -u` or the service's `TasksMax`."
     }
     Error CONFIG_UNREADABLE "OL-1010" "the configuration file cannot be read" {
         "The file given with `--config` does not exist or cannot be read."
