@@ -9,7 +9,7 @@ super::codes! { WORK_CODES
         "Nothing, if it is rare. If it is frequent, workers are cut off while they work: look at their logs, the network and `grpc.keepalive`."
     }
     Error TOKEN_INVALID "OL-3002" "the completion token is not one of this task hub's" {
-        "A worker answered with a token that is missing, malformed or was not signed by this task hub. Workers of Microsoft's Go SDK do so where the code of an orchestration no longer fits its history; what they say of it is in the refusal and in the log."
+        "A worker answered with a token that is missing, malformed or was not signed by this task hub. Workers of Microsoft's Go SDK do so where the code of an orchestration no longer fits its history; what they say of it is in the refusal and in the log. So do those of Dapr, whose dialect is not spoken here."
         "The answer was ignored and nothing was changed."
         "Answer with the token exactly as it came with the work item, to the task hub that it came from."
     }
@@ -39,7 +39,7 @@ super::codes! { WORK_CODES
         "Let the orchestration schedule less in one step, and pass references instead of data."
     }
     Error TURN_INVALID "OL-3008" "a worker's answer cannot be used" {
-        "A worker's answer lacks a field, has an action that this version does not know, or names things in a form that is not allowed; or the outcome of an entity's batch is too large. The message says which."
+        "A worker's answer lacks a field, has an action that this version does not know, or names things in a form that is not allowed; or the outcome of an entity's batch is too large. The message says which. Workers of Dapr speak a dialect that is not known here."
         "The answer was not accepted and the work item is handed out again; an entity's operations in shorter batches, until one is left to fail alone."
         "For an entity, look at its code. Otherwise compare the SDK's version with the supported ones in the documentation; if it is one of them, this is a defect to report."
     }
