@@ -59,7 +59,8 @@ fn worker(standing: &Standing) -> (String, Option<&'static str>) {
         Stage::NextTry { after } => {
             let seconds = after.as_secs_f64();
             let detail = format!(
-                "a worker that survives {of}: {attempts} went away with it, next try in {seconds:.1} s"
+                "a worker that gets through {of}: {attempts} went away with it or gave no answer that could be used, \
+                 next try in {seconds:.1} s"
             );
             (detail, Some(codes::REDELIVERED_TOO_OFTEN.id))
         }
