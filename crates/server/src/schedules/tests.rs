@@ -126,3 +126,19 @@ async fn a_run_that_was_purged_holds_up_no_tick() {
     has_started(&hub, "report", 2).await;
     assert_eq!(shown(&hub, "report").await.map(|view| view.skipped), Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schedule_in_a_zone_that_this_program_does_not_know_keeps_its_tick() {
+    let net = Net::new();
+    let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let (hub, tick) = (member.hub().await, Timestamp::new(1, 0));
+    let (cron, zone) = (Some("* * * * *".to_owned()), "Mars/Olympus".to_owned());
+    let spec = Some(Box::new(Spec { orchestration: "report".to_owned(), cron, zone, ..Spec::default() }));
+    let name = "far".to_owned();
+    let far = PutSchedule { name, spec, next: Some(tick.into()), create: true, ..PutSchedule::default() };
+    assert_eq!(hub.ask_partition(PARTITION, Command::PutSchedule(far)).await, Ok(Reply::Done));
+    put(&hub, "near", Overlap::Allow).await;
+    let _tickers = tickers(std::slice::from_ref(&member));
+    has_started(&hub, "near", TICKS).await;
+    assert_eq!(shown(&hub, "far").await.map(|view| view.next), Some(Some(tick)));
+}
