@@ -50,10 +50,14 @@ pub(crate) fn is_unspecified(address: &str) -> bool {
     number_of(host_of(address)).is_some_and(|number| number.is_unspecified())
 }
 
+/// Whether a host is `localhost` or a loopback address.
+pub(super) fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || number_of(host).is_some_and(|number| number.is_loopback())
+}
+
 /// Whether a connection to a host stays on the machine that makes it, as one to `0.0.0.0` does.
 pub fn is_this_machine(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost")
-        || number_of(host).is_some_and(|number| number.is_loopback() || number.is_unspecified())
+    is_loopback(host) || number_of(host).is_some_and(|number| number.is_unspecified())
 }
 
 impl Peers {

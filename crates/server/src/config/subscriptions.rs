@@ -144,7 +144,7 @@ pub fn parse_url(text: &str) -> Result<Uri, &'static str> {
         Some("http") => {}
         Some(_) | None => return Err("must begin with https://"),
     }
-    if url.host().is_some_and(super::is_this_machine) {
+    if url.host().is_some_and(super::peers::is_loopback) {
         Ok(url)
     } else {
         Err("plain http may go to this machine only, localhost or a loopback address: use https")
@@ -223,6 +223,7 @@ mod tests {
         for url in ["https://ann:secret@example.com/", "https://example.com:99999/"] {
             assert!(parse_url(url).is_err(), "{url}");
         }
+        assert!(parse_url("http://0.0.0.0/").is_err());
         for url in
             ["https://example.com:8443/a@b", "https://example.com:/", "http://[::1]/", "http://[::1]:80/"]
         {
