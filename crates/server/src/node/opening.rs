@@ -144,7 +144,7 @@ impl Node {
             return Err(Halt::Storage("its history is over, and others go on with a new one".to_owned()));
         }
         self.try_open(hub, machine, seated, with).inspect_err(|halt| {
-            if matches!(halt, Halt::Tables(error) if error.is_shortage()) {
+            if halt.is_shortage() {
                 // Nothing is wrong with it, and the next who asks tries again.
                 return;
             }
@@ -163,7 +163,7 @@ impl Node {
     ) -> Result<Address, Halt> {
         let partition = machine.partition();
         // Others may place more here than this node would have agreed to. With all of them open it could not be reached.
-        let (held, descriptors) = (self.seats.all().len() as u64, platform::real::descriptors_max());
+        let (held, descriptors) = (self.seats.count() as u64, platform::real::descriptors_max());
         if held >= descriptors / 4 * 3 && !matches!(machine, Machine::Catalog) {
             let why =
                 format!("this node holds {held} replicas with {descriptors} descriptors: raise `ulimit -Hn`");
@@ -233,7 +233,7 @@ impl Node {
         // A node alone names no places.
         let is_elsewhere = |placed: &&Placed| !placed.nodes.contains(&self.gateway().me().0);
         let new = partitions as usize - placements.iter().filter(is_elsewhere).count();
-        let (held, most) = ((self.seats.all().len() + new) as u64, platform::real::descriptors_max() / 2);
+        let (held, most) = ((self.seats.count() + new) as u64, platform::real::descriptors_max() / 2);
         if held > most { Err(HubError::Descriptors(held, most)) } else { Ok(()) }
     }
 
@@ -337,8 +337,7 @@ pub(super) fn code_of(why: &Halt) -> &'static str {
 
 /// Says why a replica is not there.
 pub(super) fn stays_closed(hub: HubId, partition: PartitionId, why: &Halt) {
-    let is_short = matches!(why, Halt::Tables(error) if error.is_shortage());
-    let until = if is_short { "there is room" } else { "the next start" };
+    let until = if why.is_shortage() { "there is room" } else { "the next start" };
     tracing::error!(
         code = code_of(why),
         hub = hub.0,

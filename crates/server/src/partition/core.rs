@@ -172,6 +172,11 @@ impl Halt {
             Self::Storage(_) => false,
         }
     }
+
+    /// See [`storage::Error::is_shortage`].
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, Self::Tables(error) if error.is_shortage())
+    }
 }
 
 /// What a core is made of.

@@ -44,6 +44,11 @@ impl Seats {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
+    /// How many there are.
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
+    }
+
     /// The replica of a partition that is here.
     pub(crate) fn get(&self, hub: HubId, partition: PartitionId) -> Option<(Arc<Seat>, Address)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&(hub, partition)).cloned()
