@@ -269,7 +269,6 @@ fn work_of(count: usize, kind: Kind, name: &str, version: &str) -> String {
 #[cfg(test)]
 mod tests {
     use engine::catalog::Ownership;
-
     use server::config::{Loader, Profile};
 
     use super::super::cluster::tests::layout;

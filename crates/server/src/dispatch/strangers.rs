@@ -80,8 +80,7 @@ impl Strangers {
 
 #[cfg(test)]
 mod tests {
-    use engine::catalog::Ownership;
-    use engine::catalog::{LeaseMove, LeasePolicy};
+    use engine::catalog::{LeaseMove, LeasePolicy, Ownership};
 
     use super::*;
 

@@ -383,8 +383,7 @@ async fn change(app: &App, command: Command) -> Result<StatusCode, Problem> {
 
 #[cfg(test)]
 mod tests {
-    use engine::catalog::Ownership;
-    use engine::catalog::{PlacementView, ReplicaView};
+    use engine::catalog::{Ownership, PlacementView, ReplicaView};
     use engine::id::NodeId;
 
     use super::*;
