@@ -54,10 +54,10 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Reserves disk space for `offset..offset + len` and extends the file to it, so that writes
     /// there neither run out of space nor change the file's length. Existing bytes stay.
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()>;
-    /// Whether it has lost its last name since it was opened: writes and syncs succeed, and nobody will find them.
-    /// `false` where nobody else can remove files.
-    fn is_removed(&self) -> io::Result<bool> {
-        Ok(false)
+    /// Whether `path` leads to it. Where somebody has removed, moved or replaced it, writes and syncs succeed, and no
+    /// start will find them. `true` where that cannot be told.
+    fn is_at(&self, _path: &Path) -> bool {
+        true
     }
     /// Whether the file holds no bytes.
     fn is_empty(&self) -> io::Result<bool> {

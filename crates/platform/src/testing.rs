@@ -16,6 +16,7 @@ pub fn suite(disk: &dyn Disk, dir: &Path) {
     allocating_extends_and_keeps(disk, &dir.join("allocate"));
     modes_are_kept(disk, &dir.join("modes"));
     names_can_be_listed_moved_and_removed(disk, &dir.join("names"));
+    an_open_file_knows_which_name_leads_to_it(disk, &dir.join("named"));
     a_lock_is_given_once_until_it_is_dropped(disk, &dir.join("lock"));
 }
 
@@ -77,6 +78,17 @@ fn modes_are_kept(disk: &dyn Disk, path: &Path) {
     let reader = disk.open(path, Mode::Read).expect("an existing file is not emptied");
     assert_eq!(reader.len().expect("measured"), 1, "an existing file is not emptied");
     reader.write_at(b"y", 0).expect_err("a reader does not write");
+}
+
+fn an_open_file_knows_which_name_leads_to_it(disk: &dyn Disk, path: &Path) {
+    let (file, aside) = (disk.open(path, Mode::CreateNew).expect("created"), path.with_extension("old"));
+    assert!(file.is_at(path), "it is where it was opened");
+    disk.rename(path, &aside).expect("moved");
+    assert!(file.is_at(&aside) && !file.is_at(path), "until it is moved");
+    disk.open(path, Mode::CreateNew).expect("created");
+    assert!(!file.is_at(path), "another in its place is not it");
+    disk.remove(&aside).expect("removed");
+    assert!(!file.is_at(&aside), "a removed one is nowhere");
 }
 
 fn names_can_be_listed_moved_and_removed(disk: &dyn Disk, dir: &Path) {

@@ -81,6 +81,22 @@ fn a_node_whose_log_was_removed_acknowledges_nothing_more_and_says_why() {
 }
 
 #[test]
+fn a_node_whose_directory_is_swapped_for_a_copy_acknowledges_nothing_that_the_copy_lacks() {
+    let scratch = Scratch::new();
+    let (data, aside) = (scratch.join("data"), scratch.join("data.old"));
+    let mut server = Server::start_with(&data, &[("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1h")]);
+    server.ask(&["instance", "start", "order", "--id", "before"]);
+    server.signal("STOP");
+    std::fs::rename(&data, &aside).expect("somebody moves to a larger disk");
+    Program::start(std::process::Command::new("cp").arg("-a").args([&aside, &data])).succeeded();
+    server.signal("CONT");
+    assert!(!server.outlast(&["instance", "start", "order"]).ended().success());
+    until_it_is(|| server.log(), |log| log.contains("moved, replaced or removed the file"));
+    server.kill_and_restart();
+    server.ask(&["instance", "show", "before"]);
+}
+
+#[test]
 fn a_table_file_that_is_replaced_under_a_node_stops_its_partition_and_loses_nothing() {
     const SETTINGS: &[(&str, &str)] =
         &[("OUTLAST_HUBS__PARTITIONS", "1"), ("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1s")];

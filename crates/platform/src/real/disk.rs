@@ -26,8 +26,8 @@ pub struct RealDisk;
 #[derive(Debug)]
 struct RealFile {
     file: fs::File,
-    /// Some network file systems say of every file that it has no name.
-    has_names: bool,
+    /// Some network file systems give one file several numbers.
+    has_one_number: bool,
 }
 
 /// Keeps what is locked open; closing it gives the lock back.
@@ -60,8 +60,11 @@ impl File for RealFile {
         Ok(self.file.metadata()?.len())
     }
 
-    fn is_removed(&self) -> io::Result<bool> {
-        Ok(self.has_names && names(&self.file)? == 0)
+    fn is_at(&self, path: &Path) -> bool {
+        let is_gone =
+            |error: io::Error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
+        is_same(&self.file, path)
+            .map_or_else(|error| !is_gone(error), |is_same| is_same || !self.has_one_number)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -81,16 +84,19 @@ impl File for RealFile {
     }
 }
 
-/// How many names a file has.
-fn names(file: &fs::File) -> io::Result<u64> {
+/// Whether both have the same device and inode.
+fn is_same(file: &fs::File, path: &Path) -> io::Result<bool> {
     // Whoever asks Linux for the times too has it write new ones with the next write.
     #[cfg(target_os = "linux")]
-    if let Ok(found) =
-        rustix::fs::statx(file, "", rustix::fs::AtFlags::EMPTY_PATH, rustix::fs::StatxFlags::NLINK)
     {
-        return Ok(found.stx_nlink.into());
+        use rustix::fs::{AtFlags, CWD, Statx, StatxFlags, statx};
+        let numbers = |found: Statx| (found.stx_dev_major, found.stx_dev_minor, found.stx_ino);
+        if let Ok(open) = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::INO) {
+            return Ok(numbers(open) == numbers(statx(CWD, path, AtFlags::empty(), StatxFlags::INO)?));
+        }
     }
-    Ok(file.metadata()?.nlink())
+    let (open, named) = (file.metadata()?, fs::metadata(path)?);
+    Ok((open.dev(), open.ino()) == (named.dev(), named.ino()))
 }
 
 /// People remove a lock's file that they take for stale, so its directory is locked too, where that can be done.
@@ -115,7 +121,7 @@ impl Disk for RealDisk {
             Mode::CreateNew => options.write(true).create_new(true),
         };
         let file = options.open(path)?;
-        Ok(Arc::new(RealFile { has_names: names(&file)? > 0, file }))
+        Ok(Arc::new(RealFile { has_one_number: is_same(&file, path).unwrap_or(false), file }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {

@@ -422,6 +422,10 @@ impl Store {
         }
         let lost = || Trouble::File("it is not open".to_owned());
         let tables = self.tables.as_ref().ok_or_else(lost)?;
+        if number > self.last {
+            // No start would find a new write. Those that wait are still sent, for as long as this process lives.
+            tables.check_named().map_err(file)?;
+        }
         let last = self.last.max(number);
         let mut writes = more;
         writes.push((key(b'w', number), Some(write.encode_to_vec().into())));
@@ -502,6 +506,16 @@ mod tests {
 
     fn standings(store: &Store) -> Vec<Standing> {
         store.list().into_iter().map(|(.., standing)| standing).collect()
+    }
+
+    #[test]
+    fn a_file_that_was_moved_away_takes_no_new_write_and_what_waits_is_sent() {
+        let world = World::new();
+        let mut store = world.open(9);
+        store.push(write("a"), event("one")).expect("there is room");
+        world.disk.rename(&store.path, Path::new("data/old")).expect("it is there");
+        assert!(matches!(store.push(write("b"), event("two")), Err(Trouble::File(_))));
+        assert_eq!(next(&mut store).as_deref(), Some("a one"));
     }
 
     #[test]

@@ -129,8 +129,10 @@ impl NodeLog {
             if outcome.is_err() && mutants::active("fsync-retried-after-error") {
                 outcome = file.sync_data();
             }
-            if outcome.and_then(|()| file.is_removed()).map_err(|error| self.poison("sync", &error))? {
-                return Err(self.poison("sync", &"somebody has removed the file that the log is written to"));
+            outcome.map_err(|error| self.poison("sync", &error))?;
+            if !file.is_at(&self.segment()?.path) {
+                let why = "somebody has moved, replaced or removed the file that the log is written to";
+                return Err(self.poison("sync", &why));
             }
         }
         self.unsynced = false;

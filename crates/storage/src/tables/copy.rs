@@ -130,8 +130,8 @@ impl Rows {
 #[derive(Debug)]
 pub struct Copy {
     tables: Tables,
-    /// What the tables are opened with once they are whole.
-    whole: (Options, Arc<dyn File>),
+    /// What the tables are called and opened with once they are whole.
+    whole: (PathBuf, Options, Arc<dyn File>),
     /// Rows that are not written yet, and their bytes.
     gathered: Vec<(Bytes, Bytes)>,
     gathered_bytes: usize,
@@ -152,7 +152,7 @@ impl Copy {
         let file = Arc::clone(&tables.backend.file);
         tables.backend.file = Arc::new(Gathering::new(Arc::clone(&file)));
         tables.give_up();
-        Ok(Self { tables, whole: (options, file), gathered: Vec::new(), gathered_bytes: 0 })
+        Ok(Self { tables, whole: (path.to_owned(), options, file), gathered: Vec::new(), gathered_bytes: 0 })
     }
 
     /// Adds rows, in key order and after all before them. After an error the copy is to be given up.
@@ -189,7 +189,7 @@ impl Copy {
             return Err(Error::CorruptTable { file: self.tables.path.clone(), key: None, why });
         }
         self.tables.store(Batch { writes: Vec::new(), applied }, Durability::Checkpoint)?;
-        (self.tables.options, self.tables.backend.file) = self.whole;
+        (self.tables.path, self.tables.options, self.tables.backend.file) = self.whole;
         // Closed and opened, it has no more memory than any other.
         self.tables.give_up();
         self.tables.facts()?;
@@ -290,6 +290,6 @@ pub fn open(disk: Arc<dyn Disk>, path: &Path, compacted: u64, options: Options) 
     Tables::open(disk, path, options)
 }
 
-fn beside(path: &Path) -> PathBuf {
+pub(super) fn beside(path: &Path) -> PathBuf {
     path.with_extension("copy")
 }

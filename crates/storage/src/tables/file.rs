@@ -164,15 +164,15 @@ impl Tables {
         Ok(self.facts()?.applied())
     }
 
-    /// `Missing` where somebody has removed the file, or put another in its place: stores succeed, and no start
-    /// would find them.
+    /// `Missing` where somebody has taken the file away, or put another in its place: stores succeed, and no start
+    /// would find them. A copy that is not adopted yet would be found.
     pub fn check_named(&self) -> Result<(), Error> {
-        let path = &self.backend.path;
-        if self.backend.file.is_removed().map_err(Error::io("look at", path))? {
-            let why = "somebody has removed or replaced it while it was in use".to_owned();
-            return Err(Error::Missing { path: path.clone(), why });
+        let file = &self.backend.file;
+        if file.is_at(&self.path) || file.is_at(&super::copy::beside(&self.path)) {
+            return Ok(());
         }
-        Ok(())
+        let why = "somebody has moved, removed or replaced it while it was in use".to_owned();
+        Err(Error::Missing { path: self.path.clone(), why })
     }
 
     /// Syncs of the file since it was opened.

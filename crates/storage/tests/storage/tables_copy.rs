@@ -300,3 +300,17 @@ fn a_disk_that_reads_nothing_has_damaged_no_file() {
         assert!(!tables.get(&[0; 4]).expect_err(who).is_damage(), "{who}");
     }
 }
+
+#[test]
+fn a_file_that_is_moved_away_is_missed_by_its_own_name_however_it_came_to_be() {
+    let disk = SimDisk::new(1);
+    let made = filled(&disk);
+    let brought = copied(&disk, &mut Rows::of(&made).unwrap()).unwrap();
+    brought.check_named().expect("a start would adopt it");
+    copy::adopt(&disk, Path::new(OTHER)).unwrap();
+    for (tables, name) in [(&*made, Path::new(PATH)), (&brought, Path::new(OTHER))] {
+        tables.check_named().unwrap();
+        disk.rename(name, &name.with_extension("old")).unwrap();
+        assert!(matches!(tables.check_named(), Err(Error::Missing { path, .. }) if path == name));
+    }
+}

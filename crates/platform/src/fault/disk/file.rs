@@ -3,6 +3,7 @@
 //! Not here: what it holds, and what of that is durable (`inode`).
 
 use std::io;
+use std::path::Path;
 use std::sync::MutexGuard;
 
 use super::SimDisk;
@@ -55,6 +56,10 @@ impl File for SimFile {
 
     fn len(&self) -> io::Result<u64> {
         self.world()?.len(self.inode)
+    }
+
+    fn is_at(&self, path: &Path) -> bool {
+        self.world().ok().is_none_or(|world| world.is_at(self.inode, path))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -326,6 +326,10 @@ impl World {
         Ok(self.names.get(path).is_some() || self.names.has_dir(path))
     }
 
+    pub(super) fn is_at(&self, inode: InodeId, path: &Path) -> bool {
+        self.names.get(path) == Some(inode)
+    }
+
     /// Takes a lock; false if it is held.
     pub(super) fn lock(&mut self, path: &Path) -> io::Result<bool> {
         self.io_traceless()?;
