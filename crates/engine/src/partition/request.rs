@@ -32,6 +32,7 @@ impl Command {
     /// A digest of the name and the input of a start, event or signal that has a caller's key. It tells a repeat from
     /// another request with the same key (IETF, "The Idempotency-Key HTTP Header Field", section 2.4), so what a gateway
     /// makes anew for each attempt is not in it. Against mistakes, not against forgery. Stored: never to be changed.
+    /// A schedule brings its own.
     pub fn fingerprint(&self) -> Option<u64> {
         let (request, name, input) = if let Self::StartOrchestration(start) = self {
             (&start.request, &start.name, &start.input)
@@ -41,6 +42,8 @@ impl Command {
             && let Some(EventKind::EntityOperationSignaled(signal)) = &command.event.kind
         {
             (&command.request, &signal.operation, &signal.input)
+        } else if let Self::PutSchedule(put) = self {
+            return put.fingerprint;
         } else {
             return None;
         };

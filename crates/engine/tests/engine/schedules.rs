@@ -37,6 +37,7 @@ pub(crate) fn command(words: &Words, known: Option<&ScheduleView>, now: Moment) 
                 next,
                 create: words.has("create"),
                 generation: words.get("generation").map(|number| number.parse().unwrap()),
+                fingerprint: None,
             });
         }
         "tick" => {

@@ -4,7 +4,9 @@
 //! (`apply::entities::start_detached`). What holds: a tick is fired at most once, never before its time,
 //! and never after a later one.
 
-use crate::id::InstanceId;
+use prost::Message as _;
+
+use crate::id::{InstanceId, fnv1a64};
 use crate::partition::command::{MessageBody, Moment, StartDetached};
 use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::schedules::command::{Change, ChangeSchedule, FireSchedule, PutSchedule, Run, Spec};
@@ -54,6 +56,11 @@ pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
 }
 
 impl Spec {
+    /// See [`PutSchedule::fingerprint`].
+    pub fn fingerprint(&self) -> u64 {
+        fnv1a64(&self.encode_to_vec())
+    }
+
     /// Whether both say the same of when, whatever they start.
     pub fn has_same_ticks(&self, other: &Self) -> bool {
         (&self.cron, &self.zone, self.every) == (&other.cron, &other.zone, other.every)

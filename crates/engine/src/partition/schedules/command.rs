@@ -92,6 +92,9 @@ pub struct PutSchedule {
     /// Only if the schedule is still of this generation.
     #[prost(uint64, optional, tag = "6")]
     pub generation: Option<u64>,
+    /// A digest of `spec`, where `request` is a caller's key. Entries that were logged without one are applied as they were.
+    #[prost(fixed64, optional, tag = "7")]
+    pub fingerprint: Option<u64>,
 }
 
 /// Does something to a schedule.

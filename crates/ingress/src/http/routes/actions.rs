@@ -225,7 +225,7 @@ pub(in super::super) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
         }
         Refusal::KeyReused => Problem::new(
             &codes::IDEMPOTENCY_KEY_REUSED,
-            format!("this key was used for another name or input at {id:?}"),
+            format!("this key was used for another name, input or schedule at {id:?}"),
         ),
         Refusal::EpochOver => Problem::new(&codes::UNAVAILABLE, "the partition has a new owner"),
         Refusal::NotEnded => {

@@ -7,7 +7,8 @@ use std::time::Duration;
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::command::Command;
 use engine::partition::effect::{Refusal, Reply};
-use engine::partition::schedules::command::{Change, ChangeSchedule, PutSchedule, ResumeSchedule};
+use engine::partition::schedules::ScheduleView;
+use engine::partition::schedules::command::{Change, ChangeSchedule, PutSchedule, ResumeSchedule, Spec};
 use engine::time::Timestamp;
 use server::lists;
 use server::node::Hub;
@@ -55,25 +56,29 @@ pub(in super::super) async fn put(hub: &Hub, now: Timestamp, command: PutSchedul
     let invalid = |why: &str| Problem::new(&codes::SCHEDULE_INVALID, why);
     let name = command.name.clone();
     let next = match command.spec.as_ref().and_then(|spec| plan::next_after(spec, now)) {
-        None if !command.create => still_waiting(hub, &command).await?,
-        next => next,
+        Some(next) if next > now.plus(HORIZON) => {
+            return Err(invalid("start_at: its first tick would be more than ten years from now"));
+        }
+        Some(next) => Some(next),
+        None => {
+            let found = hub.schedule(home(hub, &name)?, name.clone()).await.map_err(unavailable)?;
+            match found {
+                None if !command.create => return Err(not_found(&name)),
+                Some(found) if counts_after_its_end(&command, &found) => found.next,
+                Some(_) | None => return Err(invalid("end_at: it would have no tick from now until then")),
+            }
+        }
     };
-    let next = next.ok_or_else(|| invalid("end_at: it would have no tick from now until then"))?;
-    if next > now.plus(HORIZON) {
-        return Err(invalid("start_at: its first tick would be more than ten years from now"));
-    }
-    let command = PutSchedule { next: Some(next.into()), ..command };
+    let fingerprint = command.request.as_ref().and(command.spec.as_deref()).map(Spec::fingerprint);
+    let command = PutSchedule { next: next.map(Into::into), fingerprint, ..command };
     asked(hub, &name, Command::PutSchedule(command)).await
 }
 
-/// The tick that still waits for its run after a schedule's end, unless this is a change to when it ticks.
-async fn still_waiting(
-    hub: &Hub,
-    PutSchedule { name, spec, .. }: &PutSchedule,
-) -> Result<Option<Timestamp>, Problem> {
-    let found = hub.schedule(home(hub, name)?, name.clone()).await.map_err(unavailable)?;
-    let found = found.ok_or_else(|| not_found(name))?;
-    Ok(found.next.filter(|_| spec.as_ref().is_some_and(|spec| spec.has_same_ticks(&found.spec))))
+/// Whether it changes what a tick starts that still waits for its run, or may repeat a request that came in time.
+fn counts_after_its_end(command: &PutSchedule, found: &ScheduleView) -> bool {
+    let Some(spec) = command.spec.as_deref() else { return false };
+    let changes_what_waits = !command.create && found.next.is_some() && spec.has_same_ticks(&found.spec);
+    changes_what_waits || (command.request.is_some() && *spec == found.spec)
 }
 
 /// Does something to a schedule.
@@ -114,8 +119,7 @@ async fn asked(hub: &Hub, name: &str, command: Command) -> Result<(), Problem> {
 
 #[cfg(test)]
 mod tests {
-    use engine::partition::schedules::command::Spec;
-    use server::testing::cluster::{Net, start};
+    use server::testing::cluster::{Net, start, until};
 
     use super::*;
 
@@ -135,5 +139,27 @@ mod tests {
         assert!(!put_at(20, "new", 2).await, "other ticks would go on from now");
         let view = hub.schedule(home(&hub, "beat").unwrap(), "beat".to_owned()).await.unwrap().unwrap();
         assert_eq!((view.spec.orchestration.as_str(), view.next), ("new", Some(at(1))));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_key_is_answered_alike_after_the_schedules_end_and_refused_with_another_schedule() {
+        let net = Net::new();
+        let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+        // A new cluster keeps no fingerprints until it has raised its edition.
+        until(async || member.node.gateway().agreed().edition() == engine::catalog::EDITION).await;
+        let (hub, at) = (member.hub().await, |seconds| Timestamp::new(seconds, 0));
+        let put_at = async |now, key: &str, every| {
+            let spec =
+                Some(Box::new(Spec { every: Some(every), end_at: Some(at(10).into()), ..Spec::default() }));
+            let (name, request) = ("beat".to_owned(), Some(crate::request_id("", key)));
+            let command = PutSchedule { name, request, spec, create: key != "update", ..Default::default() };
+            put(&hub, at(now), command).await.map_err(|problem| problem.detail().to_owned())
+        };
+        assert_eq!((put_at(0, "create", 1).await, put_at(20, "create", 1).await), (Ok(()), Ok(())));
+        assert!(put_at(20, "another", 1).await.unwrap_err().contains("already"));
+        assert_eq!((put_at(0, "update", 2).await, put_at(3, "update", 2).await), (Ok(()), Ok(())));
+        for key in ["create", "update"] {
+            assert!(put_at(0, key, 3).await.unwrap_err().contains("this key was used"));
+        }
     }
 }

@@ -344,7 +344,7 @@ super::codes! { REQUEST_CODES
         "Read the schedule again, and repeat the update with the generation that it has now."
     }
     Error IDEMPOTENCY_KEY_REUSED "OL-2092" "the idempotency key belongs to another request" {
-        "A start, event or signal came with the key of an earlier one, but with another name or input."
+        "A start, event or signal came with the key of an earlier one, but with another name or input; or a schedule with other settings."
         "This one was not carried out. The earlier one stands as it was answered."
         "If this is a new request, give it a new key. If it is a retry, send exactly what was sent the first time."
     }
