@@ -6,24 +6,31 @@
 use std::sync::LazyLock;
 
 use axum::extract::Request;
-use http::Uri;
+use http::{Method, Uri};
 
 use super::{BASE, table};
 
 /// A request with its path as the router knows it, where it is one of this API.
 pub(in crate::http) async fn as_routed(mut request: Request) -> Request {
-    if let Some(uri) = respelt(request.uri()) {
+    if let Some(uri) = respelt(request.method(), request.uri()) {
         *request.uri_mut() = uri;
     }
     request
 }
 
-fn respelt(uri: &Uri) -> Option<Uri> {
+fn respelt(method: &Method, uri: &Uri) -> Option<Uri> {
     static ROUTES: LazyLock<Vec<&str>> =
         LazyLock::new(|| table().into_iter().map(|(path, _)| path).collect());
     let path = uri.path();
     path.get(..BASE.len()).filter(|base| base.eq_ignore_ascii_case(BASE))?;
-    let said: Vec<&str> = path.strip_suffix('/').unwrap_or(path).split('/').collect();
+    let mut said: Vec<&str> = path.strip_suffix('/').unwrap_or(path).split('/').collect();
+    // So the client libraries signal an entity whose key is empty. A `GET` there is a list.
+    if method == Method::POST
+        && path.ends_with('/')
+        && filled(&format!("{BASE}/entities/{{name}}"), &said).is_some()
+    {
+        said.push("$");
+    }
     let mut routed = ROUTES.iter().find_map(|route| filled(route, &said)).filter(|routed| routed != path)?;
     routed.extend(uri.query().into_iter().flat_map(|query| ["?", query]));
     let mut parts = uri.clone().into_parts();

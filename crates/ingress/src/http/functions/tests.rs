@@ -162,6 +162,15 @@ async fn entities_are_answered_as_durable_functions_does() {
 }
 
 #[tokio::test]
+async fn a_signal_reaches_the_empty_key_as_the_client_libraries_spell_it() {
+    let api = Api::new(node());
+    assert_eq!(api.send(parsed("POST /entities/Counter?op=add", &[])).await.status, 405);
+    assert_eq!(api.send(parsed("POST /entities/Counter/?op=add", &[])).await.status, 202);
+    let asked = api.asked();
+    assert!(matches!(asked.as_slice(), [Command::SignalEntity(it)] if it.entity == "@counter@"), "{asked:?}");
+}
+
+#[tokio::test]
 async fn a_signal_is_part_of_its_requests_trace() {
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let api = Api::new(node());
