@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use engine::catalog::{LeasePolicy, Ownership, Party, PlaceRule};
+use engine::catalog::{LeasePolicy, Party, PlaceRule};
 use engine::id::{Epoch, LeaseEpoch, PartitionId};
 
 use super::{Board, End, Item, ItemId, Kind, LaneKey, Owner, State, Trusted, Whose};
@@ -20,7 +20,7 @@ impl Board {
 
     /// Whose workers may have work of a partition that this party owns.
     pub(super) fn whose_of(&self, owner: Party<'_>, kind: Kind, name: &str) -> Whose {
-        if self.policy.ownership() == Ownership::EverySite {
+        if self.policy.is_every_sites() {
             return Whose::default();
         }
         let whose = Whose::from(owner);

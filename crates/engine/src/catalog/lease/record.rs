@@ -103,7 +103,7 @@ impl Lease {
 
     /// Whether every site brings the hub forward, so that nobody waits for the one that is named as its owner.
     pub fn is_every_sites(&self) -> bool {
-        self.policy.ownership() == Ownership::EverySite
+        self.policy.is_every_sites()
     }
 
     /// Whether it is on its way to somebody else than its owner.
@@ -341,6 +341,11 @@ pub enum PlaceRule {
 }
 
 impl LeasePolicy {
+    /// Whether the workers of every site are given work, whoever owns the hub.
+    pub fn is_every_sites(&self) -> bool {
+        self.ownership() == Ownership::EverySite
+    }
+
     /// Whether it says anything that nodes of edition 1 would not keep.
     pub(crate) fn is_of_edition_2(&self) -> bool {
         let is_gated = |wanted: &FailBack| wanted.is_approved_first || !wanted.ask.is_empty();

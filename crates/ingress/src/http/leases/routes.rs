@@ -5,7 +5,7 @@
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use engine::catalog::{Command, Lease, LeasePolicy, NoteReturn, Ownership};
+use engine::catalog::{Command, Lease, LeasePolicy, NoteReturn};
 use engine::id::HubId;
 use http::StatusCode;
 use server::auth::{Action, Resource};
@@ -106,7 +106,7 @@ pub(in super::super) async fn policy(
     if is_dry || wanted == lease.policy {
         lease.policy = wanted;
     } else {
-        if !lease.is_every_sites() && wanted.ownership() == Ownership::EverySite {
+        if !lease.is_every_sites() && wanted.is_every_sites() {
             app.note("let-every-site-work", &hub, String::new()).await?;
         }
         lease = set_policy(&app, &layout, lease, wanted).await?;

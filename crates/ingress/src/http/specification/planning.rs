@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use engine::catalog::placement::shortfall_of;
 use engine::catalog::{
-    Charter, Command, DeleteHub, HubView, Lease, LeasePolicy, Lock, Mode, NodeState, NodeView, Ownership,
+    Charter, Command, DeleteHub, HubView, Lease, LeasePolicy, Lock, Mode, NodeState, NodeView,
     PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, Refusal, SetCharter, SetNodeCapacity, SetNodeState,
     SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
 };
@@ -159,7 +159,7 @@ async fn create(
         detail += &format!(", lease {}", told(lease));
     }
     let alone = (hub.replicas_target == 1).then(|| "one replica: it stops with its node".to_owned());
-    let is_opened = hub.policy.as_ref().is_some_and(|policy| policy.ownership() == Ownership::EverySite);
+    let is_opened = hub.policy.as_ref().is_some_and(LeasePolicy::is_every_sites);
     let step = step(("create-hub", name), detail, alone, Command::CreateHub(hub));
     Ok(if is_opened { to_every_site(name, step) } else { step })
 }
@@ -197,7 +197,7 @@ fn plan_lease(
     if policy == lease.policy {
         return Ok(None);
     }
-    let is_opened = policy.ownership() == Ownership::EverySite && !lease.is_every_sites();
+    let is_opened = policy.is_every_sites() && !lease.is_every_sites();
     let set = Command::SetLeasePolicy(setting(layout, lease, policy));
     let step = step(("set-lease-policy", hub), told(wanted), None, set);
     Ok(Some(if is_opened { to_every_site(hub, step) } else { step }))
