@@ -290,6 +290,26 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
     }
 }
 
+impl DeedView {
+    /// What it is about by name, where that was written down as the number of one of these hubs or nodes.
+    pub fn on_by_name(&self, hubs: &[super::HubView], nodes: &[super::NodeView]) -> Option<String> {
+        let hub =
+            |number: &str| hubs.iter().find(|hub| number.parse() == Ok(hub.id.0)).map(|hub| hub.name.clone());
+        match self.verb.as_str() {
+            "drain-node" | "resume-node" | "remove-node" | "set-capacity" => {
+                nodes.iter().find(|node| self.on.parse() == Ok(node.id.0)).map(|node| node.name.clone())
+            }
+            "move-lease" | "grant-lease" | "set-lease-policy" | "note-owner" | "approve-return"
+            | "propose-return" => hub(&self.on),
+            "place-replicas" => {
+                let (number, partition) = self.on.split_once('/')?;
+                Some(format!("{}/{partition}", hub(number)?))
+            }
+            _ => None,
+        }
+    }
+}
+
 fn listed(items: &[impl ToString]) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }

@@ -9,6 +9,7 @@ use engine::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use server::auth::{ROLES, role_name};
 use server::hex;
+use server::node::layout::Layout;
 use server::observe::rfc3339;
 use utoipa::ToSchema;
 
@@ -165,6 +166,9 @@ pub struct Deed {
     pub verb: String,
     /// On what.
     pub on: String,
+    /// The same by name, where `on` has the number of a task hub or a node that the cluster still knows. Not hashed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_name: Option<String>,
     /// How.
     pub detail: String,
     /// `done`, `unchanged`, `refused`, or `asked`: a second person has to approve it.
@@ -258,13 +262,14 @@ fn approval(row: catalog::Approval) -> Approval {
     Approval { number, by, verb, on, detail, expires_at: time(expires.into()), approved_by }
 }
 
-fn deed(view: &DeedView) -> Deed {
+fn deed(view: &DeedView, layout: &Layout) -> Deed {
     Deed {
         number: view.number,
         at: time(view.at),
         by: view.by.clone(),
         verb: view.verb.clone(),
         on: view.on.clone(),
+        on_name: view.on_by_name(&layout.hubs, &layout.nodes),
         detail: view.detail.clone(),
         outcome: outcome_name(view.outcome).to_owned(),
         hash: hex::encode(&view.hash),

@@ -188,7 +188,9 @@ pub(in super::super) async fn audit(
         return wrong(format!("after: {after} is no number that a deed could have"));
     }
     let page = app.backend.deeds(after, limit).await?;
-    let deeds = page.deeds.iter().map(deed).collect();
+    // Names are a help: the log is shown without them too.
+    let layout = app.backend.layout().await.unwrap_or_default();
+    let deeds = page.deeds.iter().map(|view| deed(view, &layout)).collect();
     Ok(JsonBody(DeedList { schema: SCHEMA, deeds, last: DeedMark::from(&page.last) }))
 }
 

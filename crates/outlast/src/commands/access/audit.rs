@@ -38,7 +38,7 @@ const COLUMNS: &[Column] = &[
     column("TIME", |it, look| cell::time(&it["at"], look)),
     column("WHO", |it, _| cell::plain(&it["by"])),
     column("WHAT", |it, _| cell::plain(&it["verb"])),
-    column("ON", |it, _| cell::plain(&it["on"])),
+    column("ON", |it, _| cell::plain(it.get("on_name").unwrap_or(&it["on"]))),
     column("OUTCOME", |it, _| cell::plain(&it["outcome"])),
     wide("DETAIL", |it, _| super::detail(it)),
     wide("HASH", |it, _| cell::plain(&it["hash"])),

@@ -32,3 +32,17 @@ fn a_name_is_resolved_after_its_leader_died_and_without_the_catalog() {
         "it is no younger than the catalog's last word"
     );
 }
+
+#[test]
+fn the_audit_log_names_hubs_and_nodes_that_it_has_written_down_by_number() {
+    let cluster = Cluster::of_three_with(&[]);
+    cluster.is_at_rest();
+    cluster.ask(0, &["partition", "rebuild", "default", "0", "--on", "n2", "--yes"]);
+    cluster.ask(0, &["node", "drain", "n3", "--force"]);
+    let audited = cluster.ask(0, &["audit", "list"]);
+    let deeds = audited["deeds"].as_array().expect("a list");
+    for (on, name) in [("2/0", "default/0"), ("3", "n3")] {
+        assert!(deeds.iter().any(|deed| deed["on"] == on && deed["on_name"] == name), "{audited}");
+    }
+    cluster.ask(0, &["audit", "verify"]);
+}
