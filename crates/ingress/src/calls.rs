@@ -19,11 +19,8 @@ impl CallThreads {
         }
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let threads = cores.saturating_sub(node.runner_count()).max(cores.div_ceil(2));
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(threads)
-            .thread_name("outlast-grpc")
-            .enable_all()
-            .build();
+        let runtime =
+            crate::runtime(Builder::new_multi_thread().worker_threads(threads).thread_name("outlast-grpc"));
         Ok(Self(Some(runtime.map_err(|error| StartError::System { what: "start a thread", error })?)))
     }
 

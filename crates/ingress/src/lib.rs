@@ -3,8 +3,11 @@
 //! [`serve`] starts a node with its listeners, [`door`] looks at who comes, [`grpc`] and [`http`] speak with them.
 //! Not here: deciding; and the node that carries commands out (`server`), which knows nothing of this crate.
 
+use std::time::Duration;
+
 use engine::partition::command::{RequestId, StartOrchestration};
 use engine::partition::view::InstanceView;
+use tokio::runtime::{Builder, Runtime};
 
 pub mod bind;
 mod calls;
@@ -16,6 +19,16 @@ pub mod serve;
 #[cfg(test)]
 mod suites;
 mod unread;
+
+/// A runtime to serve on, which goes on when the host gives it no more threads.
+///
+/// tokio panics where it cannot start a thread for work that blocks, unless it has one to wait for. So the first is
+/// started here, and none ends for being idle.
+pub fn runtime(builder: &mut Builder) -> std::io::Result<Runtime> {
+    let runtime = builder.enable_all().thread_keep_alive(Duration::MAX).build()?;
+    drop(runtime.spawn_blocking(|| ()));
+    Ok(runtime)
+}
 
 /// By what a repeat of a request is known: the caller's key, for this call and what it is about. The same key with
 /// anything else is another request.

@@ -27,7 +27,7 @@ pub(crate) fn run(loaded: Loaded, global: &Global) -> Result<Exit, Failed> {
     let data = loaded.config.node.data_dir.clone();
     install_log(&loaded, global)?;
     platform::real::raise_descriptors_max();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let runtime = ingress::runtime(&mut tokio::runtime::Builder::new_multi_thread());
     let runtime = runtime.map_err(|error| Failed::local(format!("start the runtime: {error}")))?;
     let ended = runtime.block_on(live(loaded, &data, global.quiet));
     // Whatever is still there has been given its time.
