@@ -141,6 +141,7 @@ const ELSEWHERE: &[&str] = &[
     "queued-write-sent-unmarked",
     "queued-write-forgets-its-first-attempt",
     "table-named-before-its-sync",
+    "moved-log-acknowledged",
 ];
 
 /// Switches one seeded bug on for this thread, and every other off.

@@ -7,6 +7,7 @@
 pub const ALL: &[&str] = &[
     "ack-before-fsync",
     "skip-directory-fsync",
+    "moved-log-acknowledged",
     "mid-log-corruption-taken-for-tail",
     "fsync-retried-after-error",
     "recycling-loses-a-vote",

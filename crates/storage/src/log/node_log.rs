@@ -130,7 +130,7 @@ impl NodeLog {
                 outcome = file.sync_data();
             }
             outcome.map_err(|error| self.poison("sync", &error))?;
-            if !file.is_at(&self.segment()?.path) {
+            if !file.is_at(&self.segment()?.path) && !mutants::active("moved-log-acknowledged") {
                 let why = "somebody has moved, replaced or removed the file that the log is written to";
                 return Err(self.poison("sync", &why));
             }

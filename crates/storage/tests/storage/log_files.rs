@@ -25,10 +25,15 @@ fn killed_after(appends: usize) -> (SimDisk, Vec<PathBuf>) {
         log.append(&workload.next_batch()).unwrap();
         log.sync().unwrap();
     }
+    let segments = segments(&disk);
+    (disk, segments)
+}
+
+fn segments(disk: &SimDisk) -> Vec<PathBuf> {
     let mut segments = disk.list(Path::new(DIR)).unwrap();
     segments.retain(|path| path.extension().is_some_and(|name| name == "log"));
     segments.sort();
-    (disk, segments)
+    segments
 }
 
 #[test]
@@ -55,5 +60,24 @@ fn a_newest_segment_that_was_cut_short_is_refused_wherever_it_ends() {
         let refused = open(&disk).map(|_| ());
         let is_named = matches!(&refused, Err(Error::CorruptLog { file, offset: at, .. }) if (file, *at) == (newest, offset));
         assert!(is_named, "at {offset}: {refused:?}");
+    }
+}
+
+#[test]
+pub(crate) fn nothing_counts_as_synced_in_a_segment_that_was_moved_away() {
+    // Over several segments: all but the first were opened under another name.
+    for appends in 1..50 {
+        let (disk, mut workload) = (SimDisk::new(6), Workload::new(12, 3, 900));
+        let (mut log, _) = open(&disk).unwrap();
+        for batch in
+            std::iter::repeat_with(|| workload.next_batch()).filter(|it| !it.is_empty()).take(appends)
+        {
+            log.sync().unwrap();
+            log.append(&batch).unwrap();
+        }
+        let newest = segments(&disk).pop().unwrap();
+        disk.rename(&newest, &newest.with_extension("old")).unwrap();
+        disk.open(&newest, Mode::CreateNew).unwrap();
+        assert!(matches!(log.sync(), Err(Error::Poisoned { .. })), "after {appends} appends");
     }
 }

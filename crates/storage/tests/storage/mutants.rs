@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use storage::mutants;
 
-use crate::{log_crash, log_fault, log_rot, log_salvage, tables_copy, tables_rot};
+use crate::{log_crash, log_fault, log_files, log_rot, log_salvage, tables_copy, tables_rot};
 
 /// Whether any of the checks fails while the bug is switched on.
 fn is_found(name: &'static str, checks: &[fn()]) -> bool {
@@ -24,6 +24,9 @@ fn every_seeded_bug_is_found() {
         let checks: &[fn()] = match *name {
             "ack-before-fsync" => &[crash],
             "skip-directory-fsync" => &[crash, recycling],
+            "moved-log-acknowledged" => {
+                &[log_files::nothing_counts_as_synced_in_a_segment_that_was_moved_away]
+            }
             "mid-log-corruption-taken-for-tail" => &[log_rot::a_flip_in_an_idle_log_is_never_silent],
             "fsync-retried-after-error" => &[log_fault::a_failed_sync_poisons_the_log_for_good],
             "recycling-loses-a-vote" => &[log_fault::the_vote_of_an_idle_group_outlives_every_segment],
