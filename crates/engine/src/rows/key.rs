@@ -10,11 +10,11 @@ use bytes::Bytes;
 
 use crate::time::Timestamp;
 
-/// Nearly all keys are no longer than this and are kept in place: every command makes and compares
+/// Nearly all keys, those of timers too, are no longer than this and are kept in place: every command makes and compares
 /// dozens of them, and neither may cost an allocation or a look elsewhere in memory.
-const SHORT_BYTES_MAX: usize = 38;
+const SHORT_BYTES_MAX: usize = 46;
 /// Where the words of a short key begin; the last two overlap.
-const WORDS: [usize; 5] = [0, 8, 16, 24, SHORT_BYTES_MAX - 8];
+const WORDS: [usize; 6] = [0, 8, 16, 24, 32, SHORT_BYTES_MAX - 8];
 
 /// The name of a row: ordered bytes, of which the first names the room.
 #[derive(Clone, PartialEq, Eq)]
