@@ -67,20 +67,22 @@ impl<'a> Transaction<'a> {
     /// The rows of a range as they stand, at most its limit.
     pub(crate) fn range(&self, range: &Range) -> Loaded<Vec<(Key, Bytes)>> {
         let known = self.rows.known_from(&range.from).min(range.to.clone());
-        let mut found: BTreeMap<Key, Bytes> = BTreeMap::new();
+        let mut rows = Vec::new();
         // A removed row takes no place, so rows behind the limit may move up: look further.
         let removed = self.changes.values().filter(|value| value.is_none()).count();
         for (key, value) in self.rows.between(&range.from, &known).take(range.limit.saturating_add(removed)) {
             if !self.changes.contains_key(key) {
-                found.insert(key.clone(), value.clone());
+                rows.push((key.clone(), value.clone()));
             }
         }
         for (key, value) in self.changes.range(range.from.clone()..known.clone().max(range.from.clone())) {
             if let Some(value) = value {
-                found.insert(key.clone(), value.bytes.clone());
+                rows.push((key.clone(), value.bytes.clone()));
             }
         }
-        let rows: Vec<(Key, Bytes)> = found.into_iter().take(range.limit).collect();
+        // Two runs that are in order already.
+        rows.sort_by(|(key, _), (other, _)| key.cmp(other));
+        rows.truncate(range.limit);
         if rows.len() < range.limit && known < range.to {
             let missing = Range { from: known, to: range.to.clone(), limit: range.limit - rows.len() };
             return Err(Needs { keys: Vec::new(), ranges: vec![missing] });

@@ -200,12 +200,13 @@ fn a_page_for_instances_that_are_not_in_memory_takes_as_many_attempts_as_one_mes
 }
 
 #[test]
-fn nothing_is_missed_once_the_instances_of_due_timers_are_loaded() {
+fn due_timers_load_their_instances_together_and_then_the_short_histories() {
     let mut machine = Machine::led(Memory::Forgets);
     // Where there is a large text, the same entry looks for those that nobody names.
     machine.apply(store(b'p', 9, 0..9, 1_000));
-    for id in (0..100).map(|number| InstanceId::parse(&format!("t{number}")).unwrap()) {
-        machine.apply(start(id.as_str(), "1"));
+    for number in 0..100 {
+        let id = InstanceId::parse(&format!("t{number}")).unwrap();
+        machine.apply(start(id.as_str(), &"1".repeat(if number < 90 { 1 } else { 9_000 })));
         let (first, timer) = (turn(&mut machine, &id, 4 << 20), ActionKind::CreateTimer(Default::default()));
         answer(&mut machine, &first, vec![Action { id: 1, kind: Some(timer) }]);
     }
@@ -213,7 +214,8 @@ fn nothing_is_missed_once_the_instances_of_due_timers_are_loaded() {
         let needs = engine::partition::needs(&Command::FireTimers(FireTimers {}), machine.at, &machine.rows);
         (!needs.is_empty()).then(|| machine.load(&needs)).map(|()| needs.keys.len())
     });
-    assert_eq!(missed.take(20).last(), Some(200), "an instance and a timer each");
+    let missed: Vec<usize> = missed.take(20).collect();
+    assert!(missed.ends_with(&[200, 90]), "an instance and a timer each, and no long history: {missed:?}");
 }
 
 #[test]

@@ -472,16 +472,17 @@ impl Partition {
         self.take_waiting(now, outputs)?;
         self.propose_joined(now, outputs)?;
         self.advance_asked(now, outputs)?;
+        // Before the chores: the work that they offer is built from the rows that they have just read.
+        if let Some(bytes_max) = self.row_share.hold(self.rows.bytes()) {
+            self.rows.evict(bytes_max);
+            self.row_share.hold(self.rows.bytes());
+        }
         self.go_on(now, outputs)?;
         self.advance(Haste::Now, now, outputs)?;
         if self.ride_until.take_if(|until| *until <= now).is_some() {
             outputs.flush = true;
         }
         self.checkpoint(now, outputs);
-        if let Some(bytes_max) = self.row_share.hold(self.rows.bytes()) {
-            self.rows.evict(bytes_max);
-            self.row_share.hold(self.rows.bytes());
-        }
         self.committing.end_round();
         outputs.wake_at = self.next_wake(now);
         Ok(())

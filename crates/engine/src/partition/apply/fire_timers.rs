@@ -55,17 +55,18 @@ fn next_due(state: &State, after_now: Timestamp) -> Loaded<Option<Timestamp>> {
     Ok(others.into_iter().chain([timer]).flatten().min())
 }
 
-/// Asks for all instances and inboxes at once.
+/// Asks for all instances and inboxes at once; and for short histories, which the turns that follow would miss one by one.
 fn want_all(state: &State, due: &[DueRow]) -> Loaded<()> {
     let ids: Vec<InstanceId> = due.iter().filter_map(|row| InstanceId::parse(&row.instance).ok()).collect();
     let timers = due.iter().map(|row| keys::timer(row.number, row.task()));
     state.tx.want(ids.iter().map(keys::instance).chain(timers))?;
-    let mut tails = Vec::new();
+    let mut chunks = Vec::new();
     for id in &ids {
-        let instance = state.instance(id)?;
-        tails.extend(instance.and_then(|found| found.inbox_queue().tail(found.row.inbox)));
+        let Some(instance) = state.instance(id)? else { continue };
+        chunks.extend(instance.inbox_queue().tail(instance.row.inbox));
+        chunks.extend(instance.short_history());
     }
-    state.tx.want(tails)
+    state.tx.want(chunks)
 }
 
 fn fire(state: &mut State, mut instance: Instance, row: &DueRow) -> Loaded<()> {

@@ -94,6 +94,15 @@ impl Addition {
     }
 }
 
+impl Instance {
+    /// The key of its whole history, where that is less than a full chunk.
+    pub(crate) fn short_history(&self) -> Option<Key> {
+        let head = self.row.history?;
+        let is_short = head.chunks == 1 && (head.tail_bytes as usize) < limits::CHUNK_BYTES;
+        is_short.then(|| keys::history(self.row.number, 0))
+    }
+}
+
 impl State<'_> {
     /// All events of the execution.
     pub(crate) fn whole_history(&self, instance: &Instance) -> Loaded<Vec<(Audience, HistoryEvent)>> {

@@ -100,11 +100,9 @@ impl State<'_> {
         self.effect(Effect::WakeAt(due.into()));
     }
 
-    /// Removes both rows of a timer; the count is the caller's.
+    /// Removes both rows of a timer, which the caller has asked for with those of its page; the count is the caller's.
     pub(crate) fn remove_timer(&mut self, number: u64, due: Timestamp, task: TaskKey) -> Loaded<()> {
-        let (due, owned) = (keys::timer_due(due, number, task), keys::timer(number, task));
-        self.tx.want([due.clone(), owned.clone()])?;
-        self.tx.remove(due)?;
-        self.tx.remove(owned)
+        self.tx.remove(keys::timer_due(due, number, task))?;
+        self.tx.remove(keys::timer(number, task))
     }
 }
