@@ -283,7 +283,7 @@ pub fn turn(
         version: row.version.clone(),
         past,
         new_events,
-        trace: row.span.clone(),
+        trace: row.span.as_deref().cloned(),
         past_bytes,
         bytes,
     }))
@@ -397,7 +397,7 @@ pub(super) fn bare(instance: &Instance) -> InstanceView {
         completed: status.ended_at(),
         scheduled_start: time(row.scheduled_start),
         tags: row.tags.clone(),
-        parent: row.parent.clone(),
+        parent: row.parent.as_deref().cloned(),
         turn: row.turn,
         inbox: row.inbox.map_or(0, |inbox| inbox.length()),
         history_events: history.events(),

@@ -61,7 +61,7 @@ impl Waiting {
                 children: row.open_children,
                 timers: row.open_timers,
                 calls: row.open_calls,
-                locks: row.section.as_ref().map_or(0, OpenSection::awaited),
+                locks: row.section.as_deref().map_or(0, OpenSection::awaited),
             }),
         }
     }

@@ -83,7 +83,7 @@ fn consume(
     row.turn += 1;
     row.started_at = Some(row.started_at.map_or(started_at, |last| started_at.max(last.into())).into());
     if command.trace.is_some() {
-        row.span.clone_from(&command.trace);
+        row.span = command.trace.clone().map(Box::new);
     }
     if command.custom_status.is_some() {
         state.set_value(instance, Value::CustomStatus, command.custom_status.clone())?;

@@ -64,9 +64,9 @@ pub(super) fn execution_started(
         version: row.version.clone(),
         input,
         orchestration_instance: Some(orchestration_instance(instance)),
-        parent_instance: row.parent.as_ref().map(parent_info),
+        parent_instance: row.parent.as_deref().map(parent_info),
         scheduled_start_timestamp: row.scheduled_start,
-        parent_trace_context: row.trace.clone(),
+        parent_trace_context: row.trace.as_deref().cloned(),
         orchestration_span_id: None,
         tags: row.tags.clone(),
     };
@@ -145,7 +145,7 @@ pub(super) fn tell_parent(
     output: Option<String>,
     failure: Option<FailureDetails>,
 ) -> Loaded<()> {
-    let Some(parent) = instance.row.parent.clone() else { return Ok(()) };
+    let Some(parent) = instance.row.parent.as_deref().cloned() else { return Ok(()) };
     let id = &instance.id;
     let (result, failure) = match ending {
         Ending::Completed => (output, None),
@@ -222,7 +222,7 @@ pub(super) enum Reach {
 
 /// Removes an ended instance and tells its parent, which need not find it any more.
 pub(super) fn remove(state: &mut State, instance: &Instance, reach: Reach) -> Loaded<()> {
-    if let Some(parent) = instance.row.parent.clone() {
+    if let Some(parent) = instance.row.parent.as_deref().cloned() {
         send_forget_child(state, parent)?;
     }
     remove_for_parent(state, instance, reach)

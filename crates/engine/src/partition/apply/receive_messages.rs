@@ -177,7 +177,7 @@ fn receive_event(state: &mut State, message: &SendEvent) -> Loaded<()> {
 
 fn terminate_instance(state: &mut State, message: &TerminateInstance) -> Loaded<()> {
     let Some(mut instance) = state.instance_named(&message.instance)? else { return Ok(()) };
-    if message.parent.is_some() && message.parent != instance.row.parent {
+    if message.parent.is_some() && message.parent.as_ref() != instance.row.parent.as_deref() {
         return Ok(());
     }
     if instance.is_ended() && message.recursive {
@@ -192,7 +192,7 @@ fn terminate_instance(state: &mut State, message: &TerminateInstance) -> Loaded<
 
 fn purge_instance(state: &mut State, message: &PurgeInstance) -> Loaded<()> {
     let instance = state.instance_named(&message.instance)?;
-    let meant = instance.filter(|found| found.row.parent.as_ref() == Some(&message.parent));
+    let meant = instance.filter(|found| found.row.parent.as_deref() == Some(&message.parent));
     let Some(mut instance) = meant else { return Ok(()) };
     // Its parent is gone, so no other purge would find it.
     if state.edition >= TERMINATION_HASTENED_SINCE {

@@ -26,7 +26,7 @@ pub(super) fn apply(state: &mut State, command: &Restart) -> Loaded<Reply> {
         version: ended.row.version.clone(),
         execution: command.execution.clone(),
         tags: ended.row.tags.clone(),
-        trace: ended.row.trace.clone(),
+        trace: ended.row.trace.as_deref().cloned(),
         parent: None,
         scheduled_start: None,
     };

@@ -16,7 +16,7 @@ use crate::partition::state::{State, keys};
 use crate::rows::{Kept, Loaded, Row};
 use crate::time::Timestamp;
 
-/// The stored row.
+/// The stored row. Each entry about the instance copies it, so what is large and often absent is in a box.
 #[derive(Clone, PartialEq, prost::Message)]
 #[expect(clippy::struct_excessive_bools, reason = "fields of a stored row")]
 pub(crate) struct InstanceRow {
@@ -41,12 +41,12 @@ pub(crate) struct InstanceRow {
     pub(crate) scheduled_start: Option<Moment>,
     #[prost(btree_map = "string, string", tag = "9")]
     pub(crate) tags: BTreeMap<String, String>,
-    #[prost(message, optional, tag = "10")]
-    pub(crate) parent: Option<Parent>,
-    #[prost(message, optional, tag = "11")]
-    pub(crate) trace: Option<TraceContext>,
-    #[prost(message, optional, tag = "12")]
-    pub(crate) span: Option<OrchestrationTraceContext>,
+    #[prost(message, optional, boxed, tag = "10")]
+    pub(crate) parent: Option<Box<Parent>>,
+    #[prost(message, optional, boxed, tag = "11")]
+    pub(crate) trace: Option<Box<TraceContext>>,
+    #[prost(message, optional, boxed, tag = "12")]
+    pub(crate) span: Option<Box<OrchestrationTraceContext>>,
     /// The turn that is due next, from 1 in each execution.
     #[prost(uint64, tag = "13")]
     pub(crate) turn: u64,
@@ -93,8 +93,8 @@ pub(crate) struct InstanceRow {
     #[prost(uint32, tag = "30")]
     pub(crate) open_calls: u32,
     /// The critical section the execution is in, or wants to be in.
-    #[prost(message, optional, tag = "31")]
-    pub(crate) section: Option<OpenSection>,
+    #[prost(message, optional, boxed, tag = "31")]
+    pub(crate) section: Option<Box<OpenSection>>,
     #[prost(oneof = "Status", tags = "40, 41, 42, 43, 44, 45, 46, 47")]
     pub(crate) status: Option<Status>,
 }
@@ -271,8 +271,8 @@ impl State<'_> {
             created: Some(self.at.into()),
             scheduled_start: birth.scheduled_start.map(Moment::from),
             tags: birth.tags,
-            trace: birth.trace,
-            parent: birth.parent,
+            trace: birth.trace.map(Box::new),
+            parent: birth.parent.map(Box::new),
             turn: 1,
             begun_term: self.id.term,
             begun_index: self.id.index,

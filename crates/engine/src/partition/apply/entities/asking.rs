@@ -227,7 +227,7 @@ fn open_section(
         return state.push_inbox(instance, Addressee::Execution, &granted);
     }
     instance.row.section =
-        Some(OpenSection { id, entities: entities.clone(), granted: false, way: way.into() });
+        Some(Box::new(OpenSection { id, entities: entities.clone(), granted: false, way: way.into() }));
     state.send_lock_request(LockEntities { section, entities, position: 0, way: way.into() })
 }
 

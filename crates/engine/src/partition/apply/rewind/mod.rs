@@ -119,7 +119,7 @@ fn write_history(
     for (audience, mut event) in history {
         if let Some(EventKind::ExecutionStarted(started)) = &mut event.kind {
             started.orchestration_instance = Some(lifecycle::orchestration_instance(instance));
-            started.parent_instance = instance.row.parent.as_ref().map(lifecycle::parent_info);
+            started.parent_instance = instance.row.parent.as_deref().map(lifecycle::parent_info);
         }
         addition.push_for(audience, &event);
     }
@@ -167,7 +167,7 @@ pub(super) fn receive(state: &mut State, message: &RewindChild) -> Loaded<()> {
     let Some(mut child) = child.filter(|child| is_asked_for(child, &start.parent)) else {
         return receive_messages::start_child(state, start);
     };
-    child.row.parent = Some(start.parent.clone());
+    child.row.parent = Some(Box::new(start.parent.clone()));
     match child.status() {
         Status::Terminated(_) => receive_messages::start_child(state, start),
         Status::Failed(_) => {
