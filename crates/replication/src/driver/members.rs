@@ -8,7 +8,7 @@
 //! Not here: what makes a membership of another (`membership`), and votes (`doubt`).
 
 use raft::eraftpb::{Entry, EntryType, Message, MessageType, Snapshot};
-use raft::{ProgressState, StateRole};
+use raft::{GetEntriesContext, ProgressState, StateRole};
 use storage::Record;
 
 use super::Driver;
@@ -112,6 +112,20 @@ impl Driver {
                 && progress.matched + CATCH_UP_ENTRIES >= last
                 && !lacks_much(progress.matched)
         })
+    }
+
+    /// Whether this leader's log has a change that makes a learner a voter, and does not count yet. It will, whether or
+    /// not the learner is heard again.
+    pub(super) fn is_being_promoted(&self, learner: ReplicaId) -> bool {
+        if !self.node.raft.has_pending_conf() {
+            return false;
+        }
+        let log = &self.node.raft.raft_log;
+        let pending =
+            log.entries(log.first_index().max(log.applied + 1), None, GetEntriesContext::empty(false));
+        let changes = pending.iter().flatten().filter(|entry| kind_of(entry) == EntryKind::Configuration);
+        let mut changes = changes.filter_map(|entry| Change::decode(&entry.data));
+        changes.any(|(change, _)| change.0.contains(&MemberChange::Voter(learner)))
     }
 
     fn propose_change(&mut self, change: &Change, joint: bool) -> Result<(), Refusal> {

@@ -78,8 +78,9 @@ impl Driver {
         }
         let members = self.members();
         // Learners that are about to vote count too: they would never have what others let go of meanwhile.
-        let learners = members.learners.iter().filter(|learner| self.has_heard(**learner));
-        let learners = learners.filter(|learner| self.has_caught_up(**learner));
+        let learners = members.learners.iter().filter(|learner| {
+            (self.has_heard(**learner) && self.has_caught_up(**learner)) || self.is_being_promoted(**learner)
+        });
         let with_state = members.halves().flatten().chain(learners).filter(|member| !member.is_witness());
         with_state.map(|member| self.vouched_by(*member)).min().unwrap_or(0)
     }

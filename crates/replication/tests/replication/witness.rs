@@ -245,3 +245,28 @@ fn a_witness_that_was_away_for_long_lets_the_last_voter_go_on() {
     cluster.rest(400).expect("no violation");
     assert!(cluster.group(lost).is_some_and(|group| group.commit() >= all));
 }
+
+#[test]
+fn a_witness_keeps_what_a_silent_learner_lacks_whose_promotion_is_on_its_way() {
+    let (mut cluster, leader, _) = settled();
+    let learner = ReplicaId(3);
+    let change = |cluster: &mut Cluster, change| {
+        cluster.group(leader).expect("it is up").step(Input::ChangeMembers(vec![change])).expect("it may be");
+        cluster.rest(40).expect("no violation");
+    };
+    change(&mut cluster, MemberChange::Learner(learner));
+    cluster.isolate(learner.0);
+    cluster.rest(40).expect("no violation");
+    // It is the promotion's own write that vouches for this one.
+    assert_eq!(committed(&mut cluster, leader, 1), 1);
+    change(&mut cluster, MemberChange::Voter(learner));
+    compact(&mut cluster);
+    let has = cluster.group(learner.0).expect("it is up").last().index;
+    let witness = cluster.group(WITNESS.0).expect("it is up");
+    assert!(witness.members().voters.contains(&learner));
+    assert!(
+        witness.first_index() <= has + 1,
+        "it begins at {}, the new voter ends at {has}",
+        witness.first_index()
+    );
+}
