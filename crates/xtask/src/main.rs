@@ -37,9 +37,9 @@ fn main() -> ExitCode {
         "test" => test::run(&rest),
         "fix" => fix::run(&rest),
         "tidy" => tidy::run(),
-        "sim" => {
-            process::cargo(&["run", "--quiet", "--release", "--package", "sim", "--"]).args(&rest).succeed()
-        }
+        "sim" => process::cargo(&["run", "--quiet", "--release", "--package", "outlast-sim", "--"])
+            .args(&rest)
+            .succeed(),
         "soak" => soak::run(&rest),
         "upgrade" => test::upgrade::run(&rest),
         "bench" => bench::run(&rest),

@@ -30,7 +30,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         [minutes] => minutes.parse().with_context(|| format!("minutes are a number, not {minutes:?}"))?,
         _ => bail!("soak takes a number of minutes and nothing else"),
     };
-    cargo(&["build", "--release", "--package", "sim"]).succeed()?;
+    cargo(&["build", "--release", "--package", "outlast-sim"]).succeed()?;
     let commit = program("git").args(&["describe", "--always", "--dirty"]).output()?;
     let (ledger, began) = (target().join(LEDGER), Instant::now());
     println!("ledger: {}", ledger.display());

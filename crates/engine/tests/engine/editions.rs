@@ -39,7 +39,7 @@ fn entries_of_each_edition_come_to_the_rows_that_they_came_to_then() {
             assert!(
                 edition == EDITION,
                 "edition {edition} has no record. On its last commit, before EDITION is raised, run \
-                 `RECORD=1 cargo test -p engine editions::` and commit {}",
+                 `RECORD=1 cargo test -p outlast-engine editions::` and commit {}",
                 path.display()
             );
         }

@@ -13,7 +13,7 @@ use crate::http::permits::{Need, PERMITS};
 fn access_page() -> String {
     let mut page = "# Who may do what
 
-<!-- Written from `crates/ingress/src/`; do not edit. `UPDATE_DOCS=1 cargo test -p ingress fresh` writes it again. -->
+<!-- Written from `crates/ingress/src/`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-ingress fresh` writes it again. -->
 
 Where an address asks for a proof, each call and route needs one of these roles. A credential for some task hubs counts there, and for nothing that belongs to no task hub. At loopback addresses everybody may do everything, unless `security.trust_loopback` is off or they are of `grpc.listen_guarded` or `http.listen_guarded`.
 ".to_owned();

@@ -6,7 +6,7 @@ use super::settings::{SETTINGS, Setting};
 
 const HEAD: &str = "# Settings
 
-<!-- Written from `crates/server/src/config/settings.rs`; do not edit. `UPDATE_DOCS=1 cargo test -p server fresh` writes it again. -->
+<!-- Written from `crates/server/src/config/settings.rs`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-server fresh` writes it again. -->
 
 One TOML file (`outlast serve --config FILE`), one environment variable for each setting, flags for the most used ones.
 A flag wins over a variable, a variable over the file, the file over the default. `outlast config show --origin` says where each value came from.

@@ -71,10 +71,15 @@ pub(super) const SECTIONS: &[Section] = &[
 /// A section that hangs is ended after this, far over what it needs on two busy cores.
 pub(super) const LIMIT: Duration = Duration::from_secs(45 * 60);
 /// Always both packages: for other features cargo builds all dependencies again.
-const PROGRAMS: &[&str] =
-    &["build", "--profile=ci", "--package=outlast", "--package=sim", "--features=sim/mutants"];
+const PROGRAMS: &[&str] = &[
+    "build",
+    "--profile=ci",
+    "--package=outlast",
+    "--package=outlast-sim",
+    "--features=outlast-sim/mutants",
+];
 /// The same for tests, and for the samples that they run.
-pub(super) const TESTED: &[&str] = &["--workspace", "--features", "sim/mutants"];
+pub(super) const TESTED: &[&str] = &["--workspace", "--features", "outlast-sim/mutants"];
 
 fn tidy_rules(tally: &mut Tally) -> Result<()> {
     let (held, broken) = tidy::check()?;

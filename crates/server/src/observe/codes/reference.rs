@@ -6,7 +6,7 @@ use super::{Weight, all};
 
 const HEAD: &str = "# Errors, warnings and explanations
 
-<!-- Written from `crates/server/src/observe/codes/`; do not edit. `UPDATE_DOCS=1 cargo test -p server fresh` writes it again. -->
+<!-- Written from `crates/server/src/observe/codes/`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-server fresh` writes it again. -->
 
 Every error and warning carries one of these codes: in the log (`code`), in HTTP answers (`code`), in gRPC status details, on the command line.
 `outlast explain CODE` prints the same text. A code is never reused.

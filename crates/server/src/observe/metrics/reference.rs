@@ -8,7 +8,7 @@ use super::Metrics;
 
 const HEAD: &str = "# Metrics
 
-<!-- Written from `crates/server/src/observe/metrics/`; do not edit. `UPDATE_DOCS=1 cargo test -p server fresh` writes it again. -->
+<!-- Written from `crates/server/src/observe/metrics/`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-server fresh` writes it again. -->
 
 `http://localhost:4002/metrics`, as OpenMetrics where the scraper asks for it and in the classic Prometheus text format otherwise.
 Units are seconds and bytes. No label holds an instance id, so the number of time series depends on hubs and routes only.
