@@ -67,7 +67,7 @@ pub use worker::{Running, Worker};
 
 /// The program of the comparison page must compile.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/comparison/rust-sdks.md")]
+#[doc = include_str!("../../../docs/reference/rust-sdk-comparison.md")]
 mod comparison {}
 
 /// What the macros write; not for anybody else.

@@ -1,4 +1,4 @@
-//! What must always hold of the catalog, one function per name; the table is `docs/invariants.md`.
+//! What must always hold of the catalog, one function per name; the table is `docs/internals/invariants.md`.
 //!
 //! Not here: what one row keeps alone. [`check`] wants every row in memory; [`check_between`] wants two
 //! states, one after the other, with any number of entries in between.

@@ -1,4 +1,4 @@
-//! What must hold between rooms, one function per name; the table is `docs/invariants.md`.
+//! What must hold between rooms, one function per name; the table is `docs/internals/invariants.md`.
 //!
 //! Not here: what one room keeps alone (a sentence at its field). [`check`] wants every row in
 //! memory and looks at all of them; [`check_changed`] runs after each entry in debug builds and

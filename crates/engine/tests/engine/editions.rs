@@ -83,7 +83,7 @@ fn replay(edition: u32, recorded: &str) {
             digest_after(name, &mut store, id, &unhex(words[2])) == words[3],
             "entry {} of {name} comes to other rows than in edition {edition}, so replicas of two versions would \
              differ. Leave the record as it is. A change of what `apply` does needs a new edition: do the new thing \
-             only for entries that carry something which is proposed only after the raise (docs/design/charter.md)",
+             only for entries that carry something which is proposed only after the raise (docs/internals/cluster-version.md)",
             id.index
         );
     }

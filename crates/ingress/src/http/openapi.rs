@@ -252,6 +252,6 @@ mod tests {
     #[test]
     fn the_published_description_is_fresh() {
         let document = format!("{}\n", super::document());
-        server::testing::docs::assert_fresh("docs/operating/openapi-v1.json", &document);
+        server::testing::docs::assert_fresh("docs/reference/openapi-v1.json", &document);
     }
 }

@@ -47,5 +47,5 @@ Where an address asks for a proof, each call and route needs one of these roles.
 
 #[test]
 fn the_access_page_is_fresh() {
-    server::testing::docs::assert_fresh("docs/operating/access.md", &access_page());
+    server::testing::docs::assert_fresh("docs/reference/roles.md", &access_page());
 }

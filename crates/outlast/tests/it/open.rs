@@ -15,7 +15,7 @@ use crate::server::{Server, outlast};
 
 /// The page's blocks of code, in order.
 fn blocks() -> Vec<String> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/howto/open-to-a-network.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/tls-and-authentication.md");
     let page = std::fs::read_to_string(page).expect("the page is there");
     let fenced = page.split("```").skip(1).step_by(2);
     fenced.map(|block| block.split_once('\n').expect("a language, then code").1.to_owned()).collect()

@@ -58,7 +58,7 @@ fn the_page_on_the_command_line_shows_what_it_says() {
 }
 
 fn page() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/howto/command-line.md")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides/command-line.md")
 }
 
 async fn worker(server: &Server) -> Running {

@@ -1,6 +1,6 @@
 //! The allocator of the server, of what is measured beside it, and of the simulation.
 //!
-//! Not here: why this one (`docs/dependencies.md`), and choosing it, which a program does. The crate
+//! Not here: why this one (`docs/contributing/dependencies.md`), and choosing it, which a program does. The crate
 //! `mimalloc` asks for an alignment with every allocation, which the allocator serves on a slow path
 //! wherever the size is no power of two; nearly all of ours need no more than it gives anyway.
 

@@ -1,7 +1,7 @@
 //! Who calls, and who may do what: one function that every operation of every protocol asks.
 //!
 //! [`access`] knows the credentials of the cluster, [`newcomers`] counts who has proved nothing yet. What a role may
-//! do is the table below; the page `docs/operating/access.md` shows it by call and route. Not here: keeping
+//! do is the table below; the page `docs/reference/roles.md` shows it by call and route. Not here: keeping
 //! credentials (`engine::catalog`), and looking at a connection's proof (`ingress::door`).
 
 pub mod access;

@@ -2,7 +2,7 @@
 //!
 //! `settings` is the table, `value` the kinds a value can have, `file` reads TOML, `load` decides
 //! who wins (flag, then environment, then file, then default) and keeps where each value came
-//! from, `reference` writes `docs/operating/config.md`. The typed result is [`Config`].
+//! from, `reference` writes `docs/reference/configuration.md`. The typed result is [`Config`].
 //!
 //! Not here: reading files or the environment (the binary hands both over as text), and limits
 //! that all replicas must agree on (`engine::limits`).
@@ -38,4 +38,4 @@ pub use typed::{
 pub use value::{Kind, Value};
 
 /// The reference page's place in the repository.
-pub const REFERENCE_PATH: &str = "docs/operating/config.md";
+pub const REFERENCE_PATH: &str = "docs/reference/configuration.md";

@@ -1,4 +1,4 @@
-//! The alert rules in `docs/operating/alerts.yaml`, as Prometheus reads them: they parse, and fire when they
+//! The alert rules in `docs/operations/alerts.yaml`, as Prometheus reads them: they parse, and fire when they
 //! should (`alerts.test.yaml`).
 //!
 //! Not here: that the metrics and labels in them exist (a test of `server`). `promtool` comes from Debian's
@@ -13,7 +13,7 @@ use super::tally::Tally;
 use crate::process::program;
 use crate::repository::{root, target};
 
-const RULES: &str = "docs/operating/alerts.yaml";
+const RULES: &str = "docs/operations/alerts.yaml";
 const TESTS: &str = "crates/xtask/src/test/alerts.test.yaml";
 
 pub(super) fn run(tally: &mut Tally) -> Result<()> {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::Repository;
 use super::crates::{direct, packages, text};
 
-const REASONS: &str = "docs/dependencies.md";
+const REASONS: &str = "docs/contributing/dependencies.md";
 const PACKAGES_MAX: usize = 350;
 const CRATES_IO: &str = "registry+https://github.com/rust-lang/crates.io-index";
 
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(check_reasons(&repository("| `redb` | state | sled |")), [""; 0]);
         assert_eq!(
             check_reasons(&repository("| `sled` | state | redb |")),
-            ["redb: no line in docs/dependencies.md", "sled: in docs/dependencies.md, but nobody names it"]
+            ["redb: no line in docs/contributing/dependencies.md", "sled: in docs/contributing/dependencies.md, but nobody names it"]
         );
     }
 

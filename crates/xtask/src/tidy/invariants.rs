@@ -1,4 +1,4 @@
-//! Each invariant is a row of docs/invariants.md and a variant of some `enum Violation`.
+//! Each invariant is a row of docs/internals/invariants.md and a variant of some `enum Violation`.
 //!
 //! Not here: checking them. An invariant nobody checks cannot be listed, and a check nobody explains
 //! cannot land; a row may instead name the type or test that keeps it, in italics.
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::Repository;
 use super::source::{Kind, only};
 
-const TABLE: &str = "docs/invariants.md";
+const TABLE: &str = "docs/internals/invariants.md";
 
 pub(super) fn check(repository: &Repository) -> Vec<String> {
     let mut checked: BTreeSet<String> = BTreeSet::new();

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::Repository;
 
 const MARKS: &str = "crates/sim/src/marks.rs";
-const FAULTS: &str = "docs/FAULTS.md";
+const FAULTS: &str = "docs/reference/fault-matrix.md";
 
 /// Each mark is reached somewhere, and each mark that the page on faults names is one.
 pub(super) fn check_marks(repository: &Repository) -> Vec<String> {

@@ -1,6 +1,6 @@
 //! One word for one thing: banned synonyms, and names that say nothing.
 //!
-//! Not here: what each thing is called. docs/glossary.md says so. The rule covers identifiers,
+//! Not here: what each thing is called. docs/concepts/glossary.md says so. The rule covers identifiers,
 //! comments and messages under `crates/`; where a foreign word belongs, the list of exemptions says
 //! where and why.
 

@@ -281,7 +281,7 @@ async fn reading_a_mutating_path_changes_nothing() {
 #[test]
 fn the_published_description_is_fresh() {
     let document = format!("{}\n", document());
-    server::testing::docs::assert_fresh("docs/operating/openapi-durable-functions.json", &document);
+    server::testing::docs::assert_fresh("docs/reference/openapi-durable-functions.json", &document);
 }
 
 #[tokio::test]

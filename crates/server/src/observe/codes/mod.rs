@@ -5,7 +5,7 @@
 //! `OL-4xxx` availability, `OL-5xxx` between nodes, `OL-9xxx` explanations, `OL-Sxxx` storage.
 //!
 //! To add one: a constant with all four texts in the file of its group; the register, `outlast
-//! explain` and `docs/operating/errors.md` follow.
+//! explain` and `docs/reference/errors.md` follow.
 
 mod availability;
 mod peers;
@@ -26,7 +26,7 @@ pub use topic::*;
 pub use work::*;
 
 /// The reference page's place in the repository.
-pub const REFERENCE_PATH: &str = "docs/operating/errors.md";
+pub const REFERENCE_PATH: &str = "docs/reference/errors.md";
 
 /// How much a code weighs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

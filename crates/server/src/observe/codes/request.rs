@@ -196,7 +196,7 @@ super::codes! { REQUEST_CODES
     Error SCHEDULE_INVALID "OL-2055" "this cannot be a schedule" {
         "A schedule has a name of 1 to 64 letters, digits, `-`, `_` or `.`, and either a cron expression of five fields (with an IANA time zone) or an interval of at least a second, and it has a tick to come. The message says what is wrong."
         "Nothing was changed."
-        "Correct it; docs/howto/schedule-orchestrations.md has examples."
+        "Correct it; docs/guides/schedules.md has examples."
     }
     Error SCHEDULES_FULL "OL-2056" "there are too many schedules" {
         "A partition keeps at most 10,000 schedules; the name of a schedule picks its partition."

@@ -11,7 +11,7 @@ super::codes! { START_CODES
     Error BIND_REFUSED "OL-1002" "an address that others can reach was refused" {
         "A listen address is not a loopback address, and there is neither a certificate (`tls.certificate`) nor `security.insecure`. Or it is one of `grpc.listen_guarded` or `http.listen_guarded`, for which only a certificate will do."
         "The node did not start. Whoever can reach the address could read and change everything: nothing is encrypted and nobody is asked who they are."
-        "Give it a certificate (`tls.certificate`, `tls.key`): then everybody who connects proves who he is; docs/howto/open-to-a-network.md shows how. Unless it is an address of `listen_guarded`, there are two other ways. Listen on 127.0.0.1 or [::1]. Or, if the network in front of this machine lets only the right callers through, set `security.insecure = true`."
+        "Give it a certificate (`tls.certificate`, `tls.key`): then everybody who connects proves who he is; docs/operations/tls-and-authentication.md shows how. Unless it is an address of `listen_guarded`, there are two other ways. Listen on 127.0.0.1 or [::1]. Or, if the network in front of this machine lets only the right callers through, set `security.insecure = true`."
     }
     Error DATA_DIR_IN_USE "OL-1003" "the data directory is in use" {
         "Another process holds the lock on the data directory. The message names its process id where the system tells it."
@@ -36,7 +36,7 @@ super::codes! { START_CODES
     Error CONFIG_UNKNOWN "OL-1012" "there is no such setting" {
         "A key of the file, a variable `OUTLAST_SECTION__KEY` or a flag names a setting that does not exist."
         "The node did not start: a misspelt setting that is silently ignored would be found out at the worst time."
-        "Correct the name; the message proposes the nearest one. All settings are in docs/operating/config.md."
+        "Correct the name; the message proposes the nearest one. All settings are in docs/reference/configuration.md."
     }
     Error CONFIG_VALUE "OL-1013" "a setting has a value that is not allowed" {
         "A value cannot be read or is outside its range. The message names the place, the setting and the range."

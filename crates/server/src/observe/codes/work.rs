@@ -11,7 +11,7 @@ super::codes! { WORK_CODES
     Error TOKEN_INVALID "OL-3002" "the completion token is not one of this task hub's" {
         "A worker answered with a token that is missing, malformed or was not signed by this task hub. Workers of Microsoft's Go SDK do so where the code of an orchestration no longer fits its history; what they say of it is in the refusal and in the log. So do SDKs that are too old (Python before 0.2.1, the alphas for JavaScript) and those of Dapr, whose dialect is not spoken here."
         "The answer was ignored and nothing was changed."
-        "Use an SDK that `docs/operating/sdks.md` names. A worker of your own must answer with the token exactly as it came with the work item, to the task hub that it came from."
+        "Use an SDK that `docs/guides/sdks.md` names. A worker of your own must answer with the token exactly as it came with the work item, to the task hub that it came from."
     }
     Warning WORK_ITEM_TOO_LARGE "OL-3003" "a work item is too large" {
         "The history and inbox of an instance, or the values of an activity or an entity, make a work item of more than `work.item_bytes_max`, which workers do not accept. The published ones take 4 MiB unless they are told otherwise."

@@ -4,7 +4,7 @@
 //! A handle is an `Arc` of an atomic: clone it once, increment it for nothing. Labels are hub,
 //! status, kind, method and route only; never an instance id, because labels must stay few.
 //!
-//! To add one: a field and a `register` line with unit and help; `docs/operating/metrics.md`
+//! To add one: a field and a `register` line with unit and help; `docs/reference/metrics.md`
 //! follows.
 
 mod certificates;
@@ -32,7 +32,7 @@ pub(crate) use register::{Described, Register};
 use hub::HubFamilies;
 
 /// The reference page's place in the repository.
-pub const REFERENCE_PATH: &str = "docs/operating/metrics.md";
+pub const REFERENCE_PATH: &str = "docs/reference/metrics.md";
 
 /// Names and values of one time series' labels.
 pub type Labels = Vec<(&'static str, String)>;

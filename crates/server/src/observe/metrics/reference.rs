@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn alert_rules_name_metrics_and_labels_that_exist() {
         let metrics = Metrics::new("", Duration::ZERO);
-        let rules = docs::read("docs/operating/alerts.yaml");
+        let rules = docs::read("docs/operations/alerts.yaml");
         let rules: Vec<&str> = rules.split("- alert: ").skip(1).collect();
         assert!(rules.len() > 10, "{} rules", rules.len());
         for rule in rules {
