@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::child::{Child, Launch};
-use super::net::Net;
+use outlast::net::Net;
 use super::places::{self, Place};
 use crate::api::Api;
 use crate::commands::cluster::failed;

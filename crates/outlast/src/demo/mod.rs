@@ -18,7 +18,6 @@ mod doors;
 mod faults;
 mod keys;
 mod leaders;
-mod net;
 mod order;
 mod places;
 mod scene;

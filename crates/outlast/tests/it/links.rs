@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 
 use crate::cluster::{Cluster, ORDERS, Reached, Shop, orders_at};
 use crate::namespaces::host::Host;
-use crate::net::Net;
+use outlast::net::Net;
 use crate::program::{Program, python};
 use crate::server::Settings;
 

@@ -20,8 +20,6 @@ mod entities;
 mod javascript;
 mod links;
 mod namespaces;
-#[path = "../../src/demo/net.rs"]
-mod net;
 mod open;
 mod operator;
 mod payloads;

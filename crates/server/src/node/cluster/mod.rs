@@ -30,7 +30,6 @@ mod seats;
 pub mod serving;
 pub mod suspects;
 #[cfg(test)]
-#[path = "suites/tests.rs"]
 mod tests;
 mod twins;
 pub mod watchdog;

@@ -66,5 +66,4 @@ pub(in crate::grpc) struct FromWorker {
 }
 
 #[cfg(test)]
-#[path = "wire_tests.rs"]
 mod tests;

@@ -344,5 +344,4 @@ fn instance(id: &str) -> Verdict {
 }
 
 #[cfg(test)]
-#[path = "turn_tests.rs"]
 mod tests;

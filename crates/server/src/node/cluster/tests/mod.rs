@@ -1,25 +1,15 @@
 //! Several nodes in one process, over lines that can be cut: a cluster grows from one node, and goes on
 //! when a node is gone.
 
-#[path = "believing_tests.rs"]
 mod believing;
-#[path = "edition_tests.rs"]
 mod edition;
-#[path = "leading_tests.rs"]
 mod leading;
-#[path = "lease_tests.rs"]
 mod lease;
-#[path = "mending_tests.rs"]
 mod mending;
-#[path = "restoring_tests.rs"]
 mod restoring;
-#[path = "room_tests.rs"]
 mod room;
-#[path = "serving_tests.rs"]
 mod serving;
-#[path = "silence_tests.rs"]
 mod silence;
-#[path = "work_tests.rs"]
 mod work;
 
 use std::collections::BTreeSet;

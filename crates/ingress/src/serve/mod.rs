@@ -394,8 +394,6 @@ async fn tick_dispatch(node: Arc<Node>, phases: watch::Receiver<Phase>) {
 }
 
 #[cfg(test)]
-#[path = "serve_access_tests.rs"]
 mod access_tests;
 #[cfg(test)]
-#[path = "serve_tests.rs"]
 mod tests;

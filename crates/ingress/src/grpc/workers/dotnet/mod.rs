@@ -167,5 +167,4 @@ fn with_fields(message: &[u8], number: u32, change: impl Fn(&[u8]) -> Option<Vec
 }
 
 #[cfg(test)]
-#[path = "dotnet_tests.rs"]
 mod tests;

@@ -16,21 +16,13 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
-#[path = "suites/answers.rs"]
 mod answers;
-#[path = "suites/dialects.rs"]
 mod dialects;
-#[path = "suites/gateways.rs"]
 mod gateways;
-#[path = "workers/tokenless/go_tests.rs"]
 mod go;
-#[path = "suites/limits.rs"]
 mod limits;
-#[path = "suites/payloads.rs"]
 mod payloads;
-#[path = "workers/strangers_tests.rs"]
 mod strangers;
-#[path = "suites/service.rs"]
 mod whole;
 
 use server::config::{Loader, Profile};
@@ -41,7 +33,6 @@ use server::observe::metrics::Metrics;
 use super::*;
 use crate::door::Door;
 
-#[path = "workers/batched_tests.rs"]
 mod batched;
 
 type Client = TaskHubSidecarServiceClient<Channel>;

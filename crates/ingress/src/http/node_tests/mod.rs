@@ -405,7 +405,5 @@ async fn a_locked_cluster_drains_pauses_and_trusts_as_its_file_says() {
     server.stop().await.expect("everything is on disk");
 }
 
-#[path = "entities/locks_tests.rs"]
 mod locks;
-#[path = "routes/ready_tests.rs"]
 mod ready;

@@ -2,7 +2,6 @@
 //!
 //! Not here: the real node behind it; the black-box tests talk to the binary.
 
-#[path = "routes/backend_tests.rs"]
 mod answers;
 
 use std::collections::BTreeMap;

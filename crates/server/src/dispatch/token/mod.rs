@@ -362,5 +362,4 @@ impl<'a> Reader<'a> {
 }
 
 #[cfg(test)]
-#[path = "token_tests.rs"]
 mod tests;

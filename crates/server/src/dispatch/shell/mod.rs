@@ -4,7 +4,6 @@
 //! The lock is held for the board's own steps only: never while work is encoded, sent or claimed.
 //! Not here: which item goes to which worker (`board`), how it is encoded (`work_item`).
 
-#[path = "delivery/mod.rs"]
 mod delivery;
 
 pub use delivery::backlog::{BACKLOG_BYTES_MAX, Reading};

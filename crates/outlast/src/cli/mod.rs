@@ -170,5 +170,4 @@ mod tests {
 }
 
 #[cfg(test)]
-#[path = "cli_documented_tests.rs"]
 mod documented;

@@ -32,7 +32,7 @@ const HEAD_BYTES_MAX: usize = 1 << 10;
 
 /// The network. Hosts are known by their place in the list that it was made of.
 #[derive(Debug)]
-pub(crate) struct Net {
+pub struct Net {
     hosts: Vec<Host>,
     /// From one host to another, by their places; from a host to itself: to its clients and back.
     links: BTreeMap<(usize, usize), Link>,
@@ -74,7 +74,7 @@ impl Link {
 
 impl Net {
     /// Hosts by name, and how long bytes take from one to another.
-    pub(crate) fn new(names: Vec<String>, delay: impl Fn(usize, usize) -> Duration) -> Arc<Self> {
+    pub fn new(names: Vec<String>, delay: impl Fn(usize, usize) -> Duration) -> Arc<Self> {
         let places = 0..names.len();
         let pairs = places.clone().flat_map(|from| places.clone().map(move |to| (from, to)));
         let link = |(from, to)| Link { delay: delay(from, to), is_cut: watch::Sender::new(false) };
@@ -84,17 +84,17 @@ impl Net {
     }
 
     /// What a host offers from now on; nothing: it is gone.
-    pub(crate) fn offer(&self, host: usize, listens: BTreeMap<u16, SocketAddr>) {
+    pub fn offer(&self, host: usize, listens: BTreeMap<u16, SocketAddr>) {
         *self.hosts[host].listens.lock().unwrap_or_else(PoisonError::into_inner) = listens;
     }
 
     /// Cuts or mends the link from one host to another, in this direction alone.
-    pub(crate) fn cut(&self, from: usize, to: usize, is_cut: bool) {
+    pub fn cut(&self, from: usize, to: usize, is_cut: bool) {
         self.links[&(from, to)].is_cut.send_replace(is_cut);
     }
 
     /// Cuts or mends all links between these hosts and everybody else; those among them stay.
-    pub(crate) fn isolate(&self, hosts: &[usize], is_cut: bool) {
+    pub fn isolate(&self, hosts: &[usize], is_cut: bool) {
         for (from, to) in self.links.keys() {
             let is_within = hosts.contains(from) && hosts.contains(to) && from != to;
             if !is_within && (hosts.contains(from) || hosts.contains(to)) {
@@ -104,7 +104,7 @@ impl Net {
     }
 
     /// Begins the proxy through which a host reaches the others.
-    pub(crate) async fn proxy(self: &Arc<Self>, from: usize) -> io::Result<SocketAddr> {
+    pub async fn proxy(self: &Arc<Self>, from: usize) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
         let net = Arc::clone(self);
@@ -118,7 +118,7 @@ impl Net {
     }
 
     /// Lets clients come in at `listener`, to the port of the first of these hosts that lives.
-    pub(crate) fn door(self: &Arc<Self>, listener: TcpListener, port: u16, hosts: Vec<usize>) {
+    pub fn door(self: &Arc<Self>, listener: TcpListener, port: u16, hosts: Vec<usize>) {
         let net = Arc::clone(self);
         tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {

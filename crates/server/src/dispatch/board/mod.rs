@@ -11,19 +11,12 @@
 //! Out --(abandoned)--> Delayed      Answered --(unanswered)--> Delayed     Delayed --(tick)--> Waiting
 //! ```
 
-#[path = "fitness.rs"]
 mod fitness;
-#[path = "keeping.rs"]
 mod keeping;
-#[path = "forgetting/leaving.rs"]
 mod leaving;
-#[path = "owning.rs"]
 mod owning;
-#[path = "passing.rs"]
 mod passing;
-#[path = "forgetting/room.rs"]
 mod room;
-#[path = "standing.rs"]
 mod standing;
 
 pub use fitness::{Fitness, Needed, NeededKind};
@@ -595,5 +588,4 @@ impl Board {
 }
 
 #[cfg(test)]
-#[path = "board_tests.rs"]
 mod tests;

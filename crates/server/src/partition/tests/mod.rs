@@ -1,16 +1,10 @@
 //! One partition on a simulated disk, with a log thread and a store thread that are just loops.
 
-#[path = "replica/backpressure_tests.rs"]
 mod backpressure;
-#[path = "replica/edition_tests.rs"]
 mod editions;
-#[path = "replica/halting_tests.rs"]
 mod halting;
-#[path = "replica/office_tests.rs"]
 mod offices;
-#[path = "owner/tests.rs"]
 mod owners;
-#[path = "pages_tests.rs"]
 mod pages;
 
 use std::path::Path;

@@ -477,5 +477,4 @@ fn put_message(out: &mut Vec<u8>, field: u32, message: &impl Message) {
 }
 
 #[cfg(test)]
-#[path = "work_item_tests.rs"]
 mod tests;

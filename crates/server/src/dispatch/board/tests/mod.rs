@@ -4,11 +4,8 @@
 use engine::id::{InstanceId, LeaseEpoch, Lineage};
 use engine::partition::command::ActivityKey;
 
-#[path = "owning_tests.rs"]
 mod owning;
-#[path = "forgetting/room_tests.rs"]
 mod room;
-#[path = "workers_tests.rs"]
 mod workers;
 
 use super::super::filter::{Filter, Names};

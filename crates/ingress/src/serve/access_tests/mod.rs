@@ -3,9 +3,7 @@
 //! The matrix asks the running server for every call and route, as each role: on a task hub of its own, on
 //! another, and let in for all. Not here: the published SDKs and the command line (black-box tests).
 
-#[path = "suites/reach.rs"]
 mod reach;
-#[path = "suites/roles.rs"]
 mod roles;
 
 use std::path::Path;
