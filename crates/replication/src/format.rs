@@ -71,10 +71,10 @@ pub(crate) fn kind_of(entry: &Entry) -> EntryKind {
 
 /// What a replica may have lost of what it acknowledged. The default: nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Doubt {
+pub(crate) struct UnverifiedTail {
     /// Entries of this term and before.
     pub(crate) term: u64,
-    /// Where its log ended before it began blank; see [`crate::Suspect`].
+    /// Where its log ended before it began blank; see [`crate::CorruptReplica`].
     pub(crate) floor: LogId,
 }
 
@@ -105,7 +105,7 @@ pub(crate) struct StateBytes {
     pub(crate) learners: Vec<u64>,
     #[prost(uint64, repeated, tag = "11")]
     pub(crate) learners_next: Vec<u64>,
-    /// See [`Doubt::floor`].
+    /// See [`UnverifiedTail::floor`].
     #[prost(uint64, tag = "12")]
     pub(crate) floor_index: u64,
     #[prost(uint64, tag = "13")]
@@ -113,7 +113,7 @@ pub(crate) struct StateBytes {
 }
 
 impl StateBytes {
-    pub(crate) fn of(hard: &HardState, members: &Membership, compacted: LogId, doubt: Doubt) -> Self {
+    pub(crate) fn of(hard: &HardState, members: &Membership, compacted: LogId, doubt: UnverifiedTail) -> Self {
         let conf = members.conf_state();
         Self {
             version: VERSION,
@@ -159,8 +159,8 @@ impl StateBytes {
         }
     }
 
-    pub(crate) fn doubt(&self) -> Doubt {
-        Doubt { term: self.doubted_term, floor: LogId { term: self.floor_term, index: self.floor_index } }
+    pub(crate) fn doubt(&self) -> UnverifiedTail {
+        UnverifiedTail { term: self.doubted_term, floor: LogId { term: self.floor_term, index: self.floor_index } }
     }
 
     pub(crate) fn compacted(&self) -> LogId {

@@ -15,7 +15,7 @@ use crate::driver::Driver;
 use crate::error::{Error, ProposeError};
 use crate::format::StateBytes;
 use crate::membership::Membership;
-use crate::suspect::Suspect;
+use crate::corrupt_replica::CorruptReplica;
 use crate::types::{Config, Input, LogId, Output, ReplicaId, Role};
 
 /// One replica of one replicated log.
@@ -34,9 +34,9 @@ impl Group {
         Self::of(config.group, || Driver::open(config, log, applied))
     }
 
-    /// Opens a damaged replica without entries, once a candidate [covers](Suspect::is_covered_by) it. The caller's state
+    /// Opens a damaged replica without entries, once a candidate [covers](CorruptReplica::is_covered_by) it. The caller's state
     /// is durably gone by now; the first output ends the damaged log and begins the new one, and is written whole.
-    pub fn open_blank(config: Config, suspect: Suspect) -> Result<Self, Error> {
+    pub fn open_blank(config: Config, suspect: CorruptReplica) -> Result<Self, Error> {
         Self::of(config.group, || Driver::open_blank(config, suspect.doubt))
     }
 

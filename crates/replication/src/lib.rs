@@ -5,13 +5,13 @@
 //! - `driver`: feeds the consensus library and holds back what the disk has not answered for.
 //! - `log_store`, `format`: the entries in memory, and their form in the node log.
 //! - `wire`, `validate`: messages, and what they must look like before they count.
-//! - `election`: seeded timeouts; `suspect`: damaged replicas that nobody can replace; `doubted`: a person ends doubt.
+//! - `election`: seeded timeouts; `corrupt_replica`: damaged replicas that nobody can replace; `recovering_replica`: a person ends doubt.
 //! - [`mutants`]: bugs put in on purpose; [`testing`]: a toy cluster that would find them.
 //!
 //! Not here: what entries mean, threads, disks and sockets. No type of the consensus library leaves
 //! this crate, and nothing in it reads a clock or draws randomness that the seed does not fix.
 
-mod doubted;
+mod recovering_replica;
 mod driver;
 mod election;
 pub mod error;
@@ -20,19 +20,19 @@ pub mod group;
 mod log_store;
 pub mod membership;
 pub mod mutants;
-mod suspect;
+mod corrupt_replica;
 pub mod testing;
 pub mod types;
 mod validate;
 mod wire;
 
-pub use doubted::Doubted;
+pub use recovering_replica::RecoveringReplica;
 pub use error::{Error, ProposeError, Refusal};
 pub use group::Group;
 pub use membership::{MemberChange, Membership};
-pub use suspect::Suspect;
+pub use corrupt_replica::CorruptReplica;
 pub use types::{
-    CommittedEntry, Config, EntryKind, Event, Input, Limits, LogId, Outgoing, Output, Proof, ReplicaId, Role,
+    CommittedEntry, Config, EntryKind, Event, Input, Limits, LogId, Outgoing, Output, SyncLevel, ReplicaId, Role,
     Sum,
 };
 pub use wire::{is_hand_over, may_overtake};

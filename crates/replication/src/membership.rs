@@ -2,7 +2,7 @@
 //!
 //! A change of voters goes through a *joint* membership, in which the old and the new voters both
 //! have to agree (Raft thesis, section 4.3), even if it is of one voter only: two memberships that
-//! follow each other then share a whole half, and `doubt` counts on that. A single learner comes or
+//! follow each other then share a whole half, and `recovery` counts on that. A single learner comes or
 //! goes in one step, because nothing depends on it.
 //!
 //! Not here: when a change counts (`driver::members`). The bytes of a change are the consensus

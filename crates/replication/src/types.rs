@@ -215,7 +215,7 @@ pub struct Output {
     /// Otherwise they may wait for the next sync that happens anyway.
     pub urgent: bool,
     /// What [`Input::Persisted`] has to mean for `records`.
-    pub proof: Proof,
+    pub proof: SyncLevel,
     /// May leave at once: nothing in them depends on `records`. May be lost, doubled, reordered.
     pub messages: Vec<Outgoing>,
     /// In order. Do not depend on `records` either.
@@ -224,7 +224,7 @@ pub struct Output {
 
 /// What makes records count as durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub enum Proof {
+pub enum SyncLevel {
     /// They are synced.
     #[default]
     Synced,

@@ -4,7 +4,7 @@
 //! beyond the log, an append that contradicts what is committed, a gap. All of these are checked
 //! here first, against what this replica knows; a message that fails changes nothing.
 //! Not here: form and addresses (`wire`). A lie that looks true is not found here either: peers are
-//! authenticated, and a replica whose disk has lied stops itself (`driver::doubt`).
+//! authenticated, and a replica whose disk has lied stops itself (`driver::recovery`).
 
 use raft::eraftpb::Message;
 use raft::{Raft, StateRole};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use engine::id::PartitionId;
 use platform::fault::Restart;
 use platform::{Disk as _, Mode};
-use storage::NodeLog;
+use storage::Wal;
 
 use crate::cluster::World;
 use crate::cluster::process::{LOG, log_options};
@@ -61,7 +61,7 @@ fn end_where_nobody_leads(world: &mut World) -> Result<(), Violation> {
         }
         world.marks.reach("doubt ended by a person");
         let disk = world.stop_for_its_disk(node);
-        NodeLog::open(Arc::new(disk.clone()), Path::new(LOG), log_options())
+        Wal::open(Arc::new(disk.clone()), Path::new(LOG), log_options())
             .and_then(|(log, found)| server::doctor::end_doubt_in(log, &found))
             .map_err(|error| broken(&error))?;
         disk.restart(Restart::PowerCut);

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use platform::fault::{Restart, SimDisk, SimEntropy};
-use storage::log::{NodeLog, Roster};
+use storage::log::{Wal, Roster};
 use storage::testing::model::{Model, Workload};
 use storage::{Error, Record};
 
@@ -64,9 +64,9 @@ impl<'a> Alone<'a> {
     }
 
     /// The log, and the records that end what it has in quarantine. `None`: the node has to be replaced.
-    fn start(&mut self) -> Result<Option<(NodeLog, Vec<Record>)>, Violation> {
+    fn start(&mut self) -> Result<Option<(Wal, Vec<Record>)>, Violation> {
         let (mut log, mut found) =
-            match NodeLog::open(Arc::new(self.disk.clone()), Path::new(LOG), log_options()) {
+            match Wal::open(Arc::new(self.disk.clone()), Path::new(LOG), log_options()) {
                 Ok(opened) => opened,
                 Err(_) if self.has_rotted => return Ok(None),
                 Err(error) => return Err(Violation { invariant: "NodeOpens", detail: error.to_string() }),
@@ -83,7 +83,7 @@ impl<'a> Alone<'a> {
         Ok(Some((log, found.quarantined.into_keys().map(|group| Record::Destroyed { group }).collect())))
     }
 
-    fn live(&mut self, mut log: NodeLog, damaged: &[Record], marks: &mut Marks) -> Result<(), Violation> {
+    fn live(&mut self, mut log: Wal, damaged: &[Record], marks: &mut Marks) -> Result<(), Violation> {
         marks.reach_times("log went on after a quarantine", damaged.len() as u64);
         let worked = self.append(&mut log, damaged).and_then(|()| self.work(&mut log, marks));
         let ended = worked.and_then(|()| self.end(log));
@@ -97,7 +97,7 @@ impl<'a> Alone<'a> {
         Ok(())
     }
 
-    fn work(&mut self, log: &mut NodeLog, marks: &mut Marks) -> Result<(), Error> {
+    fn work(&mut self, log: &mut Wal, marks: &mut Marks) -> Result<(), Error> {
         // Short lives have many ends; in long ones segments that have rotted are recycled.
         let batches = if self.random.chance(250) { 200 } else { 40 };
         let mut busy = self.random.below(1 << GROUPS);
@@ -119,7 +119,7 @@ impl<'a> Alone<'a> {
     }
 
     /// In order, while idle, between two appends, or in the middle of one.
-    fn end(&mut self, mut log: NodeLog) -> Result<(), Error> {
+    fn end(&mut self, mut log: Wal) -> Result<(), Error> {
         match self.random.below(6) {
             0 => log.close(),
             1 => log.note_durable(),
@@ -144,7 +144,7 @@ impl<'a> Alone<'a> {
         batch
     }
 
-    fn append(&mut self, log: &mut NodeLog, records: &[Record]) -> Result<(), Error> {
+    fn append(&mut self, log: &mut Wal, records: &[Record]) -> Result<(), Error> {
         if records.is_empty() {
             return Ok(());
         }
@@ -158,7 +158,7 @@ impl<'a> Alone<'a> {
     }
 
     fn rot(&mut self) {
-        let last = storage::testing::rot::unvouched(&self.disk, Path::new(LOG));
+        let last = storage::testing::corruption::unvouched(&self.disk, Path::new(LOG));
         let flipped = match last.filter(|_| self.random.chance(700)) {
             Some((path, place)) => rot::flip_before(&self.disk, self.random, &path, place.end as u64 - 1),
             None => rot::flip(&self.disk, self.random),

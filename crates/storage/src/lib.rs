@@ -1,6 +1,6 @@
 //! Keeps bytes safe on one node: the node log, the tables, recovery and scrubbing.
 //!
-//! - [`log`]: [`NodeLog`], one per node, every group's entries and state; one sync commits all.
+//! - [`log`]: [`Wal`], one per node, every group's entries and state; one sync commits all.
 //! - [`tables`]: [`Tables`], one file per replica: committed rows, each with a checksum.
 //! - [`scrub`]: what reading all rows of a table file has found.
 //! - [`error`]: what can go wrong, by what the caller does about it.
@@ -18,6 +18,6 @@ pub mod tables;
 pub mod testing;
 
 pub use error::Error;
-pub use log::{Damage, GroupKey, GroupLog, NodeLog, Record, Recovered, Remains, Roster, TailReport, Usage};
+pub use log::{Damage, GroupKey, GroupLog, Wal, Record, Recovered, Remains, Roster, TailReport, Usage};
 pub use scrub::ScrubReport;
 pub use tables::{Applied, Batch, Durability, Tables};

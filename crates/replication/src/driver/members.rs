@@ -5,7 +5,7 @@
 //! A state is carried by the caller; installing it is one atomic step in the log: before it the old
 //! log and state count, after it the new ones.
 //!
-//! Not here: what makes a membership of another (`membership`), and votes (`doubt`).
+//! Not here: what makes a membership of another (`membership`), and votes (`recovery`).
 
 use raft::eraftpb::{Entry, EntryType, Message, MessageType, Snapshot};
 use raft::{GetEntriesContext, ProgressState, StateRole};

@@ -2,20 +2,20 @@
 //!
 //! - [`open`]: from what the node log holds to a driver that may run; [`input`]: what each input does.
 //! - [`collect`]: one `Ready` of the library becomes part of an [`Output`].
-//! - [`held`]: what waits for the disk; [`witness`]: voters that keep the log and no state.
+//! - [`sync_queue`]: what waits for the disk; [`witness`]: voters that keep the log and no state.
 //! - [`members`]: who takes part, and states that take the log's place; [`reading`]: how far reads must see.
-//! - [`agreement`]: whether replicas hold the same; [`doubt`]: votes of those that may have lost
-//!   something; [`dozing`]: groups that nobody uses; [`pacing`]: when entries are sent again.
+//! - [`consistency`]: whether replicas hold the same; [`recovery`]: votes of those that may have lost
+//!   something; [`idle`]: groups that nobody uses; [`pacing`]: when entries are sent again.
 //!
 //! Not here: containment of panics (`group`) and the checks on messages (`validate`).
 //! The one thing to know: what depends on the disk is *held* with the number of the output it
 //! depends on, and an output is built only from what is not held any more.
 
-mod agreement;
+mod consistency;
 mod collect;
-mod doubt;
-mod dozing;
-mod held;
+mod recovery;
+mod idle;
+mod sync_queue;
 mod input;
 mod members;
 mod open;
@@ -28,15 +28,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use raft::{RawNode, StateRole};
 use storage::Record;
 
-use self::agreement::Agreement;
-use self::doubt::Ballot;
-use self::dozing::Dozing;
-use self::held::Held;
+use self::consistency::ConsistencyCheck;
+use self::recovery::Ballot;
+use self::idle::IdleState;
+use self::sync_queue::SyncQueue;
 use self::pacing::Pacing;
 use self::witness::Full;
 use crate::election::Timeouts;
 use crate::error::Error;
-use crate::format::Doubt;
+use crate::format::UnverifiedTail;
 use crate::log_store::LogStore;
 use crate::membership::Membership;
 use crate::mutants;
@@ -73,8 +73,8 @@ pub(crate) struct Driver {
     vote: u64,
     /// Invariant: numbers rise.
     in_flight: VecDeque<InFlight>,
-    held_messages: Held<Outgoing>,
-    held_events: Held<Event>,
+    held_messages: SyncQueue<Outgoing>,
+    held_events: SyncQueue<Event>,
     /// Events that depend on nothing.
     events: Vec<Event>,
     /// Records that the library does not know of: creation and compaction.
@@ -105,17 +105,17 @@ pub(crate) struct Driver {
     settled: Membership,
     /// The output that makes the newest change so.
     settling: Option<u64>,
-    doubt: Doubt,
+    doubt: UnverifiedTail,
     /// Heartbeats in a row that counted on entries which this replica does not have.
     heartbeats_beyond: u8,
     /// Votes for this replica that do not count yet.
     ballot: Ballot,
-    agreement: Agreement,
+    agreement: ConsistencyCheck,
     /// Those whose log contradicts this one, as heard in this term.
     forked: BTreeSet<ReplicaId>,
     /// For how long this leader has not heard some members.
     silent_ticks: BTreeMap<u64, u32>,
-    dozing: Dozing,
+    dozing: IdleState,
     pacing: Pacing,
     /// To others, of what the library does not know: sums and reads.
     own_words: Vec<Outgoing>,
@@ -181,7 +181,7 @@ impl Driver {
         if now != self.standing {
             self.standing = now;
             self.ballot = Ballot::default();
-            self.dozing = Dozing::default();
+            self.dozing = IdleState::default();
             self.pacing = Pacing::default();
             self.told_vouched.clear();
             self.forked.clear();

@@ -7,7 +7,7 @@
 //! | applied beyond the commit               | the commit is raised: only committed is applied    |
 //! | entries of a term above the state's     | the term is raised, without a vote: a torn tail    |
 //! |                                         | took the state, and nothing was said in that term  |
-//! | a tail was cut off, and there are others| the term is raised and doubted: see `doubt`        |
+//! | a tail was cut off, and there are others| the term is raised and doubted: see `recovery`        |
 //! | a suspect that a candidate covers       | its log ends, and it is created in doubt           |
 //! | a state compacted beyond the log        | the log is compacted as well: the process stopped  |
 //! |                                         | between the two records                            |
@@ -28,15 +28,15 @@ use storage::log::Tail;
 use storage::{GroupLog, Record};
 
 use super::Driver;
-use super::agreement::Agreement;
-use super::doubt::Ballot;
-use super::doubt::listens_ticks;
-use super::dozing::Dozing;
-use super::held::Held;
+use super::consistency::ConsistencyCheck;
+use super::recovery::Ballot;
+use super::recovery::listens_ticks;
+use super::idle::IdleState;
+use super::sync_queue::SyncQueue;
 use super::witness::Full;
 use crate::election::Timeouts;
 use crate::error::Error;
-use crate::format::{Doubt, EntryBytes, StateBytes};
+use crate::format::{UnverifiedTail, EntryBytes, StateBytes};
 use crate::log_store::LogStore;
 use crate::membership::Membership;
 use crate::mutants;
@@ -52,13 +52,13 @@ impl Driver {
             None if applied.index > 0 => {
                 return Err(corrupt(&config, format!("applied {applied:?} and no log")));
             }
-            None => created(&config, vec![Record::Opened { group: config.group }], Doubt::default()),
+            None => created(&config, vec![Record::Opened { group: config.group }], UnverifiedTail::default()),
         };
         Self::of(config, opened, applied)
     }
 
     /// See [`crate::Group::open_blank`].
-    pub(crate) fn open_blank(config: Config, doubt: Doubt) -> Result<Self, Error> {
+    pub(crate) fn open_blank(config: Config, doubt: UnverifiedTail) -> Result<Self, Error> {
         check_config(&config)?;
         let group = config.group;
         let opened = created(&config, vec![Record::Destroyed { group }, Record::Opened { group }], doubt);
@@ -96,8 +96,8 @@ impl Driver {
             urgent: u64::from(!records.is_empty()),
             vote: u64::from(!records.is_empty()),
             in_flight: VecDeque::new(),
-            held_messages: Held::new(),
-            held_events: Held::new(),
+            held_messages: SyncQueue::new(),
+            held_events: SyncQueue::new(),
             events: Vec::new(),
             records,
             own_empty: None,
@@ -111,10 +111,10 @@ impl Driver {
             ends: VecDeque::new(),
             full: Full::default(),
             vouched: 0,
-            agreement: Agreement::default(),
+            agreement: ConsistencyCheck::default(),
             silent_ticks: BTreeMap::new(),
             forked: BTreeSet::new(),
-            dozing: Dozing::default(),
+            dozing: IdleState::default(),
             own_words: Vec::new(),
             reads_wait: Haste::None,
             told_vouched: BTreeMap::new(),
@@ -165,11 +165,11 @@ struct Opened {
     store: LogStore,
     /// To be written before anything else.
     records: Vec<Record>,
-    doubt: Doubt,
+    doubt: UnverifiedTail,
 }
 
 /// A replica without entries; `records` and its first state make it exist.
-fn created(config: &Config, mut records: Vec<Record>, doubt: Doubt) -> Opened {
+fn created(config: &Config, mut records: Vec<Record>, doubt: UnverifiedTail) -> Opened {
     let members = Membership::of_voters(config.voters.iter().copied());
     let hard = HardState { term: doubt.next_term(), ..HardState::default() };
     let state = StateBytes::of(&hard, &members, LogId::default(), doubt).encoded();
@@ -186,7 +186,7 @@ fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, E
         if log.compacted > 0 || !log.entries.is_empty() || applied.index > 0 {
             return Err(corrupt(config, "there are entries and no state record"));
         }
-        return Ok(created(config, Vec::new(), Doubt::default()));
+        return Ok(created(config, Vec::new(), UnverifiedTail::default()));
     };
     let state = StateBytes::decoded(state).map_err(|why| corrupt(config, why))?;
     let compacted = state.compacted();

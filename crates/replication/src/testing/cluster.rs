@@ -12,7 +12,7 @@ use storage::{GroupKey, Record};
 
 use super::churn::Carried;
 use super::{Checks, MemoryLog, Random, Violation};
-use crate::{Config, Error, Event, Group, Input, LogId, Outgoing, Output, Proof, ReplicaId, Role, Suspect};
+use crate::{Config, Error, Event, Group, Input, LogId, Outgoing, Output, SyncLevel, ReplicaId, Role, CorruptReplica};
 
 /// How often things go wrong, in a thousand of the steps in which they could.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub(super) struct Replica {
     pub(super) group: Option<Group>,
     pub(super) log: MemoryLog,
     /// Its log is damaged: it stays down until a candidate covers it.
-    pub(super) suspect: Option<Suspect>,
+    pub(super) suspect: Option<CorruptReplica>,
     /// The newest output that was written, and the newest that a sync has covered.
     written: u64,
     synced: u64,
@@ -439,7 +439,7 @@ impl Cluster {
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
         replica.log.append(&output.records);
         replica.written = replica.written.max(output.number);
-        replica.vouch |= output.proof == Proof::Vouched;
+        replica.vouch |= output.proof == SyncLevel::Vouched;
         self.network.extend(output.messages.into_iter().map(|message| (id, message)));
         output.events.into_iter().try_for_each(|event| self.on_event(id, event))
     }

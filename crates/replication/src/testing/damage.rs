@@ -3,7 +3,7 @@
 //! Not here: rot of the very last write, which passes for a torn one (`cluster`).
 
 use super::{Cluster, Violation};
-use crate::{Group, LogId, Outgoing, ReplicaId, Suspect};
+use crate::{Group, LogId, Outgoing, ReplicaId, CorruptReplica};
 
 impl Cluster {
     /// A replica stops, and finds its log damaged. `false`: it has no entries, and only stops.
@@ -11,7 +11,7 @@ impl Cluster {
         self.crash(id)?;
         let group = self.config(id).group;
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(false) };
-        replica.suspect = replica.log.remains().and_then(|remains| Suspect::of(group, &remains));
+        replica.suspect = replica.log.remains().and_then(|remains| CorruptReplica::of(group, &remains));
         Ok(replica.suspect.is_some())
     }
 
@@ -30,7 +30,7 @@ impl Cluster {
         let id = message.to.0;
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
         let is_covered =
-            |suspect: &mut Suspect| suspect.is_covered_by(ReplicaId(from), message.bytes.clone());
+            |suspect: &mut CorruptReplica| suspect.is_covered_by(ReplicaId(from), message.bytes.clone());
         let Some(suspect) = replica.suspect.take_if(is_covered) else { return Ok(()) };
         self.checks.on_rot(id, &replica.log);
         (replica.checkpoint, replica.staged) = (LogId::default(), None);

@@ -1,24 +1,24 @@
 //! Examines a data directory without changing it: the node log and every table, read from end to end.
 //!
-//! It opens them as a start would, on a disk under glass (`glass`), so that what it says is what a start
+//! It opens them as a start would, on a disk under glass (`overlay_disk`), so that what it says is what a start
 //! would say. Only [`salvage`] and [`end_doubt`] write. Not here: advice on words (`observe::codes`) and printing
 //! (the binary).
 
-mod doubt;
-mod glass;
+mod recovery;
+mod overlay_disk;
 mod tables;
 
-pub use self::doubt::{end_doubt, end_doubt_in};
-pub(crate) use self::glass::Glass;
+pub use self::recovery::{end_doubt, end_doubt_in};
+pub(crate) use self::overlay_disk::OverlayDisk;
 
 use std::path::Path;
 use std::sync::Arc;
 
 use engine::catalog::EDITION;
 use platform::disk::Disk;
-use storage::{Error, NodeLog, Recovered, Roster};
+use storage::{Error, Wal, Recovered, Roster};
 
-use crate::node::cluster::histories;
+use crate::node::cluster::lineages;
 use crate::observe::codes::{self, Code};
 use crate::peers::identity::files::Files;
 
@@ -49,7 +49,7 @@ pub fn examine(data: &Path) -> Vec<Finding> {
 /// Reads everything under a data directory of some disk.
 pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
     let (log, dir) = (data.join("log"), data.join("tables"));
-    let glass: Arc<dyn Disk> = Arc::new(Glass::new(Arc::clone(disk)));
+    let glass: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(disk)));
     if let Err(error) = crate::node::check_log_is_there(&**disk, data) {
         return vec![finding_of(&error, &log)];
     }
@@ -63,7 +63,7 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
             let mut findings = findings_of(&recovered, &log);
             // The word of a node alone has to do.
             if matches!(Files::new(Arc::clone(&glass), data).read(), Ok(Some(_))) {
-                findings.extend(doubt::findings(&recovered));
+                findings.extend(recovery::findings(&recovered));
             }
             (findings, tables::Left::of(&recovered, &dir))
         }
@@ -71,8 +71,8 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
     };
     findings.extend(tables::examine(&glass, &dir, left));
     findings.extend(tables::examine_alone(&glass, &data.join(crate::queued::FILE)));
-    findings.extend(histories::read(&*glass, data).err().map(|error| Finding {
-        place: histories::path(data).display().to_string(),
+    findings.extend(lineages::read(&*glass, data).err().map(|error| Finding {
+        place: lineages::path(data).display().to_string(),
         detail: error.to_string(),
         code: Some(crate::node::code_of_system(&error)),
     }));
@@ -81,9 +81,9 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
 }
 
 /// What a later edition has written is not for this program to judge, or to add to.
-fn open_log(disk: Arc<dyn Disk>, dir: &Path) -> Result<(NodeLog, Recovered), Error> {
+fn open_log(disk: Arc<dyn Disk>, dir: &Path) -> Result<(Wal, Recovered), Error> {
     storage::log::check_edition(&*disk, dir, EDITION)?;
-    NodeLog::open(disk, dir, storage::log::Options::default())
+    Wal::open(disk, dir, storage::log::Options::default())
 }
 
 /// What keeps a node of a cluster from proving who it is, if anything.
@@ -100,7 +100,7 @@ fn of_identity(disk: Arc<dyn Disk>, data: &Path) -> Option<Finding> {
 pub fn salvage(data: &Path) -> Result<bool, Error> {
     let disk: Arc<dyn Disk> = Arc::new(platform::real::RealDisk);
     let open = |disk| open_log(disk, &data.join("log"));
-    if !open(Arc::new(Glass::new(Arc::clone(&disk)))).is_ok_and(|(_, found)| !found.salvageable.is_empty()) {
+    if !open(Arc::new(OverlayDisk::new(Arc::clone(&disk)))).is_ok_and(|(_, found)| !found.salvageable.is_empty()) {
         return Ok(false);
     }
     let (mut log, mut found) = open(disk)?;
@@ -191,7 +191,7 @@ mod tests {
     fn data(disk: &Arc<dyn Disk>) -> std::path::PathBuf {
         let data = std::path::PathBuf::from("/data");
         let options = storage::log::Options::small();
-        let (mut log, _) = NodeLog::open(Arc::clone(disk), &data.join("log"), options).expect("a new log");
+        let (mut log, _) = Wal::open(Arc::clone(disk), &data.join("log"), options).expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("room");
         for first in 1..=20 {
             let entries = vec![Bytes::from(vec![7; 100])];

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use platform::disk::Disk;
 use replication::Group;
-use storage::tables::{Options, copy};
+use storage::tables::{Options, snapshot};
 use storage::{GroupLog, Recovered, Roster};
 
 use super::{Finding, finding_of};
@@ -101,7 +101,7 @@ fn examine_one(glass: &Arc<dyn Disk>, path: &Path, left: Entries) -> Vec<Finding
     let is_there = glass.exists(path).unwrap_or(true);
     // As a start does: another replica's rows may be about to take the file's place.
     let every_page = Options { verify_bytes_max: u64::MAX, ..Options::default() };
-    let opened = copy::open(Arc::clone(glass), path, left.after, every_page);
+    let opened = snapshot::open(Arc::clone(glass), path, left.after, every_page);
     let mut findings = match opened.and_then(|tables| Ok((tables.applied()?.index, tables.scrub()?))) {
         Ok((applied, report)) if report.damage.is_empty() => {
             let apart = missing(is_there, applied, left);
@@ -142,7 +142,7 @@ mod tests {
     use bytes::Bytes;
     use platform::fault::SimDisk;
     use storage::tables::{Applied, Batch, Durability, Tables};
-    use storage::{GroupKey, NodeLog, Record};
+    use storage::{GroupKey, Wal, Record};
 
     use super::*;
     use crate::doctor::examine_on;
@@ -154,7 +154,7 @@ mod tests {
     fn found(applied: Option<u64>) -> Vec<Finding> {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let log = Path::new("/data/log");
-        let (mut log, _) = NodeLog::open(Arc::clone(&disk), log, storage::log::Options::small()).unwrap();
+        let (mut log, _) = Wal::open(Arc::clone(&disk), log, storage::log::Options::small()).unwrap();
         let entries = vec![Bytes::from_static(b"entry"); 20];
         let entries = Record::Entries { group: GROUP, first: 1, entries };
         let compacted = Record::Compacted { group: GROUP, upto: 12 };

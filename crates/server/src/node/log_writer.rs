@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use platform::clock::Clock;
 use platform::entropy::Entropy;
-use storage::{GroupKey, NodeLog, Record, Usage};
+use storage::{GroupKey, Wal, Record, Usage};
 
 use crate::observe::codes;
 use crate::observe::metrics::LogMetrics;
@@ -81,7 +81,7 @@ pub struct SharedLog {
 /// The log, and what is measured of it. Whoever has it may write.
 #[derive(Debug)]
 struct OpenLog {
-    log: NodeLog,
+    log: Wal,
     metrics: LogMetrics,
     clock: Arc<dyn Clock>,
     counted: Usage,
@@ -104,7 +104,7 @@ enum Watch {
 
 impl SharedLog {
     /// From now on it takes records.
-    pub fn open(&self, log: NodeLog, metrics: LogMetrics, clock: Arc<dyn Clock>) {
+    pub fn open(&self, log: Wal, metrics: LogMetrics, clock: Arc<dyn Clock>) {
         let (counted, sync_took, watch) = (Usage::default(), Duration::ZERO, Watch::Asleep);
         let limp = Arc::clone(&self.limp);
         *self.lock() = Some(OpenLog { log, metrics, clock, counted, sync_took, limp, watch });
@@ -473,7 +473,7 @@ mod tests {
 
     const GROUP: GroupKey = GroupKey { partition: 0, lineage: 1, replica: 1 };
 
-    fn shared(log: NodeLog) -> (SharedLog, LogMetrics) {
+    fn shared(log: Wal) -> (SharedLog, LogMetrics) {
         let (shared, metrics) = (SharedLog::default(), LogMetrics::default());
         shared.open(log, metrics.clone(), Arc::new(platform::real::RealClock::new()));
         (shared, metrics)
@@ -486,7 +486,7 @@ mod tests {
     #[test]
     fn who_writes_by_himself_finds_it_durable_and_leaves_a_note_to_the_log_thread() {
         let disk = SimDisk::new(1);
-        let open = || NodeLog::open(Arc::new(disk.clone()), Path::new("/log"), Default::default());
+        let open = || Wal::open(Arc::new(disk.clone()), Path::new("/log"), Default::default());
         let (mut log, _) = open().expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
         let (shared, metrics) = shared(log);
@@ -507,7 +507,7 @@ mod tests {
 
     #[test]
     fn what_cannot_be_written_on_the_spot_is_left_to_the_log_thread() {
-        let (log, _) = NodeLog::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default())
+        let (log, _) = Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default())
             .expect("a new log");
         let (shared, metrics) = shared(log);
         assert!(!shared.write_now(&entry(1)), "the group was never opened");
@@ -529,7 +529,7 @@ mod tests {
     fn a_stop_while_the_disk_is_full_closes_a_log_that_is_as_good_as_before() {
         let disk = SimDisk::new(1);
         let options = storage::log::Options::small();
-        let open = || NodeLog::open(Arc::new(disk.clone()), Path::new("/log"), options.clone());
+        let open = || Wal::open(Arc::new(disk.clone()), Path::new("/log"), options.clone());
         let (mut log, _) = open().expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
         disk.set_capacity(Some(64 << 10));
@@ -565,7 +565,7 @@ mod tests {
     fn a_compaction_behind_entries_that_wait_for_room_makes_it() {
         let (disk, options) = (SimDisk::new(1), storage::log::Options::small());
         let (mut log, _) =
-            NodeLog::open(Arc::new(disk.clone()), Path::new("/log"), options).expect("a new log");
+            Wal::open(Arc::new(disk.clone()), Path::new("/log"), options).expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
         disk.set_capacity(Some(100 << 10));
         let long = |first| Record::Entries { group: GROUP, first, entries: vec![vec![1; 1000].into()] };
@@ -594,7 +594,7 @@ mod tests {
 
     #[test]
     fn records_that_contradict_one_group_s_log_stop_no_other() {
-        let (mut log, _) = NodeLog::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default())
+        let (mut log, _) = Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default())
             .expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
         let (shared, metrics) = shared(log);
@@ -628,7 +628,7 @@ mod tests {
     fn the_metrics_say_how_many_segments_there_are_whether_more_or_fewer() {
         let options = storage::log::Options::small();
         let (mut log, _) =
-            NodeLog::open(Arc::new(SimDisk::new(1)), Path::new("/log"), options).expect("a new log");
+            Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), options).expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
         let (shared, metrics) = shared(log);
         let mut open = shared.lock();

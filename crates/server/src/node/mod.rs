@@ -38,7 +38,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
 use self::budget::{Budget, DiskRoom};
-use self::cluster::copies;
+use self::cluster::snapshots;
 use self::cluster::serving::Leasing;
 use self::cluster::{Hearing, Place, Seats};
 pub use self::hub::Hub;
@@ -76,7 +76,7 @@ pub struct Node {
     runners: Vec<Tray>,
     log: SharedLog,
     stores: Mailbox<store_writer::Job>,
-    copies: Mailbox<copies::Job>,
+    copies: Mailbox<snapshots::Job>,
     /// Which node this is, its replicas, and what is said to them.
     place: Place,
     seats: Seats,
@@ -210,7 +210,7 @@ impl Node {
         self.catalog.release().await;
         self.place.gateway.close();
         self.stores.send(store_writer::Job::Stop);
-        self.copies.send(copies::Job::Stop);
+        self.copies.send(snapshots::Job::Stop);
         let (done, closed) = mpsc::sync_channel(1);
         self.log.send(log_writer::Job::Close { done });
         self.runners.iter().for_each(|runner| runner.post(Delivery::Stop));
@@ -243,7 +243,7 @@ impl Node {
         let uploads = uploads::Room::default();
         let (seats, copies) = (Seats::default(), Mailbox::default());
         let (me, links) = (place.gateway.me(), place.gateway.links().clone());
-        let kept = cluster::histories::read(&*platform.disk, &directory);
+        let kept = cluster::lineages::read(&*platform.disk, &directory);
         let kept = kept.map_err(system("read which histories are over"))?;
         let leasing = Leasing::new(config.serving, (me, links), Arc::clone(&platform.clock), kept);
         place.gateway.serves_while(leasing.serving.clone(), metrics.log.disk_full.clone());

@@ -176,7 +176,7 @@ impl Node {
         let compacted = recovered().get(&key).map_or(0, |log| Group::compacted(log).index);
         let disk = Arc::clone(&self.platform.disk);
         // The memory of an open file goes when the file rests; that of its replica stays.
-        let open = || storage::tables::copy::open(Arc::clone(&disk), &path, compacted, options.clone());
+        let open = || storage::tables::snapshot::open(Arc::clone(&disk), &path, compacted, options.clone());
         let tables = Arc::new(super::threads::apart(open)?);
         let config = self.group_config(key, seated);
         self.stores.send(store_writer::Job::Opened(Arc::downgrade(&tables)));

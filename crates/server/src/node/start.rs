@@ -11,7 +11,7 @@ use platform::clock::Clock;
 use platform::disk::Disk;
 use platform::entropy::Entropy;
 use storage::log::{Options, check_edition};
-use storage::{GroupKey, NodeLog, Recovered, Roster};
+use storage::{GroupKey, Wal, Recovered, Roster};
 
 use super::HubError;
 use crate::observe::codes::{self, Code};
@@ -51,11 +51,11 @@ pub(super) fn open_log(
     data_dir: &Path,
     options: Options,
     agreed: &Agreed,
-) -> Result<(NodeLog, Recovered), storage::Error> {
+) -> Result<(Wal, Recovered), storage::Error> {
     let (disk, dir) = (&platform.disk, data_dir.join("log"));
     check_log_is_there(&**disk, data_dir)?;
     let noted = check_edition(&**disk, &dir, EDITION)?;
-    let opened = NodeLog::open(Arc::clone(disk), &dir, options)?;
+    let opened = Wal::open(Arc::clone(disk), &dir, options)?;
     agreed.keep_in(Arc::clone(disk), Arc::clone(&platform.clock), dir, noted);
     Ok(opened)
 }
@@ -85,7 +85,7 @@ pub(super) fn close_to_others(disk: &dyn Disk, data_dir: &Path) {
 
 /// A node with others salvages what it can of a damaged log, and leaves the rest to them. One alone changes nothing
 /// on its only disk before a person has looked.
-pub fn meet_damage(log: &mut NodeLog, found: &mut Recovered, has_others: bool) -> Result<(), StartError> {
+pub fn meet_damage(log: &mut Wal, found: &mut Recovered, has_others: bool) -> Result<(), StartError> {
     let is_complete = found.roster == Roster::Complete;
     if let Some((group, damage)) = found.quarantined.first_key_value().filter(|_| !has_others || !is_complete)
     {

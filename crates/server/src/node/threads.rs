@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use storage::log::NodeLog;
+use storage::log::Wal;
 
-use super::cluster::copies::Copies;
+use super::cluster::snapshots::SnapshotTransfers;
 use super::cluster::scrubber::Scrubber;
 use super::{Node, log_writer, store_writer};
 use crate::partition::address::Address;
@@ -16,7 +16,7 @@ use crate::partition::runner::Runner;
 use crate::partition::runner::tray::{Tray, or_abort};
 
 impl Node {
-    pub(super) fn start_threads(&mut self, log: NodeLog) -> std::io::Result<()> {
+    pub(super) fn start_threads(&mut self, log: Wal) -> std::io::Result<()> {
         let (shared_log, store_jobs) = (self.log.clone(), self.stores.clone());
         let (store_metrics, calm) = (self.metrics.log.clone(), self.platform.calm);
         let clock = Arc::clone(&self.platform.clock);
@@ -33,7 +33,7 @@ impl Node {
             let (clock, received) =
                 (Arc::clone(&self.platform.clock), self.metrics.partitions.copied_bytes.clone());
             let room = self.hearing.room.clone();
-            let copies = Copies::new(self.copies.clone(), self.seats.clone(), room, clock, received);
+            let copies = SnapshotTransfers::new(self.copies.clone(), self.seats.clone(), room, clock, received);
             let work = move || {
                 platform::real::give_way();
                 copies.run();

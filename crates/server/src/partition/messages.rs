@@ -268,7 +268,7 @@ pub struct LogOutput {
     /// Somebody waits for it: start a commit. Otherwise it rides along with the next one.
     pub urgent: bool,
     /// What makes it durable.
-    pub proof: replication::Proof,
+    pub proof: replication::SyncLevel,
 }
 
 /// A transaction for the tables.

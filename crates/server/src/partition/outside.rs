@@ -23,7 +23,7 @@ use super::messages::{Event, LogOutput, Perform, Request, StoreOutput};
 use super::replica::{MembersWanted, Seat};
 use super::watch::Watchers;
 use crate::dispatch::{Claims, Dispatch, Fitness, Grant, Offer, Strangers, Work};
-use crate::node::cluster::copies;
+use crate::node::cluster::snapshots;
 use crate::node::cluster::leases::unsettled::Unsettled;
 use crate::node::log_writer::{self, SharedLog};
 use crate::node::store_writer;
@@ -103,7 +103,7 @@ pub struct Outside {
     /// Which replica of it, and how others are reached.
     pub seat: Arc<Seat>,
     /// The thread that carries rows.
-    pub copies: Mailbox<copies::Job>,
+    pub copies: Mailbox<snapshots::Job>,
     /// Where this partition is reached.
     pub address: Address,
     /// The hub's shared parts.
@@ -134,7 +134,7 @@ impl Outside {
         let mut urgent = flush;
         for output in outputs {
             urgent |= output.urgent;
-            self.riding_vouch |= output.proof == replication::Proof::Vouched;
+            self.riding_vouch |= output.proof == replication::SyncLevel::Vouched;
             self.riding_number = output.number;
             self.riding.extend(output.records);
         }
@@ -190,19 +190,19 @@ impl Outside {
                 continue;
             }
             let rows = partition.rows_for(to);
-            let members = |rows: &storage::tables::copy::Rows| {
+            let members = |rows: &storage::tables::snapshot::Rows| {
                 partition.group().members_at(rows.applied().index).cloned()
             };
             match rows.map(|rows| (members(&rows), rows)) {
                 Ok((Some(members), rows)) => {
-                    let send = copies::Send { seat: Arc::clone(&self.seat), to, rows, members };
-                    self.copies.send(copies::Job::Send(Box::new(send)));
+                    let send = snapshots::Send { seat: Arc::clone(&self.seat), to, rows, members };
+                    self.copies.send(snapshots::Job::Send(Box::new(send)));
                 }
                 // The tables are older than the log: the partition learns of that itself.
                 Ok((None, _)) => self.seat.end_carrying(to),
                 Err(why) => {
                     let (seat, members) = (Arc::clone(&self.seat), partition.group().members().clone());
-                    self.copies.send(copies::Job::Failed { seat, to, members, why: Box::new(why) });
+                    self.copies.send(snapshots::Job::Failed { seat, to, members, why: Box::new(why) });
                 }
             }
         }
@@ -219,7 +219,7 @@ impl Outside {
         };
         self.stores.send(store_writer::Job::Opened(Arc::downgrade(&partition.tables())));
         self.seat.holds(&partition.tables());
-        if let Err(error) = storage::tables::copy::adopt(self.seat.disk.as_ref(), &self.seat.path) {
+        if let Err(error) = storage::tables::snapshot::adopt(self.seat.disk.as_ref(), &self.seat.path) {
             return self.address.send(Event::Failed { why: error.to_string() });
         }
         let partition = self.partition.0;

@@ -11,7 +11,7 @@ use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 use replication::{Error, Input, Membership, ReplicaId};
 use storage::tables::Tables;
-use storage::tables::copy::Rows;
+use storage::tables::snapshot::Rows;
 
 use super::core::{Halt, Partition, Storing};
 use super::messages::{Event, Outputs, StoreOutput};

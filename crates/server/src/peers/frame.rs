@@ -311,10 +311,10 @@ pub struct Rows {
     pub rows: Vec<Row>,
     /// In the first part: what the copy is of.
     #[prost(message, optional, tag = "8")]
-    pub begin: Option<CopyBegin>,
+    pub begin: Option<SnapshotBegin>,
     /// In the last part: what all parts come to.
     #[prost(message, optional, tag = "9")]
-    pub end: Option<CopyEnd>,
+    pub end: Option<SnapshotEnd>,
     /// It is no part but a question: so many were sent before it; which are there? Its own number is one that no
     /// part has, so older nodes pass over it.
     #[prost(uint32, optional, tag = "10")]
@@ -337,7 +337,7 @@ pub struct Row {
 
 /// The position of a copy, and who took part in the group then.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct CopyBegin {
+pub struct SnapshotBegin {
     /// The last entry in it.
     #[prost(uint64, tag = "1")]
     pub index: u64,
@@ -357,7 +357,7 @@ pub struct CopyBegin {
 
 /// What all parts of a copy come to.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct CopyEnd {
+pub struct SnapshotEnd {
     /// Rows.
     #[prost(uint64, tag = "1")]
     pub rows: u64,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use platform::Disk as _;
 use platform::fault::{SimDisk, SimEntropy};
-use storage::log::{GroupLog, NodeLog, Recovered, Roster, Tail};
+use storage::log::{GroupLog, Wal, Recovered, Roster, Tail};
 use storage::testing::model::Model;
 
 use crate::cluster::process::{LOG, log_options};
@@ -74,7 +74,7 @@ pub fn on_opened(
 
 /// `None`: it is refused.
 fn open(disk: &SimDisk) -> Option<Recovered> {
-    NodeLog::open(Arc::new(disk.clone()), Path::new(LOG), log_options()).ok().map(|(_, found)| found)
+    Wal::open(Arc::new(disk.clone()), Path::new(LOG), log_options()).ok().map(|(_, found)| found)
 }
 
 /// One to three bits of a segment, mostly of the newest; says which.

@@ -203,7 +203,7 @@ impl World {
         let Some(machine) = self.nodes.get_mut(node) else { return };
         machine.bring_up_disk();
         machine.restarting = true;
-        let place = storage::testing::rot::unvouched(&machine.disk, Path::new(LOG));
+        let place = storage::testing::corruption::unvouched(&machine.disk, Path::new(LOG));
         let Some((path, place)) = place else { return };
         let offset = place.start as u64 + self.random.below(place.len() as u64);
         let bit = u8::try_from(self.random.below(8)).unwrap_or(0);

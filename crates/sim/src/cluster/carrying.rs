@@ -1,6 +1,6 @@
 //! Carrying a replica's rows to one that entries cannot bring up to date.
 //!
-//! Not here: who needs them and when they count (the core), the files (`storage::tables::copy`). A copy
+//! Not here: who needs them and when they count (the core), the files (`storage::tables::snapshot`). A copy
 //! is taken at once and arrives later, late, twice or never; what the receiver's disk does to it while
 //! it is written is the disk's business.
 
@@ -12,7 +12,7 @@ use platform::fault::Restart;
 use replication::ReplicaId;
 use server::partition::core::Halt;
 use server::partition::messages::Event;
-use storage::tables::copy::{self, Copy, Totals};
+use storage::tables::snapshot::{self, SnapshotWriter, Totals};
 use storage::{Applied, Error, Tables};
 
 use super::World;
@@ -116,7 +116,7 @@ impl World {
     pub(super) fn replace(&mut self, life: Life, partition: PartitionId) {
         self.marks.reach("rows of another replica took the place of a log");
         let Some(machine) = self.nodes.get(life.node) else { return };
-        if copy::adopt(&machine.disk, &tables_path(partition)).is_err() {
+        if snapshot::adopt(&machine.disk, &tables_path(partition)).is_err() {
             // The next start makes up for it.
             self.kill(life.node, Restart::PowerCut);
         } else {
@@ -149,7 +149,7 @@ fn write(
     partition: PartitionId,
     carried: &Carried,
 ) -> Result<Tables, Error> {
-    let mut copy = Copy::begin(disk.clone(), &tables_path(partition), tables_options())?;
+    let mut copy = SnapshotWriter::begin(disk.clone(), &tables_path(partition), tables_options())?;
     carried.pages.iter().try_for_each(|page| copy.put(page.clone()))?;
     copy.finish(carried.applied.clone(), carried.totals)
 }

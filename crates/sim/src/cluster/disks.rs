@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use engine::id::PartitionId;
-use replication::Proof;
+use replication::SyncLevel;
 use server::partition::core::Halt;
 use server::partition::messages::{Event, LogOutput, StoreOutput};
 use storage::{Durability, Tables};
@@ -197,7 +197,7 @@ fn commit(process: &mut Process, jobs: &[Job]) -> Result<(), storage::Error> {
     process.log.append(&records)?;
     process.log.sync()?;
     process.written = jobs.len();
-    if jobs.iter().any(|job| job.proof == Proof::Vouched) {
+    if jobs.iter().any(|job| job.proof == SyncLevel::Vouched) {
         process.log.vouch()?;
     }
     process.written = 0;

@@ -12,13 +12,13 @@ use bytes::Bytes;
 use engine::id::{Epoch, HubId, Lineage, LogId, NodeId, PartitionId};
 use engine::partition::effect::Durability;
 use platform::fault::{SimClock, SimDisk};
-use replication::{Config, Group, Limits, Proof, ReplicaId};
+use replication::{Config, Group, Limits, SyncLevel, ReplicaId};
 use server::dispatch::Work;
 use server::node::budget::Budget;
 use server::node::cluster::following::Seated;
 use server::node::cluster::mending::Harm;
 use server::node::cluster::serving::Serving;
-use server::node::cluster::suspects::Suspects;
+use server::node::cluster::corrupt_replicas::CorruptReplicas;
 use server::node::{meet_damage, take_replaced};
 use server::partition::clock::{AgreedTime, StampClock};
 use server::partition::core::{Halt, Partition, Parts, Tuning};
@@ -26,8 +26,8 @@ use server::partition::machine::Machine;
 use server::partition::messages::{LogOutput, Outputs, Ticket};
 use server::partition::replica::backpressure::Backpressure;
 use server::peers::edition::Agreed;
-use storage::log::{NodeLog, Options};
-use storage::tables::copy;
+use storage::log::{Wal, Options};
+use storage::tables::snapshot;
 use storage::{GroupKey, GroupLog, Record};
 
 use super::couriers::Played;
@@ -130,7 +130,7 @@ pub struct Job {
     /// In order.
     pub records: Vec<Record>,
     /// What makes them durable.
-    pub proof: Proof,
+    pub proof: SyncLevel,
 }
 
 /// Somebody who waits.
@@ -166,7 +166,7 @@ pub struct Resident {
     /// Records that nobody waits for, and the newest output among them.
     riding: Vec<Record>,
     riding_number: u64,
-    riding_proof: Proof,
+    riding_proof: SyncLevel,
     given: u64,
     /// Work that is offered or handed out, and the attempt.
     pub out: BTreeMap<Work, u32>,
@@ -200,7 +200,7 @@ impl Resident {
             settling: false,
             riding: Vec::new(),
             riding_number: 0,
-            riding_proof: Proof::Synced,
+            riding_proof: SyncLevel::Synced,
             given: 0,
             out: BTreeMap::new(),
             askers: BTreeMap::new(),
@@ -322,7 +322,7 @@ pub struct Process {
     /// Which one.
     pub life: Life,
     /// Its log.
-    pub log: NodeLog,
+    pub log: Wal,
     /// What its log thread does.
     pub writer: LogWriter,
     /// What waits for the log thread.
@@ -340,7 +340,7 @@ pub struct Process {
     /// Replicas that are damaged, and not open.
     pub closed: BTreeMap<PartitionId, u64>,
     /// What some of them still know.
-    pub suspects: Suspects,
+    pub suspects: CorruptReplicas,
     /// What its replicas have written, for a checker.
     pub records: Records,
     /// What it does about the catalog.
@@ -388,7 +388,7 @@ impl Process {
         clock: Arc<SimClock>,
         is_harmed: bool,
     ) -> Result<Self, StartError> {
-        let (mut log, mut recovered) = NodeLog::open(Arc::new(disk.clone()), Path::new(LOG), log_options())?;
+        let (mut log, mut recovered) = Wal::open(Arc::new(disk.clone()), Path::new(LOG), log_options())?;
         if !recovered.quarantined.is_empty() {
             let met = meet_damage(&mut log, &mut recovered, setup.nodes > 1);
             met.map_err(|why| StartError::Other(why.to_string()))?;
@@ -412,7 +412,7 @@ impl Process {
             records: Records::new(recovered.groups.clone(), setup.limits()),
             recovered: recovered.groups,
             closed: recovered.quarantined.keys().map(|key| (place_of(*key), key.replica)).collect(),
-            suspects: Suspects::default(),
+            suspects: CorruptReplicas::default(),
             control: Control::default(),
             // Without a catalog there are no seeds.
             serving: if setup.sites > 0 { Serving::not_yet(clock.clone()) } else { Serving::default() },
@@ -465,7 +465,7 @@ impl Process {
         let log = self.recovered.remove(&key);
         let compacted = log.as_ref().map_or(0, |log| Group::compacted(log).index);
         let (disk, path) = (Arc::new(disk.clone()), tables_path(partition));
-        let tables = Arc::new(copy::open(disk, &path, compacted, tables_options())?);
+        let tables = Arc::new(snapshot::open(disk, &path, compacted, tables_options())?);
         let applied = tables.applied()?;
         let applied = replication::LogId { term: applied.term, index: applied.index };
         let config = group_config(setup, key, seated.voters.clone());
@@ -509,7 +509,7 @@ impl Process {
         self.closed.remove(&partition);
         self.recovered.remove(&key_of(partition, replica));
         // As in the server: the file goes first, and a stop may come between.
-        copy::remove(disk, &tables_path(partition))?;
+        snapshot::remove(disk, &tables_path(partition))?;
         self.log.append(&[Record::Destroyed { group: key_of(partition, replica) }])?;
         self.log.sync()
     }

@@ -13,9 +13,9 @@ use engine::id::PartitionId;
 use engine::partition::command::{Command, FireTimers};
 use platform::Disk as _;
 use platform::fault::{Restart, SimDisk};
-use replication::Suspect;
-use storage::testing::rot::unvouched;
-use storage::{NodeLog, Recovered, Roster};
+use replication::CorruptReplica;
+use storage::testing::corruption::unvouched;
+use storage::{Wal, Recovered, Roster};
 
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, LOG, log_options, place_of, tables_path};
@@ -190,7 +190,7 @@ impl World {
         (0..self.nodes.len()).for_each(|node| self.kill(node, Restart::PowerCut));
         let is_suspect = |found: &Recovered| {
             let covered = found.remains.iter().filter(|(key, remains)| {
-                let floor = Suspect::of(**key, remains).map(|suspect| suspect.floor().index);
+                let floor = CorruptReplica::of(**key, remains).map(|suspect| suspect.floor().index);
                 place_of(**key) == partition && floor.is_some_and(|floor| floor <= whole)
             });
             found.salvageable.is_empty() && found.quarantined.len() == 1 && covered.count() == 1
@@ -300,6 +300,6 @@ impl World {
 
 /// What a start would find; `None`: the node would not start.
 fn found_on(disk: SimDisk) -> Option<Recovered> {
-    let (_, found) = NodeLog::open(Arc::new(disk), Path::new(LOG), log_options()).ok()?;
+    let (_, found) = Wal::open(Arc::new(disk), Path::new(LOG), log_options()).ok()?;
     (found.roster == Roster::Complete).then_some(found)
 }

@@ -9,7 +9,7 @@ use engine::id::PartitionId;
 use replication::{LogId, Membership};
 use server::node::cluster::mending::{Harm, Step, is_to_go, next_step};
 use server::node::cluster::scrubber::{Found, scrub};
-use server::node::cluster::suspects::{blank_seat, clear};
+use server::node::cluster::corrupt_replicas::{blank_seat, clear};
 use server::node::layout::Layout;
 use server::partition::core::Halt;
 use server::partition::messages::{Event, Following, Question, Request};

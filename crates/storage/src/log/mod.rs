@@ -1,7 +1,7 @@
 //! The node log: one per node, for the entries and states of all its groups.
 //!
 //! - [`types`]: what goes in and comes out.
-//! - `node_log`: [`NodeLog`], append, sync, close. `index`: what is known while it runs.
+//! - `wal`: [`Wal`], append, sync, close. `index`: what is known while it runs.
 //! - `open` ← `survey` ← `scan`: reading back. `recovery`: the table of decisions. `replay`: whose
 //!   records are there. `salvage`: groups that have lost nothing that they need.
 //! - `segment`: files. `recycle`: giving them back.
@@ -10,7 +10,7 @@
 //! layout and says what is durable when.
 
 mod index;
-mod node_log;
+mod wal;
 mod open;
 mod recovery;
 mod recycle;
@@ -21,7 +21,7 @@ mod segment;
 mod survey;
 pub mod types;
 
-pub use node_log::NodeLog;
+pub use wal::Wal;
 pub use open::note_edition;
 pub use survey::check_edition;
 pub(crate) use survey::unvouched;

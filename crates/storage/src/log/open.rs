@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use platform::{Disk, Lock, LockError, Mode};
 
-use super::node_log::NodeLog;
+use super::wal::Wal;
 use super::recovery::{Row, Step, Verdict};
 use super::replay::{Oldest, Outcome, Replay};
 use super::scan::{APART, Found, scan};
@@ -27,7 +27,7 @@ use crate::format::v1::Header;
 use crate::format::{VERSION, with_edition};
 
 /// Opens or creates the log in `dir`.
-pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<(NodeLog, Recovered), Error> {
+pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<(Wal, Recovered), Error> {
     directory::create(&*disk, dir)?;
     let lock = lock(&*disk, dir)?;
     let known = survey::check_format(&*disk, dir)?.is_some();
@@ -39,7 +39,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     check_oldest(&*disk, dir, &found, outcome.oldest, known)?;
     if outcome.roster == Roster::GroupsMayBeMissing {
         // A roll call would list those that are known, and the next start would take them for all.
-        let mut log = NodeLog::assemble(disk, dir, options, lock);
+        let mut log = Wal::assemble(disk, dir, options, lock);
         log.poison("open", &"a group may be missing");
         return Ok((log, untouched(dir, &found, outcome, damage)));
     }
@@ -50,7 +50,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     segment::forget_spare(&*disk, dir)?;
     let first = options.first_ordinal;
     let Settled { current, tail, end } = settle(&*disk, dir, &found, first)?;
-    let mut log = NodeLog::assemble(disk, dir, options, lock);
+    let mut log = Wal::assemble(disk, dir, options, lock);
     let Outcome { index, mut groups, quarantined, remains, mut salvageable, roster, previous, .. } = outcome;
     log.resume(&found.reading, index, previous);
     let oldest = found.ordinals.first().copied().unwrap_or(first);
@@ -322,7 +322,7 @@ pub(super) fn len_u64(len: usize) -> u64 {
     u64::try_from(len).expect("a length in memory fits into 64 bits")
 }
 
-impl NodeLog {
+impl Wal {
     /// Takes over what the survey found.
     fn resume(
         &mut self,

@@ -12,7 +12,7 @@ use platform::Mode;
 use prost::Message as _;
 
 use super::index::{At, Group};
-use super::node_log::NodeLog;
+use super::wal::Wal;
 use super::open::len_u64;
 use super::scan::{Found, scan};
 use super::segment;
@@ -33,7 +33,7 @@ struct Holding {
     entries: BTreeMap<u64, (u64, Bytes)>,
 }
 
-impl NodeLog {
+impl Wal {
     /// Lets go of old segments as long as that is cheap. While a group is quarantined nothing is
     /// let go: the segments are evidence. `reserved` bytes of the newest segment are spoken for.
     pub(super) fn recycle(&mut self, reserved: u64) -> Result<(), Error> {

@@ -7,13 +7,13 @@
 
 use prost::Message as _;
 
-use super::node_log::NodeLog;
+use super::wal::Wal;
 use super::open::len_u64;
 use super::types::{Damage, GroupKey, GroupLog, Record, Recovered, Tail};
 use crate::error::Error;
 use crate::format::v1::{self, Append, Carried, Fact};
 
-impl NodeLog {
+impl Wal {
     /// Writes the [salvageable](Recovered::salvageable) groups again, durably; from then on they are among the
     /// [`Recovered::groups`]. Returns them with their damage. One for which the disk has no room stays as it is; any
     /// error ends the log's life.

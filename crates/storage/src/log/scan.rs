@@ -58,7 +58,7 @@ mod tests {
 
     use super::*;
     use crate::format::v1::{HEADER_LEN, Place};
-    use crate::log::{GroupKey, NodeLog, Options, Record, Recovered};
+    use crate::log::{GroupKey, Wal, Options, Record, Recovered};
 
     const GROUP: GroupKey = GroupKey { partition: 1, lineage: 1, replica: 1 };
 
@@ -84,7 +84,7 @@ mod tests {
     /// What is found of a log in which such values were stored, and whose segments were used again since.
     fn found(first_ordinal: u64) -> Option<Recovered> {
         let (disk, options) = (SimDisk::new(1), Options { first_ordinal, ..Options::small() });
-        let open = || NodeLog::open(Arc::new(disk.clone()), Path::new("/log"), options.clone());
+        let open = || Wal::open(Arc::new(disk.clone()), Path::new("/log"), options.clone());
         let (mut log, _) = open().unwrap();
         log.append(&[Record::Opened { group: GROUP }]).unwrap();
         for first in 1..=20 {

@@ -181,7 +181,7 @@ pub struct Recovered {
     pub quarantined: BTreeMap<GroupKey, Damage>,
     /// What is known of some of those all the same.
     pub remains: BTreeMap<GroupKey, Remains>,
-    /// Those of them that have lost nothing that they still need, with their logs: see [`super::NodeLog::salvage`].
+    /// Those of them that have lost nothing that they still need, with their logs: see [`super::Wal::salvage`].
     pub salvageable: BTreeMap<GroupKey, GroupLog>,
     /// Every damaged place, whether or not its groups are known.
     pub damage: Vec<Damage>,

@@ -168,7 +168,7 @@ impl Tables {
     /// would find them. A copy that is not adopted yet would be found.
     pub fn check_named(&self) -> Result<(), Error> {
         let file = &self.backend.file;
-        if file.is_at(&self.path) || file.is_at(&super::copy::beside(&self.path)) {
+        if file.is_at(&self.path) || file.is_at(&super::snapshot::beside(&self.path)) {
             return Ok(());
         }
         let why = "somebody has moved, removed or replaced it while it was in use".to_owned();

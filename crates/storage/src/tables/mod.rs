@@ -4,9 +4,9 @@
 //! visible at once and durable with the next `Checkpoint`; after a crash the log replays the rest.
 
 mod backend;
-pub mod copy;
+pub mod snapshot;
 mod file;
-mod gathering;
+mod coalescing;
 mod row;
 mod shrink;
 

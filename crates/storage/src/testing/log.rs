@@ -11,7 +11,7 @@ use platform::Disk;
 
 use super::model::{Workload, group};
 use crate::error::Error;
-use crate::log::{NodeLog, Options, Record, Recovered};
+use crate::log::{Wal, Options, Record, Recovered};
 
 /// Runs the whole suite.
 pub fn suite(disk: &Arc<dyn Disk>, dir: &Path) {
@@ -27,8 +27,8 @@ pub fn suite(disk: &Arc<dyn Disk>, dir: &Path) {
 }
 
 /// Opens a log with small segments.
-pub fn open(disk: &Arc<dyn Disk>, dir: &Path) -> (NodeLog, Recovered) {
-    NodeLog::open(Arc::clone(disk), dir, Options::small()).expect("the log opens")
+pub fn open(disk: &Arc<dyn Disk>, dir: &Path) -> (Wal, Recovered) {
+    Wal::open(Arc::clone(disk), dir, Options::small()).expect("the log opens")
 }
 
 fn a_new_log_is_empty_and_reopens_empty(disk: &Arc<dyn Disk>, dir: &Path) {
@@ -101,7 +101,7 @@ fn rolling_and_recycling_keep_every_live_record(disk: &Arc<dyn Disk>, dir: &Path
 
 fn a_second_process_is_refused_by_name(disk: &Arc<dyn Disk>, dir: &Path) {
     let (_log, _) = open(disk, dir);
-    let second = NodeLog::open(Arc::clone(disk), dir, Options::small()).map(|_| ());
+    let second = Wal::open(Arc::clone(disk), dir, Options::small()).map(|_| ());
     assert!(
         matches!(&second, Err(Error::InUse { holder, .. }) if holder.contains("process")),
         "a second process is told who has the log: {second:?}"
@@ -135,7 +135,7 @@ fn a_directory_of_another_version_is_refused(disk: &Arc<dyn Disk>, dir: &Path) {
     drop(open(disk, dir));
     let format = disk.open(&dir.join("format"), platform::Mode::ReadWrite).expect("there is a format file");
     format.write_at(b"outlast node log 9", 0).expect("it can be written");
-    let refused = NodeLog::open(Arc::clone(disk), dir, Options::small()).map(|_| ());
+    let refused = Wal::open(Arc::clone(disk), dir, Options::small()).map(|_| ());
     assert!(
         matches!(&refused, Err(Error::Format { found, .. }) if found.contains("log 9")),
         "another version is refused and named: {refused:?}"

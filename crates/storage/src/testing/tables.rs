@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform::Disk;
 
-use crate::tables::copy::Rows;
+use crate::tables::snapshot::Rows;
 use crate::tables::{Applied, Batch, Durability, Options, Tables};
 
 /// Runs the whole suite.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use platform::fault::SimDisk;
 use platform::real::RealDisk;
 use platform::{Disk, Mode};
-use storage::log::{NodeLog, Options, Record, Tail};
+use storage::log::{Wal, Options, Record, Tail};
 use storage::testing::model::{Model, group};
 use storage::testing::tables::batch;
 use storage::{Durability, Tables};
@@ -68,7 +68,7 @@ fn records() -> Vec<Vec<Record>> {
 #[test]
 fn version_1_of_the_node_log_is_read_and_written_as_ever() {
     let (disk, dir) = (SimDisk::new(1), Path::new("/log"));
-    let open = |disk: &SimDisk| NodeLog::open(Arc::new(disk.clone()), dir, Options::small()).unwrap();
+    let open = |disk: &SimDisk| Wal::open(Arc::new(disk.clone()), dir, Options::small()).unwrap();
     let (mut log, _) = open(&disk);
     let mut model = Model::default();
     for batch in records() {
@@ -94,7 +94,7 @@ fn version_1_of_the_node_log_is_read_and_written_as_ever() {
 #[test]
 fn version_1_of_a_cut_is_read_and_written_as_ever() {
     let (disk, dir) = (SimDisk::new(1), Path::new("/log"));
-    let open = |disk: &SimDisk| NodeLog::open(Arc::new(disk.clone()), dir, Options::small()).unwrap();
+    let open = |disk: &SimDisk| Wal::open(Arc::new(disk.clone()), dir, Options::small()).unwrap();
     let (segment, format) = (dir.join("00000000000000000001.log"), dir.join("format"));
     let (mut log, _) = open(&disk);
     log.append(&records()[0]).unwrap();
@@ -117,7 +117,7 @@ fn version_1_of_a_cut_is_read_and_written_as_ever() {
 #[test]
 fn version_1_of_the_append_after_a_cut_is_read_and_written_as_ever() {
     let (disk, dir) = (SimDisk::new(1), Path::new("/log"));
-    let open = || NodeLog::open(Arc::new(disk.clone()), dir, Options::small()).unwrap();
+    let open = || Wal::open(Arc::new(disk.clone()), dir, Options::small()).unwrap();
     let segment = dir.join("00000000000000000001.log");
     let (mut log, _) = open();
     log.append(&records()[0]).unwrap();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};
-use storage::log::{NodeLog, Options};
+use storage::log::{Wal, Options};
 use storage::testing::model::{Model, Workload};
 
 const DIR: &str = "/data/log";
@@ -27,7 +27,7 @@ struct Expectation {
 fn run(disk: &SimDisk, workload: &mut Workload, batches: usize) -> Expectation {
     let mut possible = vec![workload.model.clone()];
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let Ok((mut log, found)) = NodeLog::open(shared, Path::new(DIR), options()) else {
+    let Ok((mut log, found)) = Wal::open(shared, Path::new(DIR), options()) else {
         return Expectation { possible };
     };
     assert_eq!(found.groups, workload.model.groups, "what is found is what is expected");
@@ -58,7 +58,7 @@ fn run(disk: &SimDisk, workload: &mut Workload, batches: usize) -> Expectation {
 /// Reopens after a restart and takes what is found as the truth of the next life.
 fn verify(disk: &SimDisk, expected: &Expectation, label: &str) -> Model {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let (log, found) = match NodeLog::open(shared, Path::new(DIR), options()) {
+    let (log, found) = match Wal::open(shared, Path::new(DIR), options()) {
         Ok(opened) => opened,
         Err(error) => panic!("{label}: the log opens after a crash, not {error}"),
     };

@@ -9,13 +9,13 @@ use bytes::Bytes;
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};
 use storage::Error;
-use storage::log::{NodeLog, Options, Record, Recovered};
+use storage::log::{Wal, Options, Record, Recovered};
 use storage::testing::model::{Workload, group};
 
 const DIR: &str = "/data/log";
 
-fn open(disk: &SimDisk) -> Result<(NodeLog, Recovered), Error> {
-    NodeLog::open(Arc::new(disk.clone()) as Arc<dyn Disk>, Path::new(DIR), Options::small())
+fn open(disk: &SimDisk) -> Result<(Wal, Recovered), Error> {
+    Wal::open(Arc::new(disk.clone()) as Arc<dyn Disk>, Path::new(DIR), Options::small())
 }
 
 fn entry(first: u64, bytes: usize) -> Record {

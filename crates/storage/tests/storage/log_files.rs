@@ -8,13 +8,13 @@ use std::sync::Arc;
 use platform::fault::SimDisk;
 use platform::{Disk, Mode};
 use storage::Error;
-use storage::log::{NodeLog, Options, Recovered};
+use storage::log::{Wal, Options, Recovered};
 use storage::testing::model::Workload;
 
 const DIR: &str = "/data/log";
 
-fn open(disk: &SimDisk) -> Result<(NodeLog, Recovered), Error> {
-    NodeLog::open(Arc::new(disk.clone()), Path::new(DIR), Options::small())
+fn open(disk: &SimDisk) -> Result<(Wal, Recovered), Error> {
+    Wal::open(Arc::new(disk.clone()), Path::new(DIR), Options::small())
 }
 
 /// A log that was not closed after so many synced appends, and its segments in order.

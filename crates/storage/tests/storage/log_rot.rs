@@ -11,13 +11,13 @@ use bytes::Bytes;
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};
 use storage::Error;
-use storage::log::{GroupKey, GroupLog, NodeLog, Options, Record, Recovered, Remains, Roster, Tail};
+use storage::log::{GroupKey, GroupLog, Wal, Options, Record, Recovered, Remains, Roster, Tail};
 use storage::testing::model::{Model, Workload, group};
 
 const DIR: &str = "/data/log";
 
-fn open(disk: &SimDisk) -> Result<(NodeLog, Recovered), Error> {
-    NodeLog::open(Arc::new(disk.clone()) as Arc<dyn Disk>, Path::new(DIR), Options::small())
+fn open(disk: &SimDisk) -> Result<(Wal, Recovered), Error> {
+    Wal::open(Arc::new(disk.clone()) as Arc<dyn Disk>, Path::new(DIR), Options::small())
 }
 
 fn segment(ordinal: u64) -> PathBuf {
@@ -134,7 +134,7 @@ pub(crate) fn a_flip_in_an_idle_log_is_never_silent() {
 }
 
 /// What is found after a power cut and a flip in the last append of a log that was left so.
-fn rots_after(seed: u64, left: impl Fn(&mut NodeLog)) -> Recovered {
+fn rots_after(seed: u64, left: impl Fn(&mut Wal)) -> Recovered {
     let disk = SimDisk::new(seed);
     let (mut log, _) = open(&disk).unwrap();
     let group = group(1);
@@ -427,7 +427,7 @@ fn a_group_whose_only_append_is_lost_is_not_forgotten_in_silence() {
 }
 
 /// Appends each record by itself, durably; where each ends in the first segment.
-fn one_by_one(log: &mut NodeLog, records: impl IntoIterator<Item = Record>) -> Vec<u64> {
+fn one_by_one(log: &mut Wal, records: impl IntoIterator<Item = Record>) -> Vec<u64> {
     let append = |record| {
         log.append(&[record]).unwrap();
         log.sync().unwrap();
@@ -441,7 +441,7 @@ fn long(word: &str) -> Bytes {
 }
 
 /// Another group writes and lets go until several segments are dead.
-fn outgrow(log: &mut NodeLog) {
+fn outgrow(log: &mut Wal) {
     let group = group(9);
     log.append(&[Record::Opened { group }]).unwrap();
     for first in 1..100 {
@@ -518,7 +518,7 @@ fn segments_that_are_put_back_beside_a_new_log_are_not_taken_for_its_leftovers()
     log.close().unwrap();
     let (other, options) = (Path::new("/other"), Options::small());
     let options = Options { first_ordinal: 1 << 40, ..options };
-    NodeLog::open(Arc::new(disk.clone()), other, options).unwrap().0.close().unwrap();
+    Wal::open(Arc::new(disk.clone()), other, options).unwrap().0.close().unwrap();
     for file in disk.list(other).unwrap() {
         disk.rename(&file, &Path::new(DIR).join(file.file_name().unwrap())).unwrap();
     }

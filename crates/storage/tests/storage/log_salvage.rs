@@ -8,13 +8,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform::fault::{Restart, SimDisk, SimEntropy};
 use platform::{Disk, Mode};
-use storage::log::{GroupLog, NodeLog, Options, Record, Recovered, Roster, Tail};
+use storage::log::{GroupLog, Wal, Options, Record, Recovered, Roster, Tail};
 use storage::testing::model::{Workload, group};
 
 const DIR: &str = "/data/log";
 
-fn open(disk: &SimDisk) -> (NodeLog, Recovered) {
-    NodeLog::open(Arc::new(disk.clone()), Path::new(DIR), Options::small()).expect("the log opens")
+fn open(disk: &SimDisk) -> (Wal, Recovered) {
+    Wal::open(Arc::new(disk.clone()), Path::new(DIR), Options::small()).expect("the log opens")
 }
 
 fn segments(disk: &SimDisk) -> Vec<PathBuf> {
@@ -23,7 +23,7 @@ fn segments(disk: &SimDisk) -> Vec<PathBuf> {
 }
 
 /// So many batches, and now and then a group lets go of all that it has, as after a checkpoint.
-fn work(log: &mut NodeLog, workload: &mut Workload, random: &SimEntropy, batches: u64) {
+fn work(log: &mut Wal, workload: &mut Workload, random: &SimEntropy, batches: u64) {
     for _ in 0..batches {
         let mut batch = workload.next_batch();
         let group = group(random.below(3));

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform::fault::{Restart, SimDisk};
 use storage::Error;
-use storage::log::{NodeLog, Options, Record, Recovered, Tail};
+use storage::log::{Wal, Options, Record, Recovered, Tail};
 use storage::testing::model::group;
 
 const DIR: &str = "/data/log";
 
-fn open(disk: &SimDisk) -> Result<(NodeLog, Recovered), Error> {
-    NodeLog::open(Arc::new(disk.clone()), Path::new(DIR), Options::small())
+fn open(disk: &SimDisk) -> Result<(Wal, Recovered), Error> {
+    Wal::open(Arc::new(disk.clone()), Path::new(DIR), Options::small())
 }
 
 fn segment(ordinal: u64) -> PathBuf {
@@ -28,7 +28,7 @@ fn a_vote_that_was_carried_into_a_tail_that_is_cut_off_is_missed_whatever_else_i
     let vote = Record::State { group: quiet, state: Bytes::from_static(b"vote") };
     log.append(&[Record::Opened { group: quiet }, vote, Record::Opened { group: busy }]).unwrap();
     let mut last = 0;
-    let mut write = |log: &mut NodeLog| {
+    let mut write = |log: &mut Wal| {
         last += 1;
         let entries = vec![Bytes::from(vec![1; 900])];
         log.append(&[Record::Entries { group: busy, first: last, entries }]).unwrap();

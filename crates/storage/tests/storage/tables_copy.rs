@@ -9,7 +9,7 @@ use bytes::Bytes;
 use platform::Disk as _;
 use platform::fault::{Restart, SimDisk};
 use storage::tables::Options;
-use storage::tables::copy::{self, Copy, Rows};
+use storage::tables::snapshot::{self, SnapshotWriter, Rows};
 use storage::{Applied, Batch, Durability, Error, Tables};
 
 const PATH: &str = "/tables/one.redb";
@@ -34,7 +34,7 @@ fn filled(disk: &SimDisk) -> Arc<Tables> {
 
 /// A copy of those rows for the place of `OTHER`, not adopted yet.
 fn copied(disk: &SimDisk, rows: &mut Rows) -> Result<Tables, Error> {
-    let mut copy = Copy::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default())?;
+    let mut copy = SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default())?;
     loop {
         let page = rows.page(2000)?;
         if page.is_empty() {
@@ -83,7 +83,7 @@ pub(crate) fn a_stop_before_the_copy_takes_its_place_is_made_up_for() {
     drop((own, copy));
     disk.halt();
     disk.restart(Restart::PowerCut);
-    let open = || copy::open(Arc::new(disk.clone()), Path::new(OTHER), 10, Options::default());
+    let open = || snapshot::open(Arc::new(disk.clone()), Path::new(OTHER), 10, Options::default());
     let other = open().expect("the copy is whole");
     assert_eq!(other.applied().expect("it is readable"), applied(10));
     assert_eq!(all(&other).len(), 300);
@@ -97,8 +97,8 @@ pub(crate) fn a_stop_before_the_copy_takes_its_place_is_made_up_for() {
 fn a_damaged_file_gives_way_only_to_the_copy_that_the_log_goes_on_from() {
     let disk = SimDisk::new(1);
     let open =
-        |compacted| copy::open(Arc::new(disk.clone()), Path::new(OTHER), compacted, Options::default());
-    drop(Copy::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room"));
+        |compacted| snapshot::open(Arc::new(disk.clone()), Path::new(OTHER), compacted, Options::default());
+    drop(SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room"));
     drop(disk.open(Path::new(OTHER), platform::Mode::Create).expect("an empty file is a damaged one"));
     assert!(open(0).expect_err("the copy is half-made").is_damage());
     drop(copied(&disk, &mut Rows::of(&filled(&disk)).expect("it is readable")).expect("all was sent"));
@@ -112,7 +112,7 @@ fn a_copy_that_the_log_does_not_know_is_thrown_away() {
     let tables = filled(&disk);
     drop(copied(&disk, &mut Rows::of(&tables).expect("it is readable")).expect("all was sent"));
     let open =
-        |compacted| copy::open(Arc::new(disk.clone()), Path::new(OTHER), compacted, Options::default());
+        |compacted| snapshot::open(Arc::new(disk.clone()), Path::new(OTHER), compacted, Options::default());
     assert_eq!(open(0).expect("it opens").applied().expect("it is readable").index, 0);
     // And now there is none: a log that counts on one cannot be served.
     assert_eq!(open(10).expect("it opens").applied().expect("it is readable").index, 0);
@@ -122,13 +122,13 @@ fn a_copy_that_the_log_does_not_know_is_thrown_away() {
 fn a_half_made_copy_never_takes_a_place() {
     let disk = SimDisk::new(1);
     let mut rows = Rows::of(&filled(&disk)).expect("it is readable");
-    let mut copy = Copy::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
+    let mut copy = SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
     copy.put(rows.page(2000).expect("it is readable")).expect("there is room");
     drop(copy);
     disk.halt();
     disk.restart(Restart::PowerCut);
     let open =
-        |compacted| copy::open(Arc::new(disk.clone()), Path::new(OTHER), compacted, Options::default());
+        |compacted| snapshot::open(Arc::new(disk.clone()), Path::new(OTHER), compacted, Options::default());
     let refused = open(10).expect_err("what the log counts on is not there");
     assert!(matches!(refused, Error::CorruptTable { .. }), "{refused}");
 }
@@ -136,7 +136,7 @@ fn a_half_made_copy_never_takes_a_place() {
 #[test]
 fn a_large_copy_is_durable_in_parts_and_none_of_them_counts_alone() {
     let disk = SimDisk::new(1);
-    let mut copy = Copy::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
+    let mut copy = SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
     for key in 0..6u8 {
         copy.put(vec![(Bytes::from(vec![key]), Bytes::from(vec![key; 1 << 20]))]).expect("there is room");
     }
@@ -148,7 +148,7 @@ fn a_large_copy_is_durable_in_parts_and_none_of_them_counts_alone() {
     let half = half.expect("what was durable is sound");
     assert!(!all(&half).is_empty(), "some of it was durable");
     drop(half);
-    let refused = copy::open(Arc::new(disk.clone()), Path::new(OTHER), 10, Options::default());
+    let refused = snapshot::open(Arc::new(disk.clone()), Path::new(OTHER), 10, Options::default());
     let refused = refused.expect_err("what the log counts on is not there");
     assert!(matches!(refused, Error::CorruptTable { .. }), "{refused}");
 }
@@ -162,7 +162,7 @@ fn part(number: u8) -> Vec<(Bytes, Bytes)> {
 #[test]
 fn a_part_of_hundreds_of_pages_takes_one_sync_and_few_writes() {
     let disk = SimDisk::new(1);
-    let mut copy = Copy::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
+    let mut copy = SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
     (0..9).for_each(|number| copy.put(part(number)).expect("there is room"));
     let before = disk.counters();
     copy.put(part(9)).expect("there is room");
@@ -173,7 +173,7 @@ fn a_part_of_hundreds_of_pages_takes_one_sync_and_few_writes() {
 #[test]
 fn rows_that_come_twice_are_refused() {
     let mut copy =
-        Copy::begin(Arc::new(SimDisk::new(1)), Path::new(OTHER), Options::default()).expect("room");
+        SnapshotWriter::begin(Arc::new(SimDisk::new(1)), Path::new(OTHER), Options::default()).expect("room");
     copy.put(part(1)).expect("there is room");
     assert!(matches!(copy.put(part(1)), Err(Error::CorruptTable { .. })));
 }
@@ -190,7 +190,7 @@ fn wherever_the_power_fails_a_copy_is_whole_or_in_nobodys_way() {
         disk.halt();
         let (compacted, rows) = copy.map_or((0, Vec::new()), |_| (10, all(&source)));
         disk.restart(Restart::PowerCut);
-        let opened = copy::open(Arc::new(disk), Path::new(OTHER), compacted, Options::default());
+        let opened = snapshot::open(Arc::new(disk), Path::new(OTHER), compacted, Options::default());
         assert!(all(&opened.expect("it opens")) == rows, "after I/O {io}");
         compacted > 0
     };
@@ -200,7 +200,7 @@ fn wherever_the_power_fails_a_copy_is_whole_or_in_nobodys_way() {
 #[test]
 fn a_file_that_the_log_relies_on_is_missed_by_name() {
     let disk = SimDisk::new(1);
-    let open = |compacted| copy::open(Arc::new(disk.clone()), Path::new(PATH), compacted, Options::default());
+    let open = |compacted| snapshot::open(Arc::new(disk.clone()), Path::new(PATH), compacted, Options::default());
     let missed = open(10).expect_err("the log begins after 10");
     assert!(matches!(&missed, Error::Missing { .. }) && missed.to_string().contains(PATH), "{missed}");
     assert!(!disk.exists(Path::new(PATH)).expect("a disk that answers"), "nothing is made in its place");
@@ -216,10 +216,10 @@ fn rows_that_are_put_aside_are_kept_under_one_name_or_the_other() {
         disk.restart(Restart::PowerCut);
         let rows = disk.contents(path).expect("a file");
         disk.crash_at_io(disk.counters().ios + io);
-        let is_done = copy::put_aside(&disk, path, aside).is_ok();
+        let is_done = snapshot::put_aside(&disk, path, aside).is_ok();
         disk.restart(Restart::PowerCut);
         assert!(!is_done || disk.contents(path).is_none(), "I/O {io}, seed {seed}: they are back");
-        copy::put_aside(&disk, path, aside).expect("the second attempt");
+        snapshot::put_aside(&disk, path, aside).expect("the second attempt");
         assert!(disk.contents(path).is_none() && disk.contents(aside) == Some(rows), "I/O {io}, seed {seed}");
     }
 }
@@ -231,7 +231,7 @@ fn a_part_that_was_changed_on_its_way_is_noticed_before_the_copy_ends() {
     let writes = (0..3_u8).map(|key| (vec![0, key].into(), Some(vec![key; 1 << 20].into()))).collect();
     tables.store(Batch { writes, applied: applied(11) }, Durability::Checkpoint).expect("room");
     let mut rows = Rows::of(&tables).expect("they can be read");
-    let mut copy = Copy::begin(Arc::new(disk), Path::new(OTHER), Options::default()).expect("room");
+    let mut copy = SnapshotWriter::begin(Arc::new(disk), Path::new(OTHER), Options::default()).expect("room");
     for is_changed in [false, true] {
         let mut part = rows.page(1 << 20).expect("they can be read");
         if is_changed {
@@ -307,7 +307,7 @@ fn a_file_that_is_moved_away_is_missed_by_its_own_name_however_it_came_to_be() {
     let made = filled(&disk);
     let brought = copied(&disk, &mut Rows::of(&made).unwrap()).unwrap();
     brought.check_named().expect("a start would adopt it");
-    copy::adopt(&disk, Path::new(OTHER)).unwrap();
+    snapshot::adopt(&disk, Path::new(OTHER)).unwrap();
     for (tables, name) in [(&*made, Path::new(PATH)), (&brought, Path::new(OTHER))] {
         tables.check_named().unwrap();
         disk.rename(name, &name.with_extension("old")).unwrap();

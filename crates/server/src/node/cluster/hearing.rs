@@ -17,9 +17,9 @@ use tokio::sync::Notify;
 
 use super::remembering::OnDisk;
 use super::serving::Leasing;
-use super::suspects::Suspects;
+use super::corrupt_replicas::CorruptReplicas;
 use super::twins::Twins;
-use super::{Room, Seats, copies};
+use super::{Room, Seats, snapshots};
 use crate::node::Node;
 use crate::observe::codes;
 use crate::observe::pulse::Pulse;
@@ -31,7 +31,7 @@ use crate::peers::links::{Hears, Peer};
 #[derive(Debug)]
 pub(crate) struct Hearing {
     pub(crate) seats: Seats,
-    pub(crate) copies: Mailbox<copies::Job>,
+    pub(crate) copies: Mailbox<snapshots::Job>,
     /// Which copies did not fit.
     pub(crate) room: Room,
     /// Who lets this node serve, and whom it lets.
@@ -52,7 +52,7 @@ pub(crate) struct Hearing {
     /// Partitions whose replica here is closed.
     broken: Mutex<BTreeMap<(HubId, PartitionId), Broken>>,
     /// What some of them still know.
-    pub(crate) suspects: Suspects,
+    pub(crate) suspects: CorruptReplicas,
 }
 
 /// Why a partition's replica here is closed.
@@ -102,7 +102,7 @@ fn note(nodes: &mut BTreeSet<NodeId>, node: NodeId, is_among: bool) -> bool {
 }
 
 impl Hearing {
-    pub(crate) fn new(seats: Seats, copies: Mailbox<copies::Job>, leasing: Leasing) -> Self {
+    pub(crate) fn new(seats: Seats, copies: Mailbox<snapshots::Job>, leasing: Leasing) -> Self {
         Self {
             seats,
             copies,
@@ -116,7 +116,7 @@ impl Hearing {
             telling: Mutex::default(),
             on_disk: Mutex::default(),
             broken: Mutex::default(),
-            suspects: Suspects::default(),
+            suspects: CorruptReplicas::default(),
         }
     }
 

@@ -15,7 +15,7 @@ use engine::id::{HubId, PartitionId};
 use futures_util::future::join_all;
 use replication::{Membership, ReplicaId};
 use storage::GroupKey;
-use storage::tables::copy;
+use storage::tables::snapshot;
 
 use super::Broken;
 use super::following::{MEMBERS_WAIT, has_left, stays};
@@ -107,7 +107,7 @@ impl Node {
             self.recovered.lock().unwrap_or_else(PoisonError::into_inner).remove(group);
             let (hub, partition) = place_of(*group);
             let path = self.tables_path(hub, partition);
-            match copy::remove(&*self.platform.disk, &path) {
+            match snapshot::remove(&*self.platform.disk, &path) {
                 Ok(()) => gone.push(*group),
                 Err(error) => {
                     tracing::warn!(code = "OL-1004", path = %path.display(), %error, "the rows of a replica do not go");
@@ -142,7 +142,7 @@ impl Node {
     /// its rows cannot be put aside it stays halted, until the next look.
     pub(super) fn put_aside(&self, place: (HubId, PartitionId), key: GroupKey) {
         let path = self.tables_path(place.0, place.1);
-        if let Err(error) = copy::put_aside(&*self.platform.disk, &path, &path.with_extension("damaged")) {
+        if let Err(error) = snapshot::put_aside(&*self.platform.disk, &path, &path.with_extension("damaged")) {
             tracing::warn!(code = error.code(), %error, "the rows of a damaged replica do not go");
             return self.hearing.broke(place, Broken::Damaged(key));
         }

@@ -1,22 +1,22 @@
 //! What makes a node one of several: its replicas among those of others, and what the catalog says of
 //! all of them.
 //!
-//! - `seats`: the replicas of this node; [`copies`]: rows carried between replicas; `hearing`: what
+//! - `seats`: the replicas of this node; [`snapshots`]: rows carried between replicas; `hearing`: what
 //!   others say to them; `twins`: two processes of one node; `room`: a copy that does not fit; `reporting`: troubles
 //! - [`following`]: this node becomes what the catalog says; [`placing`]: where replicas should be;
 //!   `remembering`: what it said last; `believing`: whether it still knows that; `editions`: what all nodes know
-//! - `scrubber`: looks for rot; `mending`: a damaged replica is replaced; `suspects`: where too many are; [`watchdog`]: stalls
-//! - [`serving`]: whether this node may act for its partitions at all; `histories`: and by which history
+//! - `scrubber`: looks for rot; `mending`: a damaged replica is replaced; `corrupt_replicas`: where too many are; [`watchdog`]: stalls
+//! - [`serving`]: whether this node may act for its partitions at all; `lineages`: and by which history
 //! - `leases`: which site owns a hub, and what follows; [`leading`]: who should lead; `leaving`: an orderly end
 //!
 //! Not here: sessions (`peers`), consensus (`replication`).
 
 mod believing;
-pub mod copies;
+pub mod snapshots;
 mod editions;
 pub mod following;
 mod hearing;
-pub(crate) mod histories;
+pub(crate) mod lineages;
 pub mod leading;
 pub mod leases;
 mod leaving;
@@ -28,7 +28,7 @@ mod room;
 pub mod scrubber;
 mod seats;
 pub mod serving;
-pub mod suspects;
+pub mod corrupt_replicas;
 #[cfg(test)]
 mod tests;
 mod twins;

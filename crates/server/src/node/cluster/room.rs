@@ -2,7 +2,7 @@
 //!
 //! The node says that it lacks room, so that it is chosen for nothing more, and then asks the catalog for the move that
 //! would follow its loss. Only a replica that does not vote yet goes so: the one whose place it was to take votes on.
-//! Not here: a disk that has no room for the log (`log_writer`), and the copy itself (`copies`).
+//! Not here: a disk that has no room for the log (`log_writer`), and the copy itself (`snapshots`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use engine::id::{HubId, NodeId, PartitionId};
 
-use super::copies;
+use super::snapshots;
 use crate::partition::address::Address;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
@@ -61,14 +61,14 @@ impl Seats {
     }
 
     /// Takes what another node says to a replica of this one. Gives back what is for somebody else.
-    pub(crate) fn heard(&self, from: NodeId, frame: Frame, copies: &Mailbox<copies::Job>) -> Option<Frame> {
+    pub(crate) fn heard(&self, from: NodeId, frame: Frame, copies: &Mailbox<snapshots::Job>) -> Option<Frame> {
         match frame.kind {
             Some(Kind::Raft(message)) => match self.get(HubId(message.hub), PartitionId(message.partition)) {
                 Some((seat, address)) => deliver((&seat, &address), from, message),
                 None => return Some(Frame { kind: Some(Kind::Raft(message)), agreed: frame.agreed }),
             },
-            Some(Kind::Rows(part)) => copies.send(copies::Job::Part { from, part }),
-            Some(Kind::RowsTaken(taken)) => copies.send(copies::Job::Taken { from, taken }),
+            Some(Kind::Rows(part)) => copies.send(snapshots::Job::Part { from, part }),
+            Some(Kind::RowsTaken(taken)) => copies.send(snapshots::Job::Taken { from, taken }),
             // Whoever led may have stopped without a word to the group.
             Some(Kind::Leads(Leads { hub, partition, ended: true, .. })) => {
                 let here = self.get(HubId(hub), PartitionId(partition));

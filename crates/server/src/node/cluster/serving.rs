@@ -3,7 +3,7 @@
 //! What is said takes a few bytes for each node and seed, however many partitions there are, and neither an entry
 //! nor the disk: a seed lets others serve for as long as its process lives, whatever becomes of the catalog's
 //! group. Not here: what a lease is (`engine::serving`), what a leader does without one (`partition::replica`), and
-//! who says that a history is over (`histories`).
+//! who says that a history is over (`lineages`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +18,7 @@ use engine::serving::{Group, Lineages};
 use platform::Clock;
 use tokio::sync::Notify;
 
-use super::histories::Histories;
+use super::lineages::LineageStore;
 use crate::config;
 use crate::node::Node;
 use crate::node::layout::Layout;
@@ -105,8 +105,8 @@ struct Inside {
     /// Histories that are over. No replica that goes on with one is opened any more.
     over: Lineages,
     /// What this seed has on disk, and what it should have.
-    kept: Histories,
-    wanted: Histories,
+    kept: LineageStore,
+    wanted: LineageStore,
     /// Seeds that have said that nobody acts by an older history of a group.
     said_over: BTreeMap<(Group, Lineage), BTreeSet<NodeId>>,
 }
@@ -124,7 +124,7 @@ impl Leasing {
         settings: config::Serving,
         (me, links): (NodeId, Links),
         clock: Arc<dyn Clock>,
-        kept: Histories,
+        kept: LineageStore,
     ) -> Self {
         let serving =
             if links.are_some() { Serving::not_yet(Arc::clone(&clock)) } else { Serving::default() };
@@ -136,7 +136,7 @@ impl Leasing {
             clocks: Clocks::default(),
             round_trips: RoundTrips::default(),
             over: kept.lineages.clone(),
-            wanted: Histories { longest: settings.lease.max(kept.longest), ..kept.clone() },
+            wanted: LineageStore { longest: settings.lease.max(kept.longest), ..kept.clone() },
             kept,
             said_over: BTreeMap::new(),
         });
@@ -281,13 +281,13 @@ impl Leasing {
     }
 
     /// What is to be kept, if that is something else than what is.
-    pub(super) fn wanted(&self) -> Option<Histories> {
+    pub(super) fn wanted(&self) -> Option<LineageStore> {
         let inside = self.lock();
         (inside.wanted != inside.kept).then(|| inside.wanted.clone())
     }
 
     /// This is kept from now on.
-    pub(super) fn keeps(&self, kept: Histories) {
+    pub(super) fn keeps(&self, kept: LineageStore) {
         let at = now(&*self.clock);
         let mut inside = self.lock();
         kept.lineages.iter().for_each(|(group, lineage)| inside.seed.raise(group, lineage, at));

@@ -1,7 +1,7 @@
 //! A replica's seat in its group: which one it is, on which nodes the others are, and what is said to
 //! them.
 //!
-//! Not here: what a message means (`replication`), and writing the file of rows (`node::copies`).
+//! Not here: what a message means (`replication`), and writing the file of rows (`node::snapshots`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use engine::id::{HubId, NodeId, PartitionId};
 use platform::disk::Disk;
 use storage::GroupKey;
-use storage::tables::{Options, Tables, copy};
+use storage::tables::{Options, Tables, snapshot};
 
 use super::MembersWanted;
 use crate::peers::frame::{Kind, Raft};
@@ -214,7 +214,7 @@ impl Seat {
 
     /// They never came whole, or the log has no use for them. Their room may be the last of the disk.
     pub fn discard_brought(&self) {
-        if let Err(error) = copy::discard(&*self.disk, &self.path) {
+        if let Err(error) = snapshot::discard(&*self.disk, &self.path) {
             tracing::warn!(code = error.code(), %error, "a copy that is of no use stays until the next start");
         }
         self.end_bringing();
@@ -237,7 +237,7 @@ mod tests {
     fn a_copy_that_is_given_up_leaves_no_file_and_none_is_begun_for_a_replica_that_has_halted() {
         let seat = seat();
         assert!(seat.begin_bringing());
-        drop(copy::Copy::begin(Arc::clone(&seat.disk), &seat.path, Default::default()).expect("room"));
+        drop(snapshot::SnapshotWriter::begin(Arc::clone(&seat.disk), &seat.path, Default::default()).expect("room"));
         seat.discard_brought();
         assert_eq!(seat.disk.list("/data".as_ref()).expect("a directory").len(), 0);
         seat.halted();

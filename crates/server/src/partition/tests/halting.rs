@@ -3,7 +3,7 @@
 //! Not here: why it halts (`storage`), and who leads then (`agreement_tests`).
 
 use super::*;
-use crate::node::cluster::copies::{Copies, Job};
+use crate::node::cluster::snapshots::{SnapshotTransfers, Job};
 use crate::node::cluster::{Room, Seats};
 
 /// Who is told what when this meets a history that has rotted.
@@ -44,7 +44,7 @@ fn a_leader_whose_rows_are_too_damaged_to_begin_a_copy_makes_way() {
     outside.carry(&mut solo.partition, [2].into_iter());
     outside.copies.send(Job::Stop);
     let (clock, received) = (SimClock::new(Duration::ZERO), outside.metrics.partitions.copied_bytes.clone());
-    Copies::new(outside.copies.clone(), seats, Room::default(), Arc::new(clock), received).run();
+    SnapshotTransfers::new(outside.copies.clone(), seats, Room::default(), Arc::new(clock), received).run();
     assert!(outside.seat.is_damaged(), "it can be replaced");
     let mut heard = Vec::new();
     tray.mail().receive(&mut heard, || None);

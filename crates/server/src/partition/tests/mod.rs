@@ -24,7 +24,7 @@ use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 use platform::fault::{SimClock, SimDisk};
 use replication::{Group, ReplicaId};
-use storage::{Durability, GroupKey, NodeLog, Tables};
+use storage::{Durability, GroupKey, Wal, Tables};
 
 use super::address::{Address, Delivery};
 use super::core::{Partition, Parts, Tuning};
@@ -60,7 +60,7 @@ const KEY: GroupKey = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
 struct Solo {
     partition: Partition,
     tables: Arc<Tables>,
-    log: NodeLog,
+    log: Wal,
     now: Timestamp,
     performed: Vec<Perform>,
     settled: Vec<Settled>,
@@ -75,7 +75,7 @@ impl Solo {
         let disk: Arc<dyn platform::Disk> = Arc::clone(disk) as Arc<dyn platform::Disk>;
         disk.create_dir_all(Path::new("/data")).expect("a directory");
         let (log, mut recovered) =
-            NodeLog::open(Arc::clone(&disk), Path::new("/data/log"), storage::log::Options::small())
+            Wal::open(Arc::clone(&disk), Path::new("/data/log"), storage::log::Options::small())
                 .expect("a log");
         let tables = Arc::new(
             // Nothing is cached, so that rot is met where it is.

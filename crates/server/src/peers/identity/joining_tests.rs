@@ -357,7 +357,7 @@ fn a_log_and_an_identity_that_have_run_together_run_with_no_other_and_not_alone(
         let found = |files: &Files| found(files, "a", "127.0.0.1:1", NOW, &SimEntropy::new(1));
         let kept = found(&files).expect("a cluster");
         let log = Path::new(DATA).join("log");
-        drop(storage::NodeLog::open(Arc::clone(&disk), &log, storage::log::Options::small()).expect("room"));
+        drop(storage::Wal::open(Arc::clone(&disk), &log, storage::log::Options::small()).expect("room"));
         files.has_run(&kept).expect("room");
         let remove = move |file: &str| disk.remove(&Path::new(DATA).join(file)).expect("it is there");
         (files, kept, remove, found)

@@ -5,11 +5,11 @@ use std::path::Path;
 use engine::id::HubId;
 use engine::partition::command::Terminate;
 use platform::Disk as _;
-use storage::{GroupKey, NodeLog, Recovered, Roster};
+use storage::{GroupKey, Wal, Recovered, Roster};
 
 use super::leading::{end, three};
 use super::*;
-use crate::doctor::{Finding, Glass, examine_on};
+use crate::doctor::{Finding, OverlayDisk, examine_on};
 use crate::node::access::deed;
 use crate::node::layout::VotersOf;
 use crate::node::opening::{CATALOG, place_of};
@@ -107,7 +107,7 @@ async fn replicas_whose_log_has_rotted_are_replaced_by_the_others() {
 fn end_apart(disk: &platform::fault::SimDisk, group: GroupKey) {
     let options = storage::log::Options { segment_bytes: 1 << 20, ..Default::default() };
     let (mut log, _) =
-        NodeLog::open(Arc::new(disk.clone()), Path::new("/data/log"), options).expect("it opens");
+        Wal::open(Arc::new(disk.clone()), Path::new("/data/log"), options).expect("it opens");
     log.append(&[storage::Record::Opened { group }]).expect("it has ended");
     // More bytes than `rot_log` steps over.
     let last = storage::Record::State { group, state: vec![7_u8; 100].into() };
@@ -147,7 +147,7 @@ async fn a_replica_whose_end_has_rotted_with_the_beginning_of_its_successor_is_e
     let (old, new, other) = (key(0, 3), key(0, 7), key(1, 4));
     let disk = platform::fault::SimDisk::new(2);
     let options = storage::log::Options { segment_bytes: 1 << 20, ..Default::default() };
-    let (mut log, _) = NodeLog::open(Arc::new(disk.clone()), Path::new("/data/log"), options).expect("room");
+    let (mut log, _) = Wal::open(Arc::new(disk.clone()), Path::new("/data/log"), options).expect("room");
     log.append(&[Opened { group: old }, Opened { group: other }]).expect("room");
     // More bytes than `rot_log` steps over.
     let vote = State { group: other, state: vec![7_u8; 100].into() };
@@ -171,7 +171,7 @@ async fn a_node_with_replicas_and_no_catalog_that_has_lost_its_identity_founds_n
     let disk = platform::fault::SimDisk::new(1);
     let options = storage::log::Options::default;
     let (mut log, _) =
-        NodeLog::open(Arc::new(disk.clone()), Path::new("/data/log"), options()).expect("room");
+        Wal::open(Arc::new(disk.clone()), Path::new("/data/log"), options()).expect("room");
     let group = GroupKey { partition: 1 << 32, lineage: 1, replica: 7 };
     log.append(&[storage::Record::Opened { group }]).and_then(|()| log.close()).expect("room");
     let net = Net::new();
@@ -209,8 +209,8 @@ async fn nobody_follows_a_first_node_that_is_put_back_to_when_it_was_alone() {
 
 /// What a start would find in the log; the disk stays as it is.
 fn found_on(disk: &platform::fault::SimDisk) -> Result<Recovered, storage::Error> {
-    let glass = Arc::new(Glass::new(Arc::new(disk.clone())));
-    Ok(NodeLog::open(glass, Path::new("/data/log"), storage::log::Options::default())?.1)
+    let glass = Arc::new(OverlayDisk::new(Arc::new(disk.clone())));
+    Ok(Wal::open(glass, Path::new("/data/log"), storage::log::Options::default())?.1)
 }
 
 /// Flips the last bit of the log with which it is found as wanted. What a later record says again may rot without harm.

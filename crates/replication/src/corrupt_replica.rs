@@ -4,7 +4,7 @@
 //! last entry. A candidate with a state whose log is at least as far has all that the suspect could have helped to
 //! commit; once one asks for its vote, the suspect may give up what it has and begin *blank*, under its own number
 //! ([`crate::Group::open_blank`]). It is in doubt then, and votes for nobody below its *floor*, the last entry that it
-//! had (`driver::doubt`). After Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018.
+//! had (`driver::recovery`). After Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018.
 //!
 //! Not here: finding damage (`storage`), and replacing a replica where the others have a leader (the caller).
 
@@ -12,18 +12,18 @@ use bytes::Bytes;
 use prost::Message as _;
 use storage::{GroupKey, Remains};
 
-use crate::format::{Doubt, EntryBytes, StateBytes};
+use crate::format::{UnverifiedTail, EntryBytes, StateBytes};
 use crate::types::{LogId, ReplicaId};
 use crate::wire::{self, Heard};
 
 /// What a damaged replica still knows of itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Suspect {
+pub struct CorruptReplica {
     group: GroupKey,
-    pub(crate) doubt: Doubt,
+    pub(crate) doubt: UnverifiedTail,
 }
 
-impl Suspect {
+impl CorruptReplica {
     /// From how its log ended; `None`: that cannot be read.
     pub fn of(group: GroupKey, remains: &Remains) -> Option<Self> {
         let state = StateBytes::decoded(&remains.state).ok()?;
@@ -31,7 +31,7 @@ impl Suspect {
         let last = LogId { term: entry.term, index: remains.index };
         // Another replica's state may have taken the log's place since, and it may have been blank before.
         let floor = last.max(state.compacted()).max(state.doubt().floor);
-        Some(Self { group, doubt: Doubt { term: state.term.max(floor.term), floor } })
+        Some(Self { group, doubt: UnverifiedTail { term: state.term.max(floor.term), floor } })
     }
 
     /// The last entry that it had.

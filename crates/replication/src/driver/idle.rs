@@ -20,7 +20,7 @@ use crate::wire::Kind;
 
 /// See the file's header.
 #[derive(Debug, Default)]
-pub(super) struct Dozing {
+pub(super) struct IdleState {
     /// Ticks since this leader was asked for anything.
     idle: u32,
     /// Those that have said since then that they doze.
@@ -57,7 +57,7 @@ impl Driver {
 
     /// Something happens to this replica: its clock goes at the usual pace.
     pub(super) fn stir(&mut self) {
-        self.dozing = Dozing::default();
+        self.dozing = IdleState::default();
     }
 
     pub(super) fn grow_idle(&mut self) {

@@ -21,7 +21,7 @@ use crate::peers::links::Lane;
 
 /// What a seed keeps.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Histories {
+pub(crate) struct LineageStore {
     /// Of groups that have begun a new one.
     pub(super) lineages: Lineages,
     /// For how long it has let anybody serve at most; zero: it never has.
@@ -30,11 +30,11 @@ pub(crate) struct Histories {
 
 /// The file.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Kept {
-    /// See [`Histories::lineages`].
+struct LineageFile {
+    /// See [`LineageStore::lineages`].
     #[prost(message, repeated, tag = "1")]
     begun: Vec<Begun>,
-    /// See [`Histories::longest`], in milliseconds.
+    /// See [`LineageStore::longest`], in milliseconds.
     #[prost(uint64, tag = "2")]
     longest: u64,
     /// Of both.
@@ -42,9 +42,9 @@ struct Kept {
     mark: u64,
 }
 
-impl From<&Histories> for Kept {
-    fn from(histories: &Histories) -> Self {
-        let Histories { lineages, longest } = histories;
+impl From<&LineageStore> for LineageFile {
+    fn from(histories: &LineageStore) -> Self {
+        let LineageStore { lineages, longest } = histories;
         let longest = u64::try_from(longest.as_millis()).unwrap_or(u64::MAX);
         Self { begun: lineages.iter().map(Begun::from).collect(), longest, mark: !lineages.mark() ^ longest }
     }
@@ -67,10 +67,10 @@ pub(crate) fn path(data_dir: &Path) -> PathBuf {
 }
 
 /// What a seed has kept.
-pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> std::io::Result<Histories> {
+pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> std::io::Result<LineageStore> {
     let path = path(data_dir);
     if !disk.exists(&path)? {
-        return Ok(Histories::default());
+        return Ok(LineageStore::default());
     }
     let file = disk.open(&path, Mode::Read)?;
     let mut bytes = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX)];
@@ -78,10 +78,10 @@ pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> std::io::Result<Historie
     let damaged = |why: String| {
         std::io::Error::new(std::io::ErrorKind::InvalidData, format!("{} is damaged: {why}", path.display()))
     };
-    let kept = Kept::decode(&bytes[..]).map_err(|error| damaged(error.to_string()))?;
+    let kept = LineageFile::decode(&bytes[..]).map_err(|error| damaged(error.to_string()))?;
     let lineages = kept.begun.iter().copied().map(Into::into).collect();
-    let histories = Histories { lineages, longest: Duration::from_millis(kept.longest) };
-    if Kept::from(&histories) == kept {
+    let histories = LineageStore { lineages, longest: Duration::from_millis(kept.longest) };
+    if LineageFile::from(&histories) == kept {
         Ok(histories)
     } else {
         Err(damaged("it is not as it was written".to_owned()))
@@ -126,7 +126,7 @@ impl Node {
     pub(super) fn keep_histories(&self) {
         let leasing = &self.hearing.leasing;
         let Some(histories) = leasing.wanted() else { return };
-        let kept = Kept::from(&histories);
+        let kept = LineageFile::from(&histories);
         let (disk, path) = (&self.platform.disk, path(&self.config.node.data_dir));
         match tokio::task::block_in_place(|| replace(&**disk, &path, &kept.encode_to_vec())) {
             Ok(()) => leasing.keeps(histories),

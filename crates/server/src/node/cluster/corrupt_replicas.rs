@@ -2,7 +2,7 @@
 //!
 //! Nobody leads there, so nobody can replace them (`mending`). Each begins blank once a candidate shows that it has all
 //! that this one had, and the leader that they elect fills it again. That needs no catalog: it may be the catalog's own.
-//! Not here: why that is safe (`replication::Suspect`).
+//! Not here: why that is safe (`replication::CorruptReplica`).
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use engine::id::{HubId, NodeId, PartitionId};
 use platform::Disk;
-use replication::{LogId, ReplicaId, Suspect};
-use storage::tables::copy;
+use replication::{LogId, ReplicaId, CorruptReplica};
+use storage::tables::snapshot;
 use storage::{GroupKey, Remains};
 use tokio::sync::Notify;
 
@@ -26,38 +26,38 @@ use crate::peers::frame::Raft;
 
 /// See the file's header.
 #[derive(Debug, Default)]
-pub struct Suspects {
-    inside: Mutex<Inside>,
+pub struct CorruptReplicas {
+    inside: Mutex<Inner>,
     covered: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Inside {
-    all: BTreeMap<GroupKey, Suspect>,
+struct Inner {
+    all: BTreeMap<GroupKey, CorruptReplica>,
     /// Those that a candidate has covered since it was looked, with their floors.
     covered: BTreeMap<GroupKey, LogId>,
 }
 
-impl Suspects {
-    fn lock(&self) -> MutexGuard<'_, Inside> {
+impl CorruptReplicas {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         // Each step leaves it whole.
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The node log has found so much of its damaged groups.
     pub fn found(&self, remains: &BTreeMap<GroupKey, Remains>) {
-        let all = remains.iter().filter_map(|(key, remains)| Some((*key, Suspect::of(*key, remains)?)));
+        let all = remains.iter().filter_map(|(key, remains)| Some((*key, CorruptReplica::of(*key, remains)?)));
         self.lock().all = all.collect();
     }
 
     /// What a replica knows of itself, if its log is damaged. Given once: from then on the new log has it.
-    pub fn take(&self, key: GroupKey) -> Option<Suspect> {
+    pub fn take(&self, key: GroupKey) -> Option<CorruptReplica> {
         self.lock().all.remove(&key)
     }
 
     /// A message came for a replica that is not open.
     pub fn heard(&self, message: &Raft) {
-        let Inside { all, covered } = &mut *self.lock();
+        let Inner { all, covered } = &mut *self.lock();
         for (key, suspect) in all.iter() {
             let is_meant = place_of(*key) == (HubId(message.hub), PartitionId(message.partition));
             if is_meant && suspect.is_covered_by(ReplicaId(message.from), message.bytes.clone()) {
@@ -136,9 +136,9 @@ pub fn clear(disk: &dyn Disk, path: &Path, floor: LogId) -> Result<(), storage::
     let aside = path.with_extension(format!("{}.damaged", floor.index));
     let unknown = |source| storage::Error::Io { doing: "look for", path: aside.clone(), source };
     if disk.exists(&aside).map_err(unknown)? {
-        copy::remove(disk, path)
+        snapshot::remove(disk, path)
     } else {
-        copy::put_aside(disk, path, &aside)
+        snapshot::put_aside(disk, path, &aside)
     }
 }
 

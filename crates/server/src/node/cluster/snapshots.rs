@@ -3,7 +3,7 @@
 //! A copy goes in parts, of which only a few are on their way at once, so that a slow receiver costs
 //! no memory. A sender that hears nothing asks, behind all that it has sent, and sends again what was lost: a copy
 //! outlives a broken session. One whose sender or receiver is gone is begun again by the leader, which says with every
-//! tick who needs one. Not here: who needs rows and when they count (`partition`), the files (`storage::tables::copy`).
+//! tick who needs one. Not here: who needs rows and when they count (`partition`), the files (`storage::tables::snapshot`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use platform::clock::Clock;
 use prometheus_client::metrics::counter::Counter;
 use replication::Membership;
 use storage::Applied;
-use storage::tables::copy::{Copy, Rows, Totals};
+use storage::tables::snapshot::{SnapshotWriter, Rows, Totals};
 
 use super::room::Room;
 use super::seats::Seats;
@@ -24,7 +24,7 @@ use crate::partition::core::Halt;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
 use crate::partition::replica::Seat;
-use crate::peers::frame::{self, CopyBegin, CopyEnd, Kind, Row, RowsTaken};
+use crate::peers::frame::{self, SnapshotBegin, SnapshotEnd, Kind, Row, RowsTaken};
 use crate::peers::links::Lane;
 
 /// Bytes of rows in one part, about; one row may be larger.
@@ -122,7 +122,7 @@ struct Receiving {
     copy: u64,
     seat: Arc<Seat>,
     address: Address,
-    file: Copy,
+    file: SnapshotWriter,
     applied: Applied,
     members: Membership,
     next: u32,
@@ -141,7 +141,7 @@ struct Resting {
 
 /// See the file's header.
 #[derive(Debug)]
-pub(crate) struct Copies {
+pub(crate) struct SnapshotTransfers {
     mailbox: Mailbox<Job>,
     seats: Seats,
     room: Room,
@@ -155,7 +155,7 @@ pub(crate) struct Copies {
     received: Counter,
 }
 
-impl Copies {
+impl SnapshotTransfers {
     pub(crate) fn new(
         mailbox: Mailbox<Job>,
         seats: Seats,
@@ -323,7 +323,7 @@ impl Copies {
     }
 
     /// All parts are there: the partition decides whether they count.
-    fn whole(&mut self, place: (HubId, PartitionId), end: &CopyEnd) {
+    fn whole(&mut self, place: (HubId, PartitionId), end: &SnapshotEnd) {
         let Some(receiving) = self.receiving.remove(&place) else { return };
         let Receiving { seat, address, file, applied, members, .. } = receiving;
         let index = applied.index;
@@ -417,12 +417,12 @@ impl Sending {
         let Send { rows, members, .. } = &mut self.send;
         let begin = (self.next == 0).then(|| {
             let Applied { index, term, meta } = rows.applied();
-            CopyBegin { index, term, meta, members: members.encode(), bytes: rows.bytes().unwrap_or(0) }
+            SnapshotBegin { index, term, meta, members: members.encode(), bytes: rows.bytes().unwrap_or(0) }
         });
         let page = rows.page(PART_BYTES)?;
         let (totals, digest) = (rows.totals(), Some(rows.digest_so_far()));
         self.ended = page.is_empty();
-        let end = self.ended.then_some(CopyEnd { rows: totals.rows, digest: totals.digest });
+        let end = self.ended.then_some(SnapshotEnd { rows: totals.rows, digest: totals.digest });
         let part = self.next;
         self.next += 1;
         let rows = page.into_iter().map(|(key, value)| Row { key, value }).collect();
@@ -436,7 +436,7 @@ impl Receiving {
         from: NodeId,
         copy: u64,
         (seat, address): (&Arc<Seat>, Address),
-        begin: &CopyBegin,
+        begin: &SnapshotBegin,
         room: &Room,
     ) -> Option<Self> {
         let members = Membership::decode(begin.members.clone())?;
@@ -446,7 +446,7 @@ impl Receiving {
         if !room.admits(seat, begin.bytes) || !seat.begin_bringing() {
             return None;
         }
-        match Copy::begin(Arc::clone(&seat.disk), &seat.path, seat.options.clone()) {
+        match SnapshotWriter::begin(Arc::clone(&seat.disk), &seat.path, seat.options.clone()) {
             Ok(file) => {
                 let (seat, heard) = (Arc::clone(seat), Duration::ZERO);
                 Some(Self { from, copy, seat, address, file, applied, members, next: 0, heard })

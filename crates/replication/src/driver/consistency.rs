@@ -21,9 +21,9 @@ const KEPT_MAX: usize = 8;
 
 /// What replicas say by position, this one among them.
 #[derive(Debug, Default)]
-pub(super) struct Agreement(BTreeMap<u64, BTreeMap<ReplicaId, Sum>>);
+pub(super) struct ConsistencyCheck(BTreeMap<u64, BTreeMap<ReplicaId, Sum>>);
 
-impl Agreement {
+impl ConsistencyCheck {
     fn put(&mut self, from: ReplicaId, sum: Sum) {
         self.0.entry(sum.upto).or_default().insert(from, sum);
         while self.0.len() > KEPT_MAX {
@@ -118,7 +118,7 @@ mod tests {
 
     /// Whether replica 1 is contradicted by what all of them say.
     fn is_wrong(said: [Option<Sum>; 3]) -> bool {
-        let mut agreement = Agreement::default();
+        let mut agreement = ConsistencyCheck::default();
         for (voter, sum) in VOTERS.into_iter().zip(said) {
             sum.into_iter().for_each(|sum| agreement.put(voter, sum));
         }
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_difference_is_disputed_until_a_majority_agrees_or_the_other_is_gone() {
-        let mut agreement = Agreement::default();
+        let mut agreement = ConsistencyCheck::default();
         agreement.put(VOTERS[0], sum(5));
         agreement.put(VOTERS[1], sum(6));
         agreement.put(VOTERS[0], Sum { upto: 16, value: 7 });
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn old_positions_are_forgotten() {
-        let mut agreement = Agreement::default();
+        let mut agreement = ConsistencyCheck::default();
         (0..100).for_each(|upto| agreement.put(VOTERS[1], Sum { upto, ..sum(1) }));
         assert_eq!((agreement.0.len(), agreement.0.first_key_value().map(|(upto, _)| *upto)), (8, Some(92)));
     }

@@ -24,7 +24,7 @@ use crate::format::v1::{self, Append, Closed, Fact, HEADER_LEN, Header, Place, f
 use crate::mutants;
 
 /// The log of one node. Invariant: after a failed write or sync it accepts nothing for ever.
-pub struct NodeLog {
+pub struct Wal {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
     pub(super) options: Options,
@@ -54,7 +54,7 @@ pub struct NodeLog {
     pub(super) usage: Usage,
 }
 
-impl fmt::Debug for NodeLog {
+impl fmt::Debug for Wal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NodeLog")
             .field("dir", &self.dir)
@@ -63,7 +63,7 @@ impl fmt::Debug for NodeLog {
     }
 }
 
-impl NodeLog {
+impl Wal {
     /// Opens or creates the log in `dir` and reads back all that it holds. What is handed out is
     /// durable, even what the process before did not live to sync; but where a group may be missing it is only to be
     /// looked at: nothing is written, and the log takes nothing.

@@ -14,7 +14,7 @@ use platform::{Disk, File};
 use redb::{Database, OwnedRange, ReadableDatabase as _};
 
 use super::file::{FACTS, ROWS, Tables, Trouble, facts_of, in_order, verified};
-use super::gathering::{Gathering, LONG_BYTES};
+use super::coalescing::{CoalescingFile, LONG_BYTES};
 use super::row::{self, Facts};
 use super::{Applied, Batch, Durability, Options};
 use crate::directory;
@@ -84,7 +84,7 @@ impl Rows {
         Totals { rows: self.facts.rows, digest: self.facts.digest }
     }
 
-    /// The sum of the checksums of the rows that were read so far: see [`Copy::check`].
+    /// The sum of the checksums of the rows that were read so far: see [`SnapshotWriter::check`].
     pub fn digest_so_far(&self) -> u64 {
         self.read.digest
     }
@@ -128,7 +128,7 @@ impl Rows {
 
 /// A copy in the making, beside the file whose place it is for.
 #[derive(Debug)]
-pub struct Copy {
+pub struct SnapshotWriter {
     tables: Tables,
     /// What the tables are called and opened with once they are whole.
     whole: (PathBuf, Options, Arc<dyn File>),
@@ -143,14 +143,14 @@ const SYNC_BYTES: usize = 896 << 10;
 /// their checksums, and written again.
 const CACHE_BYTES: usize = 8 * SYNC_BYTES;
 
-impl Copy {
+impl SnapshotWriter {
     /// Begins a copy for the place of `path`; an earlier one is thrown away.
     pub fn begin(disk: Arc<dyn Disk>, path: &Path, options: Options) -> Result<Self, Error> {
         discard(&*disk, path)?;
         let mut tables =
             Tables::open(disk, &beside(path), Options { cache_bytes: CACHE_BYTES, ..options.clone() })?;
         let file = Arc::clone(&tables.backend.file);
-        tables.backend.file = Arc::new(Gathering::new(Arc::clone(&file)));
+        tables.backend.file = Arc::new(CoalescingFile::new(Arc::clone(&file)));
         tables.give_up();
         Ok(Self { tables, whole: (path.to_owned(), options, file), gathered: Vec::new(), gathered_bytes: 0 })
     }

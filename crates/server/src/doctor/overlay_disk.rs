@@ -16,13 +16,13 @@ const PAGE_BYTES: usize = 4096;
 
 /// Real files below, changes above.
 #[derive(Debug)]
-pub(crate) struct Glass {
+pub(crate) struct OverlayDisk {
     below: Arc<dyn Disk>,
     /// Files that were opened, created or renamed; `None` hides a real one.
     above: Mutex<BTreeMap<PathBuf, Option<Arc<Copy>>>>,
 }
 
-impl Glass {
+impl OverlayDisk {
     pub(crate) fn new(below: Arc<dyn Disk>) -> Self {
         Self { below, above: Mutex::default() }
     }
@@ -48,7 +48,7 @@ fn missing(path: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, path.display().to_string())
 }
 
-impl Disk for Glass {
+impl Disk for OverlayDisk {
     fn open(&self, path: &Path, mode: Mode) -> io::Result<Arc<dyn File>> {
         let existing = self.existing(path)?;
         match (existing, mode) {
@@ -261,7 +261,7 @@ mod tests {
         let path = Path::new("/f");
         let real = disk.open(path, Mode::Create).expect("a new file");
         real.write_at(&[7; 10_000], 0).expect("room");
-        let glass = Glass::new(Arc::clone(&disk));
+        let glass = OverlayDisk::new(Arc::clone(&disk));
         let file = glass.open(path, Mode::ReadWrite).expect("it is there");
         file.write_at(&[9; 5_000], 4_000).expect("memory");
         assert_eq!(read(&*file, 3_999, 2), [7, 9]);

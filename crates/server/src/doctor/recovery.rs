@@ -1,25 +1,25 @@
 //! Replicas in doubt on a node that is stopped: which they are, and ending their doubt at a person's word.
 //!
-//! Not here: what that risks (`replication::Doubted`), and asking the person (the binary).
+//! Not here: what that risks (`replication::RecoveringReplica`), and asking the person (the binary).
 
 use std::path::Path;
 use std::sync::Arc;
 
 use platform::disk::Disk;
-use replication::Doubted;
-use storage::{Error, NodeLog, Recovered, Roster};
+use replication::RecoveringReplica;
+use storage::{Error, Wal, Recovered, Roster};
 
-use super::{Finding, Glass, open_log};
+use super::{Finding, OverlayDisk, open_log};
 use crate::observe::codes;
 
-fn doubted(found: &Recovered) -> Vec<Doubted> {
+fn doubted(found: &Recovered) -> Vec<RecoveringReplica> {
     let groups = found.groups.iter().filter(|_| found.roster == Roster::Complete);
-    groups.filter_map(|(group, log)| Doubted::of(*group, log)).collect()
+    groups.filter_map(|(group, log)| RecoveringReplica::of(*group, log)).collect()
 }
 
 /// One finding for each replica whose doubt could be ended.
 pub(super) fn findings(found: &Recovered) -> Vec<Finding> {
-    let finding = |replica: &Doubted| Finding {
+    let finding = |replica: &RecoveringReplica| Finding {
         place: format!("group {}", replica.group()),
         detail: format!("cannot tell whether it had acknowledged entries after {}", replica.last().index),
         code: Some(&codes::REPLICA_IN_DOUBT),
@@ -31,7 +31,7 @@ pub(super) fn findings(found: &Recovered) -> Vec<Finding> {
 /// the log cannot be read, no file is changed.
 pub fn end_doubt(data: &Path) -> Result<Vec<Finding>, Error> {
     let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(platform::real::RealDisk), data.join("log"));
-    let (_, seen) = open_log(Arc::new(Glass::new(Arc::clone(&disk))), &dir)?;
+    let (_, seen) = open_log(Arc::new(OverlayDisk::new(Arc::clone(&disk))), &dir)?;
     if doubted(&seen).is_empty() {
         return Ok(Vec::new());
     }
@@ -40,13 +40,13 @@ pub fn end_doubt(data: &Path) -> Result<Vec<Finding>, Error> {
 }
 
 /// The same in a log that was just opened, which is closed. After a crash all doubts are ended, or none.
-pub fn end_doubt_in(mut log: NodeLog, found: &Recovered) -> Result<Vec<Finding>, Error> {
+pub fn end_doubt_in(mut log: Wal, found: &Recovered) -> Result<Vec<Finding>, Error> {
     let replicas = doubted(found);
-    log.append(&replicas.iter().map(Doubted::end).collect::<Vec<_>>())?;
+    log.append(&replicas.iter().map(RecoveringReplica::end).collect::<Vec<_>>())?;
     if !crate::partition::mutants::active("end-of-doubt-not-durable") {
         log.close()?;
     }
-    let finding = |replica: &Doubted| Finding {
+    let finding = |replica: &RecoveringReplica| Finding {
         place: format!("group {}", replica.group()),
         detail: format!("its doubt is ended: entry {} counts as its last", replica.last().index),
         code: None,

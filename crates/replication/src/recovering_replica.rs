@@ -4,7 +4,7 @@
 //! acknowledged and has rotted, and only the lost replica had it too, it is gone. One that began blank and is below its
 //! floor *knows* that it lacks something, and keeps its doubt.
 //!
-//! Not here: what doubt does to votes, and how it ends by itself (`driver::doubt`).
+//! Not here: what doubt does to votes, and how it ends by itself (`driver::recovery`).
 
 use prost::Message as _;
 use storage::log::Tail;
@@ -15,13 +15,13 @@ use crate::types::LogId;
 
 /// A replica that is not open, and would open in doubt among other voters.
 #[derive(Debug, Clone)]
-pub struct Doubted {
+pub struct RecoveringReplica {
     group: GroupKey,
     state: StateBytes,
     last: LogId,
 }
 
-impl Doubted {
+impl RecoveringReplica {
     /// From its log; `None`: it has no doubt that a person may end, or cannot be read.
     pub fn of(group: GroupKey, log: &GroupLog) -> Option<Self> {
         let state = StateBytes::decoded(log.state.as_ref().filter(|_| !log.sealed)?).ok()?;
@@ -57,24 +57,24 @@ mod tests {
 
     use super::*;
     use crate::Membership;
-    use crate::format::Doubt;
+    use crate::format::UnverifiedTail;
 
     const GROUP: GroupKey = GroupKey { partition: 1, lineage: 1, replica: 1 };
     const LAST: LogId = LogId { term: 4, index: 20 };
 
-    fn state(doubt: Doubt) -> bytes::Bytes {
+    fn state(doubt: UnverifiedTail) -> bytes::Bytes {
         let hard = HardState { term: 5, vote: 2, commit: LAST.index, ..HardState::default() };
         StateBytes::of(&hard, &Membership::default(), LAST, doubt).encoded()
     }
 
     fn ended(term: u64, floor: LogId, tail: Tail) -> Option<Record> {
-        let log = GroupLog { state: Some(state(Doubt { term, floor })), tail, ..GroupLog::default() };
-        Doubted::of(GROUP, &log).as_ref().map(Doubted::end)
+        let log = GroupLog { state: Some(state(UnverifiedTail { term, floor })), tail, ..GroupLog::default() };
+        RecoveringReplica::of(GROUP, &log).as_ref().map(RecoveringReplica::end)
     }
 
     #[test]
     fn doubt_is_ended_before_and_after_a_start_has_taken_it_up_and_nothing_else_changes() {
-        let sure = Some(Record::State { group: GROUP, state: state(Doubt::default()) });
+        let sure = Some(Record::State { group: GROUP, state: state(UnverifiedTail::default()) });
         assert_eq!(ended(0, LogId::default(), Tail::Cut), sure);
         assert_eq!(ended(LAST.term, LogId::default(), Tail::Whole), sure);
         assert_eq!(ended(LAST.term - 1, LogId::default(), Tail::Whole), None, "it is over");

@@ -17,12 +17,12 @@ type Writes = BTreeMap<u64, Vec<u8>>;
 
 /// See the file's header. The error of a write may be that of a later call.
 #[derive(Debug)]
-pub(super) struct Gathering {
+pub(super) struct CoalescingFile {
     file: Arc<dyn File>,
     waiting: Mutex<Writes>,
 }
 
-impl Gathering {
+impl CoalescingFile {
     pub(super) fn new(file: Arc<dyn File>) -> Self {
         Self { file, waiting: Mutex::default() }
     }
@@ -50,7 +50,7 @@ fn end(offset: u64, bytes: &[u8]) -> u64 {
     offset.saturating_add(bytes.len() as u64)
 }
 
-impl File for Gathering {
+impl File for CoalescingFile {
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
         self.written()?.read_at(bytes, offset)
     }
@@ -100,7 +100,7 @@ mod tests {
         let pairs = places.iter().flat_map(|first| places.map(|second| (*first, second)));
         for writes in pairs.flat_map(|(first, second)| places.map(|third| [first, second, third])) {
             let file = SimDisk::new(1).open(Path::new("/file"), Mode::CreateNew).unwrap();
-            let gathering = Gathering::new(Arc::clone(&file));
+            let gathering = CoalescingFile::new(Arc::clone(&file));
             let mut wanted = vec![0; 2 * LONG_BYTES];
             gathering.write_at(&wanted, 0).unwrap();
             for (mark, (offset, len)) in (1..).zip(writes) {

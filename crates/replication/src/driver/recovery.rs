@@ -7,7 +7,7 @@
 //! by enough others ([`elects`]); and with an entry of such a leader doubt ends
 //! ([`Driver::is_doubtful`]). A group of which all replicas are up is never stopped by it.
 //! A disk that lied may leave no cut tail, only a short log: the leader's heartbeats show it ([`Driver::refused`]).
-//! One that began blank ([`crate::Suspect`]) knows what it has lost, and elects nobody who lacks that, nor itself.
+//! One that began blank ([`crate::CorruptReplica`]) knows what it has lost, and elects nobody who lacks that, nor itself.
 //!
 //! Not here: finding out that a tail was cut off (`storage`).
 
@@ -18,9 +18,9 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::Driver;
 use crate::error::{Error, Refusal};
-use crate::format::Doubt;
+use crate::format::UnverifiedTail;
 use crate::mutants;
-use crate::types::{Config, LogId, Proof, ReplicaId};
+use crate::types::{Config, LogId, SyncLevel, ReplicaId};
 
 /// So many heartbeats in a row are no message that was garbled.
 const HEARTBEATS_BEYOND_MAX: u8 = 3;
@@ -55,7 +55,7 @@ fn elects(voters: usize, votes: usize, firm: usize) -> bool {
     firm >= majority || votes >= shares_two_with_any_majority.clamp(majority, voters.max(majority))
 }
 
-impl Doubt {
+impl UnverifiedTail {
     /// The term in which it goes on. Whoever leads in the doubted one counts on what may be lost, and is not to go on;
     /// a later leader is elected without this replica's word. Before the first term there was nothing to lose.
     pub(super) fn next_term(self) -> u64 {
@@ -82,9 +82,9 @@ impl Driver {
     /// How durable terms and votes have to be. Where others hear of them they are vouched for, so they
     /// are never in a tail that is cut off: what may be lost are only entries of the leader of the
     /// last term.
-    pub(super) fn proof(&self) -> Proof {
+    pub(super) fn proof(&self) -> SyncLevel {
         let is_heard = self.is_below_floor() || !self.members().is_only_voter(self.replica());
-        if is_heard && !mutants::active("vote-leaves-unvouched") { Proof::Vouched } else { Proof::Synced }
+        if is_heard && !mutants::active("vote-leaves-unvouched") { SyncLevel::Vouched } else { SyncLevel::Synced }
     }
 
     /// See [`crate::Group::is_doubtful`]. An entry of a term above the doubted one came from a leader

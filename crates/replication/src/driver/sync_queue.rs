@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 
 /// A queue of things, each with the number of the output that must be durable first.
 #[derive(Debug)]
-pub(super) struct Held<T>(VecDeque<(u64, T)>);
+pub(super) struct SyncQueue<T>(VecDeque<(u64, T)>);
 
-impl<T> Held<T> {
+impl<T> SyncQueue<T> {
     pub(super) fn new() -> Self {
         Self(VecDeque::new())
     }
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn nothing_overtakes_what_was_held_before_it() {
-        let mut held = Held::new();
+        let mut held = SyncQueue::new();
         held.hold(2, 'a');
         held.hold(1, 'b');
         assert_eq!(held.next(1), None);
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn the_oldest_go_where_there_are_too_many() {
-        let mut held = Held::new();
+        let mut held = SyncQueue::new();
         "abc".chars().for_each(|thing| held.hold(1, thing));
         held.keep_newest(2);
         assert_eq!((held.next(1), held.next(1), held.next(1)), (Some('b'), Some('c'), None));
