@@ -11,7 +11,7 @@
 //! All of it is in the audit log. Not here: who may approve (`server`).
 
 use crate::catalog::rows::{self, approval_key};
-use crate::catalog::{Command, Refusal, SetCharter, State};
+use crate::catalog::{Command, Refusal, SetClusterSettings, State};
 use crate::partition::command::Moment;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
@@ -68,10 +68,10 @@ impl Row for Approval {}
 /// Whether a command needs a second person where the charter says so; to let one person alone do such things again
 /// does too.
 fn is_grave(command: &Command) -> bool {
-    if let Command::NoteDeed(note) = command {
+    if let Command::RecordAuditEvent(note) = command {
         return GRAVE.contains(&&*note.verb);
     }
-    matches!(command, Command::RemoveHub(_) | Command::SetCharter(SetCharter { needs_approval: false, .. }))
+    matches!(command, Command::RemoveHub(_) | Command::SetClusterSettings(SetClusterSettings { needs_approval: false, .. }))
 }
 
 impl State<'_> {

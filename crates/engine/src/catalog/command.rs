@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::approvals::Approve;
-use super::charter::{BreakLock, RaiseEdition, SetCharter};
+use super::settings::{BreakLock, RaiseEdition, SetClusterSettings};
 use super::constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy, SetReplication};
 use super::credentials::{CreateCredential, RemoveCredential};
-use super::deeds::{Audited, NoteDeed};
+use super::audit::{Audited, RecordAuditEvent};
 use super::health::{About, Report};
 use super::plan::ApplyPlan;
 use crate::catalog::{
-    GrantLease, LeasePolicy, MoveLease, NoteOwner, NoteReturn, NoteUnsettled, SetLeasePolicy,
+    GrantLease, LeasePolicy, MoveLease, NoteOwner, NoteReturn, RecordUnknownWrites, SetLeasePolicy,
 };
 use crate::partition::command::Moment;
 
@@ -77,7 +77,7 @@ pub enum Command {
     NoteReturn(NoteReturn),
     /// Add to a receipt whose writes nobody knows the outcome of.
     #[prost(message, tag = "23")]
-    NoteUnsettled(NoteUnsettled),
+    RecordUnknownWrites(RecordUnknownWrites),
     /// Let somebody in who proves who he is.
     #[prost(message, tag = "30")]
     CreateCredential(CreateCredential),
@@ -86,7 +86,7 @@ pub enum Command {
     RemoveCredential(RemoveCredential),
     /// Write down what is done elsewhere; only with the name of who does it.
     #[prost(message, tag = "32")]
-    NoteDeed(NoteDeed),
+    RecordAuditEvent(RecordAuditEvent),
     /// One of the others, with the name of who asks for it.
     #[prost(message, tag = "33")]
     Audited(Box<Audited>),
@@ -98,7 +98,7 @@ pub enum Command {
     ApplyPlan(ApplyPlan),
     /// Say what is to hold for the whole cluster; only within a plan.
     #[prost(message, tag = "42")]
-    SetCharter(SetCharter),
+    SetClusterSettings(SetClusterSettings),
     /// Let hubs and nodes be changed directly, in an emergency.
     #[prost(message, tag = "43")]
     BreakLock(BreakLock),

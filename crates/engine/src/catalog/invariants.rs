@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::catalog::replicas::partition_of;
 use crate::catalog::rows::{
-    self, CatalogRow, CredentialRow, DeedRow, HubRow, NodeRow, NumberRow, PlacedRow, PlacementRow,
+    self, CatalogRow, CredentialRow, AuditEventRow, HubRow, NodeRow, NumberRow, PlacedRow, PlacementRow,
     ReplicaPart, meta_key, placed_key,
 };
 use crate::catalog::{LEASE_CHANGES_MAX, Lease, LeaseChange, Link, REPLICAS_MAX};
@@ -220,7 +220,7 @@ fn credentials_are_counted(rows: &WorkingSet) -> Option<Violation> {
 
 fn deeds_are_chained(rows: &WorkingSet) -> Option<Violation> {
     let meta = meta(rows);
-    let mut deeds = room::<DeedRow>(rows, rows::DEED).map(|(_, row)| row.view());
+    let mut deeds = room::<AuditEventRow>(rows, rows::DEED).map(|(_, row)| row.view());
     let end = deeds.try_fold(Link::default(), |link, deed| link.follow(&deed));
     match end {
         Ok(Link { number, hash }) if number == meta.deeds && hash == meta.deeds_hash => None,
@@ -230,8 +230,8 @@ fn deeds_are_chained(rows: &WorkingSet) -> Option<Violation> {
 }
 
 fn deeds_stay(before: &WorkingSet, after: &WorkingSet) -> Option<Violation> {
-    let changed = room::<DeedRow>(before, rows::DEED)
-        .find(|(key, row)| after.cell(key).flatten().map(decode::<DeedRow>).as_ref() != Some(row))?;
+    let changed = room::<AuditEventRow>(before, rows::DEED)
+        .find(|(key, row)| after.cell(key).flatten().map(decode::<AuditEventRow>).as_ref() != Some(row))?;
     Some(Violation::DeedsStay(format!("{:?}", changed.1)))
 }
 

@@ -6,11 +6,11 @@
 //! of hubs, nodes and replicas are never given twice, and a deleted hub is kept until somebody removes it for good.
 
 mod approvals;
-mod charter;
+mod settings;
 mod command;
 mod constraints;
 mod credentials;
-mod deeds;
+mod audit;
 mod effect;
 pub mod encoding;
 pub mod health;
@@ -30,9 +30,9 @@ use crate::rows::{Changes, KeyBuilder, Loaded, Needs, Range, Transaction, Value,
 use crate::time::Timestamp;
 
 pub use approvals::{APPROVAL_SECONDS, Approval, Approve, approvals};
-pub use charter::{
-    BreakLock, Charter, EDITION, EDITION_OLDEST, KEEPS_SITES_SINCE, Lock, REQUESTS_SINCE, RaiseEdition,
-    SetCharter, UNDELETE_DRAINED_SINCE, charter, since,
+pub use settings::{
+    BreakLock, ClusterSettings, EDITION, EDITION_OLDEST, KEEPS_SITES_SINCE, Lock, REQUESTS_SINCE, RaiseEdition,
+    SetClusterSettings, UNDELETE_DRAINED_SINCE, charter, since,
 };
 pub use command::{
     Command, CreateHub, DeleteHub, Entry, Mode, NodeState, PlaceReplicas, Placed, RegisterNode, RemoveHub,
@@ -42,12 +42,12 @@ pub use constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy, SetR
 pub use credentials::{
     CREDENTIALS_MAX, CreateCredential, CredentialView, RemoveCredential, Role, SECRET_HASH_BYTES, credentials,
 };
-pub use deeds::{Audited, Broken, DeedMark, DeedView, DeedsPage, Link, NoteDeed, Outcome, deeds};
+pub use audit::{Audited, Broken, AuditCheckpoint, AuditEventView, AuditPage, Link, RecordAuditEvent, Outcome, deeds};
 pub use effect::{Effect, Effects, HubView, NodeView, PlacementView, Refusal, ReplicaView, Reply};
 pub use lease::{
     ActivityPlace, FailBack, Gate, GrantLease, LEASE_CHANGES_MAX, Lease, LeaseCause, LeaseChange, LeaseMove,
-    LeasePolicy, LeaseReturn, LogPosition, MoveLease, NoteOwner, NoteReturn, NoteUnsettled, OpenWork,
-    OtherApps, Ownership, Party, PlaceRule, ReturnFacts, SetLeasePolicy, UNSETTLED_MAX, UnsettledWrite,
+    LeasePolicy, LeaseReturn, LogPosition, MoveLease, NoteOwner, NoteReturn, RecordUnknownWrites, OpenWork,
+    OtherApps, Ownership, Party, PlaceRule, ReturnFacts, SetLeasePolicy, UNSETTLED_MAX, UnknownWrite,
     Window, WorkerGrant, changes_of_lease, lease, leases, may_return, news_of_lease, returns_of_lease,
 };
 pub use nodes::{are_labels, is_address, is_domain_path, is_node_name, node, nodes};
@@ -148,7 +148,7 @@ impl State<'_> {
     }
 
     fn carry_out(&mut self, command: &Command) -> Loaded<Reply> {
-        if !charter::is_planned(command) {
+        if !settings::is_planned(command) {
             return self.change(command);
         }
         if self.charter().lock() == Lock::Locked && !self.is_planned {
@@ -181,15 +181,15 @@ impl State<'_> {
             Command::SetLeasePolicy(command) => self.set_lease_policy(command),
             Command::NoteOwner(command) => self.note_owner(command),
             Command::NoteReturn(command) => self.note_return(command),
-            Command::NoteUnsettled(command) => self.note_unsettled(command),
+            Command::RecordUnknownWrites(command) => self.note_unsettled(command),
             Command::CreateCredential(command) => self.create_credential(command),
             Command::RemoveCredential(command) => self.remove_credential(&command.name),
             Command::Audited(audited) => self.audited(audited),
             // By itself it does nothing: the audit log is written where there is a name.
-            Command::NoteDeed(_) => Ok(Reply::Noted),
+            Command::RecordAuditEvent(_) => Ok(Reply::Noted),
             Command::RaiseEdition(command) => self.raise_edition(command),
             Command::ApplyPlan(plan) => self.apply_plan(plan),
-            Command::SetCharter(command) => Ok(self.set_charter(*command)),
+            Command::SetClusterSettings(command) => Ok(self.set_charter(*command)),
             Command::BreakLock(_) => Ok(self.break_lock()),
             // Nobody approves without a name.
             Command::Approve(_) => Ok(Reply::Refused(Refusal::Invalid)),

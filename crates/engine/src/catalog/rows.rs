@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::catalog::encoding::WireReply;
 use crate::catalog::{
-    Charter, CredentialView, DeedView, HubView, Mode, NodeState, NodeView, Outcome, PlacementPolicy,
+    ClusterSettings, CredentialView, AuditEventView, HubView, Mode, NodeState, NodeView, Outcome, PlacementPolicy,
     PlacementView, REPLICAS_MIN, REPLICAS_TARGET, ReplicaView, Role, Survive, WITNESSES_FROM,
 };
 use crate::id::{HubId, NodeId, PartitionId};
@@ -68,7 +68,7 @@ pub(crate) struct CatalogRow {
     pub(crate) deeds_hash: Bytes,
     /// What holds for the whole cluster.
     #[prost(message, optional, tag = "40")]
-    pub(crate) charter: Option<Charter>,
+    pub(crate) charter: Option<ClusterSettings>,
     /// The token of the last plan that was applied.
     #[prost(bytes = "bytes", tag = "41")]
     pub(crate) plan: Bytes,
@@ -296,7 +296,7 @@ impl CredentialRow {
 
 /// One deed; its key is its number.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct DeedRow {
+pub(crate) struct AuditEventRow {
     #[prost(uint64, tag = "1")]
     pub(crate) number: u64,
     #[prost(message, required, tag = "2")]
@@ -315,10 +315,10 @@ pub(crate) struct DeedRow {
     pub(crate) hash: Bytes,
 }
 
-impl Row for DeedRow {}
+impl Row for AuditEventRow {}
 
-impl From<&DeedView> for DeedRow {
-    fn from(deed: &DeedView) -> Self {
+impl From<&AuditEventView> for AuditEventRow {
+    fn from(deed: &AuditEventView) -> Self {
         Self {
             number: deed.number,
             at: deed.at.into(),
@@ -332,9 +332,9 @@ impl From<&DeedView> for DeedRow {
     }
 }
 
-impl DeedRow {
-    pub(crate) fn view(self) -> DeedView {
-        DeedView {
+impl AuditEventRow {
+    pub(crate) fn view(self) -> AuditEventView {
+        AuditEventView {
             outcome: Outcome::try_from(self.outcome).unwrap_or(Outcome::Done),
             number: self.number,
             at: self.at.into(),

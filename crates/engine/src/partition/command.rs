@@ -6,7 +6,7 @@
 //! validated where it is built (`ingress`); `apply` trusts its shape and refuses, as data,
 //! what the state does not allow.
 
-pub use crate::partition::again::{Restart, Rewind, RewindChild};
+pub use crate::partition::rerun::{Restart, Rewind, RewindChild};
 
 use std::collections::BTreeMap;
 

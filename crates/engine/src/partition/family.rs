@@ -5,7 +5,7 @@
 
 use crate::id::{InstanceId, LogId};
 use crate::partition::command::Parent;
-use crate::partition::state::children::{ChildRow, Standing};
+use crate::partition::state::children::{ChildRow, ChildStatus};
 use crate::partition::state::instances::InstanceRow;
 use crate::partition::state::keys::{self, TaskKey};
 use crate::rows::{Key, Needs, Range, Transaction, WorkingSet, decode};
@@ -40,7 +40,7 @@ pub fn children(
     let earlier = page(keys::EARLIER_CHILD, row.family, keys::earlier_child)?;
     let present = page(keys::CHILD, row.number, keys::child)?;
     let child = |row: ChildRow| {
-        let is_there = row.standing() != Standing::Removed;
+        let is_there = row.standing() != ChildStatus::Removed;
         Child { instance: if is_there { row.child } else { String::new() }, step: row.parent }
     };
     Ok(earlier.iter().chain(&present).take(limit).map(|(_, bytes)| child(decode(bytes))).collect())

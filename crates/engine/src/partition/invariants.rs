@@ -18,7 +18,7 @@ use crate::partition::entities::invariants::{
 };
 use crate::partition::payloads::{idle_payloads_are_found, payloads_are_counted, payloads_are_whole};
 use crate::partition::state::activities::DETACHED;
-use crate::partition::state::children::{ChildRow, Standing};
+use crate::partition::state::children::{ChildRow, ChildStatus};
 use crate::partition::state::history::read_chunk;
 use crate::partition::state::inbox::InboxItem;
 use crate::partition::state::instances::{Instance, InstanceRow};
@@ -384,7 +384,7 @@ fn open_tasks_are_counted(all: &Everything, instance: &Instance) -> Option<Viola
     let count = |room| all.room(keys::of(room, row.number)).count();
     let children: Vec<ChildRow> =
         all.room(keys::of(keys::CHILD, row.number)).map(|(_, bytes)| decode(bytes)).collect();
-    let open = children.iter().filter(|child| child.standing() == Standing::Open).count();
+    let open = children.iter().filter(|child| child.standing() == ChildStatus::Open).count();
     let found = [count(keys::ACTIVITY), count(keys::TIMER), open, children.len()];
     let said = [row.open_activities, row.open_timers, row.open_children, row.children];
     let same = said.iter().zip(found).all(|(said, found)| usize::try_from(*said) == Ok(found));

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::event::{FailureDetails, HistoryEvent, TraceContext};
-use crate::partition::again::RewindChild;
+use crate::partition::rerun::RewindChild;
 use crate::partition::entities::command::*;
 
 /// One message between partitions.

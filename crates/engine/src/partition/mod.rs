@@ -4,7 +4,7 @@
 //! derives from rows alone every effect that is not finished; [`view`] answers questions.
 //! Not here: any I/O. The one thing to know: an entry changes all of its rows or none.
 
-mod again;
+mod rerun;
 pub(crate) mod apply;
 pub mod command;
 pub mod effect;
@@ -31,7 +31,7 @@ use crate::partition::command::{Command, Entry};
 use crate::partition::effect::{Effect, Effects};
 use crate::partition::state::keys;
 use crate::partition::state::meta::MetaRow;
-use crate::rows::{Kept, Needs, Transaction, WorkingSet};
+use crate::rows::{Cached, Needs, Transaction, WorkingSet};
 use crate::time::Timestamp;
 
 /// Which rows must be loaded before `command` can be applied at `at`, in this edition. Asked again after loading
@@ -43,7 +43,7 @@ pub fn needs(command: &Command, at: Timestamp, rows: &WorkingSet) -> Needs {
 }
 
 fn next_id(rows: &WorkingSet) -> Result<LogId, Needs> {
-    let meta: Option<Kept<MetaRow>> = Transaction::new(rows).kept(&keys::meta())?;
+    let meta: Option<Cached<MetaRow>> = Transaction::new(rows).kept(&keys::meta())?;
     let last = meta.map_or(LogId::default(), |meta| meta.last());
     Ok(LogId { term: last.term, index: last.index + 1 })
 }

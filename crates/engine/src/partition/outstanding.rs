@@ -30,13 +30,13 @@ const PAGE_CHUNKS: usize = 16;
 /// Where the next page begins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cursor {
-    room: Room,
+    room: WorkTable,
     from: Option<Key>,
 }
 
 /// The rooms of pending work, in the order they are looked through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Room {
+enum WorkTable {
     Turns,
     Batches,
     Activities,
@@ -50,7 +50,7 @@ enum Room {
 
 impl Cursor {
     /// The first page.
-    pub const START: Self = Self { room: Room::Turns, from: None };
+    pub const START: Self = Self { room: WorkTable::Turns, from: None };
 }
 
 impl Default for Cursor {
@@ -59,7 +59,7 @@ impl Default for Cursor {
     }
 }
 
-impl Room {
+impl WorkTable {
     fn tag(self) -> u8 {
         match self {
             Self::Turns => keys::INBOX,
@@ -107,22 +107,22 @@ pub fn outstanding(rows: &WorkingSet, cursor: Cursor) -> Result<(Effects, Option
     let page = tx.range(&range)?;
     let mut effects = Effects::none();
     let resume = match room {
-        Room::Turns => turns(&tx, &page, &mut effects)?,
-        Room::Batches => batches(&tx, &page, &mut effects)?,
-        Room::Activities
-        | Room::Timers
-        | Room::Scheduled
-        | Room::IdlePayloads
-        | Room::Outbox
-        | Room::Terminations
-        | Room::Sweeps => {
+        WorkTable::Turns => turns(&tx, &page, &mut effects)?,
+        WorkTable::Batches => batches(&tx, &page, &mut effects)?,
+        WorkTable::Activities
+        | WorkTable::Timers
+        | WorkTable::Scheduled
+        | WorkTable::IdlePayloads
+        | WorkTable::Outbox
+        | WorkTable::Terminations
+        | WorkTable::Sweeps => {
             page.iter()
                 .filter_map(|(key, bytes)| rebuild(room, key, bytes))
                 .for_each(|effect| effects.push(effect));
             page.last().map(|(key, _)| key.next())
         }
     };
-    let first_only = matches!(room, Room::Timers | Room::Scheduled | Room::IdlePayloads);
+    let first_only = matches!(room, WorkTable::Timers | WorkTable::Scheduled | WorkTable::IdlePayloads);
     let more = page.len() >= range.limit && !first_only;
     let next = match resume.filter(|_| more) {
         Some(from) => Some(Cursor { room, from: Some(from) }),
@@ -183,24 +183,24 @@ fn owners(page: &[(Key, Bytes)]) -> (Vec<String>, Option<Key>) {
     (owners, resume)
 }
 
-fn rebuild(room: Room, key: &Key, bytes: &Bytes) -> Option<Effect> {
+fn rebuild(room: WorkTable, key: &Key, bytes: &Bytes) -> Option<Effect> {
     match room {
-        Room::Turns | Room::Batches => None,
-        Room::Activities => decode::<ActivityRow>(bytes).offer(keys::task_of(key)?),
-        Room::Timers => Some(Effect::WakeAt(decode::<DueRow>(bytes).due.into())),
-        Room::Scheduled => Some(Effect::WakeAt(decode::<ScheduledRow>(bytes).due.into())),
-        Room::IdlePayloads => Some(Effect::WakeAt(decode::<IdleRow>(bytes).until.into())),
-        Room::Outbox => {
+        WorkTable::Turns | WorkTable::Batches => None,
+        WorkTable::Activities => decode::<ActivityRow>(bytes).offer(keys::task_of(key)?),
+        WorkTable::Timers => Some(Effect::WakeAt(decode::<DueRow>(bytes).due.into())),
+        WorkTable::Scheduled => Some(Effect::WakeAt(decode::<ScheduledRow>(bytes).due.into())),
+        WorkTable::IdlePayloads => Some(Effect::WakeAt(decode::<IdleRow>(bytes).until.into())),
+        WorkTable::Outbox => {
             let to = PartitionId(u32::from_be_bytes(*key.as_bytes().get(1..)?.first_chunk()?));
             let cursor: OutboxCursor = decode(bytes);
             cursor.is_outstanding().then_some(Effect::Send { to, upto: cursor.last })
         }
-        Room::Terminations => {
+        WorkTable::Terminations => {
             let row: TerminationRow = decode(bytes);
             let instance = InstanceId::parse(&row.instance).ok()?;
             Some(Effect::AwaitTermination { instance, execution: row.execution })
         }
-        Room::Sweeps => {
+        WorkTable::Sweeps => {
             let row: SweepRow = decode(bytes);
             Some(Effect::follow_up(Command::Sweep(Sweep { instance: row.instance })))
         }

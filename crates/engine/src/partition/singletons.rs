@@ -16,7 +16,7 @@ use crate::partition::command::{Moment, RequestId};
 use crate::partition::effect::Reply;
 use crate::partition::state::meta::MetaRow;
 use crate::partition::state::{State, keys};
-use crate::rows::{Kept, Key, KeyBuilder, Loaded, Needs, Row, Transaction, WorkingSet};
+use crate::rows::{Cached, Key, KeyBuilder, Loaded, Needs, Row, Transaction, WorkingSet};
 use crate::time::Timestamp;
 
 pub(crate) const SINGLETON: u8 = 0x58;
@@ -92,7 +92,7 @@ pub(crate) fn hold(state: &mut State, command: &HoldSingleton) -> Loaded<Reply> 
 /// Who holds a singleton; nobody, once its time is over by the log's clock, which says `now`.
 pub fn singleton(rows: &WorkingSet, name: &str, now: Timestamp) -> Result<Option<Singleton>, Needs> {
     let tx = Transaction::new(rows);
-    let meta: Kept<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
+    let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
     let held: Option<Singleton> = tx.get(&key(name))?;
     Ok(held.filter(|held| Timestamp::from(held.until) > meta.last_at().max(now)))
 }

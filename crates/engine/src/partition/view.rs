@@ -30,7 +30,7 @@ use crate::partition::state::status::{Status, StatusName};
 use crate::partition::state::values::{Value, ValueRow};
 pub use crate::partition::waiting::*;
 use crate::payload::{PayloadHash, Reference, whole_bytes};
-use crate::rows::{Kept, Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
+use crate::rows::{Cached, Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
 /// A turn to hand to a worker.
@@ -250,7 +250,7 @@ pub fn turn(
     bytes_max: usize,
 ) -> Result<Option<Turn>, Needs> {
     let tx = Transaction::new(rows);
-    let meta: Kept<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
+    let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
     let ours = epoch.lineage.0 == meta.lineage && epoch.lease.0 == meta.lease;
     let Some(row) = tx.kept::<InstanceRow>(&keys::instance(instance))?.filter(|_| ours) else {
         return Ok(None);
@@ -552,7 +552,7 @@ pub fn payloads(
 
 /// How many instances there are, by status.
 pub fn counts(rows: &WorkingSet) -> Result<Counts, Needs> {
-    let meta: Kept<MetaRow> = Transaction::new(rows).kept(&keys::meta())?.unwrap_or_default();
+    let meta: Cached<MetaRow> = Transaction::new(rows).kept(&keys::meta())?.unwrap_or_default();
     let mut counts = meta.counts.unwrap_or_default();
     let by_status = StatusName::ALL.into_iter().map(|status| (status, *counts.of(status))).collect();
     let locked = Transaction::new(rows).range(&Range::all(KeyBuilder::room(keys::LOCKED), 1))?;
@@ -566,7 +566,7 @@ pub fn counts(rows: &WorkingSet) -> Result<Counts, Needs> {
 
 /// What the partition knows of itself.
 pub fn meta(rows: &WorkingSet) -> Result<Meta, Needs> {
-    let row: Kept<MetaRow> = Transaction::new(rows).kept(&keys::meta())?.unwrap_or_default();
+    let row: Cached<MetaRow> = Transaction::new(rows).kept(&keys::meta())?.unwrap_or_default();
     Ok(Meta {
         partition: (row.partitions > 0).then(|| row.id()),
         partitions: row.partitions,

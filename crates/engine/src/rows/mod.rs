@@ -12,5 +12,5 @@ mod working_set;
 pub(crate) use key::KeyBuilder;
 pub use key::{Key, Needs, Range};
 pub(crate) use transaction::{Changes, Loaded, Transaction};
-pub(crate) use value::{Kept, Row, Value, decode};
+pub(crate) use value::{Cached, Row, Value, decode};
 pub use working_set::{Corrupt, WorkingSet, WriteSet, row_digest};

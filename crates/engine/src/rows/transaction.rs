@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::rows::value::{Kept, Row, Value};
+use crate::rows::value::{Cached, Row, Value};
 use crate::rows::{Key, Needs, Range, WorkingSet};
 
 /// An answer, or the rows without which there is none.
@@ -48,7 +48,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// [`Self::get`] of a row that is written with [`Self::put_kept`] or [`Self::insert_kept`].
-    pub(crate) fn kept<R: Row>(&self, key: &Key) -> Loaded<Option<Kept<R>>> {
+    pub(crate) fn kept<R: Row>(&self, key: &Key) -> Loaded<Option<Cached<R>>> {
         Ok(self.value(key)?.map(Value::kept))
     }
 
@@ -95,7 +95,7 @@ impl<'a> Transaction<'a> {
         self.put_value(key, Value::of(row))
     }
 
-    pub(crate) fn put_kept<R: Row>(&mut self, key: Key, row: &Kept<R>) -> Loaded<()> {
+    pub(crate) fn put_kept<R: Row>(&mut self, key: Key, row: &Cached<R>) -> Loaded<()> {
         self.put_value(key, Value::of_kept(row))
     }
 
@@ -128,7 +128,7 @@ impl<'a> Transaction<'a> {
         self.insert_value(key, Value::of(row));
     }
 
-    pub(crate) fn insert_kept<R: Row>(&mut self, key: Key, row: &Kept<R>) {
+    pub(crate) fn insert_kept<R: Row>(&mut self, key: Key, row: &Cached<R>) {
         self.insert_value(key, Value::of_kept(row));
     }
 

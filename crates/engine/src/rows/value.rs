@@ -21,15 +21,15 @@ pub(crate) trait Row: Message + Default + Clone + PartialEq + 'static {
 
 /// A row that is kept as it was written, beside its bytes.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Kept<R>(Arc<R>);
+pub(crate) struct Cached<R>(Arc<R>);
 
-impl<R> From<R> for Kept<R> {
+impl<R> From<R> for Cached<R> {
     fn from(row: R) -> Self {
         Self(Arc::new(row))
     }
 }
 
-impl<R> Deref for Kept<R> {
+impl<R> Deref for Cached<R> {
     type Target = R;
 
     fn deref(&self) -> &R {
@@ -37,7 +37,7 @@ impl<R> Deref for Kept<R> {
     }
 }
 
-impl<R: Clone> DerefMut for Kept<R> {
+impl<R: Clone> DerefMut for Cached<R> {
     fn deref_mut(&mut self) -> &mut R {
         Arc::make_mut(&mut self.0)
     }
@@ -59,7 +59,7 @@ impl Value {
         Self { bytes: Bytes::from(row.encode_to_vec()), row: None }
     }
 
-    pub(crate) fn of_kept<R: Row>(Kept(row): &Kept<R>) -> Self {
+    pub(crate) fn of_kept<R: Row>(Cached(row): &Cached<R>) -> Self {
         Self { row: Some(Arc::clone(row) as Arc<dyn Any + Send + Sync>), ..Self::of(&**row) }
     }
 
@@ -72,13 +72,13 @@ impl Value {
         decode(&self.bytes)
     }
 
-    pub(crate) fn kept<R: Row>(&self) -> Kept<R> {
+    pub(crate) fn kept<R: Row>(&self) -> Cached<R> {
         let kept = self.row.clone().and_then(|row| row.downcast::<R>().ok());
         debug_assert!(
             kept.as_ref().is_none_or(|row| **row == decode::<R>(&self.bytes)),
             "a kept row is what was stored"
         );
-        kept.map_or_else(|| Kept::from(decode::<R>(&self.bytes)), Kept)
+        kept.map_or_else(|| Cached::from(decode::<R>(&self.bytes)), Cached)
     }
 
     /// What it takes in memory.

@@ -173,7 +173,7 @@ impl<'a> Line<'a> {
             "keep-out" => Command::RemoveCredential(RemoveCredential { name }),
             "note" => {
                 let (on, detail) = (self.value("on"), self.value("how"));
-                Command::NoteDeed(NoteDeed { verb: name, on, detail })
+                Command::RecordAuditEvent(RecordAuditEvent { verb: name, on, detail })
             }
             "by" => Command::Audited(Box::new(Audited {
                 by: name,
@@ -218,7 +218,7 @@ impl<'a> Line<'a> {
                     .collect(),
                 request: self.request(),
             }),
-            "charter" => Command::SetCharter(SetCharter {
+            "charter" => Command::SetClusterSettings(SetClusterSettings {
                 lock: i32::try_from(self.number("locked")).unwrap(),
                 needs_approval: self.number("approval") == 1,
             }),
@@ -324,7 +324,7 @@ fn run(machine: &mut Machine, line: &str) -> String {
             machine.see(approvals).into_iter().map(told).collect()
         }
         "deeds" => {
-            let told = |DeedView { number, by, verb, on, detail, outcome, hash, .. }| {
+            let told = |AuditEventView { number, by, verb, on, detail, outcome, hash, .. }| {
                 format!("{number} {by}: {verb} {on} [{detail}] {outcome:?} {:02x?}\n", &hash[..4])
             };
             let page = machine.see(|rows| deeds(rows, words.number("after"), 100));

@@ -11,7 +11,7 @@ use engine::partition::feed::command::{
     AcknowledgeFeed, ConfigureFeed, LeaseEvent, LeasePlace, LeaseStands, ResendEvents, TellOfLease,
     Undelivered,
 };
-use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent, Standing};
+use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent, FeedStatus};
 
 use crate::words::Words;
 
@@ -98,7 +98,7 @@ pub(crate) fn letters(letters: &[DeadLetter]) -> String {
     letters.iter().map(told).collect()
 }
 
-pub(crate) fn standing(standing: &Standing) -> String {
+pub(crate) fn standing(standing: &FeedStatus) -> String {
     let mut told = format!("keeps {}, {} to {}\n", standing.keep, standing.first, standing.last);
     for known in &standing.subscriptions {
         let (name, upto) = (&known.name, known.upto);

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use engine::catalog::placement::{
-    Absence, Absent, Cluster, Loads, Move, Outlook, Plan, Silence, Wish, next_moves, outlook, place,
+    Absence, Absent, Cluster, Loads, Move, FaultTolerance, Plan, NodeLiveness, Requirements, next_moves, outlook, place,
     weakened_by,
 };
 use engine::catalog::{self, Command, HubView, NodeView, PlaceReplicas, PlacementView, Reply, Survive};
@@ -56,7 +56,7 @@ fn absent(words: &Line<'_>) -> Absent {
 fn listen(nodes: &[NodeView], words: &Line<'_>) -> String {
     let silent = ids(&words.value("silent"));
     let heard = nodes.iter().map(|node| node.id).filter(|node| !silent.contains(node)).collect();
-    let mut silence = Silence::default();
+    let mut silence = NodeLiveness::default();
     (0..=60).for_each(|second| silence.look(nodes, &heard, Duration::from_secs(second)));
     let absent = silence.absent(Duration::from_secs(60));
     let replaced: Vec<NodeId> = silent.into_iter().filter(|node| absent.is_replaced(*node)).collect();
@@ -101,7 +101,7 @@ pub(crate) fn policy(words: &Line<'_>) -> catalog::PlacementPolicy {
 
 fn choose(nodes: &[NodeView], words: &Line<'_>) -> String {
     let count = |key: &str| usize::try_from(words.number(key)).unwrap();
-    let wish = Wish {
+    let wish = Requirements {
         survive: Survive::try_from(i32::try_from(words.number("survive")).unwrap()).unwrap(),
         target: count("target"),
         min: count("min"),
@@ -152,7 +152,7 @@ fn settle(machine: &mut Machine, absent: &Absent) -> String {
     panic!("moves without end");
 }
 
-fn seen(outlook: &Outlook) -> String {
+fn seen(outlook: &FaultTolerance) -> String {
     let mut text = String::new();
     for level in &outlook.levels {
         let fatal = level.domains.iter().filter(|loss| !loss.stops.is_empty());

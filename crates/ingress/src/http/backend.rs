@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::health::{Finding, Report};
-use engine::catalog::{self, CredentialView, DeedsPage, Lease, LeaseChange};
+use engine::catalog::{self, CredentialView, AuditPage, Lease, LeaseChange};
 use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
 use engine::partition::effect::Reply;
@@ -168,7 +168,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Deeds that wait for a second person.
     fn approvals(&self) -> Answer<'_, Vec<catalog::Approval>>;
     /// A page of the audit log.
-    fn deeds(&self, after: u64, limit: usize) -> Answer<'_, DeedsPage>;
+    fn deeds(&self, after: u64, limit: usize) -> Answer<'_, AuditPage>;
     /// The cluster's nodes, hubs and placements.
     fn layout(&self) -> Answer<'_, Layout>;
     /// The same, with the replicas that vote in some partitions, where their leaders answer soon.

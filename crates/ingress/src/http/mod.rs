@@ -149,7 +149,7 @@ impl App {
 
     /// Writes down what the caller is about to do, or what came of it.
     async fn note(&self, verb: &str, on: &str, detail: String) -> Result<(), Problem> {
-        let noting = catalog::Command::NoteDeed(deed(verb, on, &detail));
+        let noting = catalog::Command::RecordAuditEvent(deed(verb, on, &detail));
         match self.backend.change_access(audited(self.caller()?.name(), noting)).await? {
             catalog::Reply::Noted => Ok(()),
             catalog::Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),

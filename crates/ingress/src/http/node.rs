@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use engine::catalog::health::{Finding, Report};
-use engine::catalog::{self, CredentialView, DeedsPage, HubView, Lease, LeaseChange, Mode, Party, Survive};
+use engine::catalog::{self, CredentialView, AuditPage, HubView, Lease, LeaseChange, Mode, Party, Survive};
 use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
 use engine::partition::effect::Reply;
@@ -304,7 +304,7 @@ impl Backend for NodeApi {
         Box::pin(async { self.node()?.approvals().await.map_err(unavailable) })
     }
 
-    fn deeds(&self, after: u64, limit: usize) -> Answer<'_, DeedsPage> {
+    fn deeds(&self, after: u64, limit: usize) -> Answer<'_, AuditPage> {
         Box::pin(async move { self.node()?.deeds(after, limit).await.map_err(unavailable) })
     }
 

@@ -12,7 +12,7 @@ use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::ConfigureFeed;
-use engine::partition::feed::{LifecycleEvent, Standing};
+use engine::partition::feed::{LifecycleEvent, FeedStatus};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
@@ -102,7 +102,7 @@ impl Serving {
     }
 
     /// The standing of a partition's feed once it is as it should be.
-    async fn configured(&self, partition: PartitionId) -> Standing {
+    async fn configured(&self, partition: PartitionId) -> FeedStatus {
         let mut failures = 0;
         loop {
             match self.configure(partition).await {
@@ -118,7 +118,7 @@ impl Serving {
     }
 
     /// A subscription that this node's settings say nothing of stays: other nodes' may, and its events wait for them.
-    async fn configure(&self, partition: PartitionId) -> Result<Standing, Unavailable> {
+    async fn configure(&self, partition: PartitionId) -> Result<FeedStatus, Unavailable> {
         let (standing, settings) = (self.hub.feed(partition).await?, &self.shared.node.config().events);
         let names = standing.subscriptions.iter().map(|known| &known.name);
         let unknown: Vec<&String> =

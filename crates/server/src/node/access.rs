@@ -2,7 +2,7 @@
 //!
 //! Not here: looking at proofs (`ingress::door`).
 
-use engine::catalog::{self, Approval, Audited, CredentialView, DeedsPage, NoteDeed, Refusal};
+use engine::catalog::{self, Approval, Audited, CredentialView, AuditPage, RecordAuditEvent, Refusal};
 
 use super::hub::mismatch;
 use super::{HubError, Node};
@@ -21,7 +21,7 @@ pub fn audited(by: &str, command: catalog::Command) -> catalog::Command {
 
 /// A deed outside the catalog, in words that fit into the audit log: what is too long is cut, so that nothing
 /// is done unseen because somebody asked for it at length, and says by its hash what it was.
-pub fn deed(verb: &str, on: &str, detail: &str) -> NoteDeed {
+pub fn deed(verb: &str, on: &str, detail: &str) -> RecordAuditEvent {
     let cut = |text: &str| {
         if text.chars().nth(TEXT_CHARS_MAX).is_none() {
             return text.to_owned();
@@ -30,7 +30,7 @@ pub fn deed(verb: &str, on: &str, detail: &str) -> NoteDeed {
         let kept = text.chars().take(TEXT_CHARS_MAX - hash.len() - 2);
         kept.chain("… ".chars()).chain(hash.chars()).collect()
     };
-    NoteDeed { verb: verb.to_owned(), on: cut(on), detail: cut(detail) }
+    RecordAuditEvent { verb: verb.to_owned(), on: cut(on), detail: cut(detail) }
 }
 
 /// What speaks against a change of the catalog, whatever it is about.
@@ -66,7 +66,7 @@ impl Node {
     }
 
     /// A page of the audit log.
-    pub async fn deeds(&self, after: u64, limit: usize) -> Result<DeedsPage, Unavailable> {
+    pub async fn deeds(&self, after: u64, limit: usize) -> Result<AuditPage, Unavailable> {
         match self.ask_catalog(Question::Deeds { after, limit }).await? {
             Answer::Deeds(page) => Ok(page),
             _ => Err(mismatch()),
@@ -75,8 +75,8 @@ impl Node {
 
     /// Writes down what is about to be done outside the catalog, or what came of it. What cannot be written
     /// down is not to be done.
-    pub async fn note_deed(&self, by: &str, deed: NoteDeed) -> Result<(), HubError> {
-        match self.change_layout(audited(by, catalog::Command::NoteDeed(deed))).await? {
+    pub async fn note_deed(&self, by: &str, deed: RecordAuditEvent) -> Result<(), HubError> {
+        match self.change_layout(audited(by, catalog::Command::RecordAuditEvent(deed))).await? {
             catalog::Reply::Noted => Ok(()),
             catalog::Reply::Refused(refusal) => Err(HubError::Barred(refusal)),
             _ => Err(mismatch().into()),
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn nothing_is_too_long_to_be_written_down() {
-        let NoteDeed { verb, on, detail } = deed("purge", &"𝄞".repeat(5_000), &"x".repeat(5_000));
+        let RecordAuditEvent { verb, on, detail } = deed("purge", &"𝄞".repeat(5_000), &"x".repeat(5_000));
         assert_eq!((verb.as_str(), on.chars().count(), detail.len()), ("purge", 1_000, 1_002));
         assert!(on.len() <= 4_000);
         let other = deed("purge", "", &"x".repeat(5_001));

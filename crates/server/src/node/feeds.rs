@@ -3,7 +3,7 @@
 //! Not here: what is in a feed (`engine::partition::feed`) and who is told (`events`).
 
 use engine::id::PartitionId;
-use engine::partition::feed::{DeadLetter, LifecycleEvent, Standing};
+use engine::partition::feed::{DeadLetter, LifecycleEvent, FeedStatus};
 use tokio::sync::watch;
 
 use super::hub::{Hub, mismatch};
@@ -12,7 +12,7 @@ use crate::partition::messages::{Answer, Question, Unavailable};
 
 impl Hub {
     /// How far a partition's feed is.
-    pub async fn feed(&self, partition: PartitionId) -> Result<Standing, Unavailable> {
+    pub async fn feed(&self, partition: PartitionId) -> Result<FeedStatus, Unavailable> {
         match self.question(partition, Question::Feed).await? {
             Answer::Feed(standing) => Ok(standing),
             _ => Err(mismatch()),

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use engine::catalog::placement::{self, Absent, Cluster, Level, NotPlaced, Passed, Wish};
-use engine::catalog::{self, Charter, HubView, NodeView, Placed, PlacementPolicy, PlacementView, Survive};
+use engine::catalog::placement::{self, Absent, Cluster, Level, NotPlaced, Passed, Requirements};
+use engine::catalog::{self, ClusterSettings, HubView, NodeView, Placed, PlacementPolicy, PlacementView, Survive};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
 
@@ -60,12 +60,12 @@ impl Default for ReplicasWanted {
 }
 
 impl ReplicasWanted {
-    fn wish(&self) -> Wish<'_> {
+    fn wish(&self) -> Requirements<'_> {
         let policy = self.policy.as_ref().unwrap_or(PlacementPolicy::ANYWHERE);
         let count = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         let target = count(self.target.unwrap_or(catalog::REPLICAS_TARGET));
         let min = count(self.min.unwrap_or(catalog::REPLICAS_MIN)).min(target);
-        Wish { survive: self.survive, target, min, one_domain_is_fine: self.one_domain_is_fine, policy }
+        Requirements { survive: self.survive, target, min, one_domain_is_fine: self.one_domain_is_fine, policy }
     }
 }
 
@@ -84,7 +84,7 @@ pub enum VotersOf {
 #[derive(Debug, Clone, Default)]
 pub struct Layout {
     /// What holds for all of it.
-    pub charter: Charter,
+    pub charter: ClusterSettings,
     /// Every node.
     pub nodes: Vec<NodeView>,
     /// Every hub, deleted ones too.
@@ -330,11 +330,11 @@ impl Node {
     }
 
     /// What holds for the whole cluster.
-    pub async fn charter(&self) -> Result<Charter, Unavailable> {
+    pub async fn charter(&self) -> Result<ClusterSettings, Unavailable> {
         Ok(self.chartered().await?.0)
     }
 
-    async fn chartered(&self) -> Result<(Charter, Vec<NodeView>), Unavailable> {
+    async fn chartered(&self) -> Result<(ClusterSettings, Vec<NodeView>), Unavailable> {
         match self.ask_catalog(Question::Nodes).await? {
             Answer::Nodes(charter, nodes) => Ok((charter, nodes)),
             _ => Err(mismatch()),

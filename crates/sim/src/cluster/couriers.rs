@@ -10,7 +10,7 @@ use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::{ConfigureFeed, ResendEvents};
-use engine::partition::feed::{LifecycleEvent, Standing, dead_letters};
+use engine::partition::feed::{LifecycleEvent, FeedStatus, dead_letters};
 use server::events::courier::{Courier, Outcome, Step, Terms};
 use server::partition::messages::{Answer, Event, Question, Request, Settled, Ticket};
 
@@ -277,7 +277,7 @@ impl Resident {
 }
 
 /// `None` where the feed is not configured yet.
-fn begun(standing: &Standing) -> Option<Courier> {
+fn begun(standing: &FeedStatus) -> Option<Courier> {
     let known = standing.subscriptions.iter().find(|known| known.name == SUBSCRIPTION)?;
     let terms = Terms {
         subscription: known.name.clone(),

@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice::from_ref;
 
 use engine::catalog::Reply;
-use engine::catalog::placement::Silence;
+use engine::catalog::placement::NodeLiveness;
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::clocks::Clocks;
 use engine::serving::lease::Lease;
@@ -61,7 +61,7 @@ pub struct Control {
     /// Steps that its scrubber has taken.
     scrubbed: usize,
     /// Nodes that this one does not hear.
-    silence: Silence,
+    silence: NodeLiveness,
     watch: Watch,
     raising: Option<Raising>,
     /// What the seeds have granted this process.

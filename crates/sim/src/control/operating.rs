@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use engine::catalog::placement::{self, Loads, Wish};
+use engine::catalog::placement::{self, Loads, Requirements};
 use engine::catalog::{
     self, Audited, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, Link, MoveLease, NodeState, NodeView,
     PlaceReplicas, Placed, PlacementPolicy, PlacementView, RaiseEdition, RegisterNode, RemoveNode,
@@ -264,7 +264,7 @@ fn create(nodes: &[NodeView], setup: &Setup) -> CreateHub {
     let policy = PlacementPolicy::ANYWHERE;
     // Some grow from one replica, as those of `outlast dev` do, while they are used and things go wrong.
     let first = if setup.seed % 13 == 6 { 1 } else { target };
-    let wish = Wish { survive: Survive::Host, target: first, min: first, one_domain_is_fine: true, policy };
+    let wish = Requirements { survive: Survive::Host, target: first, min: first, one_domain_is_fine: true, policy };
     let mut loads = Loads::new();
     let mut place = |_| {
         let nodes = placement::place(nodes, &loads, wish, &[]).map(|placed| placed.nodes).unwrap_or_default();

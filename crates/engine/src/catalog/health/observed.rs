@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Finding, Health, Kind, Subject};
-use crate::catalog::placement::{Cluster, Wish, loads, warnings};
+use crate::catalog::placement::{Cluster, Requirements, loads, warnings};
 use crate::catalog::{HubView, NodeView, PlacementView};
 use crate::id::{HubId, NodeId, PartitionId};
 
@@ -65,9 +65,9 @@ fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
 fn of_replicas(cluster: Cluster<'_>, hub: Option<&HubView>, placement: &PlacementView) -> Vec<Finding> {
     let on: Vec<NodeId> = placement.replicas.iter().map(|replica| replica.node).collect();
     let (heard, all) = (on.iter().filter(|node| !cluster.absent.is_silent(**node)).count(), on.len());
-    let wish = hub.map(Wish::of);
+    let wish = hub.map(Requirements::of);
     let lacks = wish
-        .or_else(|| Wish::of_seeds(cluster.hubs))
+        .or_else(|| Requirements::of_seeds(cluster.hubs))
         .into_iter()
         .flat_map(|wish| warnings(cluster.nodes, &on, wish));
     let mut findings: Vec<_> =

@@ -17,10 +17,10 @@
 mod command;
 mod fail_back;
 mod moves;
-mod news;
+mod events;
 mod policy;
 mod record;
-mod unsettled;
+mod unknown_writes;
 
 use std::time::Duration;
 
@@ -35,12 +35,12 @@ use crate::time::Timestamp;
 pub use command::{GrantLease, LogPosition, MoveLease, NoteOwner, NoteReturn, OpenWork, SetLeasePolicy};
 pub use fail_back::{FailBack, Gate, ReturnFacts, Window, may_return, returns_of_lease};
 pub(super) use moves::is_app;
-pub use news::news_of_lease;
+pub use events::news_of_lease;
 pub use record::{
     ActivityPlace, Lease, LeaseCause, LeaseChange, LeaseMove, LeasePolicy, LeaseReturn, OtherApps, Ownership,
     Party, PlaceRule, WorkerGrant,
 };
-pub use unsettled::{NoteUnsettled, UNSETTLED_MAX, UnsettledWrite};
+pub use unknown_writes::{RecordUnknownWrites, UNSETTLED_MAX, UnknownWrite};
 
 /// Receipts that are kept of a hub, the newest.
 pub const LEASE_CHANGES_MAX: usize = 100;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::command::{LogPosition, OpenWork};
 use super::fail_back::FailBack;
-use super::unsettled::UnsettledWrite;
+use super::unknown_writes::UnknownWrite;
 use crate::partition::command::Moment;
 use crate::rows::Row;
 use crate::time::Timestamp;
@@ -213,7 +213,7 @@ pub struct LeaseChange {
     pub open: Option<OpenWork>,
     /// Writes of the epoch until then whose callers were not told what came of them.
     #[prost(message, repeated, tag = "14")]
-    pub unsettled: Vec<UnsettledWrite>,
+    pub unsettled: Vec<UnknownWrite>,
     /// See `GrantLease::positions`.
     #[prost(message, repeated, tag = "15")]
     pub positions: Vec<LogPosition>,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::catalog::placement::domains::{self, LEVELS_MAX, Level, prefix};
 use crate::catalog::placement::refused::{Passed, barred};
-use crate::catalog::placement::{Absent, Loads, Wish};
+use crate::catalog::placement::{Absent, Loads, Requirements};
 use crate::catalog::{NodeState, NodeView, PlacementPolicy};
 use crate::id::NodeId;
 use crate::mutants;
@@ -26,7 +26,7 @@ pub(super) struct Sought<'a> {
 }
 
 impl<'a> Sought<'a> {
-    pub(super) fn of(wish: Wish<'a>) -> Self {
+    pub(super) fn of(wish: Requirements<'a>) -> Self {
         Self { level: Level::of(wish.survive), target: wish.target, min: wish.min, policy: Some(wish.policy) }
     }
 }

@@ -14,9 +14,9 @@ mod choose;
 mod domains;
 mod leaders;
 mod moves;
-mod outlook;
+mod fault_tolerance;
 mod refused;
-mod silence;
+mod liveness;
 
 use std::collections::BTreeMap;
 
@@ -31,9 +31,9 @@ pub use moves::{
     Blocked, Cluster, Move, Plan, Why, blocked_by, instead_of, is_short, next_moves, obstacle_to,
     shortfall_of, weakened_by,
 };
-pub use outlook::{DomainLoss, GroupOutlook, LevelOutlook, Outlook, outlook};
+pub use fault_tolerance::{DomainLoss, GroupTolerance, LevelTolerance, FaultTolerance, outlook};
 pub use refused::{NotPlaced, Passed, Warning, barred, warnings};
-pub use silence::{Absence, Absent, Silence};
+pub use liveness::{Absence, Absent, NodeLiveness};
 
 /// Voters of the catalog at most: more make its commits slower and its majority no safer.
 const SEEDS_MAX: usize = 9;
@@ -45,7 +45,7 @@ const THIRD: usize = 3;
 
 /// What a partition should have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Wish<'a> {
+pub struct Requirements<'a> {
     /// Which loss it is to survive.
     pub survive: Survive,
     /// So many replicas, if there are as many nodes.
@@ -58,7 +58,7 @@ pub struct Wish<'a> {
     pub policy: &'a PlacementPolicy,
 }
 
-impl<'a> Wish<'a> {
+impl<'a> Requirements<'a> {
     /// What a hub wants for its partitions.
     pub fn of(hub: &'a HubView) -> Self {
         let count = |number| usize::try_from(number).unwrap_or(usize::MAX);
@@ -109,7 +109,7 @@ pub struct Placed {
 
 /// Chooses the nodes for one partition whose replicas are on `now`, or says why it cannot be placed.
 /// `loads` are those without this partition.
-pub fn place(nodes: &[NodeView], loads: &Loads, wish: Wish, now: &[NodeId]) -> Result<Placed, NotPlaced> {
+pub fn place(nodes: &[NodeView], loads: &Loads, wish: Requirements, now: &[NodeId]) -> Result<Placed, NotPlaced> {
     let field = Field::new(nodes, loads, Sought::of(wish), now);
     let passed = field.passed(nodes, &Absent::default());
     if !field.is_enough() {
@@ -129,7 +129,7 @@ pub fn place(nodes: &[NodeView], loads: &Loads, wish: Wish, now: &[NodeId]) -> R
 
 /// Where the partitions of a new hub begin while there is no third node: beside the catalog, without which nothing
 /// goes on, so that the loss of the other node stops none of them. `None`: where [`place`] says.
-pub fn place_beside_catalog(nodes: &[NodeView], placements: &[PlacementView], wish: Wish) -> Option<NodeId> {
+pub fn place_beside_catalog(nodes: &[NodeView], placements: &[PlacementView], wish: Requirements) -> Option<NodeId> {
     home(nodes, placements).filter(|_| wish.target >= THIRD && nodes.len() < THIRD)
 }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use crate::catalog::placement::choose::{Field, Sought, without};
 use crate::catalog::placement::refused::{NotPlaced, Warning, barred, warnings};
 use crate::catalog::placement::{
-    Absence, Absent, CATALOG, Group, Loads, THIRD, Wish, home, loads, place, seeds_field,
+    Absence, Absent, CATALOG, Group, Loads, THIRD, Requirements, home, loads, place, seeds_field,
 };
 use crate::catalog::{HubView, NodeState, NodeView, PlacementView, Survive};
 use crate::id::{HubId, NodeId, PartitionId};
@@ -167,10 +167,10 @@ pub fn weakened_by(cluster: Cluster<'_>, node: NodeId) -> Vec<(HubId, PartitionI
         }
         let (wish, after) = if placement.hub == CATALOG {
             let field = seeds_field(&others, &loads, &now, cluster.absent);
-            (Wish::of_seeds(cluster.hubs)?, field.nodes(&field.choose()))
+            (Requirements::of_seeds(cluster.hubs)?, field.nodes(&field.choose()))
         } else {
             let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;
-            let wish = Wish { one_domain_is_fine: true, ..Wish::of(hub) };
+            let wish = Requirements { one_domain_is_fine: true, ..Requirements::of(hub) };
             (wish, place(&counted_on(&others, &now, cluster.absent), &loads, wish, &now).ok()?.nodes)
         };
         note(&mut loads, placement, &after);
@@ -186,9 +186,9 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
     let mut loads = loads(cluster.placements);
     for placement in cluster.placements.iter().filter(|placement| placement.hub == hub.id) {
         let (partition, now) = (placement.partition, nodes_of(placement));
-        let (before, wish) = (Wish::of(hub), Wish::of(wanted));
+        let (before, wish) = (Requirements::of(hub), Requirements::of(wanted));
         let min = now.len().min(wish.target).max(if wish.min > before.min { wish.min } else { 0 });
-        let wish = Wish { min, one_domain_is_fine: true, ..wish };
+        let wish = Requirements { min, one_domain_is_fine: true, ..wish };
         // Of too many, those that are silent go first.
         let mut stay = now.clone();
         stay.sort_by_key(|node| cluster.absent.is_silent(*node));
@@ -198,7 +198,7 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
             Err(why) => return Some(format!("partition {partition}: {why}")),
         };
         // One that does not survive what it is to may still survive the loss of a node.
-        let of_hosts = |nodes| warnings(cluster.nodes, nodes, Wish { survive: Survive::Host, ..wish });
+        let of_hosts = |nodes| warnings(cluster.nodes, nodes, Requirements { survive: Survive::Host, ..wish });
         let fatal = newly_fatal(&warnings(cluster.nodes, &now, before), after.warnings);
         if let Some(warning) = fatal.or_else(|| newly_fatal(&of_hosts(&now), of_hosts(&after.nodes))) {
             let than = if wish.survive == before.survive { "" } else { " than that" };
@@ -216,7 +216,7 @@ fn counted_on(nodes: &[NodeView], keep: &[NodeId], absent: &Absent) -> Vec<NodeV
 
 /// The first partition of a hub that would not get as many replicas as are `wanted`, and for how many it finds nodes.
 pub fn shortfall_of(cluster: Cluster<'_>, wanted: &HubView) -> Option<(PartitionId, usize)> {
-    let (mut loads, wish) = (loads(cluster.placements), Wish::of(wanted));
+    let (mut loads, wish) = (loads(cluster.placements), Requirements::of(wanted));
     cluster.placements.iter().filter(|placement| placement.hub == wanted.id).find_map(|placement| {
         let field = Field::new(cluster.nodes, &loads, Sought::of(wish), &nodes_of(placement));
         let after = field.nodes(&field.choose());
@@ -260,9 +260,9 @@ fn field<'a>(cluster: Cluster<'a>, loads: &Loads, placement: &PlacementView) -> 
     if placement.hub == CATALOG {
         return Some(seeds_field(cluster.nodes, loads, &now, cluster.absent));
     }
-    let wish = Wish::of(cluster.hubs.iter().find(|hub| hub.id == placement.hub)?);
+    let wish = Requirements::of(cluster.hubs.iter().find(|hub| hub.id == placement.hub)?);
     let wish =
-        if lacks_third(cluster, loads, wish, &now) { Wish { target: 1, min: 1, ..wish } } else { wish };
+        if lacks_third(cluster, loads, wish, &now) { Requirements { target: 1, min: 1, ..wish } } else { wish };
     let mut loads = Cow::Borrowed(loads);
     // A replica that was given up to be made anew has left its room free, however full its node is.
     let left =
@@ -276,7 +276,7 @@ fn field<'a>(cluster: Cluster<'a>, loads: &Loads, placement: &PlacementView) -> 
 /// Whether a group that is to have three replicas or more waits for a third node with one. Of two, neither may be
 /// lost: one becomes three at once, and two become one again where there are only two nodes. Where a third is
 /// silent or draining, two stay as they are.
-fn lacks_third(cluster: Cluster<'_>, loads: &Loads, wish: Wish, now: &[NodeId]) -> bool {
+fn lacks_third(cluster: Cluster<'_>, loads: &Loads, wish: Requirements, now: &[NodeId]) -> bool {
     let may_hold = |node: &&NodeView| {
         node.state == NodeState::Active
             && cluster.absent.lets_hold(node.id, now.contains(&node.id))
@@ -413,7 +413,7 @@ fn balance(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Op
     let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;
     // One that waits for a third node stays where it is: the loss of any other does it no harm.
     if now.len() < placement.replicas.len()
-        || lacks_third(cluster, loads, Wish::of(hub), &nodes_of(placement))
+        || lacks_third(cluster, loads, Requirements::of(hub), &nodes_of(placement))
     {
         return None;
     }

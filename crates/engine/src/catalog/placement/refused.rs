@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::catalog::placement::domains::{self, Level};
-use crate::catalog::placement::{Loads, Wish};
+use crate::catalog::placement::{Loads, Requirements};
 use crate::catalog::{NodeView, PlacementPolicy};
 use crate::id::NodeId;
 
@@ -128,7 +128,7 @@ impl fmt::Display for Warning {
 }
 
 /// What a hub wants and does not have where its replicas are on these nodes.
-pub fn warnings(nodes: &[NodeView], chosen: &[NodeId], wish: Wish) -> Vec<Warning> {
+pub fn warnings(nodes: &[NodeView], chosen: &[NodeId], wish: Requirements) -> Vec<Warning> {
     let mut warnings = Vec::new();
     let (placed, target) = (chosen.len(), wish.target);
     if placed < target {

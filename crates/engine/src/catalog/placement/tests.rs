@@ -40,8 +40,8 @@ pub(super) fn node(id: u64, domain: &str, upgrade: &str, site: &str) -> NodeView
     }
 }
 
-fn wish(survive: Survive, target: usize) -> Wish<'static> {
-    Wish { survive, target, min: 1, one_domain_is_fine: true, policy: PlacementPolicy::ANYWHERE }
+fn wish(survive: Survive, target: usize) -> Requirements<'static> {
+    Requirements { survive, target, min: 1, one_domain_is_fine: true, policy: PlacementPolicy::ANYWHERE }
 }
 
 pub(super) fn ids(numbers: &[u64]) -> Vec<NodeId> {
@@ -196,9 +196,9 @@ fn what_cannot_be_placed_is_explained_by_elimination() {
     let mut nodes: Vec<NodeView> = (1..=3).map(|id| node(id, "/eu/1", "", "")).collect();
     nodes[2].state = NodeState::Draining;
     let told = |wish| place(&nodes, &Loads::new(), wish, &[]).map_err(|why| why.to_string());
-    let few = told(Wish { min: 3, ..wish(Survive::Host, 3) });
+    let few = told(Requirements { min: 3, ..wish(Survive::Host, 3) });
     assert_eq!(few.unwrap_err(), "3 replicas need as many nodes, and 2 of 3 are left: \"n3\" is draining");
-    let one = told(Wish { one_domain_is_fine: false, ..wish(Survive::Zone, 2) });
+    let one = told(Requirements { one_domain_is_fine: false, ..wish(Survive::Zone, 2) });
     assert_eq!(
         one.unwrap_err(),
         "of 3 nodes 2 are in one zone, /eu/1, as \"n1\" is: its loss would be that of everything: \"n3\" is draining"
@@ -356,7 +356,7 @@ fn of_two_nodes_one_can_be_lost_and_either_can_leave() {
     let (hubs, on) = ([hub(1, Survive::Host, 3)], |nodes: &[u64]| placement(1, 0, &ids(nodes)));
     // What an older version has left on both nodes goes back to the one with the catalog, however much that holds.
     let mut placements = [placement(0, 0, &ids(&[1])), on(&[1, 2]), placement(1, 1, &ids(&[1]))];
-    assert_eq!(place_beside_catalog(&nodes, &placements, Wish::of(&hubs[0])), Some(NodeId(1)));
+    assert_eq!(place_beside_catalog(&nodes, &placements, Requirements::of(&hubs[0])), Some(NodeId(1)));
     assert_eq!(place_beside_catalog(&nodes, &placements, wish(Survive::Host, 2)), None, "somebody wants two");
     settle(0, &nodes, &hubs, &mut placements);
     assert!(placements.iter().all(|it| it.replicas.len() == 1 && it.replicas[0].node == NodeId(1)));

@@ -10,7 +10,7 @@ use super::tests::{Dice, hub, ids, node, placement};
 use super::*;
 use crate::catalog::WITNESSES_FROM;
 
-const WISH: Wish = Wish {
+const WISH: Requirements = Requirements {
     survive: Survive::Host,
     target: 3,
     min: 2,
@@ -27,7 +27,7 @@ fn nodes(sites: &str) -> Vec<NodeView> {
     nodes.collect()
 }
 
-fn placed(sites: &str, wish: Wish) -> Vec<NodeId> {
+fn placed(sites: &str, wish: Requirements) -> Vec<NodeId> {
     place(&nodes(sites), &Loads::new(), wish, &[]).expect("there are enough").nodes
 }
 
@@ -35,7 +35,7 @@ fn placed(sites: &str, wish: Wish) -> Vec<NodeId> {
 fn two_sites_with_rows_get_a_witness_at_a_third() {
     assert_eq!(placed("west west east east third*", WISH), ids(&[1, 3, 5]));
     assert_eq!(placed("west east third*", WISH), ids(&[1, 2, 3]));
-    let five = Wish { target: 5, ..WISH };
+    let five = Requirements { target: 5, ..WISH };
     assert_eq!(placed("west west east east third* third*", five), ids(&[1, 2, 3, 4, 5]));
 }
 
@@ -43,7 +43,7 @@ fn two_sites_with_rows_get_a_witness_at_a_third() {
 fn a_witness_takes_no_place_where_it_saves_nothing() {
     assert_eq!(placed("west east north third*", WISH), ids(&[1, 2, 3]), "three sites have rows");
     assert_eq!(placed("west west west third*", WISH), ids(&[1, 2, 3]), "west is lost with all rows anyway");
-    assert_eq!(placed("west east third*", Wish { target: 1, min: 1, ..WISH }), ids(&[1]));
+    assert_eq!(placed("west east third*", Requirements { target: 1, min: 1, ..WISH }), ids(&[1]));
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_witness_is_no_second_replica() {
 
 #[test]
 fn half_of_the_replicas_at_each_of_two_sites_is_a_warning_about_both() {
-    let wish = Wish { target: 4, one_domain_is_fine: true, ..WISH };
+    let wish = Requirements { target: 4, one_domain_is_fine: true, ..WISH };
     let told = place(&nodes("a a b b"), &Loads::new(), wish, &[]).unwrap().warnings;
     let of_sites = told.iter().filter(|it| matches!(it, Warning::DomainIsFatal { level: Level::Site, .. }));
     assert_eq!(of_sites.count(), 2, "{told:?}");
@@ -67,7 +67,7 @@ fn of_random_sites_each_group_has_one_witness_at_most_and_only_where_no_site_has
         let mut dice = Dice(seed);
         let sites: Vec<&str> = (0..2 + dice.below(7)).map(|_| ["a", "b", "c", "w*"][dice.below(4)]).collect();
         let nodes = nodes(&sites.join(" "));
-        let wish = Wish { target: 1 + dice.below(5), min: 1, one_domain_is_fine: true, ..WISH };
+        let wish = Requirements { target: 1 + dice.below(5), min: 1, one_domain_is_fine: true, ..WISH };
         let Ok(placed) = place(&nodes, &Loads::new(), wish, &[]) else { continue };
         let chosen: Vec<&NodeView> = nodes.iter().filter(|node| placed.nodes.contains(&node.id)).collect();
         let witnesses = chosen.iter().filter(|node| node.witness).count();

@@ -19,7 +19,7 @@ use crate::partition::apply::{confirmation, event};
 use crate::partition::command::{self, LockWay, MessageBody, Moment, Parent, StartChild, TerminateInstance};
 use crate::partition::state::State;
 use crate::partition::state::activities::Listener;
-use crate::partition::state::children::{ChildRow, Standing};
+use crate::partition::state::children::{ChildRow, ChildStatus};
 use crate::partition::state::history::Addition;
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
@@ -314,7 +314,7 @@ fn start_child(
         index: task.by.index,
         ordinal: task.ordinal,
     };
-    let standing = Standing::Open.into();
+    let standing = ChildStatus::Open.into();
     let row = ChildRow { child: child.as_str().to_owned(), parent: parent.clone(), standing };
     state.open_child(instance, task, &row);
     let message = StartChild {

@@ -11,7 +11,7 @@ use crate::mutants;
 use crate::partition::command::{ActivityKey, Command, MessageBody, PurgeInstance, Sweep, TerminateInstance};
 use crate::partition::effect::Effect;
 use crate::partition::state::activities::ActivityRow;
-use crate::partition::state::children::{ChildRow, Standing};
+use crate::partition::state::children::{ChildRow, ChildStatus};
 use crate::partition::state::sweeps::{ChildrenFate, SweepRow};
 use crate::partition::state::timers::TimerRow;
 use crate::partition::state::{State, keys};
@@ -91,7 +91,7 @@ fn sweep_room(
             keys::CHILD | keys::EARLIER_CHILD => {
                 let row: ChildRow = decode(bytes);
                 match (sweep.children(), keys::task_of(key)) {
-                    (ChildrenFate::Purged, _) if row.standing() != Standing::Removed => {
+                    (ChildrenFate::Purged, _) if row.standing() != ChildStatus::Removed => {
                         purge_child(state, &row)?
                     }
                     (ChildrenFate::Kept, Some(task)) => state.keep_child(sweep.family, task, &row),
@@ -150,7 +150,7 @@ fn terminate_children(state: &mut State, sweep: &mut SweepRow, page: &mut Page) 
 
 fn terminate_child(state: &mut State, row: ChildRow) -> Loaded<()> {
     // One that has ended may have children that have not.
-    let is_there = row.standing() != Standing::Removed;
+    let is_there = row.standing() != ChildStatus::Removed;
     let Some(child) = InstanceId::parse(&row.child).ok().filter(|_| is_there) else { return Ok(()) };
     let message = TerminateInstance {
         instance: row.child,

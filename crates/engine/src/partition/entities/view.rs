@@ -16,7 +16,7 @@ use crate::partition::state::payloads::put_in_place;
 use crate::partition::state::queue::Look;
 use crate::partition::state::values::ValueRow;
 use crate::payload::whole_bytes;
-use crate::rows::{Kept, Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
+use crate::rows::{Cached, Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
 /// An entity's operations to hand to a worker.
@@ -113,7 +113,7 @@ pub const WAITERS_MAX: usize = 64;
 /// The batch that can be handed out now, if there is one. `epoch` must be the partition's own.
 pub fn batch(rows: &WorkingSet, id: &EntityId, epoch: Epoch) -> Result<Option<Batch>, Needs> {
     let tx = Transaction::new(rows);
-    let meta: Kept<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
+    let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
     let ours = epoch.lineage.0 == meta.lineage && epoch.lease.0 == meta.lease;
     let Some(entity) = load(&tx, id)?.filter(|entity| ours && entity.has_batch()) else { return Ok(None) };
     let mut operations: Vec<Bytes> = Vec::new();

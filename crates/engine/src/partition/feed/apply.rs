@@ -10,7 +10,7 @@ use crate::mutants;
 use crate::partition::command::Command;
 use crate::partition::effect::{Effect, Growth, Refusal, Reply};
 use crate::partition::feed::command::{AcknowledgeFeed, ConfigureFeed, ResendEvents, Undelivered};
-use crate::partition::feed::rows::{self, CURSOR, CursorRow, EVENT, EventRow, FeedHead, LetterRow};
+use crate::partition::feed::rows::{self, CURSOR, CursorRow, EVENT, EventRow, FeedHead, DeadLetterRow};
 use crate::partition::state::State;
 use crate::rows::{Key, KeyBuilder, Loaded, Range, decode};
 
@@ -142,7 +142,7 @@ pub(crate) fn acknowledge(state: &mut State, command: &AcknowledgeFeed) -> Loade
 /// Keeps a letter for an event, or notes that its delivery has failed again.
 fn bury(state: &mut State, name: &str, cursor: &mut CursorRow, dead: &Undelivered) -> Loaded<()> {
     let key = rows::letter(name, dead.number);
-    let known: Option<LetterRow> = state.tx.get(&key)?;
+    let known: Option<DeadLetterRow> = state.tx.get(&key)?;
     let is_new = known.is_none();
     let event = match known {
         Some(letter) => Some((letter.event, letter.attempts)),
@@ -156,7 +156,7 @@ fn bury(state: &mut State, name: &str, cursor: &mut CursorRow, dead: &Undelivere
     }
     cursor.letters += u64::from(is_new);
     let attempts = attempts.saturating_add(dead.attempts);
-    let row = LetterRow { event, why: dead.why.clone(), attempts, at: state.at.into(), again: false };
+    let row = DeadLetterRow { event, why: dead.why.clone(), attempts, at: state.at.into(), again: false };
     state.tx.put(key, &row)
 }
 
@@ -166,7 +166,7 @@ pub(crate) fn resend(state: &mut State, command: &ResendEvents) -> Loaded<Reply>
     if state.tx.bytes(&rows::cursor(name))?.is_none() {
         return Ok(Reply::Refused(Refusal::InstanceNotFound));
     }
-    let page: Vec<(Key, LetterRow)> = if command.numbers.is_empty() {
+    let page: Vec<(Key, DeadLetterRow)> = if command.numbers.is_empty() {
         let page = state.tx.range(&Range::all(rows::letters(name), limits::CASCADE_ROWS_MAX))?;
         page.into_iter().map(|(key, bytes)| (key, decode(&bytes))).collect()
     } else {
@@ -181,7 +181,7 @@ pub(crate) fn resend(state: &mut State, command: &ResendEvents) -> Loaded<Reply>
     let mut count = 0;
     for (key, letter) in page.into_iter().filter(|(_, letter)| !letter.again) {
         count += 1;
-        state.tx.put(key, &LetterRow { again: true, ..letter })?;
+        state.tx.put(key, &DeadLetterRow { again: true, ..letter })?;
     }
     if count == 0 {
         return Ok(Reply::Unchanged);

@@ -77,7 +77,7 @@ impl Row for CursorRow {}
 
 /// An event that could not be delivered.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct LetterRow {
+pub(crate) struct DeadLetterRow {
     #[prost(message, required, tag = "1")]
     pub(crate) event: EventRow,
     #[prost(string, tag = "2")]
@@ -92,7 +92,7 @@ pub(crate) struct LetterRow {
     pub(crate) again: bool,
 }
 
-impl Row for LetterRow {}
+impl Row for DeadLetterRow {}
 
 pub(crate) fn event(number: u64) -> Key {
     KeyBuilder::room(EVENT).number(number).key()

@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use crate::partition::feed::Lifecycle;
 use crate::partition::feed::command::{LeaseEvent, LeasePlace};
-use crate::partition::feed::rows::{self, CURSOR, CursorRow, EventRow, LetterRow};
+use crate::partition::feed::rows::{self, CURSOR, CursorRow, EventRow, DeadLetterRow};
 use crate::partition::state::keys;
 use crate::partition::state::meta::MetaRow;
-use crate::rows::{Kept, Key, KeyBuilder, Needs, Range, Transaction, WorkingSet, decode};
+use crate::rows::{Cached, Key, KeyBuilder, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
 /// What became of an instance.
@@ -52,7 +52,7 @@ pub struct DeadLetter {
 
 /// How far a feed is.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct FeedStatus {
     /// Events to keep; 0: no feed is kept.
     pub keep: u64,
     /// The first event there is; beyond `last` where there is none.
@@ -96,11 +96,11 @@ fn shown(number: u64, row: EventRow) -> LifecycleEvent {
 }
 
 /// How far the feed is, and who is told.
-pub fn standing(rows: &WorkingSet) -> Result<Standing, Needs> {
+pub fn standing(rows: &WorkingSet) -> Result<FeedStatus, Needs> {
     let tx = Transaction::new(rows);
-    let meta: Kept<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
+    let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
     let head = meta.feed.unwrap_or_default();
-    let mut standing = Standing {
+    let mut standing = FeedStatus {
         keep: head.keep,
         first: head.first,
         last: head.last,
@@ -141,7 +141,7 @@ pub fn dead_letters(
     let from = rows::letter(subscription, after.saturating_add(1));
     let page = tx.range(&Range { from, to: rows::letters(subscription).end(), limit })?;
     let letter = |(key, bytes): &(Key, Bytes)| {
-        let row: LetterRow = decode(bytes);
+        let row: DeadLetterRow = decode(bytes);
         Some(DeadLetter {
             event: shown(rows::number_of(key)?, row.event),
             why: row.why,

@@ -13,7 +13,7 @@ use crate::partition::state::State;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::keys::{self, TaskKey};
 use crate::partition::state::values::ValueRow;
-use crate::rows::{Kept, Loaded, Row};
+use crate::rows::{Cached, Loaded, Row};
 
 /// Inputs up to this size stay in the task's row; larger ones get a row of their own, so that a
 /// page of tasks is small.
@@ -122,7 +122,7 @@ impl State<'_> {
             let input = ValueRow { text: row.input.take(), failure: None };
             self.tx.insert(keys::activity_input(number, task), &input);
         }
-        let row = Kept::from(row);
+        let row = Cached::from(row);
         self.tx.insert_kept(keys::activity(number, task), &row);
         instance.row.open_activities += u32::from(listener == Listener::Execution);
         if let Some(effect) = row.offer(task) {
@@ -131,7 +131,7 @@ impl State<'_> {
     }
 
     /// The task, if it is still open in the present execution.
-    pub(crate) fn activity(&self, instance: &Instance, task: TaskKey) -> Loaded<Option<Kept<ActivityRow>>> {
+    pub(crate) fn activity(&self, instance: &Instance, task: TaskKey) -> Loaded<Option<Cached<ActivityRow>>> {
         self.tx.kept(&keys::activity(instance.row.number, task))
     }
 

@@ -22,14 +22,14 @@ pub(crate) struct ChildRow {
     /// What the child was told about us.
     #[prost(message, required, tag = "2")]
     pub(crate) parent: Parent,
-    #[prost(enumeration = "Standing", tag = "3")]
+    #[prost(enumeration = "ChildStatus", tag = "3")]
     pub(crate) standing: i32,
 }
 
 /// How a child stands, as far as its parent knows. Numbers are the row format's and never used again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
-pub(crate) enum Standing {
+pub(crate) enum ChildStatus {
     Ended = 0,
     Open = 1,
     /// The row stays, because a rewind creates the child again.
@@ -42,7 +42,7 @@ impl State<'_> {
     pub(crate) fn open_child(&mut self, instance: &mut Instance, task: TaskKey, row: &ChildRow) {
         self.tx.insert(keys::child(instance.row.number, task), row);
         instance.row.children += 1;
-        instance.row.open_children += u32::from(row.standing() == Standing::Open);
+        instance.row.open_children += u32::from(row.standing() == ChildStatus::Open);
     }
 
     /// All children of the execution, in the order in which they were asked for.
@@ -55,7 +55,7 @@ impl State<'_> {
 
     /// Puts a child of an execution that is over among the earlier ones.
     pub(crate) fn keep_child(&mut self, family: u64, task: TaskKey, row: &ChildRow) {
-        if row.standing() != Standing::Removed {
+        if row.standing() != ChildStatus::Removed {
             self.tx.insert(keys::earlier_child(family, task), row);
         }
     }
@@ -70,7 +70,7 @@ impl State<'_> {
         // Another life of the child has another parent, or another execution of it.
         let is_meant = |row: &ChildRow| row.parent == *parent;
         if let Some(row) = self.tx.get(&present)?.filter(is_meant) {
-            self.tx.put(present, &ChildRow { standing: Standing::Removed.into(), ..row })?;
+            self.tx.put(present, &ChildRow { standing: ChildStatus::Removed.into(), ..row })?;
         }
         if self.tx.get(&earlier)?.is_some_and(|row| is_meant(&row)) {
             self.tx.remove(earlier)?;
@@ -82,9 +82,9 @@ impl State<'_> {
     pub(crate) fn close_child(&mut self, instance: &mut Instance, task: TaskKey) -> Loaded<bool> {
         let key = keys::child(instance.row.number, task);
         let known: Option<ChildRow> = self.tx.get(&key)?;
-        let Some(row) = known.filter(|row| row.standing() == Standing::Open) else { return Ok(false) };
+        let Some(row) = known.filter(|row| row.standing() == ChildStatus::Open) else { return Ok(false) };
         instance.row.open_children = instance.row.open_children.saturating_sub(1);
-        self.tx.put(key, &ChildRow { standing: Standing::Ended.into(), ..row })?;
+        self.tx.put(key, &ChildRow { standing: ChildStatus::Ended.into(), ..row })?;
         Ok(true)
     }
 }

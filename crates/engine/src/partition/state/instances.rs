@@ -13,7 +13,7 @@ use crate::partition::state::history::HistoryHead;
 use crate::partition::state::queue::QueueHead;
 use crate::partition::state::status::{Ending, Status};
 use crate::partition::state::{State, keys};
-use crate::rows::{Kept, Loaded, Row};
+use crate::rows::{Cached, Loaded, Row};
 use crate::time::Timestamp;
 
 /// The stored row. Each entry about the instance copies it, so what is large and often absent is in a box.
@@ -171,13 +171,13 @@ pub(crate) struct Birth {
 #[derive(Debug, Clone)]
 pub(crate) struct Instance {
     pub(crate) id: InstanceId,
-    pub(crate) row: Kept<InstanceRow>,
+    pub(crate) row: Cached<InstanceRow>,
     /// The status the counts hold it under; `None` for one that is not stored yet.
     counted: Option<Status>,
 }
 
 impl Instance {
-    pub(crate) fn from_row(id: InstanceId, row: Kept<InstanceRow>) -> Self {
+    pub(crate) fn from_row(id: InstanceId, row: Cached<InstanceRow>) -> Self {
         let counted = row.status.clone();
         Self { id, row, counted }
     }

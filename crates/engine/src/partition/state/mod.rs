@@ -30,14 +30,14 @@ use crate::id::{LogId, PartitionId};
 use crate::partition::effect::{Effect, Effects};
 use crate::partition::state::keys::TaskKey;
 use crate::partition::state::meta::MetaRow;
-use crate::rows::{Changes, Kept, Loaded, Transaction, Value, WorkingSet};
+use crate::rows::{Changes, Cached, Loaded, Transaction, Value, WorkingSet};
 use crate::time::Timestamp;
 
 /// One entry at work.
 #[derive(Debug)]
 pub(crate) struct State<'a> {
     pub(crate) tx: Transaction<'a>,
-    pub(crate) meta: Kept<MetaRow>,
+    pub(crate) meta: Cached<MetaRow>,
     pub(crate) id: LogId,
     pub(crate) at: Timestamp,
     /// See [`crate::partition::command::Entry::edition`].
@@ -52,7 +52,7 @@ pub(crate) struct State<'a> {
 impl<'a> State<'a> {
     pub(crate) fn begin(rows: &'a WorkingSet, id: LogId, at: Timestamp) -> Loaded<Self> {
         let tx = Transaction::new(rows);
-        let meta: Kept<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
+        let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
         let at = at.max(meta.last_at());
         Ok(Self {
             tx,
@@ -122,7 +122,7 @@ impl<'a> State<'a> {
 #[derive(Debug)]
 pub(crate) struct Outcome {
     changes: Changes,
-    meta: Kept<MetaRow>,
+    meta: Cached<MetaRow>,
 }
 
 impl Outcome {

@@ -26,9 +26,9 @@ pub(crate) enum Status {
     #[prost(message, tag = "41")]
     Running(Running),
     #[prost(message, tag = "42")]
-    Suspended(Held),
+    Suspended(InboxHold),
     #[prost(message, tag = "43")]
-    Stuck(Held),
+    Stuck(InboxHold),
     #[prost(message, tag = "44")]
     Terminating(Terminating),
     #[prost(message, tag = "45")]
@@ -53,7 +53,7 @@ pub(crate) struct Running {}
 
 /// The inbox is held, by a person or because no worker can take the turn.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Held {
+pub(crate) struct InboxHold {
     #[prost(string, tag = "1")]
     pub(crate) reason: String,
     /// Set where the instance was pending before; otherwise it was running.
@@ -128,13 +128,13 @@ impl Status {
 
     pub(super) fn become_suspended(&mut self, reason: String) -> bool {
         let Some(pending) = self.holdable() else { return false };
-        *self = Self::Suspended(Held { reason, pending });
+        *self = Self::Suspended(InboxHold { reason, pending });
         true
     }
 
     pub(super) fn become_stuck(&mut self, reason: String) -> bool {
         let Some(pending) = self.holdable() else { return false };
-        *self = Self::Stuck(Held { reason, pending });
+        *self = Self::Stuck(InboxHold { reason, pending });
         true
     }
 

@@ -114,10 +114,10 @@ fn unsettled(words: &Line<'_>, hub: u32) -> Command {
     let (node, at) = (words.number("node"), Moment::default());
     let write = |write: &str| {
         let (verb, instance) = write.split_once(':').unwrap();
-        UnsettledWrite { verb: verb.to_owned(), instance: instance.to_owned(), at, node }
+        UnknownWrite { verb: verb.to_owned(), instance: instance.to_owned(), at, node }
     };
     let writes = words.value("writes").split(',').map(write).collect();
-    Command::NoteUnsettled(NoteUnsettled { hub, epoch: words.number("epoch"), writes })
+    Command::RecordUnknownWrites(RecordUnknownWrites { hub, epoch: words.number("epoch"), writes })
 }
 
 /// `lease 1`, `leases`, `receipts 1`, `news 1 after=2-`.
@@ -248,7 +248,7 @@ fn told_receipt(receipt: &LeaseChange) -> String {
     });
     let positions = receipt.positions.iter().map(|at| format!(", its log at {}", at.index));
     let positions: String = positions.collect();
-    let unsettled = receipt.unsettled.iter().map(|UnsettledWrite { verb, instance, node, .. }| {
+    let unsettled = receipt.unsettled.iter().map(|UnknownWrite { verb, instance, node, .. }| {
         format!("\n  nobody knows whether node {node} did {verb} {instance}")
     });
     let unsettled: String = unsettled.collect();

@@ -26,13 +26,13 @@ async fn hubs_are_apart_and_can_be_wiped_for_a_test() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hub_that_may_not_be_wiped_stays_as_it_is() {
-    use engine::catalog::{ApplyPlan, Approve, Audited, Command, Lock, Reply, SetCharter};
+    use engine::catalog::{ApplyPlan, Approve, Audited, Command, Lock, Reply, SetClusterSettings};
     use server::node::access::audited;
 
     let bench = Bench::new().await;
     let node = Arc::clone(&bench.node);
     let set_charter = async |lock: Lock| {
-        let set = Command::SetCharter(SetCharter { lock: lock.into(), needs_approval: true });
+        let set = Command::SetClusterSettings(SetClusterSettings { lock: lock.into(), needs_approval: true });
         let Command::Audited(step) = audited("ann", set) else { panic!("it has a name") };
         let step: &Audited = &step;
         let version = node.charter().await.expect("an answer").version;

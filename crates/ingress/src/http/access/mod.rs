@@ -4,7 +4,7 @@
 
 pub(super) mod routes;
 
-use engine::catalog::{self, Broken, CredentialView, DeedView, Link, Outcome, Role};
+use engine::catalog::{self, Broken, CredentialView, AuditEventView, Link, Outcome, Role};
 use engine::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use server::auth::{ROLES, role_name};
@@ -205,7 +205,7 @@ impl DeedMark {
         let (seconds, nanos) = rfc3339::parse(&deed.at).ok_or(broken)?;
         let outcomes = [Outcome::Done, Outcome::Unchanged, Outcome::Refused, Outcome::Asked];
         let outcome = outcomes.into_iter().find(|outcome| outcome_name(*outcome) == deed.outcome);
-        let view = DeedView {
+        let view = AuditEventView {
             number: deed.number,
             at: Timestamp::new(seconds, nanos),
             by: deed.by.clone(),
@@ -262,7 +262,7 @@ fn approval(row: catalog::Approval) -> Approval {
     Approval { number, by, verb, on, detail, expires_at: time(expires.into()), approved_by }
 }
 
-fn deed(view: &DeedView, layout: &Layout) -> Deed {
+fn deed(view: &AuditEventView, layout: &Layout) -> Deed {
     Deed {
         number: view.number,
         at: time(view.at),

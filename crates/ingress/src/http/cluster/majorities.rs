@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::catalog::placement::{Outlook, outlook};
+use engine::catalog::placement::{FaultTolerance, outlook};
 use engine::catalog::{CATALOG, PlacementView, ReplicaView};
 use engine::id::{HubId, NodeId, PartitionId};
 use server::node::layout::Layout;
@@ -102,7 +102,7 @@ fn not_counted_on(layout: &Layout) -> BTreeSet<NodeId> {
 }
 
 /// What the layout survives. A loss does only if it leaves each set of voters a majority of replicas that are placed.
-pub(super) fn survived(layout: &Layout) -> Outlook {
+pub(super) fn survived(layout: &Layout) -> FaultTolerance {
     let (mut down, lacks) = (not_counted_on(layout), lacking(layout));
     // A replica whose log finds no room acknowledges nothing.
     down.extend(&layout.absent.full);

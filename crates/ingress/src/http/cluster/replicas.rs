@@ -5,7 +5,7 @@
 
 use axum::Json as JsonBody;
 use axum::extract::State;
-use engine::catalog::placement::{Warning, Wish, barred, loads, warnings};
+use engine::catalog::placement::{Warning, Requirements, barred, loads, warnings};
 use engine::catalog::{Command, HubView, NodeState, NodeView, PlaceReplicas, PlacementView, Reply};
 use engine::id::{NodeId, PartitionId};
 use serde::Deserialize;
@@ -186,7 +186,7 @@ fn with(
     if witnesses > 1 || witnesses == after.len() {
         return Err(format!("{name} is a witness: a partition has at most one, beside replicas with state"));
     }
-    let told = |nodes: &[NodeId]| warnings(&layout.nodes, nodes, Wish::of(hub));
+    let told = |nodes: &[NodeId]| warnings(&layout.nodes, nodes, Requirements::of(hub));
     let known = told(&before);
     match told(&after).into_iter().find(|warning| !known.iter().any(|old| is_no_worse(warning, old))) {
         Some(weaker) => Err(format!("it would survive less: {weaker}")),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::catalog::placement::{
-    Blocked, GroupOutlook, LevelOutlook, Loads, Move, Outlook, Why, Wish, next_moves, warnings,
+    Blocked, GroupTolerance, LevelTolerance, Loads, Move, FaultTolerance, Why, Requirements, next_moves, warnings,
 };
 use engine::catalog::{NodeState, NodeView, PlacementView, Refusal, Reply};
 use engine::id::{HubId, NodeId};
@@ -175,7 +175,7 @@ fn doubt(layout: &Layout, hub: HubId) -> String {
     format!("{who}: who votes is changing or not known, so a loss that counts as survived may stop it")
 }
 
-fn level(seen: &LevelOutlook) -> LevelPlan {
+fn level(seen: &LevelTolerance) -> LevelPlan {
     let domains = seen.domains.iter().map(|loss| DomainPlan {
         domain: loss.domain.clone(),
         nodes: loss.nodes,
@@ -194,9 +194,9 @@ fn level(seen: &LevelOutlook) -> LevelPlan {
 }
 
 /// For each hub the partition that is nearest to its end.
-fn distances(layout: &Layout, seen: &Outlook, unsure: &BTreeSet<HubId>) -> Vec<HubDistance> {
+fn distances(layout: &Layout, seen: &FaultTolerance, unsure: &BTreeSet<HubId>) -> Vec<HubDistance> {
     let mut nearest: BTreeMap<HubId, (usize, usize)> = BTreeMap::new();
-    for GroupOutlook { hub, replicas, losses, .. } in &seen.groups {
+    for GroupTolerance { hub, replicas, losses, .. } in &seen.groups {
         let losses = if unsure.contains(hub) { (*losses).min(1) } else { *losses };
         let entry = nearest.entry(*hub).or_insert((*replicas, losses));
         *entry = (entry.0.min(*replicas), entry.1.min(losses));
@@ -224,7 +224,7 @@ fn complaints(layout: &Layout) -> Vec<String> {
     for placement in &layout.placements {
         let Some(hub) = layout.hubs.iter().find(|hub| hub.id == placement.hub) else { continue };
         let on: Vec<NodeId> = placement.replicas.iter().map(|replica| replica.node).collect();
-        for warning in warnings(&layout.nodes, &on, Wish::of(hub)) {
+        for warning in warnings(&layout.nodes, &on, Requirements::of(hub)) {
             *told.entry(format!("hub {}: {warning}", hub.name)).or_default() += 1;
         }
     }

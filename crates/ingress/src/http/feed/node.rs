@@ -10,7 +10,7 @@ use engine::limits::CASCADE_ROWS_MAX;
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::partition::feed::command::ResendEvents;
-use engine::partition::feed::{LifecycleEvent, Standing};
+use engine::partition::feed::{LifecycleEvent, FeedStatus};
 use engine::time::Timestamp;
 use serde_json::Value;
 use server::events::envelope::cloud_event;
@@ -34,7 +34,7 @@ async fn of_each<T, A, Asked: Future<Output = Result<A, Unavailable>>>(
     hub.bulk().run(bulk::each(items, ask)).await.and_then(|answers| answers).map_err(unavailable)
 }
 
-async fn standings(hub: &Hub) -> Result<Vec<Standing>, Problem> {
+async fn standings(hub: &Hub) -> Result<Vec<FeedStatus>, Problem> {
     let standings = of_each(hub, hub.partition_ids(), |partition| hub.feed(partition)).await?;
     if standings.iter().all(|standing| standing.keep == 0) {
         let detail = format!("task hub {:?} keeps no lifecycle events", hub.name());
@@ -143,7 +143,7 @@ pub(in super::super) async fn letters(
     Ok((letters.collect(), page.next.map(cursor::list_text)))
 }
 
-fn must_be_known(standings: &[Standing], subscription: &str) -> Result<(), Problem> {
+fn must_be_known(standings: &[FeedStatus], subscription: &str) -> Result<(), Problem> {
     let mut known = standings.iter().flat_map(|standing| &standing.subscriptions);
     if known.any(|known| known.name == subscription) {
         return Ok(());

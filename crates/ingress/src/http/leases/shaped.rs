@@ -101,8 +101,8 @@ fn position((partition, at): (u32, &LogPosition)) -> LeaseLogPosition {
     LeaseLogPosition { partition, term: at.term, index: at.index }
 }
 
-fn unsettled(write: &catalog::UnsettledWrite) -> UnsettledWrite {
-    let catalog::UnsettledWrite { verb, instance, at, node } = write.clone();
+fn unsettled(write: &catalog::UnknownWrite) -> UnsettledWrite {
+    let catalog::UnknownWrite { verb, instance, at, node } = write.clone();
     UnsettledWrite { verb, instance, at: time(at.into()), node }
 }
 

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use engine::catalog::placement::shortfall_of;
 use engine::catalog::{
-    Charter, Command, DeleteHub, HubView, Lease, LeasePolicy, Lock, Mode, NodeState, NodeView,
-    PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, Refusal, SetCharter, SetNodeCapacity, SetNodeState,
+    ClusterSettings, Command, DeleteHub, HubView, Lease, LeasePolicy, Lock, Mode, NodeState, NodeView,
+    PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, Refusal, SetClusterSettings, SetNodeCapacity, SetNodeState,
     SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
 };
 use engine::time::Timestamp;
@@ -169,7 +169,7 @@ fn to_every_site(hub: &str, (mut change, mut commands): Step) -> Step {
     let danger = "workers of every site get its work: nothing keeps them apart";
     change.danger =
         Some(change.danger.map_or_else(|| danger.to_owned(), |other| format!("{other}; {danger}")));
-    commands.insert(0, Command::NoteDeed(deed("let-every-site-work", hub, "")));
+    commands.insert(0, Command::RecordAuditEvent(deed("let-every-site-work", hub, "")));
     (change, commands)
 }
 
@@ -282,7 +282,7 @@ fn plan_state(layout: &Layout, node: &NodeView, wanted: WantedNodeState) -> Opti
     Some(step((verb, &node.name), String::new(), danger, set))
 }
 
-fn plan_charter(charter: &Charter, wanted: &Specification) -> Option<Step> {
+fn plan_charter(charter: &ClusterSettings, wanted: &Specification) -> Option<Step> {
     let was_locked = charter.lock() == Lock::Locked;
     let is_locked = wanted.locked.unwrap_or(was_locked);
     let needs_approval = wanted.second_person.unwrap_or(charter.needs_approval);
@@ -299,6 +299,6 @@ fn plan_charter(charter: &Charter, wanted: &Specification) -> Option<Step> {
     let danger = (!dangers.is_empty()).then(|| dangers.join("; "));
     let lock = if is_locked { Lock::Locked } else { Lock::Open };
     let detail = format!("locked={is_locked} second_person={needs_approval}");
-    let set = Command::SetCharter(SetCharter { lock: lock.into(), needs_approval });
+    let set = Command::SetClusterSettings(SetClusterSettings { lock: lock.into(), needs_approval });
     Some(step(("set-charter", "cluster"), detail, danger, set))
 }

@@ -77,7 +77,7 @@ pub(in super::super) fn check_unlocked(layout: &Layout) -> Result<(), Problem> {
 
 /// Each command with the name of who gives it, after that there is a plan.
 fn written_down(by: &str, plan: &str, steps: Vec<Step>) -> Vec<Audited> {
-    let begun = Command::NoteDeed(deed("apply-plan", plan, &format!("{} changes", steps.len())));
+    let begun = Command::RecordAuditEvent(deed("apply-plan", plan, &format!("{} changes", steps.len())));
     let commands = steps.into_iter().flat_map(|(_, commands)| commands);
     let step = |command| Audited { by: by.to_owned(), command: Some(command), request: None };
     [begun].into_iter().chain(commands).map(step).collect()

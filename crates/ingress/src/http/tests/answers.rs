@@ -108,8 +108,8 @@ impl Backend for Fake {
         answer(Vec::new())
     }
 
-    fn deeds(&self, _after: u64, _limit: usize) -> Answer<'_, DeedsPage> {
-        answer(DeedsPage { deeds: Vec::new(), last: catalog::Link::default() })
+    fn deeds(&self, _after: u64, _limit: usize) -> Answer<'_, AuditPage> {
+        answer(AuditPage { deeds: Vec::new(), last: catalog::Link::default() })
     }
 
     fn layout(&self) -> Answer<'_, Layout> {

@@ -5,7 +5,7 @@
 //! versions catch up as people work on; their audit log never has the deed that was heard last.
 //! Not here: keeping what was heard (`remembering`), and logs of partitions that have forked (`replication`).
 
-use engine::catalog::{DeedMark, HubView, PlacementView};
+use engine::catalog::{AuditCheckpoint, HubView, PlacementView};
 use engine::id::PartitionId;
 
 use super::Broken;
@@ -73,7 +73,7 @@ impl Node {
         match (heard.charter.last_deed, now.charter.last_deed) {
             (Some(heard), Some(now)) if heard != now && heard.number > 0 => {
                 let page = self.deeds(heard.number - 1, 1).await?;
-                Ok(page.deeds.iter().any(|deed| DeedMark::new(deed.number, &deed.hash) == heard))
+                Ok(page.deeds.iter().any(|deed| AuditCheckpoint::new(deed.number, &deed.hash) == heard))
             }
             _ => Ok(true),
         }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use engine::catalog::placement::{Absent, Silence};
+use engine::catalog::placement::{Absent, NodeLiveness};
 use engine::catalog::{EDITION, NodeView};
 use engine::id::{HubId, NodeId, PartitionId};
 use storage::GroupKey;
@@ -87,7 +87,7 @@ struct Heard {
     slow: BTreeSet<NodeId>,
     /// And of those whose links are.
     slow_links: BTreeSet<NodeId>,
-    silence: Silence,
+    silence: NodeLiveness,
     /// Where a person wants partitions to be led: until when, as soon as that was looked up.
     held: BTreeMap<(HubId, PartitionId), (frame::Hold, Option<Duration>)>,
     /// Sessions have begun or ended since the others were told.

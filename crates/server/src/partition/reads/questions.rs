@@ -8,7 +8,7 @@ use std::ops::Range;
 use engine::catalog;
 use engine::id::{EntityId, HubId, InstanceId};
 use engine::partition::command::Parent;
-use engine::partition::feed::{DeadLetter, LifecycleEvent, Standing};
+use engine::partition::feed::{DeadLetter, LifecycleEvent, FeedStatus};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{
@@ -235,7 +235,7 @@ pub enum Answer {
     /// To [`Question::Schedules`] and [`Question::DueSchedules`].
     Schedules(Vec<ScheduleView>),
     /// To [`Question::Feed`].
-    Feed(Standing),
+    Feed(FeedStatus),
     /// To [`Question::FeedEvents`].
     FeedEvents(Vec<LifecycleEvent>),
     /// To [`Question::FeedLetters`].
@@ -252,7 +252,7 @@ pub enum Answer {
     Hubs(Vec<catalog::HubView>),
     /// To [`Question::Nodes`]: what holds for all of them, and each in order of their numbers; removed ones are
     /// not among them.
-    Nodes(catalog::Charter, Vec<catalog::NodeView>),
+    Nodes(catalog::ClusterSettings, Vec<catalog::NodeView>),
     /// To [`Question::Credentials`], in order of their names.
     Credentials(Vec<catalog::CredentialView>),
     /// To [`Question::Approvals`], in order of their numbers.
@@ -260,7 +260,7 @@ pub enum Answer {
     /// To [`Question::Reports`].
     Reports(Vec<catalog::health::Report>),
     /// To [`Question::Deeds`].
-    Deeds(catalog::DeedsPage),
+    Deeds(catalog::AuditPage),
     /// To [`Question::Placements`], one for each partition in order; none where there is no such hub.
     Placements(Vec<catalog::PlacementView>),
     /// To [`Question::Leases`], deleted hubs included, in order of the hubs' names.

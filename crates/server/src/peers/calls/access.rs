@@ -3,7 +3,7 @@
 //! Not here: hubs, nodes and placements (`engine::catalog::encoding`).
 
 use bytes::Bytes;
-use engine::catalog::{CredentialView, DeedView, DeedsPage, Link, Outcome, Role};
+use engine::catalog::{CredentialView, AuditEventView, AuditPage, Link, Outcome, Role};
 use engine::partition::command::Moment;
 
 use super::{Malformed, Read, all, moment, time};
@@ -28,9 +28,9 @@ pub(super) struct WireCredential {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireDeeds {
+pub(super) struct WireAuditPage {
     #[prost(message, repeated, tag = "1")]
-    deeds: Vec<WireDeed>,
+    deeds: Vec<WireAuditEvent>,
     #[prost(uint64, tag = "2")]
     last: u64,
     #[prost(bytes = "bytes", tag = "3")]
@@ -38,7 +38,7 @@ pub(super) struct WireDeeds {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct WireDeed {
+struct WireAuditEvent {
     #[prost(uint64, tag = "1")]
     number: u64,
     #[prost(message, required, tag = "2")]
@@ -86,25 +86,25 @@ impl WireCredential {
     }
 }
 
-impl From<&DeedsPage> for WireDeeds {
-    fn from(page: &DeedsPage) -> Self {
+impl From<&AuditPage> for WireAuditPage {
+    fn from(page: &AuditPage) -> Self {
         Self {
-            deeds: page.deeds.iter().map(WireDeed::from).collect(),
+            deeds: page.deeds.iter().map(WireAuditEvent::from).collect(),
             last: page.last.number,
             last_hash: page.last.hash.clone(),
         }
     }
 }
 
-impl WireDeeds {
-    pub(super) fn read(self) -> Read<DeedsPage> {
+impl WireAuditPage {
+    pub(super) fn read(self) -> Read<AuditPage> {
         let last = Link { number: self.last, hash: self.last_hash };
-        Ok(DeedsPage { deeds: all(self.deeds, WireDeed::read)?, last })
+        Ok(AuditPage { deeds: all(self.deeds, WireAuditEvent::read)?, last })
     }
 }
 
-impl From<&DeedView> for WireDeed {
-    fn from(deed: &DeedView) -> Self {
+impl From<&AuditEventView> for WireAuditEvent {
+    fn from(deed: &AuditEventView) -> Self {
         Self {
             number: deed.number,
             at: deed.at.into(),
@@ -118,10 +118,10 @@ impl From<&DeedView> for WireDeed {
     }
 }
 
-impl WireDeed {
-    fn read(self) -> Read<DeedView> {
+impl WireAuditEvent {
+    fn read(self) -> Read<AuditEventView> {
         let outcome = Outcome::try_from(self.outcome);
-        Ok(DeedView {
+        Ok(AuditEventView {
             number: self.number,
             at: self.at.into(),
             by: self.by,

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use engine::catalog::encoding::{WireHub, WireNode, WirePlacement};
 use engine::catalog::health::Report;
-use engine::catalog::{Approval, Charter, Lease, LeaseChange, PlacementView};
-use engine::partition::feed::Standing;
+use engine::catalog::{Approval, ClusterSettings, Lease, LeaseChange, PlacementView};
+use engine::partition::feed::FeedStatus;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{Child, HistoryPage, Meta};
 use prost::Message;
 
-use super::access::{WireCredential, WireDeeds};
+use super::access::{WireCredential, WireAuditPage};
 use super::entities::{WireEntities, WireEntity, WireLocked};
-use super::feeds::{WireLetter, WireLifecycle, WireSchedule, WireStanding};
+use super::feeds::{WireDeadLetter, WireLifecycle, WireSchedule, WireFeedStatus};
 use super::instances::{WireCounts, WireFinished, WireHistory, WireInstance, WireInstances, WireMeta};
 use super::outcomes::WireUnavailable;
 use super::{Malformed, Read, all};
@@ -70,11 +70,11 @@ enum Kind {
     #[prost(message, tag = "11")]
     Schedules(List<WireSchedule>),
     #[prost(message, tag = "12")]
-    Feed(WireStanding),
+    Feed(WireFeedStatus),
     #[prost(message, tag = "13")]
     FeedEvents(List<WireLifecycle>),
     #[prost(message, tag = "14")]
-    FeedLetters(List<WireLetter>),
+    FeedLetters(List<WireDeadLetter>),
     #[prost(message, tag = "15")]
     Meta(WireMeta),
     #[prost(message, tag = "16")]
@@ -99,7 +99,7 @@ enum Kind {
     #[prost(message, tag = "30")]
     Credentials(List<WireCredential>),
     #[prost(message, tag = "31")]
-    Deeds(WireDeeds),
+    Deeds(WireAuditPage),
     #[prost(message, tag = "40")]
     Approvals(List<Approval>),
     #[prost(message, tag = "50")]
@@ -130,7 +130,7 @@ struct WireNodes {
     #[prost(message, repeated, tag = "1")]
     items: Vec<WireNode>,
     #[prost(message, required, tag = "2")]
-    charter: Charter,
+    charter: ClusterSettings,
 }
 
 fn found<'a, T, W: Wire + From<&'a T>>(found: Option<&'a T>) -> Found<W> {
@@ -201,9 +201,9 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<Answer, Unavailable>> {
         Kind::Counts(counts) => Answer::Counts(counts.read()?),
         Kind::Schedule(view) => Answer::Schedule(view.found.map(|view| Box::new(view.into()))),
         Kind::Schedules(page) => Answer::Schedules(page.items.into_iter().map(ScheduleView::from).collect()),
-        Kind::Feed(standing) => Answer::Feed(Standing::from(standing)),
+        Kind::Feed(standing) => Answer::Feed(FeedStatus::from(standing)),
         Kind::FeedEvents(page) => Answer::FeedEvents(all(page.items, WireLifecycle::read)?),
-        Kind::FeedLetters(page) => Answer::FeedLetters(all(page.items, WireLetter::read)?),
+        Kind::FeedLetters(page) => Answer::FeedLetters(all(page.items, WireDeadLetter::read)?),
         Kind::Meta(meta) => Answer::Meta(Meta::from(meta)),
         Kind::Hubs(hubs) => Answer::Hubs(all(hubs.items, |hub| hub.read().map_err(Malformed))?),
         Kind::Nodes(nodes) => {

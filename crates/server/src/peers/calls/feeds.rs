@@ -4,7 +4,7 @@
 
 use engine::partition::command::Moment;
 use engine::partition::feed::command::{LeaseEvent, LeasePlace};
-use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent, Standing, Subscription};
+use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent, FeedStatus, Subscription};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
 
@@ -50,7 +50,7 @@ pub(super) struct WireSchedule {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireStanding {
+pub(super) struct WireFeedStatus {
     #[prost(uint64, tag = "1")]
     keep: u64,
     #[prost(uint64, tag = "2")]
@@ -100,7 +100,7 @@ pub(super) struct WireLifecycle {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireLetter {
+pub(super) struct WireDeadLetter {
     #[prost(message, required, tag = "1")]
     event: WireLifecycle,
     #[prost(string, tag = "2")]
@@ -160,8 +160,8 @@ impl From<WireSchedule> for ScheduleView {
     }
 }
 
-impl From<&Standing> for WireStanding {
-    fn from(standing: &Standing) -> Self {
+impl From<&FeedStatus> for WireFeedStatus {
+    fn from(standing: &FeedStatus) -> Self {
         let subscription = |of: &Subscription| WireSubscription {
             name: of.name.clone(),
             upto: of.upto,
@@ -179,8 +179,8 @@ impl From<&Standing> for WireStanding {
     }
 }
 
-impl From<WireStanding> for Standing {
-    fn from(wire: WireStanding) -> Self {
+impl From<WireFeedStatus> for FeedStatus {
+    fn from(wire: WireFeedStatus) -> Self {
         let subscription = |of: WireSubscription| Subscription {
             name: of.name,
             upto: of.upto,
@@ -231,7 +231,7 @@ impl WireLifecycle {
     }
 }
 
-impl From<&DeadLetter> for WireLetter {
+impl From<&DeadLetter> for WireDeadLetter {
     fn from(letter: &DeadLetter) -> Self {
         Self {
             event: (&letter.event).into(),
@@ -243,7 +243,7 @@ impl From<&DeadLetter> for WireLetter {
     }
 }
 
-impl WireLetter {
+impl WireDeadLetter {
     pub(super) fn read(self) -> Read<DeadLetter> {
         Ok(DeadLetter {
             event: self.event.read()?,

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use engine::catalog::{
-    Approval, Charter, CredentialView, DeedView, DeedsPage, HubView, Lease, LeaseChange, LeaseMove,
+    Approval, ClusterSettings, CredentialView, AuditEventView, AuditPage, HubView, Lease, LeaseChange, LeaseMove,
     LeasePolicy, Link, Mode, NodeState, NodeView, PlacementView, ReplicaView, Role, Survive,
 };
 use engine::event::FailureDetails;
@@ -14,7 +14,7 @@ use engine::partition::StatusName;
 use engine::partition::command::{Command, Parent, Purge, RaiseEvent, Section};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::feed::command::{LeaseEvent, LeasePlace};
-use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent, Standing, Subscription};
+use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent, FeedStatus, Subscription};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
 use engine::partition::singletons::Singleton;
@@ -98,8 +98,8 @@ fn hub() -> HubView {
     }
 }
 
-const CHARTER: Charter =
-    Charter { agreed: 2, version: 7, lock: 1, needs_approval: true, last_node: 9, last_deed: None };
+const CHARTER: ClusterSettings =
+    ClusterSettings { agreed: 2, version: 7, lock: 1, needs_approval: true, last_node: 9, last_deed: None };
 
 fn node() -> NodeView {
     NodeView {
@@ -249,8 +249,8 @@ fn credential() -> CredentialView {
     }
 }
 
-fn deeds() -> DeedsPage {
-    let deed = DeedView {
+fn deeds() -> AuditPage {
+    let deed = AuditEventView {
         number: 8,
         at: at(1),
         by: "ann".to_owned(),
@@ -260,11 +260,11 @@ fn deeds() -> DeedsPage {
         outcome: engine::catalog::Outcome::Refused,
         hash: Bytes::from_static(&[8; 32]),
     };
-    DeedsPage { last: Link { number: 9, hash: deed.hash.clone() }, deeds: vec![deed] }
+    AuditPage { last: Link { number: 9, hash: deed.hash.clone() }, deeds: vec![deed] }
 }
 
-fn standing() -> Standing {
-    Standing {
+fn standing() -> FeedStatus {
+    FeedStatus {
         keep: 1,
         first: 2,
         last: 3,

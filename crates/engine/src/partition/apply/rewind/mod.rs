@@ -7,7 +7,7 @@
 mod retries;
 pub(super) mod unfail;
 
-use self::unfail::{History, Kept, Passed, unfail};
+use self::unfail::{History, RewoundHistory, Passed, unfail};
 use crate::event::{EventKind, ExecutionRewound, HistoryEvent, SubOrchestrationInstanceCreated};
 use crate::id::InstanceId;
 use crate::limits;
@@ -16,7 +16,7 @@ use crate::partition::command::{MessageBody, Parent, Rewind, RewindChild, StartC
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::feed::Lifecycle;
 use crate::partition::state::State;
-use crate::partition::state::children::{ChildRow, Standing};
+use crate::partition::state::children::{ChildRow, ChildStatus};
 use crate::partition::state::history::{Addition, Audience};
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
@@ -63,7 +63,7 @@ fn rewind(
     let children = state.children(&instance)?;
     let rows: Vec<ChildRow> = children.iter().map(|(_, row)| row.clone()).collect();
     let passed = if state.edition >= CAUTIOUS_SINCE { passed } else { Passed::IfSuspected };
-    let Kept { mut history, awaited } = match unfail(state.whole_history(&instance)?, &rows, passed) {
+    let RewoundHistory { mut history, awaited } = match unfail(state.whole_history(&instance)?, &rows, passed) {
         Ok(kept) => kept,
         Err(refusal) => return Ok(Err(refusal)),
     };
@@ -135,13 +135,13 @@ fn await_child(
     created: Option<&SubOrchestrationInstanceCreated>,
     reason: Option<&str>,
 ) -> Loaded<()> {
-    if row.standing() == Standing::Open {
-        row.standing = Standing::Ended.into();
+    if row.standing() == ChildStatus::Open {
+        row.standing = ChildStatus::Ended.into();
     }
     let child = InstanceId::parse(&row.child);
     if let (Some(created), Ok(child)) = (created, child) {
         let parent = Parent { execution: instance.row.execution.clone(), ..row.parent };
-        row = ChildRow { parent: parent.clone(), standing: Standing::Open.into(), ..row };
+        row = ChildRow { parent: parent.clone(), standing: ChildStatus::Open.into(), ..row };
         let start = StartChild {
             execution: task.execution(&parent.execution),
             parent,

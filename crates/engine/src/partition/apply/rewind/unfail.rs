@@ -24,7 +24,7 @@ pub(super) type History = Vec<(Audience, HistoryEvent)>;
 
 /// See the file's header.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct RewoundHistory {
     pub(super) history: History,
     /// The children to wait for again, by their place among the execution's children.
     pub(super) awaited: BTreeMap<usize, SubOrchestrationInstanceCreated>,
@@ -110,7 +110,7 @@ pub(in super::super) fn role(event: &HistoryEvent) -> Role<'_> {
 
 /// How a step stands at the end of the history.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Standing {
+pub(super) enum StepStatus {
     Open,
     Succeeded,
     /// By the event at this place, which is in this turn.
@@ -126,7 +126,7 @@ pub(super) struct Step {
     pub(super) asked: usize,
     /// Its place among the execution's children; `None` where it is no child, or never became one.
     child: Option<usize>,
-    pub(super) standing: Standing,
+    pub(super) standing: StepStatus,
 }
 
 /// A history that has been read once: its steps and turns.
@@ -165,16 +165,16 @@ fn read(history: &History, children: &[ChildRow]) -> Reading {
             Role::Asks(name) => {
                 let child = child_of(event, children, &mut next_child);
                 open.entry(name).or_default().push_back(reading.steps.len());
-                reading.steps.push(Step { asked: at, child, standing: Standing::Open });
+                reading.steps.push(Step { asked: at, child, standing: StepStatus::Open });
                 reading.asking.insert(turn);
             }
             Role::Succeeds(name) => {
                 let step = open.get_mut(&name).and_then(VecDeque::pop_front);
-                close(&mut reading, step, Standing::Succeeded);
+                close(&mut reading, step, StepStatus::Succeeded);
             }
             Role::Fails(name, _) => {
                 let step = open.get_mut(&name).and_then(VecDeque::pop_front);
-                close(&mut reading, step, Standing::Failed { at, turn });
+                close(&mut reading, step, StepStatus::Failed { at, turn });
             }
             Role::Says => {
                 reading.asking.insert(turn);
@@ -185,7 +185,7 @@ fn read(history: &History, children: &[ChildRow]) -> Reading {
     reading
 }
 
-fn close(reading: &mut Reading, step: Option<usize>, standing: Standing) {
+fn close(reading: &mut Reading, step: Option<usize>, standing: StepStatus) {
     if let Some(step) = step.and_then(|step| reading.steps.get_mut(step)) {
         step.standing = standing;
     }
@@ -201,7 +201,7 @@ fn child_of(event: &HistoryEvent, children: &[ChildRow], next: &mut usize) -> Op
 }
 
 /// See the file's header. `Err`: it cannot be rewound.
-pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) -> Result<Kept, Refusal> {
+pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) -> Result<RewoundHistory, Refusal> {
     let mut reading = read(&history, children);
     if passed != Passed::IfSuspected {
         reading.retries = retries::find(&history, &reading);
@@ -214,14 +214,14 @@ pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) ->
     let go_from = passed.go_from(&history, &reading, asked_last);
     for step in &reading.steps {
         let asked = history.get(step.asked).and_then(|(_, event)| event.kind.as_ref());
-        if matches!((step.standing, asked), (Standing::Open, Some(EventKind::EntityOperationCalled(_)))) {
+        if matches!((step.standing, asked), (StepStatus::Open, Some(EventKind::EntityOperationCalled(_)))) {
             // The entity does it all the same, and would do it twice.
             return Err(Refusal::UsedEntities);
         }
         let again = match step.standing {
-            Standing::Open => !mutants::active(mutants::REWIND_KEEPS_OPEN_TASKS),
-            Standing::Succeeded => false,
-            Standing::Failed { at, turn } => {
+            StepStatus::Open => !mutants::active(mutants::REWIND_KEEPS_OPEN_TASKS),
+            StepStatus::Succeeded => false,
+            StepStatus::Failed { at, turn } => {
                 let goes = !reading.is_passed(turn, asked_last) || go_from.is_some_and(|from| at >= from);
                 goes && reading.is_unanswered(at, turn) && gone.insert(at)
             }
@@ -253,7 +253,7 @@ pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) ->
     }
     let empty = empty_turns(&history, &reading.turns, &gone);
     let kept = history.into_iter().enumerate().filter(|(at, _)| !gone.contains(at) && !empty.contains(at));
-    Ok(Kept { history: kept.map(|(_, event)| event).collect(), awaited })
+    Ok(RewoundHistory { history: kept.map(|(_, event)| event).collect(), awaited })
 }
 
 impl Passed {
@@ -291,7 +291,7 @@ fn unanswered(
 ) -> BTreeMap<String, usize> {
     let mut latest: BTreeMap<String, usize> = BTreeMap::new();
     for step in &reading.steps {
-        if let Standing::Failed { at, turn } = step.standing
+        if let StepStatus::Failed { at, turn } = step.standing
             && is_meant(turn)
             && reading.is_unanswered(at, turn)
             && let Some(met) = history.get(at).and_then(|(_, event)| failure(event))

@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use engine::catalog::{self, NoteUnsettled, UNSETTLED_MAX, UnsettledWrite};
+use engine::catalog::{self, RecordUnknownWrites, UNSETTLED_MAX, UnknownWrite};
 use engine::id::{InstanceId, NodeId};
 use engine::partition::command::Command;
 use platform::Clock;
@@ -33,7 +33,7 @@ struct Kept {
     epoch: u64,
     /// By the monotonic clock.
     told: Duration,
-    write: UnsettledWrite,
+    write: UnknownWrite,
 }
 
 /// A client's write on its way: what it is called, and the epoch that it began in.
@@ -55,7 +55,7 @@ impl Unsettled {
 
     /// Somebody was told that nobody knows what came of his write.
     pub(crate) fn note(&self, Begun { verb, epoch }: Begun, instance: &InstanceId) {
-        let write = UnsettledWrite {
+        let write = UnknownWrite {
             verb: verb.to_owned(),
             instance: instance.as_str().to_owned(),
             at: timestamp(self.clock.wall()).into(),
@@ -100,8 +100,8 @@ impl Node {
                 let ended = hub.unsettled().take_ended(epoch);
                 let Some(Kept { epoch, .. }) = ended.first() else { break };
                 let writes = ended.iter().map(|kept| kept.write.clone()).collect();
-                let command = NoteUnsettled { hub: hub.id().0, epoch: *epoch, writes };
-                match self.change_layout(catalog::Command::NoteUnsettled(command)).await {
+                let command = RecordUnknownWrites { hub: hub.id().0, epoch: *epoch, writes };
+                match self.change_layout(catalog::Command::RecordUnknownWrites(command)).await {
                     Ok(catalog::Reply::Refused(why)) => {
                         tracing::debug!(hub = hub.name(), ?why, "no receipt takes unsettled writes");
                     }

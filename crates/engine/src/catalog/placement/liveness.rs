@@ -17,7 +17,7 @@ const BLIND_MAX: Duration = Duration::from_secs(30);
 
 /// Since when nodes are silent, by the clock of whoever listens.
 #[derive(Debug, Default)]
-pub struct Silence {
+pub struct NodeLiveness {
     since: BTreeMap<NodeId, Duration>,
     /// What was silent before counts from here on.
     counts_from: Duration,
@@ -25,7 +25,7 @@ pub struct Silence {
     too_many: bool,
 }
 
-impl Silence {
+impl NodeLiveness {
     /// A node is heard, however shortly.
     pub fn ends(&mut self, node: NodeId) {
         self.since.remove(&node);
@@ -116,11 +116,11 @@ mod tests {
     const AFTER: Duration = Duration::from_secs(60);
 
     /// Five nodes, listened to by the first.
-    struct Listener(Silence, Vec<NodeView>);
+    struct Listener(NodeLiveness, Vec<NodeView>);
 
     impl Listener {
         fn new() -> Self {
-            Self(Silence::default(), (1..=5).map(|id| node(id, "", "", "")).collect())
+            Self(NodeLiveness::default(), (1..=5).map(|id| node(id, "", "", "")).collect())
         }
 
         /// Looks each second until `until`, while these are silent; who is replaced then.

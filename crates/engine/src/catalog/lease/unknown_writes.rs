@@ -16,7 +16,7 @@ const VERB_BYTES_MAX: usize = 32;
 
 /// A write whose caller was told that its outcome is not known.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct UnsettledWrite {
+pub struct UnknownWrite {
     /// What was asked: `start`, `raise`, ...
     #[prost(string, tag = "1")]
     pub verb: String,
@@ -33,7 +33,7 @@ pub struct UnsettledWrite {
 
 /// Adds writes to the receipt that ended an epoch.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct NoteUnsettled {
+pub struct RecordUnknownWrites {
     /// Whose lease.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
@@ -42,13 +42,13 @@ pub struct NoteUnsettled {
     pub epoch: u64,
     /// At most [`UNSETTLED_MAX`].
     #[prost(message, repeated, tag = "3")]
-    pub writes: Vec<UnsettledWrite>,
+    pub writes: Vec<UnknownWrite>,
 }
 
 impl State<'_> {
     /// The same again changes nothing.
-    pub(in crate::catalog) fn note_unsettled(&mut self, command: &NoteUnsettled) -> Loaded<Reply> {
-        let is_write = |write: &UnsettledWrite| {
+    pub(in crate::catalog) fn note_unsettled(&mut self, command: &RecordUnknownWrites) -> Loaded<Reply> {
+        let is_write = |write: &UnknownWrite| {
             (1..=VERB_BYTES_MAX).contains(&write.verb.len()) && InstanceId::parse(&write.instance).is_ok()
         };
         if command.writes.len() > UNSETTLED_MAX || !command.writes.iter().all(is_write) {

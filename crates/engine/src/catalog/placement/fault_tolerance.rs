@@ -18,16 +18,16 @@ const PAIRS_NAMED_MAX: usize = 20;
 
 /// What a layout survives.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Outlook {
+pub struct FaultTolerance {
     /// Every group, those nearest to their end first.
-    pub groups: Vec<GroupOutlook>,
+    pub groups: Vec<GroupTolerance>,
     /// From single nodes to the outermost domains; then sites.
-    pub levels: Vec<LevelOutlook>,
+    pub levels: Vec<LevelTolerance>,
 }
 
 /// How far one group is from the end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct GroupOutlook {
+pub struct GroupTolerance {
     /// Whose partition; 0: the catalog's own.
     pub hub: HubId,
     /// Which partition.
@@ -40,7 +40,7 @@ pub struct GroupOutlook {
 
 /// What the loss of domains of one level does.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LevelOutlook {
+pub struct LevelTolerance {
     /// Which level.
     pub level: Level,
     /// Every domain.
@@ -74,16 +74,16 @@ pub fn outlook(
     hubs: &[HubView],
     placements: &[PlacementView],
     down: &BTreeSet<NodeId>,
-) -> Outlook {
+) -> FaultTolerance {
     let lost = |placement: &PlacementView| {
         placement.replicas.iter().filter(|replica| down.contains(&replica.node)).count()
     };
-    let mut groups: Vec<GroupOutlook> = placements
+    let mut groups: Vec<GroupTolerance> = placements
         .iter()
         .map(|placement| {
             let replicas = placement.replicas.len();
             let losses = (replicas - lost(placement)).saturating_sub(replicas / 2);
-            GroupOutlook { hub: placement.hub, partition: placement.partition, replicas, losses }
+            GroupTolerance { hub: placement.hub, partition: placement.partition, replicas, losses }
         })
         .collect();
     groups.sort_by_key(|group| (group.losses, group.hub, group.partition));
@@ -94,7 +94,7 @@ pub fn outlook(
     let spare = Spare { nodes: nodes.iter().filter(is_free).collect(), hubs, loads: loads(placements) };
     let levels =
         levels(nodes).into_iter().map(|level| of_level(level, nodes, &living, down, &spare)).collect();
-    Outlook { groups, levels }
+    FaultTolerance { groups, levels }
 }
 
 /// Where lost replicas could go.
@@ -132,7 +132,7 @@ fn of_level(
     living: &[(&PlacementView, usize)],
     down: &BTreeSet<NodeId>,
     spare: &Spare<'_>,
-) -> LevelOutlook {
+) -> LevelTolerance {
     let is_named = |node: &&NodeView| level != Level::Site || !node.site.is_empty();
     let domains: BTreeMap<NodeId, &str> =
         nodes.iter().filter(is_named).map(|node| (node.id, level.domain(node))).collect();
@@ -193,13 +193,13 @@ fn summed(
     level: Level,
     losses: BTreeMap<&str, DomainLoss>,
     pairs: &BTreeMap<(&str, &str), BTreeSet<Group>>,
-) -> LevelOutlook {
+) -> LevelTolerance {
     let is_alone_fatal = |domain: &str| losses.get(domain).is_some_and(|loss| !loss.stops.is_empty());
     let both = pairs.keys().filter(|(a, b)| !is_alone_fatal(a) && !is_alone_fatal(b));
     let fatal_pairs: Vec<(String, String)> = both.map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect();
     let of = |domains: usize| domains * domains.saturating_sub(1) / 2;
     let harmless = losses.values().filter(|loss| loss.stops.is_empty()).count();
-    LevelOutlook {
+    LevelTolerance {
         level,
         pairs: of(losses.len()),
         pairs_survived: of(harmless) - fatal_pairs.len(),

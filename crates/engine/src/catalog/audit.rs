@@ -9,7 +9,7 @@ use std::fmt;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use crate::catalog::rows::{self, CatalogRow, DeedRow, deed_key, meta_key};
+use crate::catalog::rows::{self, CatalogRow, AuditEventRow, deed_key, meta_key};
 use crate::catalog::{
     BreakLock, Command, CreateCredential, Lock, NodeState, Refusal, Reply, State, is_node_name,
 };
@@ -42,7 +42,7 @@ pub struct Audited {
 
 /// Something that was done elsewhere, or is about to be.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct NoteDeed {
+pub struct RecordAuditEvent {
     /// What was done, such as `purge`.
     #[prost(string, tag = "1")]
     pub verb: String,
@@ -70,7 +70,7 @@ pub enum Outcome {
 
 /// One deed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeedView {
+pub struct AuditEventView {
     /// Counted from 1, without a gap.
     pub number: u64,
     /// When, to the microsecond: as it is shown.
@@ -91,9 +91,9 @@ pub struct DeedView {
 
 /// Some deeds, and where the log ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeedsPage {
+pub struct AuditPage {
     /// In order.
-    pub deeds: Vec<DeedView>,
+    pub deeds: Vec<AuditEventView>,
     /// The last of all.
     pub last: Link,
 }
@@ -109,7 +109,7 @@ pub struct Link {
 
 /// A [`Link`] in short: enough to tell two logs apart that have forked by accident.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct DeedMark {
+pub struct AuditCheckpoint {
     /// The deed's number; 0 before the first.
     #[prost(uint64, tag = "1")]
     pub number: u64,
@@ -118,7 +118,7 @@ pub struct DeedMark {
     hash: u64,
 }
 
-impl DeedMark {
+impl AuditCheckpoint {
     /// Of the deed with that number and hash.
     pub fn new(number: u64, hash: &[u8]) -> Self {
         Self { number, hash: hash.first_chunk().copied().map_or(0, u64::from_be_bytes) }
@@ -142,7 +142,7 @@ impl std::error::Error for Broken {}
 
 impl Link {
     /// The place behind `deed`, if that is the next one and as it was written.
-    pub fn follow(&self, deed: &DeedView) -> Result<Self, Broken> {
+    pub fn follow(&self, deed: &AuditEventView) -> Result<Self, Broken> {
         let next = Self { number: self.number + 1, hash: hash(&self.hash, deed) };
         let is_next = deed.number == next.number && deed.hash == next.hash;
         if is_next { Ok(next) } else { Err(Broken { number: next.number }) }
@@ -150,8 +150,8 @@ impl Link {
 }
 
 /// Each part with its length before it, so that no two deeds have the same bytes.
-fn hash(before: &[u8], deed: &DeedView) -> Bytes {
-    let DeedView { number, at, by, verb, on, detail, outcome, hash: _ } = deed;
+fn hash(before: &[u8], deed: &AuditEventView) -> Bytes {
+    let AuditEventView { number, at, by, verb, on, detail, outcome, hash: _ } = deed;
     let numbers =
         [number.to_be_bytes(), at.seconds().to_be_bytes(), (i64::from(at.nanos())).to_be_bytes()].concat();
     let outcome = (*outcome as i32).to_be_bytes();
@@ -207,10 +207,10 @@ impl State<'_> {
         let number = self.meta.deeds + 1;
         let at = Timestamp::new(self.at.seconds(), self.at.nanos() / 1_000 * 1_000);
         let (by, hash) = (audited.by.clone(), Bytes::new());
-        let mut deed = DeedView { number, at, by, verb, on, detail, outcome, hash };
+        let mut deed = AuditEventView { number, at, by, verb, on, detail, outcome, hash };
         let forgets = mutants::active(mutants::DEED_WITHOUT_THE_ONE_BEFORE);
         deed.hash = self::hash(if forgets { &[] } else { &self.meta.deeds_hash }, &deed);
-        self.tx.insert(deed_key(number), &DeedRow::from(&deed));
+        self.tx.insert(deed_key(number), &AuditEventRow::from(&deed));
         self.meta.deeds = number;
         self.meta.deeds_hash = deed.hash;
         Ok(reply)
@@ -265,11 +265,11 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
             Some(("create-credential".to_owned(), command.name.clone(), granted(command)))
         }
         Command::RemoveCredential(command) => plain("remove-credential", &command.name),
-        Command::NoteDeed(NoteDeed { verb, on, detail }) => {
+        Command::RecordAuditEvent(RecordAuditEvent { verb, on, detail }) => {
             let fits = is_node_name(verb) && on.len() <= TEXT_BYTES_MAX && detail.len() <= TEXT_BYTES_MAX;
             fits.then(|| (verb.clone(), on.clone(), detail.clone()))
         }
-        Command::SetCharter(command) => {
+        Command::SetClusterSettings(command) => {
             let (is_locked, needs_approval) = (command.lock() == Lock::Locked, command.needs_approval);
             let detail = format!("locked {is_locked} second person {needs_approval}");
             Some(("set-charter".to_owned(), "cluster".to_owned(), detail))
@@ -286,11 +286,11 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         | Command::WithdrawReport(_)
         | Command::RaiseEdition(_)
         | Command::ApplyPlan(_)
-        | Command::NoteUnsettled(_) => None,
+        | Command::RecordUnknownWrites(_) => None,
     }
 }
 
-impl DeedView {
+impl AuditEventView {
     /// What it is about by name, where that was written down as the number of one of these hubs or nodes.
     pub fn on_by_name(&self, hubs: &[super::HubView], nodes: &[super::NodeView]) -> Option<String> {
         let hub =
@@ -321,40 +321,40 @@ fn granted(command: &CreateCredential) -> String {
 }
 
 /// Deeds after a number, and where the log ends.
-pub fn deeds(rows: &WorkingSet, after: u64, limit: usize) -> Result<DeedsPage, Needs> {
+pub fn deeds(rows: &WorkingSet, after: u64, limit: usize) -> Result<AuditPage, Needs> {
     let tx = Transaction::new(rows);
     let meta: CatalogRow = tx.get(&meta_key())?.unwrap_or_default();
     let all = Range::all(KeyBuilder::room(rows::DEED), limit);
     let page = tx.range(&Range { from: deed_key(after.saturating_add(1)), ..all })?;
-    let deeds = page.iter().map(|(_, bytes)| decode::<DeedRow>(bytes).view()).collect();
-    Ok(DeedsPage { deeds, last: Link { number: meta.deeds, hash: meta.deeds_hash } })
+    let deeds = page.iter().map(|(_, bytes)| decode::<AuditEventRow>(bytes).view()).collect();
+    Ok(AuditPage { deeds, last: Link { number: meta.deeds, hash: meta.deeds_hash } })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn log() -> Vec<DeedView> {
+    fn log() -> Vec<AuditEventView> {
         let mut link = Link::default();
         let one = |number: u64| {
             let text = |what: &str| format!("{what}{number}");
             let (by, verb, on, detail) = (text("by"), text("verb"), text("on"), text("how"));
             let at = Timestamp::new(i64::try_from(number).unwrap(), 0);
             let (outcome, hash) = (Outcome::Done, Bytes::new());
-            let mut deed = DeedView { number, at, by, verb, on, detail, outcome, hash };
+            let mut deed = AuditEventView { number, at, by, verb, on, detail, outcome, hash };
             deed.hash = hash_of(&mut link, &deed);
             deed
         };
         (1..=1_000).map(one).collect()
     }
 
-    fn hash_of(link: &mut Link, deed: &DeedView) -> Bytes {
+    fn hash_of(link: &mut Link, deed: &AuditEventView) -> Bytes {
         *link = Link { number: deed.number, hash: hash(&link.hash, deed) };
         link.hash.clone()
     }
 
     /// The number at which a change shows; `None`: it is not noticed.
-    fn noticed(deeds: &[DeedView], last: &Link) -> Option<u64> {
+    fn noticed(deeds: &[AuditEventView], last: &Link) -> Option<u64> {
         let end = deeds.iter().try_fold(Link::default(), |link, deed| link.follow(deed));
         match end {
             Err(broken) => Some(broken.number),

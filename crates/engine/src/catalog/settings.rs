@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
 use crate::catalog::{
-    Command, CreateHub, DeedMark, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State,
+    Command, CreateHub, AuditCheckpoint, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State,
 };
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
@@ -36,7 +36,7 @@ pub const UNDELETE_DRAINED_SINCE: u32 = 4;
 
 /// See the file's header.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Charter {
+pub struct ClusterSettings {
     /// What all nodes know; 0 is 1, as it was before there were editions.
     #[prost(uint32, tag = "1")]
     pub agreed: u32,
@@ -54,7 +54,7 @@ pub struct Charter {
     pub last_node: u64,
     /// Where the audit log ends. In answers only, and not in those of an older node.
     #[prost(message, optional, tag = "6")]
-    pub last_deed: Option<DeedMark>,
+    pub last_deed: Option<AuditCheckpoint>,
 }
 
 /// Whether hubs and nodes are changed only by plans. Numbers are never used again.
@@ -69,7 +69,7 @@ pub enum Lock {
     Broken = 2,
 }
 
-impl Charter {
+impl ClusterSettings {
     /// What all nodes know.
     pub fn edition(&self) -> u32 {
         self.agreed.max(1)
@@ -89,7 +89,7 @@ pub struct RaiseEdition {
 
 /// Says what is to hold; only within a plan.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct SetCharter {
+pub struct SetClusterSettings {
     /// Whether hubs and nodes are changed only by plans: not [`Lock::Broken`].
     #[prost(enumeration = "Lock", tag = "1")]
     pub lock: i32,
@@ -123,11 +123,11 @@ fn since_carried_out(command: &Command) -> u32 {
         // An older node would carry out the steps that it knows.
         Command::ApplyPlan(plan) => plan.steps.iter().flat_map(|step| &step.command).map(since).fold(2, u32::max),
         Command::CreateHub(CreateHub { policy: Some(_), .. })
-        | Command::SetCharter(_)
+        | Command::SetClusterSettings(_)
         | Command::BreakLock(_)
         | Command::Approve(_)
         | Command::NoteReturn(_)
-        | Command::NoteUnsettled(_)
+        | Command::RecordUnknownWrites(_)
         // An older node would give it rows, and the right to lead.
         | Command::RegisterNode(RegisterNode { witness: true, .. }) => 2,
         Command::SetLeasePolicy(SetLeasePolicy { policy, .. }) => 1 + u32::from(policy.is_of_edition_2()),
@@ -144,7 +144,7 @@ fn since_carried_out(command: &Command) -> u32 {
         | Command::NoteOwner(_)
         | Command::CreateCredential(_)
         | Command::RemoveCredential(_)
-        | Command::NoteDeed(_)
+        | Command::RecordAuditEvent(_)
         | Command::RaiseEdition(_) => 1,
         Command::Audited(audited) => audited.command.as_ref().map_or(1, since),
     }
@@ -162,16 +162,16 @@ pub(super) fn is_planned(command: &Command) -> bool {
             | Command::SetPlacementPolicy(_)
             | Command::SetReplication(_)
             | Command::SetNodeCapacity(_)
-            | Command::SetCharter(_)
+            | Command::SetClusterSettings(_)
     )
 }
 
 impl State<'_> {
-    pub(super) fn charter(&self) -> Charter {
+    pub(super) fn charter(&self) -> ClusterSettings {
         self.meta.charter.unwrap_or_default()
     }
 
-    pub(super) fn set_charter(&mut self, command: SetCharter) -> Reply {
+    pub(super) fn set_charter(&mut self, command: SetClusterSettings) -> Reply {
         if !self.is_planned || command.lock() == Lock::Broken {
             return Reply::Refused(Refusal::Locked);
         }
@@ -203,8 +203,8 @@ impl State<'_> {
 }
 
 /// What holds for the whole cluster.
-pub fn charter(rows: &WorkingSet) -> Result<Charter, Needs> {
+pub fn charter(rows: &WorkingSet) -> Result<ClusterSettings, Needs> {
     let meta: CatalogRow = Transaction::new(rows).get(&meta_key())?.unwrap_or_default();
-    let last_deed = Some(DeedMark::new(meta.deeds, &meta.deeds_hash));
-    Ok(Charter { last_node: meta.nodes, last_deed, ..meta.charter.unwrap_or_default() })
+    let last_deed = Some(AuditCheckpoint::new(meta.deeds, &meta.deeds_hash));
+    Ok(ClusterSettings { last_node: meta.nodes, last_deed, ..meta.charter.unwrap_or_default() })
 }
