@@ -14,7 +14,7 @@ use engine::catalog::{Command, EDITION_OLDEST, RegisterNode, Reply};
 use engine::id::NodeId;
 use server::config::Config;
 use server::node::access::audited;
-use server::node::cluster::{Place, following};
+use server::node::cluster::{Place, reconciler};
 use server::node::{Node, Platform};
 use server::observe::codes;
 use server::peers::Refusal;
@@ -185,7 +185,7 @@ impl Membership {
         // Nobody has set it before: this is called once.
         drop(self.late.0.set(Arc::clone(&sessions)));
         let renewing = renewing.run(Arc::clone(node.metrics()), where_others_are(node, at_first));
-        let following = following::run(Arc::clone(node), Some(self.about.clone()), stop);
+        let following = reconciler::run(Arc::clone(node), Some(self.about.clone()), stop);
         let knowing = know(Arc::clone(node), sessions, (self.files.clone(), self.kept.clone()));
         let all = Box::pin(async move {
             tokio::select! {

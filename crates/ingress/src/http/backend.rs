@@ -19,8 +19,8 @@ use engine::partition::singletons::Singleton;
 use engine::partition::view::InstancesFilter;
 use engine::time::Timestamp;
 use platform::Clock;
-use server::node::cluster::leases::prospect::Prospect;
-use server::node::cluster::leases::sight::Sight;
+use server::node::cluster::leases::preflight::Preflight;
+use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::{Layout, VotersOf};
 use server::partition::clock::timestamp;
 use server::peers::bulk::Bulk;
@@ -196,9 +196,9 @@ pub trait Backend: Send + Sync + 'static {
     /// Changes what the catalog says of a node, or of health; no other node has to hear of it at once.
     fn change_layout(&self, command: catalog::Command) -> Answer<'_, catalog::Reply>;
     /// Which site owns a hub, and what there is to know before it moves.
-    fn sight_of_lease(&self, hub: String) -> Answer<'_, Sight>;
+    fn sight_of_lease(&self, hub: String) -> Answer<'_, LeaseStatus>;
     /// What a hub would find at another site.
-    fn prospect(&self, hub: String, to: (String, String)) -> Answer<'_, Prospect>;
+    fn prospect(&self, hub: String, to: (String, String)) -> Answer<'_, Preflight>;
     /// The first of these sites at which a hub has workers of an app, else the first of all.
     fn first_with_workers(&self, hub: String, sites: Vec<String>, app: String) -> Answer<'_, Option<String>>;
     /// A hub's lease, and then the newest changes of it.

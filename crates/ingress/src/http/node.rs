@@ -19,8 +19,8 @@ use engine::partition::view::InstanceView;
 use platform::Clock;
 use server::auth::access::Access;
 use server::config::Config;
-use server::node::cluster::leases::prospect::Prospect;
-use server::node::cluster::leases::sight::Sight;
+use server::node::cluster::leases::preflight::Preflight;
+use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::{Layout, ReplicasWanted, VotersOf};
 use server::node::{Hub, HubError, Node, Platform};
 use server::observe::codes;
@@ -379,14 +379,14 @@ impl Backend for NodeApi {
         Ok((node.gateway().me(), node.findings()))
     }
 
-    fn sight_of_lease(&self, hub: String) -> Answer<'_, Sight> {
+    fn sight_of_lease(&self, hub: String) -> Answer<'_, LeaseStatus> {
         Box::pin(async move {
             let sight = self.node()?.sight_of_lease(&hub).await.map_err(unavailable)?;
             sight.ok_or_else(|| from_hub(&HubError::NotFound(hub)))
         })
     }
 
-    fn prospect(&self, hub: String, (site, app): (String, String)) -> Answer<'_, Prospect> {
+    fn prospect(&self, hub: String, (site, app): (String, String)) -> Answer<'_, Preflight> {
         Box::pin(async move {
             let (node, open) = (self.node()?, self.hub(&hub).await?);
             let layout = node.layout().await.map_err(unavailable)?;

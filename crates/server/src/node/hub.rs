@@ -20,8 +20,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::Member;
 use super::budget::DiskRoom;
-use super::cluster::leases::unsettled::{Begun, Unsettled};
-use super::counting::Counted;
+use super::cluster::leases::unknown_writes::{Begun, UnknownWrites};
+use super::request_counts::Counted;
 use super::payloads;
 use crate::dispatch::{Dispatch, Kind, Strangers, Worker};
 use crate::observe::codes;
@@ -164,7 +164,7 @@ impl Hub {
     }
 
     /// Writes whose outcome nobody knows, until a receipt has them.
-    pub fn unsettled(&self) -> &Unsettled {
+    pub fn unsettled(&self) -> &UnknownWrites {
         &self.links.unsettled
     }
 

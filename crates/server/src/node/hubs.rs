@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::access::audited;
 use super::cluster::leases::steps::BY;
-use super::cluster::leases::unsettled::Unsettled;
+use super::cluster::leases::unknown_writes::UnknownWrites;
 use super::hub::{Hub, mismatch};
 use super::layout::{Layout, ReplicasWanted, drained};
 use super::opening::{CATALOG, code_of, place_of};
@@ -536,7 +536,7 @@ impl Node {
             schedules: one_for_each(view.partitions),
             lease: watch::Sender::default(),
             strangers: Strangers::default(),
-            unsettled: Unsettled::new(self.gateway().me(), self.clock()),
+            unsettled: UnknownWrites::new(self.gateway().me(), self.clock()),
         });
         let member = |route: &Route| Member::new(route.clone(), self.uploads.clone());
         let hub = Arc::new(Hub {

@@ -24,7 +24,7 @@ pub(super) struct Member {
 
 impl Member {
     /// Without a replica here, for now.
-    pub(super) fn new(route: Route, room: uploads::Room) -> Self {
+    pub(super) fn new(route: Route, room: uploads::UploadBudget) -> Self {
         Self { route, uploads: Arc::new(uploads::Uploads::new(room)), local: Arc::default() }
     }
 

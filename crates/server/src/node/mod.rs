@@ -6,10 +6,10 @@
 //! threads that write. Not here: listeners (`ingress`).
 
 pub mod access;
-mod answering;
+mod completions;
 pub mod budget;
 pub mod cluster;
-mod counting;
+mod request_counts;
 mod feeds;
 pub mod hub;
 mod hub_tasks;
@@ -39,8 +39,8 @@ use tokio::sync::watch;
 
 use self::budget::{Budget, DiskRoom};
 use self::cluster::snapshots;
-use self::cluster::serving::Leasing;
-use self::cluster::{Hearing, Place, Seats};
+use self::cluster::node_lease::Leasing;
+use self::cluster::{PeerHandler, Place, ReplicaRegistry};
 pub use self::hub::Hub;
 pub use self::hub_tasks::follow_late_changes;
 pub(crate) use self::hub_tasks::{for_each_led_partition, for_each_open_hub};
@@ -79,8 +79,8 @@ pub struct Node {
     copies: Mailbox<snapshots::Job>,
     /// Which node this is, its replicas, and what is said to them.
     place: Place,
-    seats: Seats,
-    hearing: Arc<Hearing>,
+    seats: ReplicaRegistry,
+    hearing: Arc<PeerHandler>,
     /// What the catalog said last; empty on a node without others.
     known: watch::Sender<Arc<Layout>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -91,7 +91,7 @@ pub struct Node {
     backpressure: Backpressure,
     disk_room: Arc<DiskRoom>,
     /// Memory of large texts on their way to partitions.
-    uploads: uploads::Room,
+    uploads: uploads::UploadBudget,
     queued: Arc<Queued>,
     /// What the node log held of groups that are not opened yet.
     recovered: Mutex<BTreeMap<GroupKey, GroupLog>>,
@@ -131,7 +131,7 @@ impl Node {
             error: std::io::Error::other(error),
         })??;
         let node = Arc::new(node);
-        // In a cluster the catalog may be elsewhere: hubs open when it is heard (`cluster::following`).
+        // In a cluster the catalog may be elsewhere: hubs open when it is heard (`cluster::reconciler`).
         if !node.is_one_of_several() {
             let layout = node.layout().await.map_err(StartError::Catalog)?;
             node.gateway().agreed().hear(layout.charter.edition());
@@ -240,8 +240,8 @@ impl Node {
         meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
         let ended = take_replaced(&mut recovered);
         let cache_bytes = config.storage.cache_bytes;
-        let uploads = uploads::Room::default();
-        let (seats, copies) = (Seats::default(), Mailbox::default());
+        let uploads = uploads::UploadBudget::default();
+        let (seats, copies) = (ReplicaRegistry::default(), Mailbox::default());
         let (me, links) = (place.gateway.me(), place.gateway.links().clone());
         let kept = cluster::lineages::read(&*platform.disk, &directory);
         let kept = kept.map_err(system("read which histories are over"))?;
@@ -272,7 +272,7 @@ impl Node {
             ready: watch::channel(false).0,
             hub_changes: watch::channel(0).0,
             hubs_in_doubt: tokio::sync::Notify::new(),
-            hearing: Arc::new(Hearing::new(seats.clone(), copies.clone(), leasing)),
+            hearing: Arc::new(PeerHandler::new(seats.clone(), copies.clone(), leasing)),
             seats,
             copies,
             known: watch::Sender::new(Arc::default()),

@@ -17,7 +17,7 @@ use storage::GroupKey;
 
 use super::cluster::Broken;
 use super::{Hub, HubError, Member, Node, StartError, store_writer};
-use crate::node::cluster::serving::Serving;
+use crate::node::cluster::node_lease::Serving;
 use crate::observe::codes;
 use crate::partition::address::Address;
 use crate::partition::core::{Halt, Partition, Parts, Tuning};
@@ -71,13 +71,13 @@ impl Node {
 
     /// The catalog's replica here: as the node log has it; or the first one, on the first node. Others
     /// hear of theirs from the catalog.
-    fn catalog_seat(&self) -> Option<Seated> {
+    fn catalog_seat(&self) -> Option<ReplicaSpec> {
         let recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         let known = recovered.keys().find(|key| place_of(**key).0 == CATALOG);
         match known {
-            Some(key) => Some(Seated { replica: ReplicaId(key.replica), ..Seated::first() }),
+            Some(key) => Some(ReplicaSpec { replica: ReplicaId(key.replica), ..ReplicaSpec::first() }),
             None if self.hearing.is_broken(CATALOG, PartitionId(0)) => None,
-            None => (self.gateway().me() == FIRST_NODE && self.place.founds).then(Seated::first),
+            None => (self.gateway().me() == FIRST_NODE && self.place.founds).then(ReplicaSpec::first),
         }
     }
 
@@ -111,7 +111,7 @@ impl Node {
             }
             let machine = Machine::Partition { id, of: view.partitions };
             let links = Some(Arc::clone(&hub.links));
-            match self.open_partition(view.id, machine, &Seated::first(), (links, view.mode)) {
+            match self.open_partition(view.id, machine, &ReplicaSpec::first(), (links, view.mode)) {
                 Ok(opened) => member.opened(opened),
                 // The others of this node have all that is theirs, and go on.
                 Err(why) if why.is_damage() => {
@@ -131,7 +131,7 @@ impl Node {
         &self,
         hub: HubId,
         machine: Machine,
-        seated: &Seated,
+        seated: &ReplicaSpec,
         with: (Option<Arc<HubLinks>>, Mode),
     ) -> Result<Address, Halt> {
         let partition = machine.partition();
@@ -158,7 +158,7 @@ impl Node {
         &self,
         hub: HubId,
         machine: Machine,
-        seated: &Seated,
+        seated: &ReplicaSpec,
         (links, mode): (Option<Arc<HubLinks>>, Mode),
     ) -> Result<Address, Halt> {
         let partition = machine.partition();
@@ -256,7 +256,7 @@ impl Node {
 
     /// How a group is set up. Elections are drawn differently on each replica; entries for members that
     /// are behind are held up to a limit, after which they get a copy of the rows. A witness has none.
-    fn group_config(&self, key: GroupKey, seated: &Seated) -> replication::Config {
+    fn group_config(&self, key: GroupKey, seated: &ReplicaSpec) -> replication::Config {
         let mut config = replication::Config::new(key, seated.voters.clone());
         config.may_have_company = seated.may_have_company;
         config.seed = key.partition;
@@ -298,7 +298,7 @@ impl Node {
 
 /// One replica's part in its group.
 #[derive(Debug, Clone)]
-pub struct Seated {
+pub struct ReplicaSpec {
     /// Which replica is here.
     pub replica: ReplicaId,
     /// The voters the group was created with.
@@ -309,7 +309,7 @@ pub struct Seated {
     pub may_have_company: bool,
 }
 
-impl Seated {
+impl ReplicaSpec {
     /// The only replica of a group, as every group on one node has it.
     pub(in crate::node) fn first() -> Self {
         Self {

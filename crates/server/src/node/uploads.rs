@@ -34,15 +34,15 @@ const KIB: usize = 1 << 10;
 
 /// Memory that a node has for large texts on their way.
 #[derive(Debug, Clone)]
-pub(super) struct Room(Arc<Semaphore>);
+pub(super) struct UploadBudget(Arc<Semaphore>);
 
-impl Default for Room {
+impl Default for UploadBudget {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(NODE_BYTES_MAX / KIB)))
     }
 }
 
-impl Room {
+impl UploadBudget {
     fn enter(&self, payloads: &[Payload]) -> Result<SemaphorePermit<'_>, Unavailable> {
         let kib: usize = payloads.iter().map(|payload| payload.bytes().div_ceil(KIB)).sum();
         let kib = u32::try_from(kib).unwrap_or(u32::MAX);
@@ -53,13 +53,13 @@ impl Room {
 /// The way to one partition for commands with large texts.
 #[derive(Debug)]
 pub(super) struct Uploads {
-    room: Room,
+    room: UploadBudget,
     places: Semaphore,
     apart: Apart,
 }
 
 impl Uploads {
-    pub(super) fn new(room: Room) -> Self {
+    pub(super) fn new(room: UploadBudget) -> Self {
         Self { room, places: Semaphore::new(AT_ONCE), apart: Apart::default() }
     }
 
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_node_takes_no_more_large_texts_than_it_has_room_for() {
-        let room = Room(Arc::new(Semaphore::new(300)));
+        let room = UploadBudget(Arc::new(Semaphore::new(300)));
         let input = Some("x".repeat(200 * KIB));
         let mut command = Command::RaiseEvent(RaiseEvent { input, ..RaiseEvent::default() });
         let payloads = take_out(&mut command, Apart::default());

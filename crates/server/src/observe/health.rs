@@ -12,7 +12,7 @@ use crate::observe::rfc3339;
 
 /// Something that holds now and that an operator should know.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Standing {
+pub struct Condition {
     /// Its entry in the register of codes.
     pub code: &'static Code,
     /// What it is about.
@@ -20,9 +20,9 @@ pub struct Standing {
 }
 
 /// Everything that holds now, the worst first.
-pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Standing> {
+pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Condition> {
     let mut found = Vec::new();
-    let mut add = |code, detail: String| found.push(Standing { code, detail });
+    let mut add = |code, detail: String| found.push(Condition { code, detail });
     let directory = config.node.data_dir.display();
     if metrics.log.poisoned.get() != 0 {
         add(&codes::LOG_POISONED, format!("the log in {directory} takes no more records"));
@@ -65,11 +65,11 @@ pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Standing> {
 }
 
 /// Certificates that have ended or soon will.
-pub fn ending(metrics: &Metrics, now: Duration) -> Vec<Standing> {
+pub fn ending(metrics: &Metrics, now: Duration) -> Vec<Condition> {
     let told = |(whose, at): (Certificate, Duration)| {
         let how = if at <= now { "has ended" } else { "ends" };
         let detail = format!("{} {how}: {}", whose.place(), rfc3339::since_1970(at));
-        Standing { code: &codes::CERTIFICATE_ENDS, detail }
+        Condition { code: &codes::CERTIFICATE_ENDS, detail }
     };
     metrics.certificates.soon(now).into_iter().map(told).collect()
 }

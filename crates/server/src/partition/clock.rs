@@ -6,7 +6,7 @@
 //! back, and if it stood still, so would every timer.
 //!
 //! In a cluster most of the seeds may say that this node's clock is wrong. Then theirs counts, at once and whichever
-//! way. Not here: what they say (`node::cluster::serving`).
+//! way. Not here: what they say (`node::cluster::node_lease`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -24,7 +24,7 @@ use super::replica::{MembersWanted, Seat};
 use super::watch::Watchers;
 use crate::dispatch::{Claims, Dispatch, Fitness, Grant, Offer, Strangers, Work};
 use crate::node::cluster::snapshots;
-use crate::node::cluster::leases::unsettled::Unsettled;
+use crate::node::cluster::leases::unknown_writes::UnknownWrites;
 use crate::node::log_writer::{self, SharedLog};
 use crate::node::store_writer;
 use crate::observe::codes;
@@ -79,7 +79,7 @@ pub struct HubLinks {
     /// Workers that were sent away.
     pub strangers: Strangers,
     /// Writes whose outcome nobody knows.
-    pub unsettled: Unsettled,
+    pub unsettled: UnknownWrites,
 }
 
 impl HubLinks {

@@ -27,7 +27,7 @@ use super::work::{Desk, Items, given_back, hubs_of};
 use crate::auth::{Action, Principal, Resource, authorize};
 use crate::dispatch::{Dispatch, Token, Worker};
 use crate::node::Hub;
-use crate::node::cluster::serving::Serving;
+use crate::node::cluster::node_lease::Serving;
 use crate::observe::codes;
 use crate::partition::address::{Address, Waiting};
 use crate::partition::mailbox::Admission;

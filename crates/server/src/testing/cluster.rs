@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 
 use super::cable::Cable;
 use crate::config::{Loader, Profile};
-use crate::node::cluster::{Place, following};
+use crate::node::cluster::{Place, reconciler};
 use crate::node::{Hub, Node, Platform, StartError};
 use crate::observe::metrics::Metrics;
 use crate::partition::messages::Unavailable;
@@ -134,7 +134,7 @@ pub async fn start_at(net: &Net, (id, site): (u64, &str), disk: platform::fault:
     let (id, site, gateway) = (NodeId(id), node.config().location.site.clone(), Arc::clone(node.gateway()));
     let (stop, stopped) = oneshot::channel();
     let following =
-        tokio::spawn(following::run(Arc::clone(&node), Some(RegisterNode { site, ..about(id) }), async {
+        tokio::spawn(reconciler::run(Arc::clone(&node), Some(RegisterNode { site, ..about(id) }), async {
             drop(stopped.await);
         }));
     net.join(id, gateway);

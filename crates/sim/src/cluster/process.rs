@@ -15,9 +15,9 @@ use platform::fault::{SimClock, SimDisk};
 use replication::{Config, Group, Limits, SyncLevel, ReplicaId};
 use server::dispatch::Work;
 use server::node::budget::Budget;
-use server::node::cluster::following::Seated;
-use server::node::cluster::mending::Harm;
-use server::node::cluster::serving::Serving;
+use server::node::cluster::reconciler::ReplicaSpec;
+use server::node::cluster::repair::ReplicaFault;
+use server::node::cluster::node_lease::Serving;
 use server::node::cluster::corrupt_replicas::CorruptReplicas;
 use server::node::{meet_damage, take_replaced};
 use server::partition::clock::{AgreedTime, StampClock};
@@ -156,7 +156,7 @@ pub struct Resident {
     /// Where the replicas of the group are, as far as is known here.
     pub nodes: BTreeMap<u64, NodeId>,
     /// What is known to be wrong with it.
-    pub harm: Option<Harm>,
+    pub harm: Option<ReplicaFault>,
     /// The core.
     pub core: Partition,
     /// What it has said since the last settling.
@@ -190,7 +190,7 @@ pub struct Resident {
 }
 
 impl Resident {
-    fn new(core: Partition, seated: &Seated) -> Self {
+    fn new(core: Partition, seated: &ReplicaSpec) -> Self {
         Self {
             replica: seated.replica.0,
             nodes: seated.others.clone(),
@@ -248,12 +248,12 @@ impl Resident {
 
     /// It is known to be damaged, also if it still works.
     pub fn damaged(&mut self) {
-        self.harm = self.harm.filter(|harm| *harm == Harm::Halted).or(Some(Harm::Damaged));
+        self.harm = self.harm.filter(|harm| *harm == ReplicaFault::Halted).or(Some(ReplicaFault::Damaged));
     }
 
     /// Whether a message would have it lead, though it is known to be damaged.
     pub fn declines(&self, message: &Bytes) -> bool {
-        self.harm == Some(Harm::Damaged) && replication::is_hand_over(message)
+        self.harm == Some(ReplicaFault::Damaged) && replication::is_hand_over(message)
     }
 
     /// A ticket for whoever asks.
@@ -432,7 +432,7 @@ impl Process {
             }
             return Ok(process);
         }
-        let seated = Seated {
+        let seated = ReplicaSpec {
             replica: ReplicaId(setup.replica_on(node_id(life.node))),
             voters: setup.first_voters().map(ReplicaId).collect(),
             others: (1..=setup.nodes).map(NodeId).map(|node| (setup.replica_on(node), node)).collect(),
@@ -445,12 +445,12 @@ impl Process {
     }
 
     /// The catalog's replica, as the log has it; or the first one, at the first start of the first node.
-    fn catalog_seat(&self) -> Option<Seated> {
+    fn catalog_seat(&self) -> Option<ReplicaSpec> {
         let replica = |key: &GroupKey| (place_of(*key) == CATALOG).then_some(key.replica);
         let known = self.recovered.keys().find_map(replica);
         let founds = (self.life == Life { node: 0, number: 1 }).then_some(1);
         let replica = ReplicaId(known.or(founds)?);
-        Some(Seated { replica, voters: vec![ReplicaId(1)], others: BTreeMap::new(), may_have_company: false })
+        Some(ReplicaSpec { replica, voters: vec![ReplicaId(1)], others: BTreeMap::new(), may_have_company: false })
     }
 
     /// Opens a replica with what the disk holds of it.
@@ -459,7 +459,7 @@ impl Process {
         setup: &Setup,
         disk: &SimDisk,
         partition: PartitionId,
-        seated: &Seated,
+        seated: &ReplicaSpec,
     ) -> Result<(), StartError> {
         let key = key_of(partition, seated.replica.0);
         let log = self.recovered.remove(&key);
@@ -493,9 +493,9 @@ impl Process {
     }
 
     /// The replica of a partition with which something is wrong, and what.
-    pub fn ailing(&self, partition: PartitionId) -> Option<(GroupKey, Harm)> {
+    pub fn ailing(&self, partition: PartitionId) -> Option<(GroupKey, ReplicaFault)> {
         let open = self.residents.get(&partition).and_then(|it| Some((it.replica, it.harm?)));
-        let (replica, harm) = open.or_else(|| Some((*self.closed.get(&partition)?, Harm::Unopened)))?;
+        let (replica, harm) = open.or_else(|| Some((*self.closed.get(&partition)?, ReplicaFault::Unopened)))?;
         Some((key_of(partition, replica), harm))
     }
 

@@ -1,14 +1,14 @@
 //! A node becomes what the catalog says: replicas open, learn where the others are, and leave.
 //!
-//! Not here: deciding which (`server::node::cluster::following`).
+//! Not here: deciding which (`server::node::cluster::reconciler`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use engine::id::PartitionId;
 use replication::Membership;
-use server::node::cluster::following::{has_left, kept_or_placed, others, stays};
-use server::node::cluster::serving::seeds;
+use server::node::cluster::reconciler::{has_left, kept_or_placed, others, stays};
+use server::node::cluster::node_lease::seeds;
 use server::node::layout::Layout;
 use server::partition::messages::{Answer, Event, Following, Question};
 use server::partition::replica::MembersWanted;
@@ -124,7 +124,7 @@ impl World {
             resident.learn(resident.replica, life.node);
             let is_to_stay = stays(layout, group(partition), resident.replica);
             let wanted = MembersWanted::of(placement, resident.replica, &resident.nodes, |node| {
-                !layout.absent.is_silent(node) || server::node::cluster::placing::is_given_up(layout, node)
+                !layout.absent.is_silent(node) || server::node::cluster::placer::is_given_up(layout, node)
             });
             self.feed(life, partition, Event::Wanted(wanted))?;
             if !is_to_stay {
@@ -142,7 +142,7 @@ impl World {
         &mut self,
         life: Life,
         partition: PartitionId,
-        seated: &server::node::cluster::following::Seated,
+        seated: &server::node::cluster::reconciler::ReplicaSpec,
     ) -> Result<(), Violation> {
         let setup = self.setup.clone();
         let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };

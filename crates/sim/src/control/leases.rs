@@ -13,8 +13,8 @@ use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::time::Timestamp;
 use platform::clock::Clock as _;
-use server::node::cluster::leading::Around;
-use server::node::cluster::leases::sites::Seen;
+use server::node::cluster::leader_balance::Around;
+use server::node::cluster::leases::sites::SiteView;
 use server::node::cluster::leases::steps::{self, Known, Raised, Step};
 use server::partition::messages::{Event, Question, Request};
 use server::partition::owner::Owner;
@@ -61,7 +61,7 @@ impl World {
             return Ok(());
         }
         control.raising = None;
-        let seen = Seen::new(&control.layout.nodes, heard.into_iter(), &BTreeSet::new());
+        let seen = SiteView::new(&control.layout.nodes, heard.into_iter(), &BTreeSet::new());
         control.watch.look(&seen, clock);
         self.ask_group(life, CATALOG, Asked::Question(Question::Leases), Call::Leases);
         Ok(())
@@ -101,7 +101,7 @@ impl World {
         let leaders = leaders.filter(|(_, at)| heard.contains(at)).collect();
         let Some(control) = self.control(life) else { return Ok(()) };
         let (layout, leases) = (&control.layout, control.watch.leases().to_vec());
-        let seen = Seen::new(&layout.nodes, heard.into_iter(), &BTreeSet::new());
+        let seen = SiteView::new(&layout.nodes, heard.into_iter(), &BTreeSet::new());
         let (absent, held) = (&Absent::default(), BTreeMap::new());
         let around = Around { layout, seen: &seen, absent, leases: &leases, leaders, held };
         for step in control.watch.leaders().hand_overs(around, node_id(life.node), now) {
@@ -125,7 +125,7 @@ impl World {
             .collect();
         let at = self.nodes.get(life.node).map_or(Timestamp::ZERO, |machine| machine.time_of_day());
         let Some(control) = self.control(life) else { return Ok(()) };
-        let seen = Seen::new(&control.layout.nodes, heard.into_iter(), &BTreeSet::new());
+        let seen = SiteView::new(&control.layout.nodes, heard.into_iter(), &BTreeSet::new());
         let known = Known {
             hub: HUB,
             partitions,

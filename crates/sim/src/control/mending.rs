@@ -7,7 +7,7 @@ use bytes::Bytes;
 use engine::catalog;
 use engine::id::PartitionId;
 use replication::{LogId, Membership};
-use server::node::cluster::mending::{Harm, Step, is_to_go, next_step};
+use server::node::cluster::repair::{ReplicaFault, Step, is_to_go, next_step};
 use server::node::cluster::scrubber::{Found, scrub};
 use server::node::cluster::corrupt_replicas::{blank_seat, clear};
 use server::node::layout::Layout;
@@ -30,7 +30,7 @@ impl World {
             return false;
         }
         if let Some(resident) = self.resident(life, partition).filter(|_| is_damaged) {
-            resident.harm = Some(Harm::Halted);
+            resident.harm = Some(ReplicaFault::Halted);
             self.marks.reach("replica halted for damage");
         }
         self.trace.line(format_args!("{} node {} halts {partition:?}: {why}", self.now, life.node));
@@ -54,7 +54,7 @@ impl World {
         let Some(partition) = all.iter().cycle().nth(control.scrubbed).copied() else { return };
         let Some(resident) = self.resident(life, partition).filter(|it| it.harm.is_none()) else { return };
         if let Found::Rot(error) = scrub(&resident.core.tables(), Vec::new()) {
-            resident.harm = Some(Harm::Rot);
+            resident.harm = Some(ReplicaFault::Rot);
             self.marks.reach("rot found by the scrubber");
             self.trace.line(format_args!("{} node {} scrubs {partition:?}: {error}", self.now, life.node));
         }

@@ -16,7 +16,7 @@ use engine::partition::command::RequestId;
 use engine::rows::WorkingSet;
 use replication::ReplicaId;
 use server::node::cluster::leases::steps;
-use server::node::cluster::mending::without;
+use server::node::cluster::repair::without;
 use server::partition::messages::{Outcome, Request, Settled};
 
 use super::leases::site;

@@ -1,7 +1,7 @@
 //! The node that leads the catalog moves replicas to where they should be.
 //!
 //! Not here: which moves (`engine::catalog::placement`), and when a group may be moved again
-//! (`server::node::cluster::placing`).
+//! (`server::node::cluster::placer`).
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use engine::catalog::placement::{Move, Why};
 use engine::catalog::{self, NodeState, NodeView};
 use engine::id::{HubId, NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
-use server::node::cluster::placing::{has_settled, leads_nowhere, moves, place, shrinks_to_the_unheard};
+use server::node::cluster::placer::{has_settled, leads_nowhere, moves, place, shrinks_to_the_unheard};
 use server::node::layout::Layout;
 use server::partition::messages::{Following, Question, Request};
 

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use engine::catalog::{self, Lease, NodeView};
 use engine::id::PartitionId;
-use server::node::cluster::placing::{has_settled, moves};
-use server::node::cluster::serving::seeds;
+use server::node::cluster::placer::{has_settled, moves};
+use server::node::cluster::node_lease::seeds;
 use server::node::layout::Layout;
 use server::partition::owner::Owner;
 

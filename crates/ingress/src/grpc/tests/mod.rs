@@ -26,7 +26,7 @@ mod strangers;
 mod whole;
 
 use server::config::{Loader, Profile};
-use server::node::cluster::{Place, following};
+use server::node::cluster::{Place, reconciler};
 use server::node::{Node, Platform};
 use server::observe::metrics::Metrics;
 
@@ -81,7 +81,7 @@ impl Bench {
         };
         let metrics = Arc::new(Metrics::new("test", Duration::ZERO));
         let node = Node::start(config, platform, metrics, Place::of(gateway)).await.expect("the node starts");
-        let following = following::run(Arc::clone(&node), None, std::future::pending());
+        let following = reconciler::run(Arc::clone(&node), None, std::future::pending());
         let following = node.is_one_of_several().then(|| tokio::spawn(following));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");

@@ -11,7 +11,7 @@ use engine::id::{NodeId, PartitionId};
 use serde::Deserialize;
 use server::auth::{Action, Resource};
 use server::node::access::audited;
-use server::node::cluster::mending::without;
+use server::node::cluster::repair::without;
 use server::node::layout::{Layout, VotersOf};
 use server::observe::codes;
 use utoipa::IntoParams;

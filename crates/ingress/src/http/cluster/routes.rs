@@ -16,7 +16,7 @@ use http::request::Parts;
 use serde::Deserialize;
 use server::auth::{Action, Resource};
 use server::node::access::audited;
-use server::node::cluster::leases::sight::Sight;
+use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::{Layout, VotersOf};
 use server::observe::{codes, rfc3339};
 use utoipa::IntoParams;
@@ -312,7 +312,7 @@ pub(in super::super) async fn move_leader(
     Params(Leading { to }): Params<Leading>,
 ) -> Result<JsonBody<Partition>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let Sight { lease, layout, .. } = app.backend.sight_of_lease(hub.clone()).await?;
+    let LeaseStatus { lease, layout, .. } = app.backend.sight_of_lease(hub.clone()).await?;
     let group = (HubId(lease.hub), PartitionId(number));
     let none = || Problem::new(&codes::PARTITION_NOT_FOUND, format!("{hub:?} has no partition {number}"));
     let placement = layout.placement(group.0, group.1).ok_or_else(none)?;

@@ -10,7 +10,7 @@ use engine::id::HubId;
 use serde::{Deserialize, Serialize};
 use server::auth::Principal;
 use server::node::access::audited;
-use server::node::cluster::leases::sight::Sight;
+use server::node::cluster::leases::status::LeaseStatus;
 use server::observe::codes;
 use utoipa::ToSchema;
 
@@ -137,7 +137,7 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
 }
 
 /// Where a lease goes that is released: to a site with workers, if one of those that can have it has some.
-async fn successor(app: &App, hub: &str, sight: &Sight) -> Result<Option<String>, Problem> {
+async fn successor(app: &App, hub: &str, sight: &LeaseStatus) -> Result<Option<String>, Problem> {
     app.backend.first_with_workers(hub.to_owned(), successors(sight), sight.lease.app.clone()).await
 }
 
@@ -192,7 +192,7 @@ async fn until_ended(app: &App, hub: HubId, operation: &str) -> Result<(Lease, L
 
 /// Gives a move up: the lease goes back to its owner.
 pub(super) async fn give_up(app: &App, hub: &str, by: String) -> Result<Lease, Problem> {
-    let Sight { lease, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;
+    let LeaseStatus { lease, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;
     if lease.moving.is_none() {
         let detail = format!("{hub} is not on its way: its owner is {}", named(lease.party()));
         return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
@@ -233,7 +233,7 @@ pub(in super::super) async fn take_over(app: &App, hub: &str, by: &str) -> Resul
 /// Waits while a hub is on its way to the site of this node; whether it is there then.
 async fn arrives(app: &App, hub: &str) -> Result<bool, Problem> {
     loop {
-        let Sight { lease, here, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;
+        let LeaseStatus { lease, here, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;
         match &lease.moving {
             Some(moving) if moving.to == here => tokio::time::sleep(LOOK_AFTER).await,
             Some(_) => return Ok(false),

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::catalog::{NodeState, NodeView, Party};
 use engine::id::{HubId, NodeId};
-use server::node::cluster::leases::prospect::Prospect;
-use server::node::cluster::leases::sight::Sight;
+use server::node::cluster::leases::preflight::Preflight;
+use server::node::cluster::leases::status::LeaseStatus;
 
 use super::shaped;
 
@@ -32,7 +32,7 @@ pub(super) fn named(party: Party<'_>) -> String {
     }
 }
 
-pub(super) fn plan(sight: &Sight, party: Party<'_>) -> Plan {
+pub(super) fn plan(sight: &LeaseStatus, party: Party<'_>) -> Plan {
     let mut plan = Plan::default();
     let at_site = |site| named(Party { site, app: "" });
     let (to, site) = (party.site, at_site(party.site));
@@ -87,8 +87,8 @@ pub(super) fn plan(sight: &Sight, party: Party<'_>) -> Plan {
 }
 
 /// Adds what the hub's partitions would find at a site.
-pub(super) fn judge(prospect: &Prospect, site: &str, plan: &mut Plan) {
-    let Prospect { untaken, has_workers, activities, behind, silent, partial } = prospect;
+pub(super) fn judge(prospect: &Preflight, site: &str, plan: &mut Plan) {
+    let Preflight { untaken, has_workers, activities, behind, silent, partial } = prospect;
     if !silent.is_empty() {
         let list: Vec<String> = silent.iter().map(ToString::to_string).collect();
         plan.against.push(format!("partitions {} do not answer", list.join(", ")));
@@ -112,13 +112,13 @@ pub(super) fn judge(prospect: &Prospect, site: &str, plan: &mut Plan) {
     }
 }
 
-fn at<'a>(sight: &'a Sight, site: &str) -> Vec<&'a NodeView> {
+fn at<'a>(sight: &'a LeaseStatus, site: &str) -> Vec<&'a NodeView> {
     sight.layout.nodes.iter().filter(|node| node.site == site).collect()
 }
 
 /// Where a lease can go that its owner is not to have any more, the best first: the site that the hub prefers,
 /// then those with the most nodes that answer.
-pub(super) fn successors(sight: &Sight) -> Vec<String> {
+pub(super) fn successors(sight: &LeaseStatus) -> Vec<String> {
     let mut sites: BTreeMap<&str, usize> = BTreeMap::new();
     for node in sight.layout.nodes.iter().filter(|node| node.site != sight.lease.owner && !node.witness) {
         *sites.entry(&node.site).or_default() += usize::from(sight.up.contains(&node.id));

@@ -9,7 +9,7 @@ use engine::catalog::{Command, Lease, LeasePolicy, NoteReturn};
 use engine::id::HubId;
 use http::StatusCode;
 use server::auth::{Action, Resource};
-use server::node::cluster::leases::sight::Sight;
+use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::Layout;
 use server::observe::codes;
 
@@ -84,7 +84,7 @@ pub(in super::super) async fn policy(
     Json(new): Json<NewLeasePolicy>,
 ) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let Sight { mut lease, layout, .. } = app.backend.sight_of_lease(hub.clone()).await?;
+    let LeaseStatus { mut lease, layout, .. } = app.backend.sight_of_lease(hub.clone()).await?;
     new.drain.iter().try_for_each(|site| check_site(&layout, site))?;
     let revoked = new.revoke.as_ref().map(|of| &of.site).filter(|site| !site.is_empty());
     let taken_back: Vec<String> = new.resume.iter().chain(revoked).cloned().collect();

@@ -9,7 +9,7 @@ use engine::time::Timestamp;
 use server::dispatch::{Needed, NeededKind};
 use server::events::lease::cause;
 use server::node::access::barred;
-use server::node::cluster::leases::prospect::Prospect;
+use server::node::cluster::leases::preflight::Preflight;
 use server::observe::codes;
 
 use super::super::model::SCHEMA;
@@ -107,7 +107,7 @@ fn unsettled(write: &catalog::UnknownWrite) -> UnsettledWrite {
 }
 
 /// What a hub would find at another site; `changes`: those before.
-pub(super) fn prospect(prospect: &Prospect, changes: &[LeaseChange]) -> MoveProspect {
+pub(super) fn prospect(prospect: &Preflight, changes: &[LeaseChange]) -> MoveProspect {
     let by_hand = |change: &&LeaseChange| {
         use LeaseCause::{FailBack, HandOver, Release, TakeOver};
         matches!(change.cause(), HandOver | TakeOver | Release | FailBack)

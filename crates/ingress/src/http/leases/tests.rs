@@ -12,8 +12,8 @@ use engine::catalog::{
 use engine::id::NodeId;
 use serde_json::{Value, json};
 use server::dispatch::{Needed, NeededKind};
-use server::node::cluster::leases::prospect::Prospect;
-use server::node::cluster::leases::sight::Sight;
+use server::node::cluster::leases::preflight::Preflight;
+use server::node::cluster::leases::status::LeaseStatus;
 
 use super::super::cluster;
 use super::super::tests::{Api, Fake, request};
@@ -28,7 +28,7 @@ pub(in super::super) struct Leased {
     /// How a move ends, if it does not arrive.
     ends: Option<LeaseCause>,
     /// What partitions say.
-    pub(in super::super) prospect: Prospect,
+    pub(in super::super) prospect: Preflight,
     /// The site at which leaders see workers, when one is chosen.
     pub(in super::super) workers_at: Option<&'static str>,
     /// The nodes that answer.
@@ -40,7 +40,7 @@ pub(in super::super) struct Leased {
 impl Default for Leased {
     fn default() -> Self {
         let lease = Lease { hub: 1, epoch: 1, owner: "east".to_owned(), version: 1, ..Lease::default() };
-        let prospect = Prospect { has_workers: true, ..Prospect::default() };
+        let prospect = Preflight { has_workers: true, ..Preflight::default() };
         Self {
             now: Mutex::new((lease, Vec::new())),
             on_its_way: Mutex::default(),
@@ -59,14 +59,14 @@ impl Leased {
         (self.on_its_way.lock().expect("no test panics with the lock").pop().unwrap_or(lease), changes)
     }
 
-    pub(in super::super) fn sight(&self, hub: &str) -> Option<Sight> {
+    pub(in super::super) fn sight(&self, hub: &str) -> Option<LeaseStatus> {
         let mut layout = cluster::tests::layout();
         for (node, site) in layout.nodes.iter_mut().zip(["east", "west", "north"]) {
             site.clone_into(&mut node.site);
             node.witness = self.witness_at == Some(site);
         }
         let up = self.up.clone();
-        ["orders", "default"].contains(&hub).then(|| Sight {
+        ["orders", "default"].contains(&hub).then(|| LeaseStatus {
             lease: self.now().0,
             drained: Vec::new(),
             layout,
@@ -209,7 +209,7 @@ async fn a_hub_does_not_go_where_nobody_takes_its_work_unless_somebody_insists()
         version: version.to_owned(),
     };
     let untaken = [needed(NeededKind::Orchestration, "Order", "2"), needed(NeededKind::Activity, "Pay", "")];
-    let prospect = Prospect { untaken: untaken.into(), activities: 3, ..Prospect::default() };
+    let prospect = Preflight { untaken: untaken.into(), activities: 3, ..Preflight::default() };
     let api = Api::new(Fake::leased(Leased { prospect, ..Leased::default() }));
     let path = "/api/v1/hubs/orders/lease/move";
     let why = r#"no worker at site "west" takes orchestration "Order" version "2", activity "Pay""#;

@@ -12,7 +12,7 @@ use engine::catalog::{
 };
 use engine::time::Timestamp;
 use server::node::access::deed;
-use server::node::cluster::leases::sight::Sight;
+use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::Layout;
 use server::observe::codes;
 
@@ -95,7 +95,7 @@ async fn plan_hub(
 }
 
 /// Leaves the lease as the step will.
-fn undelete(name: &str, sight: &mut Sight) -> Step {
+fn undelete(name: &str, sight: &mut LeaseStatus) -> Step {
     let (drained, mut detail) = (sight.drained_for_undelete(), String::new());
     if let Some(lease) = sight.lease.kept_from(&drained) {
         (sight.lease, detail) = (lease, format!("not to {}", drained.join(", ")));

@@ -132,13 +132,13 @@ impl Backend for Fake {
         answer(cluster::tests::changed(&self.layout, &command))
     }
 
-    fn sight_of_lease(&self, hub: String) -> Answer<'_, Sight> {
+    fn sight_of_lease(&self, hub: String) -> Answer<'_, LeaseStatus> {
         let sight = self.leased.sight(&hub);
         let unknown = || Problem::new(&codes::HUB_NOT_FOUND, format!("there is no task hub {hub:?}"));
         Box::pin(std::future::ready(sight.ok_or_else(unknown)))
     }
 
-    fn prospect(&self, _hub: String, _to: (String, String)) -> Answer<'_, Prospect> {
+    fn prospect(&self, _hub: String, _to: (String, String)) -> Answer<'_, Preflight> {
         answer(self.leased.prospect.clone())
     }
 

@@ -16,7 +16,7 @@ use storage::{GroupKey, Remains};
 use tokio::sync::Notify;
 
 use super::Broken;
-use super::following::{Seated, kept_or_placed};
+use super::reconciler::{ReplicaSpec, kept_or_placed};
 use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::{CATALOG, place_of};
@@ -122,10 +122,10 @@ impl Node {
 
 /// How a suspect on this node (`here`) begins blank once it is covered. `None`: it does not, because a `leader` can replace
 /// it, or the catalog has not said yet what it is a replica of.
-pub fn blank_seat(layout: &Layout, key: GroupKey, here: NodeId, leader: Option<NodeId>) -> Option<Seated> {
+pub fn blank_seat(layout: &Layout, key: GroupKey, here: NodeId, leader: Option<NodeId>) -> Option<ReplicaSpec> {
     match place_of(key) {
         _ if leader.is_some() => None,
-        (CATALOG, _) => Some(Seated { replica: ReplicaId(key.replica), ..Seated::first() }),
+        (CATALOG, _) => Some(ReplicaSpec { replica: ReplicaId(key.replica), ..ReplicaSpec::first() }),
         place => kept_or_placed(layout, place, here, &[key.replica]),
     }
 }

@@ -12,8 +12,8 @@ use engine::serving::{Group, Lineages};
 use platform::{Disk, Mode};
 use prost::Message as _;
 
-use super::remembering::replace;
-use super::serving::Leasing;
+use super::catalog_cache::replace;
+use super::node_lease::Leasing;
 use crate::node::Node;
 use crate::observe::codes;
 use crate::peers::frame::{Begun, Kind};

@@ -1,45 +1,45 @@
 //! What makes a node one of several: its replicas among those of others, and what the catalog says of
 //! all of them.
 //!
-//! - `seats`: the replicas of this node; [`snapshots`]: rows carried between replicas; `hearing`: what
-//!   others say to them; `twins`: two processes of one node; `room`: a copy that does not fit; `reporting`: troubles
-//! - [`following`]: this node becomes what the catalog says; [`placing`]: where replicas should be;
-//!   `remembering`: what it said last; `believing`: whether it still knows that; `editions`: what all nodes know
-//! - `scrubber`: looks for rot; `mending`: a damaged replica is replaced; `corrupt_replicas`: where too many are; [`watchdog`]: stalls
-//! - [`serving`]: whether this node may act for its partitions at all; `lineages`: and by which history
-//! - `leases`: which site owns a hub, and what follows; [`leading`]: who should lead; `leaving`: an orderly end
+//! - `registry`: the replicas of this node; [`snapshots`]: rows carried between replicas; `peer_handler`: what
+//!   others say to them; `duplicates`: two processes of one node; `disk_space`: a copy that does not fit; `health_reports`: troubles
+//! - [`reconciler`]: this node becomes what the catalog says; [`placer`]: where replicas should be;
+//!   `catalog_cache`: what it said last; `rollback`: whether it still knows that; `editions`: what all nodes know
+//! - `scrubber`: looks for rot; `repair`: a damaged replica is replaced; `corrupt_replicas`: where too many are; [`watchdog`]: stalls
+//! - [`node_lease`]: whether this node may act for its partitions at all; `lineages`: and by which history
+//! - `leases`: which site owns a hub, and what follows; [`leader_balance`]: who should lead; `shutdown`: an orderly end
 //!
 //! Not here: sessions (`peers`), consensus (`replication`).
 
-mod believing;
+mod rollback;
 pub mod snapshots;
 mod editions;
-pub mod following;
-mod hearing;
+pub mod reconciler;
+mod peer_handler;
 pub(crate) mod lineages;
-pub mod leading;
+pub mod leader_balance;
 pub mod leases;
-mod leaving;
-pub mod mending;
-pub mod placing;
-mod remembering;
-mod reporting;
-mod room;
+mod shutdown;
+pub mod repair;
+pub mod placer;
+mod catalog_cache;
+mod health_reports;
+mod disk_space;
 pub mod scrubber;
-mod seats;
-pub mod serving;
+mod registry;
+pub mod node_lease;
 pub mod corrupt_replicas;
 #[cfg(test)]
 mod tests;
-mod twins;
+mod duplicates;
 pub mod watchdog;
 
 use std::sync::Arc;
 
-pub(crate) use self::hearing::{Broken, Hearing};
-pub(crate) use self::remembering::OnDisk;
-pub(crate) use self::room::Room;
-pub(crate) use self::seats::Seats;
+pub(crate) use self::peer_handler::{Broken, PeerHandler};
+pub(crate) use self::catalog_cache::OnDisk;
+pub(crate) use self::disk_space::SpaceShortages;
+pub(crate) use self::registry::ReplicaRegistry;
 use crate::peers::gateway::Gateway;
 
 /// Which node of its cluster a process is, and how it speaks to the others.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use platform::Clock;
 use storage::Tables;
 
-use super::Seats;
+use super::ReplicaRegistry;
 use crate::observe::codes;
 use crate::observe::metrics::LogMetrics;
 use crate::partition::replica::Seat;
@@ -24,7 +24,7 @@ const FIRST_AFTER_MAX: Duration = Duration::from_secs(3_600);
 /// See the file's header.
 #[derive(Debug)]
 pub(in crate::node) struct Scrubber {
-    seats: Seats,
+    seats: ReplicaRegistry,
     metrics: LogMetrics,
     interval: Duration,
     /// Replicas that this pass is not through with, and from which key on the last of them is to be read.
@@ -36,7 +36,7 @@ pub(in crate::node) struct Scrubber {
 
 impl Scrubber {
     /// One that waits `interval` between two passes; zero: it makes none.
-    pub(in crate::node) fn new(seats: Seats, metrics: LogMetrics, interval: Duration, now: Duration) -> Self {
+    pub(in crate::node) fn new(seats: ReplicaRegistry, metrics: LogMetrics, interval: Duration, now: Duration) -> Self {
         let due_at = if interval.is_zero() { Duration::MAX } else { now + interval.min(FIRST_AFTER_MAX) };
         Self { seats, metrics, interval, left: Vec::new(), from: Vec::new(), due_at }
     }
@@ -137,7 +137,7 @@ mod tests {
     use crate::peers::links::Links;
 
     /// A replica among `seats` with one row and no pages in memory; these bytes of its file cannot be read.
-    fn seated(seats: &Seats, partition: u32, bad: std::ops::Range<u64>) -> (Arc<Seat>, Arc<Tables>) {
+    fn seated(seats: &ReplicaRegistry, partition: u32, bad: std::ops::Range<u64>) -> (Arc<Seat>, Arc<Tables>) {
         let (disk, path) = (Arc::new(SimDisk::new(1)), Path::new("/data/p.redb"));
         let options = Options { cache_bytes: 0, ..Options::default() };
         let tables = Arc::new(Tables::open(disk.clone(), path, options.clone()).expect("a new file"));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     /// The first step of a node that is started at this time.
-    fn first_step(seats: &Seats, wall: Duration) {
+    fn first_step(seats: &ReplicaRegistry, wall: Duration) {
         let (clock, interval) = (SimClock::new(wall), Duration::from_secs(1));
         let mut scrubber = Scrubber::new(seats.clone(), LogMetrics::default(), interval, Duration::ZERO);
         clock.advance(interval);
@@ -163,7 +163,7 @@ mod tests {
     #[test]
     fn a_bad_sector_is_rot_and_a_disk_that_reads_nothing_is_none() {
         for (first_bad, has_rot) in [(1, true), (0, false)] {
-            let seats = Seats::default();
+            let seats = ReplicaRegistry::default();
             let (seat, _tables) = seated(&seats, 0, first_bad..u64::MAX);
             first_step(&seats, Duration::ZERO);
             assert_eq!(seat.has_rot(), has_rot, "from byte {first_bad} on");
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn passes_that_restarts_cut_short_do_not_all_read_the_same_replica() {
-        let seats = Seats::default();
+        let seats = ReplicaRegistry::default();
         let both = [0, 1].map(|partition| seated(&seats, partition, 1..u64::MAX));
         first_step(&seats, Duration::ZERO);
         first_step(&seats, Duration::from_micros(1));

@@ -16,8 +16,8 @@ use replication::Membership;
 use storage::Applied;
 use storage::tables::snapshot::{SnapshotWriter, Rows, Totals};
 
-use super::room::Room;
-use super::seats::Seats;
+use super::disk_space::SpaceShortages;
+use super::registry::ReplicaRegistry;
 use crate::observe::codes;
 use crate::partition::address::Address;
 use crate::partition::core::Halt;
@@ -90,7 +90,7 @@ pub struct Send {
 /// Rows cannot be read for another replica. If they are damaged, where the partition itself may never read, another voter
 /// is to lead, and has them copied; this one is replaced after that. It does not halt: its vote may be needed until then,
 /// and no bad row is used.
-fn make_way(seats: &Seats, seat: &Seat, members: &Membership, why: &Halt) {
+fn make_way(seats: &ReplicaRegistry, seat: &Seat, members: &Membership, why: &Halt) {
     let code = why.storage().map_or(codes::UNAVAILABLE.id, storage::Error::code);
     tracing::error!(code, error = %why, "rows cannot be read for another replica");
     if !why.is_damage() {
@@ -143,8 +143,8 @@ struct Resting {
 #[derive(Debug)]
 pub(crate) struct SnapshotTransfers {
     mailbox: Mailbox<Job>,
-    seats: Seats,
-    room: Room,
+    seats: ReplicaRegistry,
+    room: SpaceShortages,
     clock: Arc<dyn Clock>,
     sending: BTreeMap<u64, Sending>,
     /// Who has rested longest comes first.
@@ -158,8 +158,8 @@ pub(crate) struct SnapshotTransfers {
 impl SnapshotTransfers {
     pub(crate) fn new(
         mailbox: Mailbox<Job>,
-        seats: Seats,
-        room: Room,
+        seats: ReplicaRegistry,
+        room: SpaceShortages,
         clock: Arc<dyn Clock>,
         received: Counter,
     ) -> Self {
@@ -437,7 +437,7 @@ impl Receiving {
         copy: u64,
         (seat, address): (&Arc<Seat>, Address),
         begin: &SnapshotBegin,
-        room: &Room,
+        room: &SpaceShortages,
     ) -> Option<Self> {
         let members = Membership::decode(begin.members.clone())?;
         let applied = Applied { index: begin.index, term: begin.term, meta: begin.meta.clone() };

@@ -1,6 +1,6 @@
 //! Gauges of leases: set anew before each scrape, and gone with their hub or site.
 //!
-//! Not here: what is seen (`node::cluster::leases::measuring`).
+//! Not here: what is seen (`node::cluster::leases::metrics`).
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};

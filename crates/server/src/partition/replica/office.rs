@@ -7,7 +7,7 @@
 //! A leader whose node may not serve leaves its office as if it were deposed, and takes it again by itself. What
 //! it had proposed may be committed meanwhile, and is applied as a follower does it. One whose disk is full or has
 //! stalled does so too, and says nothing more to the others: they elect another. Not here: who lets a node serve
-//! (`node::cluster::serving`).
+//! (`node::cluster::node_lease`).
 
 use engine::id::{Epoch, LeaseEpoch, PartitionId};
 use engine::partition::command::Command;

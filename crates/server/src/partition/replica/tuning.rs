@@ -8,7 +8,7 @@ use engine::partition::effect::Durability;
 
 use super::backpressure::Backpressure;
 use crate::node::budget::Budget;
-use crate::node::cluster::serving::Serving;
+use crate::node::cluster::node_lease::Serving;
 use crate::node::payloads::Apart;
 use crate::peers::edition::Agreed;
 

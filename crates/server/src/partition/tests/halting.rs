@@ -4,7 +4,7 @@
 
 use super::*;
 use crate::node::cluster::snapshots::{SnapshotTransfers, Job};
-use crate::node::cluster::{Room, Seats};
+use crate::node::cluster::{SpaceShortages, ReplicaRegistry};
 
 /// Who is told what when this meets a history that has rotted.
 fn told(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
@@ -38,13 +38,13 @@ fn a_leader_whose_rows_are_too_damaged_to_begin_a_copy_makes_way() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = with_stored_history(&disk);
     assert!(disk.fail_reads(Path::new(TABLES), 1..u64::MAX));
-    let (tray, seats) = (Tray::default(), Seats::default());
+    let (tray, seats) = (Tray::default(), ReplicaRegistry::default());
     let outside = outside(&tray);
     seats.put(Arc::clone(&outside.seat), outside.address.clone());
     outside.carry(&mut solo.partition, [2].into_iter());
     outside.copies.send(Job::Stop);
     let (clock, received) = (SimClock::new(Duration::ZERO), outside.metrics.partitions.copied_bytes.clone());
-    SnapshotTransfers::new(outside.copies.clone(), seats, Room::default(), Arc::new(clock), received).run();
+    SnapshotTransfers::new(outside.copies.clone(), seats, SpaceShortages::default(), Arc::new(clock), received).run();
     assert!(outside.seat.is_damaged(), "it can be replaced");
     let mut heard = Vec::new();
     tray.mail().receive(&mut heard, || None);

@@ -43,7 +43,7 @@ use crate::dispatch::{
     self, Claims, Dispatch, Ended, Grant, Item, Measure, Offer, PerKind, TokenKey, Work, Worker, WorkerStream,
 };
 use crate::node::budget::Budget;
-use crate::node::cluster::serving::Serving;
+use crate::node::cluster::node_lease::Serving;
 use crate::node::log_writer::SharedLog;
 use crate::observe::metrics::Metrics;
 use crate::peers::edition::Agreed;

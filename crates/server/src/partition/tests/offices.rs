@@ -6,7 +6,7 @@ use engine::partition::feed::command::{ConfigureFeed, LeasePlace, LeaseStands};
 use platform::fault::SimClock;
 
 use super::*;
-use crate::node::cluster::serving::Serving;
+use crate::node::cluster::node_lease::Serving;
 use crate::partition::replica::{MembersWanted, Pace};
 
 #[test]

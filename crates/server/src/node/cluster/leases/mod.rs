@@ -1,21 +1,21 @@
 //! Hubs go with their leases: every node tells its replicas who owns them, and hands leadership to the
 //! owner's site.
 //!
-//! The node that leads the catalog does more (`moving`): it carries moves on, and begins one when the
+//! The node that leads the catalog does more (`controller`): it carries moves on, and begins one when the
 //! site of an owner is gone ([`sites`]). Nothing is remembered but when something was last seen or asked, so
 //! whoever leads the catalog next goes on. What is to be done is decided in [`steps`], where nobody is asked
 //! and nothing waits. Not here: what the catalog allows (`engine::catalog`), and what a partition does with a
 //! new owner (`partition::owner`).
 
-mod measuring;
-mod moving;
+mod metrics;
+mod controller;
 mod pause;
-pub mod prospect;
-pub(super) mod returning;
-pub mod sight;
+pub mod preflight;
+pub(super) mod failback;
+pub mod status;
 pub mod sites;
 pub mod steps;
-pub mod unsettled;
+pub mod unknown_writes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
 
 use self::pause::Pauses;
-use self::sites::Seen;
+use self::sites::SiteView;
 use self::steps::Watch;
 use crate::node::Node;
 use crate::node::hub::mismatch;
@@ -133,9 +133,9 @@ impl Node {
     }
 
     /// The sites as this node hears them now.
-    fn seen<'a>(&self, layout: &'a Layout) -> Seen<'a> {
+    fn seen<'a>(&self, layout: &'a Layout) -> SiteView<'a> {
         let (connected, left) = self.hearing.there();
-        Seen::new(&layout.nodes, connected.into_iter().chain([self.gateway().me()]), &left)
+        SiteView::new(&layout.nodes, connected.into_iter().chain([self.gateway().me()]), &left)
     }
 
     /// Whether a lease is on its way that can get there: that of a deleted hub waits until it is brought back.

@@ -11,14 +11,14 @@ use engine::id::NodeId;
 
 /// What can be seen of the sites at one moment. A witness makes no site: it cannot lead anything.
 #[derive(Debug)]
-pub struct Seen<'a> {
+pub struct SiteView<'a> {
     /// Nodes that are heard, by site.
     there: BTreeMap<&'a str, Vec<&'a NodeView>>,
     /// Sites with nodes all of which have said that they leave.
     left: BTreeSet<&'a str>,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> SiteView<'a> {
     /// Of all nodes, those that are heard, and of these or others those that said that they leave.
     pub fn new(nodes: &'a [NodeView], heard: impl Iterator<Item = NodeId>, left: &BTreeSet<NodeId>) -> Self {
         let heard: BTreeSet<NodeId> = heard.filter(|node| !left.contains(node)).collect();
@@ -46,14 +46,14 @@ impl<'a> Seen<'a> {
 
 /// Since when sites are silent.
 #[derive(Debug, Default)]
-pub struct Silence {
+pub struct SiteLiveness {
     since: BTreeMap<String, Duration>,
     left: BTreeSet<String>,
 }
 
-impl Silence {
+impl SiteLiveness {
     /// Looks whether these sites are there at `now`.
-    pub fn look<'a>(&mut self, seen: &Seen<'_>, sites: impl Iterator<Item = &'a str>, now: Duration) {
+    pub fn look<'a>(&mut self, seen: &SiteView<'_>, sites: impl Iterator<Item = &'a str>, now: Duration) {
         let silent: BTreeSet<&str> = sites.filter(|site| !seen.there.contains_key(site)).collect();
         self.since.retain(|site, _| silent.contains(site.as_str()));
         for site in silent {
@@ -103,16 +103,16 @@ pub(in super::super) mod tests {
         }
     }
 
-    fn seen<'a>(nodes: &'a [NodeView], heard: &[u64], left: &[u64]) -> Seen<'a> {
+    fn seen<'a>(nodes: &'a [NodeView], heard: &[u64], left: &[u64]) -> SiteView<'a> {
         let left = left.iter().copied().map(NodeId).collect();
-        Seen::new(nodes, heard.iter().copied().map(NodeId), &left)
+        SiteView::new(nodes, heard.iter().copied().map(NodeId), &left)
     }
 
     #[test]
     fn a_site_is_gone_after_silence_or_when_its_last_node_leaves() {
         let nodes = [node(1, "west"), node(2, "west"), node(3, "east")];
         let second = Duration::from_secs;
-        let mut silence = Silence::default();
+        let mut silence = SiteLiveness::default();
         let mut look = |heard: &[u64], left: &[u64], now: u64| {
             silence.look(&seen(&nodes, heard, left), ["west"].into_iter(), second(now));
             silence.is_gone("west", second(now), second(10))
@@ -136,7 +136,7 @@ pub(in super::super) mod tests {
     #[test]
     fn a_site_that_no_node_names_any_more_is_silent() {
         let nodes = [node(1, "west")];
-        let mut silence = Silence::default();
+        let mut silence = SiteLiveness::default();
         for (now, is_gone) in [(0, false), (10, true)] {
             let now = Duration::from_secs(now);
             silence.look(&seen(&nodes, &[1], &[]), ["old-name"].into_iter(), now);

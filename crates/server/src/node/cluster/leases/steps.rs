@@ -1,7 +1,7 @@
 //! What is to be done about leases now, from what one node knows: no clock, no waiting, nobody is asked.
 //!
 //! [`Watch`] is all that is remembered: when something was last seen or asked. The node's loop (`super`,
-//! `moving`) and the simulation do what it says. Not here: which steps the catalog allows
+//! `controller`) and the simulation do what it says. Not here: which steps the catalog allows
 //! (`engine::catalog`), and who is gone (`sites`).
 
 use std::collections::BTreeMap;
@@ -13,8 +13,8 @@ use engine::partition::command::RaiseEpoch;
 use engine::partition::effect::{Refusal, Reply};
 use engine::time::Timestamp;
 
-use super::super::leading::Leaders;
-use super::sites::{Seen, Silence};
+use super::super::leader_balance::Leaders;
+use super::sites::{SiteView, SiteLiveness};
 use crate::node::layout::Layout;
 use crate::partition::mutants;
 
@@ -37,7 +37,7 @@ pub struct Known<'a> {
     /// What the catalog said last.
     pub layout: &'a Layout,
     /// The sites that are there.
-    pub seen: &'a Seen<'a>,
+    pub seen: &'a SiteView<'a>,
     /// The node that leads a partition, as far as this one hears.
     pub leader_of: &'a dyn Fn(PartitionId) -> Option<NodeId>,
     /// Whether workers of the hub are known to be at a site.
@@ -47,7 +47,7 @@ pub struct Known<'a> {
 /// What was seen and asked, and when, by the node's own clock.
 #[derive(Debug, Default)]
 pub struct Watch {
-    silence: Silence,
+    silence: SiteLiveness,
     leases: Vec<Lease>,
     told_at: Option<Duration>,
     leaders: Leaders,
@@ -108,7 +108,7 @@ fn next_step(
 
 impl Watch {
     /// Takes note of the sites that are there.
-    pub fn look(&mut self, seen: &Seen<'_>, now: Duration) {
+    pub fn look(&mut self, seen: &SiteView<'_>, now: Duration) {
         let sites = self.leases.iter().flat_map(|lease| [lease.owner.as_str(), lease.given().1.site]);
         self.silence.look(seen, sites, now);
     }
@@ -362,7 +362,7 @@ mod tests {
     fn a_hub_leaves_a_site_that_is_gone_although_some_partitions_are_lost_with_it() {
         let second = Duration::from_secs;
         let nodes = [node(1, "west"), node(2, "east")];
-        let seen = Seen::new(&nodes, [NodeId(2)].into_iter(), &BTreeSet::new());
+        let seen = SiteView::new(&nodes, [NodeId(2)].into_iter(), &BTreeSet::new());
         let known = Known {
             hub: HubId(1),
             partitions: 2,
@@ -373,7 +373,7 @@ mod tests {
         };
         let mut watch = Watch::default();
         watch.heard(vec![lease("west", None)], Duration::ZERO);
-        watch.look(&Seen::new(&nodes, nodes.iter().map(|node| node.id), &BTreeSet::new()), Duration::ZERO);
+        watch.look(&SiteView::new(&nodes, nodes.iter().map(|node| node.id), &BTreeSet::new()), Duration::ZERO);
         watch.look(&seen, second(1));
         let noted = Lease { unowned_since: Some(Timestamp::ZERO.into()), ..lease("west", None) };
         let mut next =

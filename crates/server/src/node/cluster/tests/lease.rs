@@ -10,7 +10,7 @@ use platform::clock::Clock as _;
 use super::work::{ends, tick, work};
 use super::*;
 use crate::dispatch::{Filter, Names, PerKind, Worker};
-use crate::node::cluster::leases::prospect::takes_all;
+use crate::node::cluster::leases::preflight::takes_all;
 use crate::node::opening::CATALOG;
 use crate::partition::messages::{Answer, Event, Question};
 

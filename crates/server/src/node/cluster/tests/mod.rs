@@ -1,15 +1,15 @@
 //! Several nodes in one process, over lines that can be cut: a cluster grows from one node, and goes on
 //! when a node is gone.
 
-mod believing;
+mod rollback;
 mod edition;
-mod leading;
+mod leader_balance;
 mod lease;
-mod mending;
+mod repair;
 mod restoring;
-mod room;
-mod serving;
-mod silence;
+mod disk_space;
+mod node_lease;
+mod liveness;
 mod work;
 
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ use engine::partition::command::{Command, RaiseEvent, StartOrchestration};
 use engine::partition::effect::Reply;
 use replication::Membership;
 
-use super::placing;
+use super::placer;
 use crate::auth::access::{Access, token_hash};
 use crate::node::{Hub, HubError, Node, StartError};
 use crate::partition::messages::Unavailable;
@@ -81,7 +81,7 @@ async fn a_second_node_weakens_nothing_and_can_be_lost() {
     let mut known = first.node.known();
     let placed = known.wait_for(|layout| {
         let is_whole = layout.nodes.len() == 2 && layout.placements.len() == 5;
-        is_whole && placing::moves(layout, &BTreeSet::new()).is_empty()
+        is_whole && placer::moves(layout, &BTreeSet::new()).is_empty()
     });
     let placed =
         tokio::time::timeout(PATIENCE, placed).await.expect("there is nothing to move").expect("it runs");
@@ -313,7 +313,7 @@ async fn a_hub_that_is_deleted_here_is_not_opened_again_by_who_has_read_the_cata
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_deleted_hub_takes_at_a_node_that_has_not_heard_is_there_when_it_is_brought_back() {
     let net = Net::new();
-    let ([first, second, third], hub) = leading::three(&net).await;
+    let ([first, second, third], hub) = leader_balance::three(&net).await;
     drop(second.hub().await);
     let does_not_follow = second.node.looking_at_hubs.write().await;
     first.node.delete_hub("orders", "ann").await.expect("it is deleted");
@@ -322,7 +322,7 @@ async fn what_a_deleted_hub_takes_at_a_node_that_has_not_heard_is_there_when_it_
     let back = first.node.undelete_hub("orders", "ann").await.expect("it is brought back");
     assert!(back.instance(&instance("order-1"), false).await.expect("an answer").is_some());
     drop(back);
-    leading::end(&net, [first, second, third], hub).await;
+    leader_balance::end(&net, [first, second, third], hub).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,10 +1,10 @@
 //! A node that is put back to a copy of the time when its replicas were their partitions' only ones.
 //!
-//! Not here: copies of replicas that had company, and of the catalog's only one (`mending`).
+//! Not here: copies of replicas that had company, and of the catalog's only one (`repair`).
 
 use engine::catalog::{PlaceReplicas, SetReplication};
 
-use super::leading::end;
+use super::leader_balance::end;
 use super::*;
 
 async fn replicate(member: &Member, target: u32) {

@@ -1,6 +1,6 @@
 //! Which site owns a hub, and what there is to know for whoever wants to move it.
 //!
-//! Not here: carrying a move on (`super::moving`), and what may become of a lease (`engine::catalog`).
+//! Not here: carrying a move on (`super::controller`), and what may become of a lease (`engine::catalog`).
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::partition::messages::{Answer, Question, Unavailable};
 
 /// A hub's lease and what can be seen of its surroundings from one node.
 #[derive(Debug, Clone)]
-pub struct Sight {
+pub struct LeaseStatus {
     /// The lease.
     pub lease: Lease,
     /// The cluster.
@@ -27,7 +27,7 @@ pub struct Sight {
     pub drained: Vec<String>,
 }
 
-impl Sight {
+impl LeaseStatus {
     /// See [`catalog::UndeleteHub::drained`]; none while some node would pass over them.
     pub fn drained_for_undelete(&self) -> Vec<String> {
         if self.layout.charter.edition() >= catalog::UNDELETE_DRAINED_SINCE {
@@ -61,13 +61,13 @@ impl Node {
     }
 
     /// What there is to know before a hub's lease moves; `None`: there is no such hub.
-    pub async fn sight_of_lease(&self, hub: &str) -> Result<Option<Sight>, Unavailable> {
+    pub async fn sight_of_lease(&self, hub: &str) -> Result<Option<LeaseStatus>, Unavailable> {
         let (layout, leases) = (self.layout().await?, self.leases().await?);
         let id = layout.hubs.iter().find(|view| view.name == hub).map(|view| view.id.0);
         let drained = drained(&layout, &leases);
         let lease = leases.into_iter().find(|lease| Some(lease.hub) == id);
         let mut up = self.hearing.connected();
         up.insert(self.gateway().me());
-        Ok(lease.map(|lease| Sight { lease, layout, up, here: self.config.location.site.clone(), drained }))
+        Ok(lease.map(|lease| LeaseStatus { lease, layout, up, here: self.config.location.site.clone(), drained }))
     }
 }

@@ -38,7 +38,7 @@ const WORKERS_AGAIN: Duration = Duration::from_millis(100);
 
 /// See the file's header.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Prospect {
+pub struct Preflight {
     /// Work that no worker there takes.
     pub untaken: BTreeSet<Needed>,
     /// Whether any worker is connected there.
@@ -55,7 +55,7 @@ pub struct Prospect {
 
 impl Node {
     /// Asks all partitions of a hub what they would find with another owner.
-    pub async fn prospect(&self, hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Prospect {
+    pub async fn prospect(&self, hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
         let until = self.clock().monotonic() + AGAIN_WITHIN;
         let mut prospect = ask_all(hub, layout, to).await;
         for _ in 0..AGAIN.0 {
@@ -115,7 +115,7 @@ impl Node {
     }
 }
 
-async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Prospect {
+async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
     let mut asked = JoinSet::new();
     for partition in hub.partition_ids() {
         let fitness = Fitness {
@@ -127,7 +127,7 @@ async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Prospect {
         let hub = Arc::clone(hub);
         asked.spawn(async move { (partition, ask(&hub, partition, fitness, PAGES_MAX).await) });
     }
-    let mut prospect = Prospect::default();
+    let mut prospect = Preflight::default();
     while let Some(Ok((partition, answer))) = asked.join_next().await {
         let Some((fitness, is_partial)) = answer else {
             prospect.silent.insert(partition);

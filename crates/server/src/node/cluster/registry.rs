@@ -16,11 +16,11 @@ use crate::peers::frame::{Frame, Kind, Leads, Raft};
 
 /// See the file's header. Clones share one table.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Seats(Arc<Mutex<Table>>);
+pub(crate) struct ReplicaRegistry(Arc<Mutex<Table>>);
 
 type Table = BTreeMap<(HubId, PartitionId), (Arc<Seat>, Address)>;
 
-impl Seats {
+impl ReplicaRegistry {
     /// A replica runs here from now on.
     pub(crate) fn put(&self, seat: Arc<Seat>, address: Address) {
         let place = (seat.hub, seat.partition);

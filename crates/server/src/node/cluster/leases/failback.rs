@@ -19,7 +19,7 @@ use futures_util::stream::FuturesUnordered;
 use serde_json::json;
 use tokio::sync::watch;
 
-use super::prospect::{replicas_at, takes_all};
+use super::preflight::{replicas_at, takes_all};
 use super::steps;
 use crate::auth::PROBE_HEADER;
 use crate::events::courier::Outcome;

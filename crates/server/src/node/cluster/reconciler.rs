@@ -3,7 +3,7 @@
 //!
 //! The catalog is asked again when somebody says that it has changed, and now and then in any case.
 //! Nothing is undone because it cannot be asked: what runs goes on. Not here: deciding where replicas
-//! should be (`placing`), changing members (`partition`).
+//! should be (`placer`), changing members (`partition`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use engine::catalog::{self, HubView, Mode, PlacementView, RegisterNode};
 use engine::id::{HubId, NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
 
-use super::placing::is_given_up;
+use super::placer::is_given_up;
 use super::{Broken, leases};
 use crate::node::hub::mismatch;
 use crate::node::layout::{LastAsked, Layout};
-pub use crate::node::opening::Seated;
+pub use crate::node::opening::ReplicaSpec;
 use crate::node::opening::{CATALOG, stays_closed};
 use crate::node::{HubError, Node, StartError};
 use crate::observe::codes;
@@ -68,7 +68,7 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
         () = node.keep_reporting() => {}
         () = node.keep_suspects() => {}
         () = leases::run(Arc::clone(&node)) => {}
-        () = leases::returning::run(Arc::clone(&node)) => {}
+        () = leases::failback::run(Arc::clone(&node)) => {}
         () = unheard => {}
     }
 }
@@ -205,7 +205,7 @@ impl Node {
     }
 
     /// Opens a replica, and lets its hub know.
-    pub(super) fn take_seat(&self, id: HubId, machine: Machine, seated: &Seated, hub: Option<&HubView>) {
+    pub(super) fn take_seat(&self, id: HubId, machine: Machine, seated: &ReplicaSpec, hub: Option<&HubView>) {
         let partition = machine.partition();
         let open_here = hub.and_then(|hub| self.hub_here(hub.id));
         let (links, mode) = match (&open_here, hub) {
@@ -309,14 +309,14 @@ impl Node {
 }
 
 /// The replica of a partition that is to be on a node, if one is.
-pub fn seated(layout: &Layout, (hub, partition): (HubId, PartitionId), node: NodeId) -> Option<Seated> {
+pub fn seated(layout: &Layout, (hub, partition): (HubId, PartitionId), node: NodeId) -> Option<ReplicaSpec> {
     let placement = layout.placement(hub, partition)?;
     let replica = placement.replicas.iter().find(|replica| replica.node == node)?;
     Some(seated_as(layout, placement, replica.replica))
 }
 
-fn seated_as(layout: &Layout, placement: &PlacementView, replica: u64) -> Seated {
-    Seated {
+fn seated_as(layout: &Layout, placement: &PlacementView, replica: u64) -> ReplicaSpec {
+    ReplicaSpec {
         replica: ReplicaId(replica),
         voters: placement.first.iter().copied().map(ReplicaId).collect(),
         others: others(placement),
@@ -331,7 +331,7 @@ pub fn kept_or_placed(
     group: (HubId, PartitionId),
     node: NodeId,
     kept: &[u64],
-) -> Option<Seated> {
+) -> Option<ReplicaSpec> {
     if layout.is_kept && (kept.is_empty() || mutants::active("replicas-wait-for-the-catalog")) {
         return None;
     }

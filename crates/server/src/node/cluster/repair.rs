@@ -4,7 +4,7 @@
 //! members, so a replica goes only where a majority does without it; then its rows are put aside for whoever
 //! looks for the cause, and the node may be given another. One in which only the scrubber has found rot still
 //! works, and votes until it has left; the catalog agrees to that for one replica of a group at a time. Not here:
-//! finding damage (`storage`, `partition`, `scrubber`), and where replicas should be (`placing`).
+//! finding damage (`storage`, `partition`, `scrubber`), and where replicas should be (`placer`).
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
@@ -18,8 +18,8 @@ use storage::GroupKey;
 use storage::tables::snapshot;
 
 use super::Broken;
-use super::following::{MEMBERS_WAIT, has_left, stays};
-use super::placing::can_go;
+use super::reconciler::{MEMBERS_WAIT, has_left, stays};
+use super::placer::can_go;
 use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::place_of;
@@ -33,7 +33,7 @@ const OTHERS_MIN: usize = 2;
 
 /// What is wrong with a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Harm {
+pub enum ReplicaFault {
     /// The scrubber has found rot that nobody else has met.
     Rot,
     /// It works, and is known to be damaged: its rows could not be copied, or it is given up for its rot.
@@ -67,7 +67,7 @@ impl Node {
         });
         for (key, harm, (members, following)) in join_all(asked).await.into_iter().flatten() {
             // One may have begun blank while it was asked.
-            if matches!(harm, Harm::Unopened | Harm::Failed) && !self.unopened().contains(&(key, harm)) {
+            if matches!(harm, ReplicaFault::Unopened | ReplicaFault::Failed) && !self.unopened().contains(&(key, harm)) {
                 continue;
             }
             match next_step(layout, key, harm, &members, &following) {
@@ -78,8 +78,8 @@ impl Node {
         }
     }
 
-    fn unopened(&self) -> Vec<(GroupKey, Harm)> {
-        let harm = |key, why| if why == Broken::Damaged(key) { Harm::Unopened } else { Harm::Failed };
+    fn unopened(&self) -> Vec<(GroupKey, ReplicaFault)> {
+        let harm = |key, why| if why == Broken::Damaged(key) { ReplicaFault::Unopened } else { ReplicaFault::Failed };
         self.hearing.unopened().into_iter().map(|(key, why)| (key, harm(key, why))).collect()
     }
 
@@ -154,22 +154,22 @@ impl Node {
     }
 }
 
-fn harm_of(seat: &Seat) -> Option<Harm> {
+fn harm_of(seat: &Seat) -> Option<ReplicaFault> {
     match (seat.is_damaged(), seat.has_halted()) {
-        (true, true) => Some(Harm::Halted),
-        (true, false) => Some(Harm::Damaged),
-        (false, _) => seat.has_rot().then_some(Harm::Rot),
+        (true, true) => Some(ReplicaFault::Halted),
+        (true, false) => Some(ReplicaFault::Damaged),
+        (false, _) => seat.has_rot().then_some(ReplicaFault::Rot),
     }
 }
 
 /// Whether its group is to be asked who takes part: not for rot that nobody has met, in a replica that would be missed.
-pub fn is_to_go(layout: &Layout, key: GroupKey, harm: Harm) -> bool {
+pub fn is_to_go(layout: &Layout, key: GroupKey, harm: ReplicaFault) -> bool {
     let (hub, partition) = place_of(key);
     let spares = |placement: &PlacementView| {
         is_spare(placement, &layout.absent, key.replica)
             && !is_short(layout.cluster(&BTreeSet::new()), placement)
     };
-    harm != Harm::Rot || layout.placement(hub, partition).is_some_and(spares)
+    harm != ReplicaFault::Rot || layout.placement(hub, partition).is_some_and(spares)
 }
 
 /// What to do about a replica that [is to go](is_to_go), in a group with these members. One that is open leaves like any
@@ -177,19 +177,19 @@ pub fn is_to_go(layout: &Layout, key: GroupKey, harm: Harm) -> bool {
 pub fn next_step(
     layout: &Layout,
     key: GroupKey,
-    harm: Harm,
+    harm: ReplicaFault,
     members: &Membership,
     following: &Following,
 ) -> Option<Step> {
     let place @ (hub, partition) = place_of(key);
     match (harm, stays(layout, place, key.replica)) {
-        (Harm::Rot | Harm::Damaged, true) if is_needed(following, key.replica) => None,
-        (Harm::Rot | Harm::Damaged | Harm::Halted | Harm::Unopened, true) => {
+        (ReplicaFault::Rot | ReplicaFault::Damaged, true) if is_needed(following, key.replica) => None,
+        (ReplicaFault::Rot | ReplicaFault::Damaged | ReplicaFault::Halted | ReplicaFault::Unopened, true) => {
             let step = without(layout.placement(hub, partition)?, key.replica)?;
             can_go(layout, place, members, key.replica).then_some(Step::GiveUp(step))
         }
-        (Harm::Unopened | Harm::Failed, false) => has_left(members, key.replica).then_some(Step::PutAside),
-        (Harm::Rot | Harm::Damaged | Harm::Halted, false) | (Harm::Failed, true) => None,
+        (ReplicaFault::Unopened | ReplicaFault::Failed, false) => has_left(members, key.replica).then_some(Step::PutAside),
+        (ReplicaFault::Rot | ReplicaFault::Damaged | ReplicaFault::Halted, false) | (ReplicaFault::Failed, true) => None,
     }
 }
 
@@ -271,7 +271,7 @@ mod tests {
             let following = Following { unheard: [unheard].into(), ..Following::default() };
             next_step(&layout, key, harm, &members, &following).is_some()
         };
-        assert!(!goes(Harm::Rot, 2) && !goes(Harm::Damaged, 2), "the second may have halted");
-        assert!(goes(Harm::Rot, 1) && goes(Harm::Halted, 2) && goes(Harm::Unopened, 2));
+        assert!(!goes(ReplicaFault::Rot, 2) && !goes(ReplicaFault::Damaged, 2), "the second may have halted");
+        assert!(goes(ReplicaFault::Rot, 1) && goes(ReplicaFault::Halted, 2) && goes(ReplicaFault::Unopened, 2));
     }
 }

@@ -21,14 +21,14 @@ const KEPT_FOR: Duration = Duration::from_secs(15 * 60);
 
 /// Those of one hub that one node has answered, the newest.
 #[derive(Debug)]
-pub struct Unsettled {
+pub struct UnknownWrites {
     node: NodeId,
     clock: Arc<dyn Clock>,
-    kept: Mutex<Vec<Kept>>,
+    kept: Mutex<Vec<Inner>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-struct Kept {
+struct Inner {
     /// The lease's epoch when it was asked.
     epoch: u64,
     /// By the monotonic clock.
@@ -43,13 +43,13 @@ pub(crate) struct Begun {
     epoch: u64,
 }
 
-impl Unsettled {
+impl UnknownWrites {
     /// With none.
     pub fn new(node: NodeId, clock: Arc<dyn Clock>) -> Self {
         Self { node, clock, kept: Mutex::default() }
     }
 
-    fn kept(&self) -> MutexGuard<'_, Vec<Kept>> {
+    fn kept(&self) -> MutexGuard<'_, Vec<Inner>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -61,10 +61,10 @@ impl Unsettled {
             at: timestamp(self.clock.wall()).into(),
             node: self.node.0,
         };
-        self.keep([Kept { epoch, told: self.clock.monotonic(), write }]);
+        self.keep([Inner { epoch, told: self.clock.monotonic(), write }]);
     }
 
-    fn keep(&self, more: impl IntoIterator<Item = Kept>) {
+    fn keep(&self, more: impl IntoIterator<Item = Inner>) {
         let mut kept = self.kept();
         kept.extend(more);
         let too_many = kept.len().saturating_sub(UNSETTLED_MAX);
@@ -72,7 +72,7 @@ impl Unsettled {
     }
 
     /// Takes those of the oldest epoch, if that has ended.
-    fn take_ended(&self, epoch: u64) -> Vec<Kept> {
+    fn take_ended(&self, epoch: u64) -> Vec<Inner> {
         let mut kept = self.kept();
         let now = self.clock.monotonic();
         kept.retain(|kept| kept.told + KEPT_FOR > now);
@@ -98,7 +98,7 @@ impl Node {
             let Some(epoch) = hub.links.lease.borrow().as_ref().map(|lease| lease.epoch) else { continue };
             loop {
                 let ended = hub.unsettled().take_ended(epoch);
-                let Some(Kept { epoch, .. }) = ended.first() else { break };
+                let Some(Inner { epoch, .. }) = ended.first() else { break };
                 let writes = ended.iter().map(|kept| kept.write.clone()).collect();
                 let command = RecordUnknownWrites { hub: hub.id().0, epoch: *epoch, writes };
                 match self.change_layout(catalog::Command::RecordUnknownWrites(command)).await {
@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn the_newest_writes_are_kept_until_their_epoch_has_ended() {
         let clock = Arc::new(SimClock::new(KEPT_FOR));
-        let unsettled = Unsettled::new(NodeId(7), Arc::<SimClock>::clone(&clock));
+        let unsettled = UnknownWrites::new(NodeId(7), Arc::<SimClock>::clone(&clock));
         let instance = |number: usize| InstanceId::parse(&format!("order-{number}")).expect("an id");
         for number in 0..UNSETTLED_MAX + 1 {
             unsettled.note(Begun { verb: "start", epoch: 1 + u64::from(number > 1) }, &instance(number));

@@ -3,7 +3,7 @@
 use platform::Disk as _;
 use platform::fault::SimDisk;
 
-use super::leading::three;
+use super::leader_balance::three;
 use super::*;
 use crate::observe::codes;
 

@@ -12,13 +12,13 @@ use std::time::Duration;
 use engine::catalog::placement::{Move, instead_of};
 use storage::GroupKey;
 
-use super::following::stays;
-use super::placing::{has_no_vote, leads_nowhere};
+use super::reconciler::stays;
+use super::placer::{has_no_vote, leads_nowhere};
 use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::place_of;
 use crate::observe::codes;
-use crate::observe::health::Standing;
+use crate::observe::health::Condition;
 use crate::partition::replica::Seat;
 
 /// The edition from which on a lack of room is heeded: an older node would choose this one again.
@@ -28,7 +28,7 @@ const LACKS_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Replicas whose copy has found no room here; they are kept in mind when they have left. Clones share one table.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Room(Arc<Mutex<BTreeMap<GroupKey, Lack>>>);
+pub(crate) struct SpaceShortages(Arc<Mutex<BTreeMap<GroupKey, Lack>>>);
 
 #[derive(Debug)]
 struct Lack {
@@ -38,7 +38,7 @@ struct Lack {
     until: Option<Duration>,
 }
 
-impl Room {
+impl SpaceShortages {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupKey, Lack>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -102,9 +102,9 @@ impl Node {
     }
 
     /// That copies have found no room here, while that holds.
-    pub fn lack_of_room(&self) -> Option<Standing> {
+    pub fn lack_of_room(&self) -> Option<Condition> {
         let (count, directory) = (self.without_room().len(), self.config.node.data_dir.display());
-        (count > 0).then(|| Standing {
+        (count > 0).then(|| Condition {
             code: &codes::ROWS_TOO_LARGE,
             detail: format!(
                 "the disk of {directory} had no room for the rows of {count} replicas; the log names them"
@@ -152,7 +152,7 @@ mod tests {
         for (free, after, lacks) in
             [(199, LACKS_MAX / 2, true), (200, Duration::ZERO, false), (100, LACKS_MAX, false)]
         {
-            let room = Room::default();
+            let room = SpaceShortages::default();
             assert!(room.lacks(key, 200) && !room.lacks(key, 150), "it is told once");
             assert_eq!(room.lacking(100, Duration::ZERO), [key]);
             assert_eq!(room.lacking(free, after).contains(&key), lacks, "{free} bytes after {after:?}");

@@ -13,7 +13,7 @@ use engine::time::Timestamp;
 use crate::node::Node;
 use crate::node::hub::mismatch;
 use crate::observe::codes::{self, Weight};
-use crate::observe::health::{self, Standing};
+use crate::observe::health::{self, Condition};
 use crate::partition::messages::{Answer, Question, Unavailable};
 use crate::queued::Trouble;
 
@@ -54,11 +54,11 @@ impl Node {
     /// What is wrong with this node now, each under its code.
     pub fn findings(&self) -> Vec<Finding> {
         let ending = health::ending(&self.metrics, self.platform.clock.wall());
-        let finding = |Standing { code, detail }| {
+        let finding = |Condition { code, detail }| {
             let health = if code.weight == Weight::Error { Health::Error } else { Health::Warning };
             Finding::own(code.id, health, detail)
         };
-        let broken = |trouble: Trouble| Standing { code: &codes::QUEUE_BROKEN, detail: trouble.to_string() };
+        let broken = |trouble: Trouble| Condition { code: &codes::QUEUE_BROKEN, detail: trouble.to_string() };
         let standing = health::standing(&self.config, &self.metrics).into_iter().chain(self.lack_of_room());
         standing.chain(ending).chain(self.queued().trouble().map(broken)).map(finding).collect()
     }

@@ -18,7 +18,7 @@ use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
 use super::pause::{Pause, Pauses};
-use super::sites::Seen;
+use super::sites::SiteView;
 use super::steps::{self, Known, Raised, Step, Watch};
 use crate::dispatch::{Fitness, Whose};
 use crate::node::access::audited;
@@ -42,7 +42,7 @@ impl Node {
     /// Takes the next step of every lease.
     pub(super) async fn move_leases(
         &self,
-        (layout, seen): (&Layout, &Seen<'_>),
+        (layout, seen): (&Layout, &SiteView<'_>),
         watch: &mut Watch,
         pauses: &mut Pauses,
     ) {

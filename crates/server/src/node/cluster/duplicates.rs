@@ -1,7 +1,7 @@
 //! Two processes of one node, of which different nodes have met one each.
 //!
 //! Who meets both refuses the second (`peers::net`). Where nobody does, both would vote as the same replicas. So nodes
-//! tell each other which process they hear, and the one with the lowest number is right. Not here: telling (`hearing`).
+//! tell each other which process they hear, and the one with the lowest number is right. Not here: telling (`peer_handler`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +15,7 @@ pub(super) type Processes = BTreeMap<NodeId, u64>;
 
 /// See the file's header.
 #[derive(Debug, Default)]
-pub(super) struct Twins {
+pub(super) struct DuplicateNodes {
     /// Of this node.
     pub(super) own: Processes,
     /// Of those that it has a session with, as each has said.
@@ -25,7 +25,7 @@ pub(super) struct Twins {
     refused: BTreeSet<Peer>,
 }
 
-impl Twins {
+impl DuplicateNodes {
     /// The processes that this node is not to hear, where those are others than at the last look. A node that restarts
     /// looks like two for a moment, until the last session with its old process has ended: `patience` is longer than
     /// that. What was said may be old all the same, so nobody is refused for longer than it stands.
@@ -57,7 +57,7 @@ mod tests {
     /// What node 3, which hears process 70 of node 9, makes of what others hear of that node, second after second.
     fn refused(seconds: &[&[(u64, u64)]]) -> bool {
         let of_nine = |incarnation| Processes::from([(NodeId(9), incarnation)]);
-        let mut twins = Twins { own: of_nine(70), ..Twins::default() };
+        let mut twins = DuplicateNodes { own: of_nine(70), ..DuplicateNodes::default() };
         for (second, said) in (0..).zip(seconds) {
             twins.said = said.iter().map(|(node, heard)| (NodeId(*node), of_nine(*heard))).collect();
             if twins.look(NodeId(3), Duration::from_secs(second), Duration::from_secs(2)).is_some() {

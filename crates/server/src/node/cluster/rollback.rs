@@ -3,7 +3,7 @@
 //! Nodes that are put back to older copies can lead it: most of its voters together, or one from when it was the only
 //! one. They know of no hub, replica or revocation that came since, and to believe them would be to undo them all. Their
 //! versions catch up as people work on; their audit log never has the deed that was heard last.
-//! Not here: keeping what was heard (`remembering`), and logs of partitions that have forked (`replication`).
+//! Not here: keeping what was heard (`catalog_cache`), and logs of partitions that have forked (`replication`).
 
 use engine::catalog::{AuditCheckpoint, HubView, PlacementView};
 use engine::id::PartitionId;

@@ -1,8 +1,8 @@
 //! A node whose disk has room for its log, and not for the rows of a partition.
 //!
-//! Not here: disks that have no room for the log (`leading`).
+//! Not here: disks that have no room for the log (`leader_balance`).
 
-use super::mending::begin_large;
+use super::repair::begin_large;
 use super::*;
 use crate::observe::codes;
 

@@ -15,11 +15,11 @@ use engine::id::{HubId, NodeId, PartitionId};
 use storage::GroupKey;
 use tokio::sync::Notify;
 
-use super::remembering::OnDisk;
-use super::serving::Leasing;
+use super::catalog_cache::OnDisk;
+use super::node_lease::Leasing;
 use super::corrupt_replicas::CorruptReplicas;
-use super::twins::Twins;
-use super::{Room, Seats, snapshots};
+use super::duplicates::DuplicateNodes;
+use super::{SpaceShortages, ReplicaRegistry, snapshots};
 use crate::node::Node;
 use crate::observe::codes;
 use crate::observe::pulse::Pulse;
@@ -29,11 +29,11 @@ use crate::peers::links::{Hears, Peer};
 
 /// See the file's header.
 #[derive(Debug)]
-pub(crate) struct Hearing {
-    pub(crate) seats: Seats,
+pub(crate) struct PeerHandler {
+    pub(crate) seats: ReplicaRegistry,
     pub(crate) copies: Mailbox<snapshots::Job>,
     /// Which copies did not fit.
-    pub(crate) room: Room,
+    pub(crate) room: SpaceShortages,
     /// Who lets this node serve, and whom it lets.
     pub(crate) leasing: Leasing,
     /// The catalog has changed, or may have.
@@ -74,7 +74,7 @@ struct Heard {
     /// Nodes with which there is a session, and whom each of them hears.
     connected: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// Which process of each.
-    twins: Twins,
+    twins: DuplicateNodes,
     /// Which edition each of them knows, once it has said so.
     editions: BTreeMap<NodeId, u32>,
     /// Writes that nodes have queued, as each has said last: they are there also when it is not heard any more.
@@ -101,12 +101,12 @@ fn note(nodes: &mut BTreeSet<NodeId>, node: NodeId, is_among: bool) -> bool {
     if is_among { nodes.insert(node) } else { nodes.remove(&node) }
 }
 
-impl Hearing {
-    pub(crate) fn new(seats: Seats, copies: Mailbox<snapshots::Job>, leasing: Leasing) -> Self {
+impl PeerHandler {
+    pub(crate) fn new(seats: ReplicaRegistry, copies: Mailbox<snapshots::Job>, leasing: Leasing) -> Self {
         Self {
             seats,
             copies,
-            room: Room::default(),
+            room: SpaceShortages::default(),
             leasing,
             moved: Arc::default(),
             leases_moved: Notify::default(),
@@ -290,7 +290,7 @@ impl Node {
     }
 }
 
-impl Hears for Hearing {
+impl Hears for PeerHandler {
     fn connected(&self, peer: Peer) {
         {
             let mut heard = self.lock();

@@ -4,7 +4,7 @@
 //! have one. All of it may be otherwise by now. So only replicas are opened that the node log holds, and
 //! nobody is told who should take part in a group: one that goes on without a replica does not listen to it.
 //! A hub that was deleted meanwhile is open here, and a credential that was revoked is good, until the catalog is heard. Not here: following the catalog
-//! (`following`).
+//! (`reconciler`).
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
@@ -26,7 +26,7 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// A file: of the layout, or of who may come in.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Kept {
+struct CacheFile {
     /// Answers of the catalog: its nodes, its hubs, and each hub's placements.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     answers: Vec<Bytes>,
@@ -46,7 +46,7 @@ fn hash(answers: &[Bytes]) -> Vec<u8> {
     hasher.finalize().as_bytes().to_vec()
 }
 
-impl Kept {
+impl CacheFile {
     fn of(layout: &Layout) -> Self {
         let said = [
             Answer::Nodes(layout.charter, layout.nodes.clone()),
@@ -115,7 +115,7 @@ pub(crate) struct OnDisk {
 }
 
 impl OnDisk {
-    fn keep(&mut self, disk: &dyn Disk, path: &Path, now: Kept) {
+    fn keep(&mut self, disk: &dyn Disk, path: &Path, now: CacheFile) {
         if self.written.as_ref() == Some(&now.hash) {
             return;
         }
@@ -139,11 +139,11 @@ impl Node {
     /// Keeps what the catalog says, if it is something else than what is kept.
     pub(super) fn keep(&self, layout: &Layout) {
         let mut on_disk = self.hearing.on_disk.lock().unwrap_or_else(PoisonError::into_inner);
-        on_disk.keep(&*self.platform.disk, &self.kept_path(), Kept::of(layout));
+        on_disk.keep(&*self.platform.disk, &self.kept_path(), CacheFile::of(layout));
     }
 
     fn read_kept(&self) -> std::io::Result<Option<Layout>> {
-        Ok(Kept::read(&*self.platform.disk, &self.kept_path())?.and_then(Kept::layout))
+        Ok(CacheFile::read(&*self.platform.disk, &self.kept_path())?.and_then(CacheFile::layout))
     }
 
     /// What the catalog said last, in this life or one before; empty where it was never heard.
@@ -163,7 +163,7 @@ impl Node {
     pub(crate) fn keep_credentials(&self, on_disk: &mut OnDisk, credentials: &[CredentialView]) {
         if self.is_one_of_several() {
             let now =
-                Kept::of_answers([Answer::Credentials(credentials.to_vec())], self.platform.clock.wall());
+                CacheFile::of_answers([Answer::Credentials(credentials.to_vec())], self.platform.clock.wall());
             let (disk, path) = (&*self.platform.disk, self.credentials_path());
             on_disk.keep(disk, &path, now);
             if on_disk.written.is_none() {
@@ -178,7 +178,7 @@ impl Node {
     /// Who might come in when the catalog was heard last, once this node has given up waiting for it.
     pub(crate) async fn credentials_as_kept(&self) -> Option<Vec<CredentialView>> {
         drop(self.known().wait_for(|layout| layout.is_kept).await.ok()?);
-        let kept = tokio::task::block_in_place(|| Kept::read(&*self.platform.disk, &self.credentials_path()));
+        let kept = tokio::task::block_in_place(|| CacheFile::read(&*self.platform.disk, &self.credentials_path()));
         match calls::read_answer(kept.ok()??.answers.pop()?).ok()?.ok()? {
             Answer::Credentials(credentials) => Some(credentials),
             _ => None,
@@ -233,12 +233,12 @@ mod tests {
         let (disk, path, layout) = (SimDisk::new(1), Path::new("/data/cluster/catalog"), Layout::default());
         let mut on_disk = OnDisk::default();
         disk.fail_writes(1);
-        on_disk.keep(&disk, path, Kept::of(&layout));
+        on_disk.keep(&disk, path, CacheFile::of(&layout));
         assert!(!disk.exists(path).expect("a disk that answers"));
-        on_disk.keep(&disk, path, Kept::of(&layout));
+        on_disk.keep(&disk, path, CacheFile::of(&layout));
         assert!(disk.exists(path).expect("a disk that answers"));
         let writes = disk.counters().writes;
-        on_disk.keep(&disk, path, Kept::of(&layout));
+        on_disk.keep(&disk, path, CacheFile::of(&layout));
         assert_eq!(disk.counters().writes, writes, "it is there already");
     }
 }

@@ -91,13 +91,13 @@ pub(crate) struct Leasing {
     me: NodeId,
     pub(super) links: Links,
     clock: Arc<dyn Clock>,
-    inside: Mutex<Inside>,
+    inside: Mutex<Inner>,
     /// It is time to ask, or to look what was said.
     moved: Notify,
 }
 
 #[derive(Debug)]
-struct Inside {
+struct Inner {
     lease: Lease,
     seed: Seed,
     clocks: Clocks,
@@ -111,7 +111,7 @@ struct Inside {
     said_over: BTreeMap<(Group, Lineage), BTreeSet<NodeId>>,
 }
 
-impl Inside {
+impl Inner {
     /// What this seed grants, once it has kept for how long: its next process has to know.
     fn grant(&self, mark: u64) -> Option<Grant> {
         let grant = self.seed.grant(mark);
@@ -130,7 +130,7 @@ impl Leasing {
             if links.are_some() { Serving::not_yet(Arc::clone(&clock)) } else { Serving::default() };
         let lengths = (settings.lease, kept.longest);
         let seed = Seed::new(lengths, kept.lineages.clone(), now(&*clock));
-        let inside = Mutex::new(Inside {
+        let inside = Mutex::new(Inner {
             lease: Lease::default(),
             seed,
             clocks: Clocks::default(),
@@ -149,7 +149,7 @@ impl Leasing {
         Arc::new(AgreedClock { own: Arc::clone(&self.clock), agreed: self.agreed.clone() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inside> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         // Each step leaves it whole.
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -216,7 +216,7 @@ impl Leasing {
 
     /// Looks once more whether this node's links are slow.
     pub(super) fn look_at_links(&self) -> bool {
-        let Inside { round_trips, lease, .. } = &mut *self.lock();
+        let Inner { round_trips, lease, .. } = &mut *self.lock();
         round_trips.look(lease.seeds())
     }
 

@@ -12,7 +12,7 @@ use engine::catalog::placement::{Absent, HandOver, Leadership};
 use engine::catalog::{HubView, Lease, Ownership};
 use engine::id::{HubId, NodeId, PartitionId};
 
-use super::leases::sites::Seen;
+use super::leases::sites::SiteView;
 use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::partition::messages::Event;
@@ -61,7 +61,7 @@ pub struct Around<'a> {
     /// What the catalog said last.
     pub layout: &'a Layout,
     /// The nodes that can lead.
-    pub seen: &'a Seen<'a>,
+    pub seen: &'a SiteView<'a>,
     /// Who nobody hears.
     pub absent: &'a Absent,
     /// Who owns which hub.
@@ -127,7 +127,7 @@ impl Node {
     pub(super) fn hand_over_misplaced(
         &self,
         memory: &mut Leaders,
-        (layout, seen): (&Layout, &Seen<'_>),
+        (layout, seen): (&Layout, &SiteView<'_>),
         leases: &[Lease],
     ) {
         let now = self.platform.clock.monotonic();
@@ -207,7 +207,7 @@ mod tests {
         let group = |partition: u32| (HubId(1), PartitionId(partition));
         let around = Around {
             layout: &layout,
-            seen: &Seen::new(&nodes, nodes.iter().map(|node| node.id), &BTreeSet::new()),
+            seen: &SiteView::new(&nodes, nodes.iter().map(|node| node.id), &BTreeSet::new()),
             absent: &Absent::default(),
             leases: &[],
             leaders: (0..8).map(|partition| (group(partition), NodeId(leader))).collect(),

@@ -7,7 +7,7 @@ use engine::partition::command::Terminate;
 use platform::Disk as _;
 use storage::{GroupKey, Wal, Recovered, Roster};
 
-use super::leading::{end, three};
+use super::leader_balance::{end, three};
 use super::*;
 use crate::doctor::{Finding, OverlayDisk, examine_on};
 use crate::node::access::deed;

@@ -83,7 +83,7 @@ async fn a_replaced_node_keeps_what_the_others_have_lost_until_a_person_gives_it
         }
     };
     let mut net = Net::new();
-    let ([first, second, third], _) = leading::three(&net).await;
+    let ([first, second, third], _) = leader_balance::three(&net).await;
     orders(&first, 0..8).await;
     let older = (first.disk.fork(1), second.disk.fork(2));
     orders(&first, 8..40).await;
@@ -114,7 +114,7 @@ async fn a_replaced_node_keeps_what_the_others_have_lost_until_a_person_gives_it
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_log_has_failed_is_replaced_while_it_runs_and_counts_again_after_a_start() {
     let net = Net::new();
-    let ([first, second, third], hub) = leading::three(&net).await;
+    let ([first, second, third], hub) = leader_balance::three(&net).await;
     third.disk.fail_syncs(u64::MAX);
     // That another joins is the first thing that it cannot write.
     let fourth = first.with_another(&net, 4).await;
@@ -230,7 +230,7 @@ async fn of_two_processes_of_a_node_that_nobody_meets_both_one_is_refused() {
 
 /// Three nodes, of which the last has given up a replica and put aside its rows, because its disk removes nothing.
 async fn with_rows_put_aside(net: &Net) -> [Member; 3] {
-    let ([first, second, third], _) = leading::three(net).await;
+    let ([first, second, third], _) = leader_balance::three(net).await;
     first.has_caught_up(third.id).await;
     let (hub, partition) = (first.hub().await.id(), PartitionId(0));
     let aside = third.node.tables_path(hub, partition).with_extension("damaged");

@@ -8,7 +8,7 @@ use engine::id::InstanceId;
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 
-use super::counting::Counted;
+use super::request_counts::Counted;
 use super::hub::Hub;
 use crate::dispatch::Token;
 use crate::partition::messages::Unavailable;
