@@ -1,6 +1,6 @@
 //! The threads on which a node without others answers gRPC.
 //!
-//! There a connection's task does a runner's work itself, the sync included (`server::partition::runner::tray`). While
+//! There a connection's task does a runner's work itself, the sync included (`server::partition::runner::handle`). While
 //! it waits, nobody may look at the sockets of its runtime; so HTTP, which has to tell of a disk that hangs, is on
 //! another. Not here: nodes of a cluster, whose connections wait for no disk.
 

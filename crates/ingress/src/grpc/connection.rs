@@ -17,7 +17,7 @@ use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use outlast_proto::Corked;
 use server::accept::{Callers, accept};
-use server::partition::runner::tray::Gathering;
+use server::partition::runner::handle::BatchGuard;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -116,7 +116,7 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
     let mut silence = Some(Box::pin(tokio::time::sleep(FIRST_CALL_WAIT)));
     let rounds = outlast_proto::in_rounds(|context| {
         // Partitions hear together what all of these calls have to say.
-        let mut gathering = if has_peers { Gathering::begin().hands_off() } else { Gathering::begin() };
+        let mut gathering = if has_peers { BatchGuard::begin().hands_off() } else { BatchGuard::begin() };
         if !stopping && stop.as_mut().poll(context).is_ready() {
             stopping = true;
             connection.as_mut().graceful_shutdown();

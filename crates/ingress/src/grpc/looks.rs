@@ -9,7 +9,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderValue};
 use server::config::{Kind, Value};
 use server::observe::codes;
-use server::partition::replica::looking::{Looking, Seen, Unseen};
+use server::partition::replica::stale_reads::{StaleReads, StaleRead, StaleReadError};
 use tonic::{Code, Status};
 
 use super::call::Call;
@@ -22,7 +22,7 @@ const AGE_READABLE_MS: u64 = 100_000_000_000;
 
 impl Call {
     /// How this call looks at what is here, if it does.
-    pub(super) fn looks(&self) -> Result<Option<Looking>, Status> {
+    pub(super) fn looks(&self) -> Result<Option<StaleReads>, Status> {
         if !matches!(self.rpc, Rpc::GetInstance | Rpc::QueryInstances | Rpc::ListInstanceIds) {
             return Ok(None);
         }
@@ -37,30 +37,30 @@ impl Call {
                 }
             },
         };
-        Ok(Some(Looking::new(self.shared.node.platform().clock.clone(), age_max)))
+        Ok(Some(StaleReads::new(self.shared.node.platform().clock.clone(), age_max)))
     }
 }
 
 /// Answers a call with what is here.
 pub(super) async fn answered<T>(
-    looking: Looking,
+    looking: StaleReads,
     answer: impl Future<Output = Result<T, Status>>,
-) -> Result<(T, Option<Seen>), Status> {
+) -> Result<(T, Option<StaleRead>), Status> {
     let (answer, seen) = looking.around(answer).await.map_err(|why| unseen(&why))?;
     Ok((answer?, seen))
 }
 
-fn unseen(why: &Unseen) -> Status {
+fn unseen(why: &StaleReadError) -> Status {
     let code = match why {
-        Unseen::NoReplica(_) => &codes::NO_REPLICA_HERE,
-        Unseen::TooOld { .. } => &codes::DATA_TOO_OLD,
+        StaleReadError::NoReplica(_) => &codes::NO_REPLICA_HERE,
+        StaleReadError::TooOld { .. } => &codes::DATA_TOO_OLD,
     };
     status::coded(code, Code::Unavailable, why.to_string())
 }
 
 /// Says how old an answer is; nothing of one that is current.
-pub(super) fn tell(headers: &mut HeaderMap, seen: Option<&Seen>) {
-    let Some(Seen { as_of, age, .. }) = seen else { return };
+pub(super) fn tell(headers: &mut HeaderMap, seen: Option<&StaleRead>) {
+    let Some(StaleRead { as_of, age, .. }) = seen else { return };
     let age = age.as_ref().map_or_else(|| "unknown".to_owned(), |age: &Duration| age.as_millis().to_string());
     let entry = format!("{}/{}/{}", as_of.partition, as_of.entry.term, as_of.entry.index);
     for (name, value) in [("outlast-age-ms", age), ("outlast-as-of", entry)] {

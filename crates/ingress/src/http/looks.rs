@@ -9,7 +9,7 @@ use axum::extract::FromRequestParts;
 use http::request::Parts;
 use serde::Serialize;
 use server::observe::codes;
-use server::partition::replica::looking::{Looking, Seen, Unseen};
+use server::partition::replica::stale_reads::{StaleReads, StaleRead, StaleReadError};
 use utoipa::{IntoParams, ToSchema};
 
 use super::backend::{Answer, Backend};
@@ -42,8 +42,8 @@ pub struct AsOf {
     pub missing: Vec<u32>,
 }
 
-impl From<Seen> for AsOf {
-    fn from(Seen { as_of, age, missing }: Seen) -> Self {
+impl From<StaleRead> for AsOf {
+    fn from(StaleRead { as_of, age, missing }: StaleRead) -> Self {
         Self {
             age_ms: age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
             partition: as_of.partition.0,
@@ -95,17 +95,17 @@ impl Looks {
         read: Answer<'_, T>,
     ) -> Result<(T, Option<AsOf>), Problem> {
         let Self::Here(age_max) = self else { return Ok((read.await?, None)) };
-        let looked = Looking::new(backend.clock(), age_max).around(read).await;
+        let looked = StaleReads::new(backend.clock(), age_max).around(read).await;
         let (found, seen) = looked.map_err(unseen)?;
         Ok((found?, seen.map(AsOf::from)))
     }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "fits `map_err` as it is")]
-fn unseen(why: Unseen) -> Problem {
+fn unseen(why: StaleReadError) -> Problem {
     let code = match &why {
-        Unseen::NoReplica(_) => &codes::NO_REPLICA_HERE,
-        Unseen::TooOld { .. } => &codes::DATA_TOO_OLD,
+        StaleReadError::NoReplica(_) => &codes::NO_REPLICA_HERE,
+        StaleReadError::TooOld { .. } => &codes::DATA_TOO_OLD,
     };
     Problem::new(code, why.to_string())
 }

@@ -53,7 +53,7 @@ const UNMOVED: &[(&str, &str)] = &[
     ),
     (
         "outlast_partitions_disputed",
-        "a node alone compares with nobody: `partition/replica/agreement_tests.rs`",
+        "a node alone compares with nobody: `partition/replica/consistency_tests.rs`",
     ),
     ("outlast_partitions_in_doubt", "a torn write in a cluster: `it: broken_disk`"),
     ("outlast_catalog_older", "nodes that are put back: `believing_tests`"),

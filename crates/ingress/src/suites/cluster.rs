@@ -12,7 +12,7 @@ use engine::partition::effect::Reply;
 use server::node::layout::ReplicasWanted;
 use server::observe::codes;
 use server::observe::metrics::Metrics;
-use server::partition::replica::looking::Looking;
+use server::partition::replica::stale_reads::StaleReads;
 use server::testing::cluster::{Member, Net, PATIENCE, begin, instance, start, three};
 
 use crate::http::{Addresses, Backend as _, Filter, NodeApi};
@@ -98,7 +98,7 @@ async fn what_a_node_has_is_listed_and_what_it_lacks_is_named() {
     assert!((1..6).contains(&away.len()), "they are spread: {away:?}");
 
     let api = api(&members[0]);
-    let looking = || Looking::new(Arc::clone(&node.platform().clock), None);
+    let looking = || StaleReads::new(Arc::clone(&node.platform().clock), None);
     let listed = api.instances("spread".to_owned(), Filter::default(), None, 100);
     let (page, seen) = looking().around(listed).await.expect("some are here");
     let page = page.expect("a page");

@@ -7,7 +7,7 @@ use engine::catalog::{self, Approval, Audited, CredentialView, AuditPage, Record
 use super::hub::mismatch;
 use super::{HubError, Node};
 use crate::observe::codes::{self, Code};
-use crate::partition::messages::{Answer, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Query, Unavailable};
 
 /// The edition from which on nodes know of a second person.
 const APPROVALS_SINCE: u32 = 2;
@@ -48,8 +48,8 @@ pub fn barred(refusal: Refusal) -> &'static Code {
 impl Node {
     /// Everybody who may come in.
     pub async fn credentials(&self) -> Result<Vec<CredentialView>, Unavailable> {
-        match self.ask_catalog(Question::Credentials).await? {
-            Answer::Credentials(credentials) => Ok(credentials),
+        match self.ask_catalog(Query::Credentials).await? {
+            QueryResult::Credentials(credentials) => Ok(credentials),
             _ => Err(mismatch()),
         }
     }
@@ -59,16 +59,16 @@ impl Node {
         if self.gateway().agreed().edition() < APPROVALS_SINCE {
             return Ok(Vec::new());
         }
-        match self.ask_catalog(Question::Approvals).await? {
-            Answer::Approvals(approvals) => Ok(approvals),
+        match self.ask_catalog(Query::Approvals).await? {
+            QueryResult::Approvals(approvals) => Ok(approvals),
             _ => Err(mismatch()),
         }
     }
 
     /// A page of the audit log.
     pub async fn deeds(&self, after: u64, limit: usize) -> Result<AuditPage, Unavailable> {
-        match self.ask_catalog(Question::Deeds { after, limit }).await? {
-            Answer::Deeds(page) => Ok(page),
+        match self.ask_catalog(Query::Deeds { after, limit }).await? {
+            QueryResult::Deeds(page) => Ok(page),
             _ => Err(mismatch()),
         }
     }

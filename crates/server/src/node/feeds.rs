@@ -8,13 +8,13 @@ use tokio::sync::watch;
 
 use super::hub::{Hub, mismatch};
 use crate::events::envelope::Origin;
-use crate::partition::messages::{Answer, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Query, Unavailable};
 
 impl Hub {
     /// How far a partition's feed is.
     pub async fn feed(&self, partition: PartitionId) -> Result<FeedStatus, Unavailable> {
-        match self.question(partition, Question::Feed).await? {
-            Answer::Feed(standing) => Ok(standing),
+        match self.question(partition, Query::Feed).await? {
+            QueryResult::Feed(standing) => Ok(standing),
             _ => Err(mismatch()),
         }
     }
@@ -26,8 +26,8 @@ impl Hub {
         after: u64,
         limit: usize,
     ) -> Result<Vec<LifecycleEvent>, Unavailable> {
-        match self.question(partition, Question::FeedEvents { after, limit }).await? {
-            Answer::FeedEvents(events) => Ok(events),
+        match self.question(partition, Query::FeedEvents { after, limit }).await? {
+            QueryResult::FeedEvents(events) => Ok(events),
             _ => Err(mismatch()),
         }
     }
@@ -40,8 +40,8 @@ impl Hub {
         after: u64,
         limit: usize,
     ) -> Result<Vec<DeadLetter>, Unavailable> {
-        match self.question(partition, Question::FeedLetters { subscription, after, limit }).await? {
-            Answer::FeedLetters(letters) => Ok(letters),
+        match self.question(partition, Query::FeedLetters { subscription, after, limit }).await? {
+            QueryResult::FeedLetters(letters) => Ok(letters),
             _ => Err(mismatch()),
         }
     }

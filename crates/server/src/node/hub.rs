@@ -27,9 +27,9 @@ use crate::dispatch::{Dispatch, Kind, Strangers, Worker};
 use crate::observe::codes;
 use crate::observe::metrics::HubMetrics;
 use crate::partition::mailbox::Admission;
-use crate::partition::messages::{Answer, Outcome, Question, Request, Unavailable};
-use crate::partition::outside::HubLinks;
-use crate::partition::replica::looking::Looking;
+use crate::partition::messages::{QueryResult, Outcome, Query, Request, Unavailable};
+use crate::partition::executor::HubLinks;
+use crate::partition::replica::stale_reads::StaleReads;
 use crate::partition::watch::{Until, Watch, Watchers};
 use crate::peers::bulk::Bulk;
 use crate::peers::gateway::Gateway;
@@ -249,9 +249,9 @@ impl Hub {
         instance: &InstanceId,
         with_values: bool,
     ) -> Result<Option<InstanceView>, Unavailable> {
-        let question = Question::Instance { instance: instance.clone(), with_values };
+        let question = Query::Instance { instance: instance.clone(), with_values };
         match self.question(instance.partition(self.partitions()), question).await? {
-            Answer::Instance(found) => Ok(found.map(|view| *view)),
+            QueryResult::Instance(found) => Ok(found.map(|view| *view)),
             _ => Err(mismatch()),
         }
     }
@@ -262,9 +262,9 @@ impl Hub {
         entity: &EntityId,
         with_state: bool,
     ) -> Result<Option<EntityView>, Unavailable> {
-        let question = Question::Entity { entity: entity.clone(), with_state };
+        let question = Query::Entity { entity: entity.clone(), with_state };
         match self.question(entity.as_instance().partition(self.partitions()), question).await? {
-            Answer::Entity(found) => Ok(found.map(|view| *view)),
+            QueryResult::Entity(found) => Ok(found.map(|view| *view)),
             _ => Err(mismatch()),
         }
     }
@@ -277,8 +277,8 @@ impl Hub {
         after: Option<EntityId>,
         limit: usize,
     ) -> Result<EntitiesPage, Unavailable> {
-        match self.question(partition, Question::Entities { filter, after, limit }).await? {
-            Answer::Entities(page) => Ok(page),
+        match self.question(partition, Query::Entities { filter, after, limit }).await? {
+            QueryResult::Entities(page) => Ok(page),
             _ => Err(mismatch()),
         }
     }
@@ -290,8 +290,8 @@ impl Hub {
         after: Option<EntityId>,
         limit: usize,
     ) -> Result<Vec<LockedEntity>, Unavailable> {
-        match self.question(partition, Question::Locks { after, limit }).await? {
-            Answer::Locks(locks) => Ok(locks),
+        match self.question(partition, Query::Locks { after, limit }).await? {
+            QueryResult::Locks(locks) => Ok(locks),
             _ => Err(mismatch()),
         }
     }
@@ -304,8 +304,8 @@ impl Hub {
         after: Option<InstanceId>,
         limit: usize,
     ) -> Result<InstancesPage, Unavailable> {
-        match self.question(partition, Question::Instances { filter, after, limit }).await? {
-            Answer::Instances(page) => Ok(page),
+        match self.question(partition, Query::Instances { filter, after, limit }).await? {
+            QueryResult::Instances(page) => Ok(page),
             _ => Err(mismatch()),
         }
     }
@@ -317,9 +317,9 @@ impl Hub {
         after: u64,
         limit: usize,
     ) -> Result<Option<HistoryPage>, Unavailable> {
-        let question = Question::History { instance: instance.clone(), after, limit };
+        let question = Query::History { instance: instance.clone(), after, limit };
         match self.question(instance.partition(self.partitions()), question).await? {
-            Answer::History(page) => Ok(page),
+            QueryResult::History(page) => Ok(page),
             _ => Err(mismatch()),
         }
     }
@@ -331,9 +331,9 @@ impl Hub {
         after: Option<Parent>,
         limit: usize,
     ) -> Result<Vec<Child>, Unavailable> {
-        let question = Question::Children { instance: instance.clone(), after, limit };
+        let question = Query::Children { instance: instance.clone(), after, limit };
         match self.question(instance.partition(self.partitions()), question).await? {
-            Answer::Children(page) => Ok(page),
+            QueryResult::Children(page) => Ok(page),
             _ => Err(mismatch()),
         }
     }
@@ -346,16 +346,16 @@ impl Hub {
         after: Option<(Timestamp, InstanceId)>,
         limit: usize,
     ) -> Result<Vec<Finished>, Unavailable> {
-        match self.question(partition, Question::Finished { span, after, limit }).await? {
-            Answer::Finished(page) => Ok(page),
+        match self.question(partition, Query::Finished { span, after, limit }).await? {
+            QueryResult::Finished(page) => Ok(page),
             _ => Err(mismatch()),
         }
     }
 
     /// Instances by status in one partition.
     pub async fn counts(&self, partition: PartitionId) -> Result<Counts, Unavailable> {
-        match self.question(partition, Question::Counts).await? {
-            Answer::Counts(counts) => Ok(counts),
+        match self.question(partition, Query::Counts).await? {
+            QueryResult::Counts(counts) => Ok(counts),
             _ => Err(mismatch()),
         }
     }
@@ -379,7 +379,7 @@ impl Hub {
     /// told which are not.
     pub fn partitions_shown(&self) -> Vec<PartitionId> {
         let all = self.partition_ids();
-        let Some(looking) = Looking::now() else { return all.collect() };
+        let Some(looking) = StaleReads::now() else { return all.collect() };
         let is_here =
             |partition: &PartitionId| self.member(*partition).is_ok_and(|member| member.local().is_some());
         let (here, missing): (Vec<_>, Vec<_>) = all.clone().partition(is_here);
@@ -394,11 +394,11 @@ impl Hub {
     pub(super) async fn question(
         &self,
         partition: PartitionId,
-        question: Question,
-    ) -> Result<Answer, Unavailable> {
+        question: Query,
+    ) -> Result<QueryResult, Unavailable> {
         let member = self.member(partition)?;
         let downloads = self.gateway.downloads();
-        match Looking::now() {
+        match StaleReads::now() {
             None => downloads.ask(question, |asked| member.route.ask(&self.admission, asked, None)).await,
             Some(looking) => {
                 let look = |asked| looking.ask((partition, || member.local()), &self.admission, asked);

@@ -166,7 +166,7 @@ mod tests {
 
     use super::*;
     use crate::partition::address::Address;
-    use crate::partition::runner::tray::Tray;
+    use crate::partition::runner::handle::RunnerHandle;
     use crate::peers::gateway::Gateway;
     use crate::peers::route::Lead;
 
@@ -185,7 +185,7 @@ mod tests {
             }
         };
         let running = tokio::spawn(while_led_here(gateway.route(key), task));
-        let lead = Lead::new(key, Address::new(Tray::default(), 1), gateway);
+        let lead = Lead::new(key, Address::new(RunnerHandle::default(), 1), gateway);
         for term in 1..3 {
             assert!(begins.try_recv().is_err(), "it is not led here");
             lead.begins(Epoch { term, ..Epoch::default() });

@@ -24,8 +24,8 @@ use crate::dispatch::{self, Dispatch, Strangers, TokenKey};
 use crate::observe::codes;
 use crate::partition::core::Halt;
 use crate::partition::mailbox::Admission;
-use crate::partition::messages::{Answer, Question, Unavailable};
-use crate::partition::outside::{Claimed, HubLinks};
+use crate::partition::messages::{QueryResult, Query, Unavailable};
+use crate::partition::executor::{Claimed, HubLinks};
 use crate::partition::watch::Watchers;
 use crate::peers::bulk::Bulk;
 use crate::peers::frame::{CatalogMoved, Kind};
@@ -162,13 +162,13 @@ impl Node {
 
     /// Every hub the catalog knows, deleted ones included, by name.
     pub async fn hubs(&self) -> Result<Vec<HubView>, Unavailable> {
-        match self.ask_catalog(Question::Hubs).await? {
-            Answer::Hubs(hubs) => Ok(hubs),
+        match self.ask_catalog(Query::Hubs).await? {
+            QueryResult::Hubs(hubs) => Ok(hubs),
             _ => Err(mismatch()),
         }
     }
 
-    pub(super) async fn ask_catalog(&self, question: Question) -> Result<Answer, Unavailable> {
+    pub(super) async fn ask_catalog(&self, question: Query) -> Result<QueryResult, Unavailable> {
         self.catalog.route.ask(&self.catalog_admission, question, None).await
     }
 

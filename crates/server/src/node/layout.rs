@@ -15,7 +15,7 @@ use super::Node;
 use super::cluster::leases::steps::BY;
 use super::hub::{Hub, mismatch};
 use super::opening::CATALOG;
-use crate::partition::messages::{Answer, Outcome, Question, Request, Unavailable};
+use crate::partition::messages::{QueryResult, Outcome, Query, Request, Unavailable};
 
 /// Hubs whose placements are asked for together: each question waits for a majority, which may be far away.
 const HUBS_AT_ONCE: usize = 256;
@@ -256,8 +256,8 @@ impl Node {
 
     /// The catalog's last applied entry, and the digest of its rows; `None`: its leader is older, and does not say.
     async fn catalog_position(&self) -> Result<Option<(u64, u64)>, Unavailable> {
-        match self.ask_catalog(Question::Meta).await? {
-            Answer::Meta(meta) => Ok((meta.applied.index > 0).then_some((meta.applied.index, meta.digest))),
+        match self.ask_catalog(Query::Meta).await? {
+            QueryResult::Meta(meta) => Ok((meta.applied.index > 0).then_some((meta.applied.index, meta.digest))),
             _ => Err(mismatch()),
         }
     }
@@ -335,8 +335,8 @@ impl Node {
     }
 
     async fn chartered(&self) -> Result<(ClusterSettings, Vec<NodeView>), Unavailable> {
-        match self.ask_catalog(Question::Nodes).await? {
-            Answer::Nodes(charter, nodes) => Ok((charter, nodes)),
+        match self.ask_catalog(Query::Nodes).await? {
+            QueryResult::Nodes(charter, nodes) => Ok((charter, nodes)),
             _ => Err(mismatch()),
         }
     }
@@ -351,8 +351,8 @@ impl Node {
         hub: HubId,
         name: Option<String>,
     ) -> Result<Vec<PlacementView>, Unavailable> {
-        match self.ask_catalog(Question::Placements { hub, name }).await? {
-            Answer::Placements(placements) => Ok(placements),
+        match self.ask_catalog(Query::Placements { hub, name }).await? {
+            QueryResult::Placements(placements) => Ok(placements),
             _ => Err(mismatch()),
         }
     }

@@ -469,7 +469,7 @@ mod tests {
 
     use super::*;
     use crate::partition::address::Delivery;
-    use crate::partition::runner::tray::Tray;
+    use crate::partition::runner::handle::RunnerHandle;
 
     const GROUP: GroupKey = GroupKey { partition: 0, lineage: 1, replica: 1 };
 
@@ -519,7 +519,7 @@ mod tests {
     }
 
     /// Waits until the log's owner hears that the disk is full.
-    fn hear_full(owner: &Tray) {
+    fn hear_full(owner: &RunnerHandle) {
         let mut heard = Vec::new();
         owner.mail().receive(&mut heard, || None);
         assert!(matches!(heard[..], [Delivery::Event { event: Event::DiskFull(true), .. }]), "{heard:?}");
@@ -533,7 +533,7 @@ mod tests {
         let (mut log, _) = open().expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
         disk.set_capacity(Some(64 << 10));
-        let owner = Tray::default();
+        let owner = RunnerHandle::default();
         let (jobs, metrics) = shared(log);
         let writer = std::thread::spawn({
             let shared = jobs.clone();
@@ -570,7 +570,7 @@ mod tests {
         disk.set_capacity(Some(100 << 10));
         let long = |first| Record::Entries { group: GROUP, first, entries: vec![vec![1; 1000].into()] };
         let upto = (1..200).take_while(|first| log.append(&[long(*first)]).is_ok()).last().expect("some fit");
-        let ((shared, metrics), owner) = (shared(log), Tray::default());
+        let ((shared, metrics), owner) = (shared(log), RunnerHandle::default());
         let job = |number, record| Job::Append {
             owner: Address::new(owner.clone(), 1),
             number,
@@ -598,8 +598,8 @@ mod tests {
             .expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
         let (shared, metrics) = shared(log);
-        let (wrong, right) = (Tray::default(), Tray::default());
-        let job = |owner: &Tray, records| Job::Append {
+        let (wrong, right) = (RunnerHandle::default(), RunnerHandle::default());
+        let job = |owner: &RunnerHandle, records| Job::Append {
             owner: Address::new(owner.clone(), 1),
             number: 1,
             vouch: false,
@@ -609,7 +609,7 @@ mod tests {
         let unknown = vec![Record::Entries { group: stranger, first: 1, entries: vec![Bytes::new()] }];
         let mut writer = Writer { shared: &shared, waiting: Vec::new(), refused: Vec::new(), close: None };
         writer.work(vec![job(&wrong, unknown), job(&right, entry(1))]);
-        let heard = |owner: &Tray| {
+        let heard = |owner: &RunnerHandle| {
             let mut heard = Vec::new();
             owner.mail().receive(&mut heard, || None);
             heard

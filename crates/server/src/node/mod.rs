@@ -56,7 +56,7 @@ use crate::observe::metrics::Metrics;
 use crate::partition::address::Delivery;
 use crate::partition::mailbox::{Admission, Mailbox};
 use crate::partition::replica::backpressure::Backpressure;
-use crate::partition::runner::tray::Tray;
+use crate::partition::runner::handle::RunnerHandle;
 use crate::peers::gateway::Gateway;
 use crate::peers::links::Hears;
 use crate::queued::Queued;
@@ -73,7 +73,7 @@ pub struct Node {
     config: Config,
     platform: Platform,
     metrics: Arc<Metrics>,
-    runners: Vec<Tray>,
+    runners: Vec<RunnerHandle>,
     log: SharedLog,
     stores: Mailbox<store_writer::Job>,
     copies: Mailbox<snapshots::Job>,

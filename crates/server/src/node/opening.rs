@@ -22,8 +22,8 @@ use crate::observe::codes;
 use crate::partition::address::Address;
 use crate::partition::core::{Halt, Partition, Parts, Tuning};
 use crate::partition::machine::Machine;
-use crate::partition::outside::{HubLinks, Outside};
-use crate::partition::replica::Seat;
+use crate::partition::executor::{HubLinks, EffectExecutor};
+use crate::partition::replica::ReplicaHandle;
 use crate::peers::route::Lead;
 
 /// The lineage of everything that never lost data.
@@ -198,7 +198,7 @@ impl Node {
                 ..self.tuning(machine, mode)
             },
         })?;
-        let seat = Seat::new((hub, partition), key, (path, options), (disk, self.gateway().links().clone()));
+        let seat = ReplicaHandle::new((hub, partition), key, (path, options), (disk, self.gateway().links().clone()));
         let seat = Arc::new(seat);
         seat.holds(&core.tables());
         seated.others.iter().for_each(|(replica, node)| seat.learn(*replica, *node));
@@ -207,7 +207,7 @@ impl Node {
         let address = self.next_address();
         self.seats.put(Arc::clone(&seat), address.clone());
         let lead = Lead::new((hub, partition), address.clone(), Arc::clone(self.gateway()));
-        let outside = Outside {
+        let outside = EffectExecutor {
             partition,
             seat: Arc::clone(&seat),
             copies: self.copies.clone(),

@@ -9,7 +9,7 @@ use engine::time::Timestamp;
 
 use super::hub::{Hub, mismatch};
 use crate::partition::ScheduleMoves;
-use crate::partition::messages::{Answer, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Query, Unavailable};
 
 impl Hub {
     /// One schedule of a partition.
@@ -18,8 +18,8 @@ impl Hub {
         partition: PartitionId,
         name: String,
     ) -> Result<Option<ScheduleView>, Unavailable> {
-        match self.question(partition, Question::Schedule { name }).await? {
-            Answer::Schedule(found) => Ok(found.map(|found| *found)),
+        match self.question(partition, Query::Schedule { name }).await? {
+            QueryResult::Schedule(found) => Ok(found.map(|found| *found)),
             _ => Err(mismatch()),
         }
     }
@@ -31,8 +31,8 @@ impl Hub {
         after: Option<String>,
         limit: usize,
     ) -> Result<Vec<ScheduleView>, Unavailable> {
-        match self.question(partition, Question::Schedules { after, limit }).await? {
-            Answer::Schedules(found) => Ok(found),
+        match self.question(partition, Query::Schedules { after, limit }).await? {
+            QueryResult::Schedules(found) => Ok(found),
             _ => Err(mismatch()),
         }
     }
@@ -44,17 +44,17 @@ impl Hub {
         after: Option<(Timestamp, String)>,
         limit: usize,
     ) -> Result<Vec<ScheduleView>, Unavailable> {
-        match self.question(partition, Question::DueSchedules { after, limit }).await? {
-            Answer::Schedules(found) => Ok(found),
+        match self.question(partition, Query::DueSchedules { after, limit }).await? {
+            QueryResult::Schedules(found) => Ok(found),
             _ => Err(mismatch()),
         }
     }
 
     /// Who holds a singleton.
     pub async fn singleton(&self, id: &InstanceId) -> Result<Option<Singleton>, Unavailable> {
-        let question = Question::Singleton { name: id.as_str().to_owned() };
+        let question = Query::Singleton { name: id.as_str().to_owned() };
         match self.question(id.partition(self.partitions()), question).await? {
-            Answer::Singleton(held) => Ok(held),
+            QueryResult::Singleton(held) => Ok(held),
             _ => Err(mismatch()),
         }
     }

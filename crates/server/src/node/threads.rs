@@ -13,7 +13,7 @@ use super::cluster::scrubber::Scrubber;
 use super::{Node, log_writer, store_writer};
 use crate::partition::address::Address;
 use crate::partition::runner::Runner;
-use crate::partition::runner::tray::{Tray, or_abort};
+use crate::partition::runner::handle::{RunnerHandle, or_abort};
 
 impl Node {
     pub(super) fn start_threads(&mut self, log: Wal) -> std::io::Result<()> {
@@ -43,7 +43,7 @@ impl Node {
         for number in 0..self.runner_count() {
             let clock = Arc::clone(&self.platform.clock);
             let agreed = self.hearing.leasing.agreed.clone();
-            let tray = Tray::new(Runner::new(Arc::clone(&clock), agreed));
+            let tray = RunnerHandle::new(Runner::new(Arc::clone(&clock), agreed));
             self.runners.push(tray.clone());
             threads.push(begin(&format!("outlast-run-{number}"), move || tray.run(&*clock, calm))?);
         }

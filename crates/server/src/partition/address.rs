@@ -8,9 +8,9 @@ use tokio::sync::oneshot;
 
 use super::core::Partition;
 use super::mailbox::Admitted;
-use super::messages::{Answer, Event, Outcome, Question, Request, Unavailable};
-use super::outside::Outside;
-use super::runner::tray::Tray;
+use super::messages::{QueryResult, Event, Outcome, Query, Request, Unavailable};
+use super::executor::EffectExecutor;
+use super::runner::handle::RunnerHandle;
 use crate::dispatch::{Grant, Work};
 
 /// More mail than a runner that works ever has.
@@ -19,7 +19,7 @@ const FLOOD: usize = 1 << 18;
 /// Where one partition is reached.
 #[derive(Debug, Clone)]
 pub struct Address {
-    tray: Tray,
+    tray: RunnerHandle,
     slot: u64,
 }
 
@@ -47,9 +47,9 @@ pub enum Delivery {
         /// Which partition.
         slot: u64,
         /// What.
-        question: Box<Question>,
+        question: Box<Query>,
         /// Told the answer.
-        waiting: Waiting<Answer>,
+        waiting: Waiting<QueryResult>,
     },
     /// A worker's slot is free for work that was offered before.
     Claim {
@@ -74,7 +74,7 @@ pub enum Delivery {
         /// Its slot, unique in this runner.
         slot: u64,
         /// The partition.
-        resident: Box<(Partition, Outside)>,
+        resident: Box<(Partition, EffectExecutor)>,
     },
     /// Stop running a partition; told its last checkpoint's outcome by the store thread, if any.
     Release {
@@ -152,7 +152,7 @@ impl<T> Waiting<T> {
 
 impl Address {
     /// Slot `slot` of a runner.
-    pub fn new(tray: Tray, slot: u64) -> Self {
+    pub fn new(tray: RunnerHandle, slot: u64) -> Self {
         Self { tray, slot }
     }
 
@@ -174,7 +174,7 @@ impl Address {
     }
 
     /// Asks a question.
-    pub fn question(&self, question: Box<Question>, waiting: Waiting<Answer>) {
+    pub fn question(&self, question: Box<Query>, waiting: Waiting<QueryResult>) {
         self.tray.post(Delivery::Question { slot: self.slot, question, waiting });
     }
 
@@ -191,7 +191,7 @@ impl Address {
     }
 
     /// Hands a partition over to the runner.
-    pub fn adopt(&self, partition: Partition, outside: Outside) {
+    pub fn adopt(&self, partition: Partition, outside: EffectExecutor) {
         let resident = Box::new((partition, outside));
         self.tray.post(Delivery::Adopt { slot: self.slot, resident });
     }

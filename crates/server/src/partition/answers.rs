@@ -18,7 +18,7 @@ use storage::tables::Tables;
 use super::core::{Halt, Partition};
 use super::loading;
 use super::machine::Machine;
-use super::messages::{Answer, Following, Question};
+use super::messages::{QueryResult, ReplicationProgress, Query};
 use crate::dispatch::{Fitness, Item, Work};
 
 /// Nodes of one catalog that are listed: all that there may be.
@@ -58,72 +58,72 @@ impl Partition {
         }
     }
 
-    pub(super) fn answer(&mut self, question: &Question) -> Result<Answer, Halt> {
+    pub(super) fn answer(&mut self, question: &Query) -> Result<QueryResult, Halt> {
         Ok(match question {
-            Question::Here(question) => Answer::Here(Box::new(self.answer(question)?), self.as_of()?),
-            Question::Within(_, question) => self.answer(question)?,
-            Question::Instance { instance, with_values } => {
-                Answer::Instance(self.see(|rows| view::instance(rows, instance, *with_values))?.map(Box::new))
+            Query::Here(question) => QueryResult::Here(Box::new(self.answer(question)?), self.as_of()?),
+            Query::Within(_, question) => self.answer(question)?,
+            Query::Instance { instance, with_values } => {
+                QueryResult::Instance(self.see(|rows| view::instance(rows, instance, *with_values))?.map(Box::new))
             }
-            Question::Instances { filter, after, limit } => {
-                Answer::Instances(self.see(|rows| view::instances(rows, filter, after.as_ref(), *limit))?)
+            Query::Instances { filter, after, limit } => {
+                QueryResult::Instances(self.see(|rows| view::instances(rows, filter, after.as_ref(), *limit))?)
             }
-            Question::History { instance, after, limit } => {
-                Answer::History(self.see(|rows| view::history(rows, instance, *after, *limit))?)
+            Query::History { instance, after, limit } => {
+                QueryResult::History(self.see(|rows| view::history(rows, instance, *after, *limit))?)
             }
-            Question::Children { instance, after, limit } => {
-                Answer::Children(self.see(|rows| view::children(rows, instance, after.as_ref(), *limit))?)
+            Query::Children { instance, after, limit } => {
+                QueryResult::Children(self.see(|rows| view::children(rows, instance, after.as_ref(), *limit))?)
             }
-            Question::Finished { span, after, limit } => {
+            Query::Finished { span, after, limit } => {
                 let after = after.as_ref().map(|(at, instance)| (*at, instance));
-                Answer::Finished(self.see(|rows| view::finished(rows, span.start, span.end, after, *limit))?)
+                QueryResult::Finished(self.see(|rows| view::finished(rows, span.start, span.end, after, *limit))?)
             }
-            Question::Entity { entity, with_state } => {
-                Answer::Entity(self.see(|rows| view::entity(rows, entity, *with_state))?.map(Box::new))
+            Query::Entity { entity, with_state } => {
+                QueryResult::Entity(self.see(|rows| view::entity(rows, entity, *with_state))?.map(Box::new))
             }
-            Question::Entities { filter, after, limit } => {
-                Answer::Entities(self.see(|rows| view::entities(rows, filter, after.as_ref(), *limit))?)
+            Query::Entities { filter, after, limit } => {
+                QueryResult::Entities(self.see(|rows| view::entities(rows, filter, after.as_ref(), *limit))?)
             }
-            Question::Locks { after, limit } => {
-                Answer::Locks(self.see(|rows| view::locks(rows, after.as_ref(), *limit))?)
+            Query::Locks { after, limit } => {
+                QueryResult::Locks(self.see(|rows| view::locks(rows, after.as_ref(), *limit))?)
             }
-            Question::Counts => Answer::Counts(self.see(view::counts)?),
-            Question::Schedule { name } => Answer::Schedule(self.schedule(name)?.map(Box::new)),
-            Question::Schedules { after, limit } => {
-                Answer::Schedules(self.see(|rows| schedules::schedules(rows, after.as_deref(), *limit))?)
+            Query::Counts => QueryResult::Counts(self.see(view::counts)?),
+            Query::Schedule { name } => QueryResult::Schedule(self.schedule(name)?.map(Box::new)),
+            Query::Schedules { after, limit } => {
+                QueryResult::Schedules(self.see(|rows| schedules::schedules(rows, after.as_deref(), *limit))?)
             }
-            Question::DueSchedules { after, limit } => {
+            Query::DueSchedules { after, limit } => {
                 let after = after.as_ref().map(|(tick, name)| (*tick, name.as_str()));
-                Answer::Schedules(self.see(|rows| schedules::due(rows, after, *limit))?)
+                QueryResult::Schedules(self.see(|rows| schedules::due(rows, after, *limit))?)
             }
-            Question::Feed => Answer::Feed(self.see(feed::standing)?),
-            Question::FeedEvents { after, limit } => {
-                Answer::FeedEvents(self.see(|rows| feed::events(rows, *after, *limit))?)
+            Query::Feed => QueryResult::Feed(self.see(feed::standing)?),
+            Query::FeedEvents { after, limit } => {
+                QueryResult::FeedEvents(self.see(|rows| feed::events(rows, *after, *limit))?)
             }
-            Question::FeedLetters { subscription, after, limit } => {
-                Answer::FeedLetters(self.see(|rows| feed::dead_letters(rows, subscription, *after, *limit))?)
+            Query::FeedLetters { subscription, after, limit } => {
+                QueryResult::FeedLetters(self.see(|rows| feed::dead_letters(rows, subscription, *after, *limit))?)
             }
-            Question::Members => self.members(),
-            Question::Singleton { name } => Answer::Singleton(self.singleton(name)?),
-            Question::Fitness(asked) => Answer::Fitness(self.fitness(asked)?),
-            Question::Meta => Answer::Meta(self.told_meta()?),
+            Query::Members => self.members(),
+            Query::Singleton { name } => QueryResult::Singleton(self.singleton(name)?),
+            Query::Fitness(asked) => QueryResult::Fitness(self.fitness(asked)?),
+            Query::Meta => QueryResult::Meta(self.told_meta()?),
             // All of them: a node removes the data of a hub that is not listed.
-            Question::Hubs => Answer::Hubs(self.see(|rows| catalog::list(rows, None, usize::MAX))?),
-            Question::Nodes => {
+            Query::Hubs => QueryResult::Hubs(self.see(|rows| catalog::list(rows, None, usize::MAX))?),
+            Query::Nodes => {
                 let nodes = self.see(|rows| catalog::nodes(rows, None, NODES_MAX))?;
-                Answer::Nodes(self.see(catalog::charter)?, nodes)
+                QueryResult::Nodes(self.see(catalog::charter)?, nodes)
             }
-            Question::Reports => Answer::Reports(self.see(catalog::health::reports)?),
-            Question::Approvals => Answer::Approvals(self.see(catalog::approvals)?),
-            Question::Credentials => Answer::Credentials(self.see(catalog::credentials)?),
-            Question::Deeds { after, limit } => {
-                Answer::Deeds(self.see(|rows| catalog::deeds(rows, *after, *limit))?)
+            Query::Reports => QueryResult::Reports(self.see(catalog::health::reports)?),
+            Query::Approvals => QueryResult::Approvals(self.see(catalog::approvals)?),
+            Query::Credentials => QueryResult::Credentials(self.see(catalog::credentials)?),
+            Query::Deeds { after, limit } => {
+                QueryResult::Deeds(self.see(|rows| catalog::deeds(rows, *after, *limit))?)
             }
-            Question::Placements { hub, name } => Answer::Placements(self.placements(*hub, name.as_deref())?),
-            Question::Leases => Answer::Leases(self.see(catalog::leases)?),
-            Question::Lease { hub } => Answer::Leases(self.lease_of_hub(*hub)?.into_iter().collect()),
-            Question::LeaseChanges { hub } => {
-                Answer::LeaseChanges(self.see(|rows| catalog::changes_of_lease(rows, *hub))?)
+            Query::Placements { hub, name } => QueryResult::Placements(self.placements(*hub, name.as_deref())?),
+            Query::Leases => QueryResult::Leases(self.see(catalog::leases)?),
+            Query::Lease { hub } => QueryResult::Leases(self.lease_of_hub(*hub)?.into_iter().collect()),
+            Query::LeaseChanges { hub } => {
+                QueryResult::LeaseChanges(self.see(|rows| catalog::changes_of_lease(rows, *hub))?)
             }
         })
     }
@@ -185,7 +185,7 @@ impl Partition {
         Ok(rows)
     }
 
-    fn members(&self) -> Answer {
+    fn members(&self) -> QueryResult {
         let members = self.group.settled_members().clone();
         // What the leader itself has not synced yet is no lag.
         let others = || members.members().into_iter().filter(|member| *member != self.group.replica());
@@ -193,7 +193,7 @@ impl Partition {
         let lags = lags.chain([(self.group.replica().0, 0)]).collect();
         let unheard =
             others().filter(|member| !self.group.has_heard(*member)).map(|member| member.0).collect();
-        Answer::Members(members, Following { lags, unheard, position: self.position() })
+        QueryResult::Members(members, ReplicationProgress { lags, unheard, position: self.position() })
     }
 
     pub(super) fn load_meta(&mut self) -> Result<view::Meta, Halt> {

@@ -89,7 +89,7 @@ pub struct Partition {
     /// What time it is in the log, and on this node. All other times here are of the log.
     pub(super) time: LogTime,
     pub(super) node_time: Timestamp,
-    pub(super) room: Room,
+    pub(super) room: LogSpace,
     pub(super) is_stalled: bool,
     /// For how many more ticks it keeps still; see [`Event::StepAside`].
     pub(super) aside_ticks: u32,
@@ -118,7 +118,7 @@ pub(super) enum Storing {
 
 /// Whether the log's disk takes new records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Room {
+pub(super) enum LogSpace {
     Enough,
     None,
 }
@@ -235,7 +235,7 @@ impl Partition {
             last_at: Timestamp::ZERO,
             time: LogTime::default(),
             node_time: Timestamp::ZERO,
-            room: Room::Enough,
+            room: LogSpace::Enough,
             is_stalled: false,
             aside_ticks: 0,
             halted: None,

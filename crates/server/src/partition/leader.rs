@@ -12,12 +12,12 @@ use engine::partition::command::Command;
 use engine::time::Timestamp;
 use replication::ReplicaId;
 
-use super::messages::{Answer, Perform, Settled, Ticket, Unavailable};
+use super::messages::{QueryResult, Perform, Settled, Ticket, Unavailable};
 use super::mutants;
 
 /// Held until an index is committed.
 #[derive(Debug)]
-pub(super) enum Held {
+pub(super) enum AwaitingCommit {
     /// An effect.
     Perform(Perform),
     /// An answer.
@@ -104,9 +104,9 @@ impl Settled {
 pub(super) struct Leader {
     pub epoch: Epoch,
     /// Invariant: indices never descend.
-    held: VecDeque<(u64, Held)>,
+    held: VecDeque<(u64, AwaitingCommit)>,
     /// Answers that wait for a majority to say that this is still the leader.
-    pub reads: BTreeMap<Ticket, Answer>,
+    pub reads: BTreeMap<Ticket, QueryResult>,
     /// Voters that were asked to take over, and how many ticks ago.
     pub heirs_asked: BTreeMap<ReplicaId, u32>,
     /// When the next timer is due.
@@ -182,12 +182,12 @@ impl Leader {
     }
 
     /// Holds something until `index` is committed.
-    pub(super) fn hold(&mut self, index: u64, held: Held) {
+    pub(super) fn hold(&mut self, index: u64, held: AwaitingCommit) {
         let early = match &held {
-            Held::Settle(_, Settled::Reply(_)) => mutants::active("reply-before-commit"),
-            Held::Settle(_, Settled::Answer(_)) => mutants::active("read-before-commit"),
-            Held::Perform(_) => mutants::active("activity-offered-before-commit"),
-            Held::Send { .. } => false,
+            AwaitingCommit::Settle(_, Settled::Reply(_)) => mutants::active("reply-before-commit"),
+            AwaitingCommit::Settle(_, Settled::Answer(_)) => mutants::active("read-before-commit"),
+            AwaitingCommit::Perform(_) => mutants::active("activity-offered-before-commit"),
+            AwaitingCommit::Send { .. } => false,
         };
         if early {
             return self.held.push_front((0, held));
@@ -197,7 +197,7 @@ impl Leader {
     }
 
     /// The next thing whose cause is committed.
-    pub(super) fn release(&mut self, committed: u64) -> Option<Held> {
+    pub(super) fn release(&mut self, committed: u64) -> Option<AwaitingCommit> {
         if self.held.front().is_some_and(|(index, _)| *index <= committed) {
             self.held.pop_front().map(|(_, held)| held)
         } else {
@@ -216,11 +216,11 @@ impl Leader {
         let unread = std::mem::take(&mut self.reads).into_keys();
         let mut told: Vec<_> = unread.map(|ticket| (ticket, Settled::Answer(Err(why.clone())))).collect();
         self.held.retain(|(_, held)| match held {
-            Held::Settle(ticket, settled) => {
+            AwaitingCommit::Settle(ticket, settled) => {
                 told.push((*ticket, settled.given_up(why)));
                 false
             }
-            Held::Perform(_) | Held::Send { .. } => true,
+            AwaitingCommit::Perform(_) | AwaitingCommit::Send { .. } => true,
         });
         told
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 #[derive(Debug)]
-struct Inside<T> {
+struct Inner<T> {
     queue: Mutex<Queue<T>>,
     filled: Condvar,
 }
@@ -41,7 +41,7 @@ enum Woken {
 
 /// A sender's handle.
 #[derive(Debug)]
-pub struct Mailbox<T>(Arc<Inside<T>>);
+pub struct Mailbox<T>(Arc<Inner<T>>);
 
 impl<T> Clone for Mailbox<T> {
     fn clone(&self) -> Self {
@@ -51,7 +51,7 @@ impl<T> Clone for Mailbox<T> {
 
 impl<T> Default for Mailbox<T> {
     fn default() -> Self {
-        Self(Arc::new(Inside {
+        Self(Arc::new(Inner {
             queue: Mutex::new(Queue { items: Vec::new(), receiver: Receiver::Works }),
             filled: Condvar::new(),
         }))

@@ -1,9 +1,9 @@
 //! What goes into a partition core and what comes out: plain data, no channels, no futures.
 //!
 //! The order duties are written at the fields of [`Outputs`]. Not here: what a command means
-//! (`engine`), and how the outside world is reached (`outside`).
+//! (`engine`), and how the outside world is reached (`executor`).
 
-pub use super::reads::questions::{Answer, Following, Question};
+pub use super::reads::queries::{QueryResult, ReplicationProgress, Query};
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,8 +153,8 @@ pub enum Outcome {
 pub enum Settled {
     /// The outcome of a [`Request`], committed.
     Reply(Result<Outcome, Unavailable>),
-    /// The outcome of a [`Question`].
-    Answer(Result<Answer, Unavailable>),
+    /// The outcome of a [`Query`].
+    Answer(Result<QueryResult, Unavailable>),
 }
 
 /// Everything that can reach a partition core.
@@ -170,7 +170,7 @@ pub enum Event {
     /// A read.
     Questioned {
         /// What.
-        question: Question,
+        question: Query,
         /// Who waits.
         ticket: Ticket,
     },

@@ -1,8 +1,8 @@
 //! Running partitions: the log driver, the machine and the rows of each, and the threads they run on.
 //!
 //! - [`core`]: one replica of one partition, synchronous; [`messages`]: what goes in and comes out
-//! - `proposing`, `chores`, `answers`, `storing`, `leader`, [`owner`], `reads`, `loading`, [`machine`], [`overlay`]: its parts
-//! - [`runner`]: feeds cores; its `tray`: which thread does; [`outside`]: performs their effects
+//! - `proposing`, `leader_tasks`, `answers`, `storing`, `leader`, [`owner`], `reads`, `loading`, [`machine`], [`overlay`]: its parts
+//! - [`runner`]: feeds cores; its `handle`: which thread does; [`executor`]: performs their effects
 //! - `replica`: a replica among others: members, messages, copies of rows
 //! - [`address`], [`mailbox`], [`watch`], [`clock`]: how the rest of the server reaches and hears them
 //!
@@ -10,7 +10,7 @@
 
 pub mod address;
 mod answers;
-mod chores;
+mod leader_tasks;
 pub mod clock;
 pub mod core;
 mod leader;
@@ -19,7 +19,7 @@ pub mod machine;
 pub mod mailbox;
 pub mod messages;
 pub mod mutants;
-pub mod outside;
+pub mod executor;
 pub mod overlay;
 pub mod owner;
 mod proposing;

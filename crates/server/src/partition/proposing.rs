@@ -1,6 +1,6 @@
 //! What a leader does with a command: place, apply, propose, hold its effects, release them.
 //!
-//! Not here: what the leader does without being asked (`chores`), and the log's own events (`core`).
+//! Not here: what the leader does without being asked (`leader_tasks`), and the log's own events (`core`).
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use engine::payload::is_held_apart;
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 
-use super::core::{Halt, Partition, Room};
-use super::leader::Held;
+use super::core::{Halt, Partition, LogSpace};
+use super::leader::AwaitingCommit;
 use super::machine::{Applied, Entry};
 use super::messages::{Outcome, Outputs, Perform, Request, Settled, Ticket, Unavailable};
 use super::mutants;
@@ -61,7 +61,7 @@ impl Partition {
         let joins = joins(&request);
         let refusal = match &self.leader {
             None => Some(Unavailable::NotLeading),
-            Some(_) if self.room == Room::None => Some(Unavailable::DiskFull),
+            Some(_) if self.room == LogSpace::None => Some(Unavailable::DiskFull),
             Some(_) => None,
         };
         match (refusal, request) {
@@ -200,7 +200,7 @@ impl Partition {
         let first = tickets.first().copied().flatten();
         if let (Some(reply), Some(ticket), Some(leader)) = (applied.catalog, first, &mut self.leader) {
             let settled = Settled::Reply(Ok(Outcome::Catalog(reply)));
-            leader.hold(place.index, Held::Settle(ticket, settled));
+            leader.hold(place.index, AwaitingCommit::Settle(ticket, settled));
         }
         match acknowledged {
             Some((from, upto)) => self.on_acknowledged(from, upto, outputs),
@@ -262,7 +262,7 @@ impl Partition {
                     let offer = Perform::OfferActivity { activity, name, version };
                     match self.tuning.activities {
                         Durability::Proposed => outputs.perform.push(offer),
-                        Durability::Committed => leader.hold(index, Held::Perform(offer)),
+                        Durability::Committed => leader.hold(index, AwaitingCommit::Perform(offer)),
                     }
                 }
                 // Ended for the board, as by an answer that counts.
@@ -271,7 +271,7 @@ impl Partition {
                 }
                 Effect::WithdrawActivity { activity } => {
                     let ended = Perform::ActivityEnded(activity, Ended::Accepted);
-                    leader.hold(index, Held::Perform(ended));
+                    leader.hold(index, AwaitingCommit::Perform(ended));
                 }
                 Effect::Reply(reply) => {
                     let Some(ticket) = tickets.next().flatten() else { continue };
@@ -281,21 +281,21 @@ impl Partition {
                     if speculated {
                         outputs.settled.push((ticket, settled));
                     } else {
-                        leader.hold(index, Held::Settle(ticket, settled));
+                        leader.hold(index, AwaitingCommit::Settle(ticket, settled));
                     }
                 }
-                Effect::Send { to, upto } => leader.hold(index, Held::Send { to, upto }),
+                Effect::Send { to, upto } => leader.hold(index, AwaitingCommit::Send { to, upto }),
                 Effect::Acknowledge { to, upto } => {
-                    leader.hold(index, Held::Perform(Perform::Acknowledge { to, upto }));
+                    leader.hold(index, AwaitingCommit::Perform(Perform::Acknowledge { to, upto }));
                 }
                 Effect::InstanceChanged { instance, status } => {
-                    leader.hold(index, Held::Perform(Perform::InstanceChanged(instance, status)));
+                    leader.hold(index, AwaitingCommit::Perform(Perform::InstanceChanged(instance, status)));
                 }
                 Effect::ScheduleMoved(name, next) => {
-                    leader.hold(index, Held::Perform(Perform::ScheduleMoved(name, next)))
+                    leader.hold(index, AwaitingCommit::Perform(Perform::ScheduleMoved(name, next)))
                 }
-                Effect::StartDropped(id) => leader.hold(index, Held::Perform(Perform::StartDropped(id))),
-                Effect::FeedGrew(by) => leader.hold(index, Held::Perform(Perform::FeedGrew(by))),
+                Effect::StartDropped(id) => leader.hold(index, AwaitingCommit::Perform(Perform::StartDropped(id))),
+                Effect::FeedGrew(by) => leader.hold(index, AwaitingCommit::Perform(Perform::FeedGrew(by))),
                 Effect::WakeAt(at) => leader.wake_at(at),
                 Effect::AwaitTermination { instance, execution } => {
                     let by = self.last_at.plus(self.tuning.termination_wait);
@@ -322,9 +322,9 @@ impl Partition {
         let mut sends = BTreeMap::new();
         while let Some(held) = self.leader.as_mut().and_then(|leader| leader.release(committed)) {
             match held {
-                Held::Perform(perform) => outputs.perform.push(perform),
-                Held::Settle(ticket, settled) => outputs.settled.push((ticket, settled)),
-                Held::Send { to, upto } => {
+                AwaitingCommit::Perform(perform) => outputs.perform.push(perform),
+                AwaitingCommit::Settle(ticket, settled) => outputs.settled.push((ticket, settled)),
+                AwaitingCommit::Send { to, upto } => {
                     let most = sends.entry(to).or_insert(upto);
                     *most = upto.max(*most);
                 }

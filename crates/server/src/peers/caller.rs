@@ -14,7 +14,7 @@ use super::net::wire::FRAME_BYTES_MAX;
 use super::post::Post;
 use crate::dispatch::{Dispatch, Token};
 use crate::partition::address::Tells;
-use crate::partition::messages::{Answer, Outcome, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Outcome, Query, Unavailable};
 
 /// What may be told of one call, with room for what goes around it.
 const TOLD_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
@@ -48,7 +48,7 @@ impl Caller {
     }
 
     /// Whom the answer to this question is told.
-    pub(super) fn asking(self, question: &Question) -> Box<dyn Tells<Answer>> {
+    pub(super) fn asking(self, question: &Query) -> Box<dyn Tells<QueryResult>> {
         if question.bytes_max().is_some() { Box::new(TakesTurns(self)) } else { Box::new(self) }
     }
 
@@ -88,8 +88,8 @@ impl Tells<Outcome> for Caller {
     }
 }
 
-impl Tells<Answer> for Caller {
-    fn tell(mut self: Box<Self>, answer: Result<Answer, Unavailable>) {
+impl Tells<QueryResult> for Caller {
+    fn tell(mut self: Box<Self>, answer: Result<QueryResult, Unavailable>) {
         self.say(short(calls::answer(&answer), |why| calls::answer(&Err(why))));
     }
 }
@@ -98,8 +98,8 @@ impl Tells<Answer> for Caller {
 #[derive(Debug)]
 struct TakesTurns(Caller);
 
-impl Tells<Answer> for TakesTurns {
-    fn tell(self: Box<Self>, answer: Result<Answer, Unavailable>) {
+impl Tells<QueryResult> for TakesTurns {
+    fn tell(self: Box<Self>, answer: Result<QueryResult, Unavailable>) {
         let (Self(mut caller), outcome) = (*self, calls::answer(&answer));
         let bytes = outcome.len();
         if bytes <= KEPT_BYTES_MAX {
@@ -145,9 +145,9 @@ mod tests {
         let post = Arc::new(Post::new(Links::new(Arc::new(Full))));
         post.connected(NodeId(2));
         let events = vec![RecordedEvent { event: vec![0; 60_000].into(), visible: true }];
-        let answer = Answer::History(Some(HistoryPage { execution: String::new(), events, next: None }));
-        let within = Question::Within(64 << 10, Box::new(Question::Counts));
-        for (question, lasts) in [(within, true), (Question::Counts, false)] {
+        let answer = QueryResult::History(Some(HistoryPage { execution: String::new(), events, next: None }));
+        let within = Query::Within(64 << 10, Box::new(Query::Counts));
+        for (question, lasts) in [(within, true), (Query::Counts, false)] {
             for call in 1..2_000 {
                 let caller = Caller::new(&post, NodeId(2), &Call { call, ..Call::default() }, None);
                 caller.asking(&question).tell(Ok(answer.clone()));

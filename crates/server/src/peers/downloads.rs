@@ -8,7 +8,7 @@ use engine::limits::PAYLOAD_BYTES_MIN;
 use tokio::sync::Semaphore;
 
 use super::hold;
-use crate::partition::messages::{Answer, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Query, Unavailable};
 
 /// Bytes of large answers on their way to one node. A link of 2 MB/s carries them while a call is held, and a leader's
 /// node keeps three times as much for a session before it ends it.
@@ -26,11 +26,11 @@ impl Default for Downloads {
 
 impl Downloads {
     /// Asks, and once more if the answer is large. `Overloaded`: its turn did not come while calls are held.
-    pub(crate) async fn ask<Asking: Future<Output = Result<Answer, Unavailable>>>(
+    pub(crate) async fn ask<Asking: Future<Output = Result<QueryResult, Unavailable>>>(
         &self,
-        question: Question,
-        ask: impl Fn(Question) -> Asking,
-    ) -> Result<Answer, Unavailable> {
+        question: Query,
+        ask: impl Fn(Query) -> Asking,
+    ) -> Result<QueryResult, Unavailable> {
         let bytes = match ask(question.clone().within(PAYLOAD_BYTES_MIN)).await {
             Err(Unavailable::TooLarge { bytes, .. }) => u32::try_from(bytes).unwrap_or(u32::MAX),
             told => return told,
@@ -55,12 +55,12 @@ mod tests {
 
     use super::*;
 
-    const ASKED: Question = Question::DueSchedules { after: None, limit: 1 };
+    const ASKED: Query = Query::DueSchedules { after: None, limit: 1 };
 
     #[tokio::test]
     async fn large_answers_wait_for_room_and_short_ones_for_nothing() {
         let (downloads, coming) = (Downloads::default(), &Cell::new(0));
-        let large = |question: Question| async move {
+        let large = |question: Query| async move {
             if let Some(bytes_max) = question.bytes_max() {
                 return Err(Unavailable::TooLarge { bytes: 10 << 20, bytes_max });
             }
@@ -73,7 +73,7 @@ mod tests {
             assert_eq!(coming.get(), expected, "two at once, and another for each that is given up");
             drop(reads.remove(0));
         }
-        let short = downloads.ask(ASKED, |_| ready(Ok(Answer::Instance(None))));
+        let short = downloads.ask(ASKED, |_| ready(Ok(QueryResult::Instance(None))));
         assert!(matches!(short.now_or_never(), Some(Ok(_))));
     }
 }

@@ -25,7 +25,7 @@ use crate::observe::codes;
 use crate::partition::address::{Address, Waiting};
 use crate::partition::core::Halt;
 use crate::partition::mailbox::Admission;
-use crate::partition::messages::{Answer, Event, Outcome, Question, Request, Unavailable};
+use crate::partition::messages::{QueryResult, Event, Outcome, Query, Request, Unavailable};
 
 /// A lost leader is missed after two seconds at most, and then another is elected.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
@@ -95,11 +95,11 @@ impl Asked for Request {
     }
 }
 
-impl Asked for Question {
-    type Told = Answer;
+impl Asked for Query {
+    type Told = QueryResult;
     const LOST: Unavailable = Unavailable::NotLeading;
 
-    fn post(self: Box<Self>, address: &Address, waiting: Waiting<Answer>) {
+    fn post(self: Box<Self>, address: &Address, waiting: Waiting<QueryResult>) {
         address.question(self, waiting);
     }
 
@@ -107,7 +107,7 @@ impl Asked for Question {
         call.question = calls::question(self);
     }
 
-    fn read(told: Bytes) -> Result<Result<Answer, Unavailable>, Malformed> {
+    fn read(told: Bytes) -> Result<Result<QueryResult, Unavailable>, Malformed> {
         calls::read_answer(told)
     }
 

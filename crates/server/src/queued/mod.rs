@@ -2,7 +2,7 @@
 //! was asked, and sent when there is one again, where the caller wanted that.
 //!
 //! What a caller wants is a matter of the whole request, so a [`Wish`] goes around it, as
-//! `partition::replica::looking` does; `Hub::ask` finds it. Not here: the file (`store`), and how a partition
+//! `partition::replica::stale_reads` does; `Hub::ask` finds it. Not here: the file (`store`), and how a partition
 //! knows a request again (`engine::partition`).
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use crate::config::{Loader, Profile};
 use crate::node::Platform;
 use crate::node::cluster::Place;
 use crate::observe::metrics::Metrics;
-use crate::partition::messages::{Answer, Question};
+use crate::partition::messages::{QueryResult, Query};
 use crate::testing::clock::Ahead;
 use crate::testing::cluster::{begin, instance, until};
 
@@ -48,8 +48,8 @@ async fn answer(hub: &Hub, id: &str, asked: Vec<ActionKind>) {
     until(async || is_there(hub, id).await).await;
     let view = hub.instance(&instance(id), false).await.expect("an answer").expect("it is there");
     let route = hub.route(PartitionId(0)).expect("a partition");
-    let meta = route.ask(hub.admission(), Question::Meta, None).await;
-    let Ok(Answer::Meta(meta)) = meta else { panic!("{meta:?}") };
+    let meta = route.ask(hub.admission(), Query::Meta, None).await;
+    let Ok(QueryResult::Meta(meta)) = meta else { panic!("{meta:?}") };
     let command = Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
         instance: id.to_owned(),
         execution: view.execution,

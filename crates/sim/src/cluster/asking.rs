@@ -4,7 +4,7 @@
 //! Not here: what clients ask for (`workloads`), what workers answer (`workers`).
 
 use engine::id::PartitionId;
-use server::partition::messages::{Event, Outcome, Question, Request, Settled, Ticket};
+use server::partition::messages::{Event, Outcome, Query, Request, Settled, Ticket};
 
 use super::World;
 use super::queue::{Asker, Happening, Life, MS};
@@ -66,7 +66,7 @@ impl World {
         &mut self,
         to: usize,
         partition: PartitionId,
-        (question, committed): (Question, u64),
+        (question, committed): (Query, u64),
         asker: Asker,
     ) -> Result<(), Violation> {
         let Some(life) = self.life(to) else { return Ok(()) };
@@ -82,7 +82,7 @@ impl World {
         let committed = self.checkers.committed.highest(partition);
         for (_, to) in self.leaders(partition).into_iter().rev().skip(1) {
             self.marks.reach("leader asked after another was elected");
-            let (question, asker) = (Box::new(Question::Counts), Asker::Onlooker);
+            let (question, asker) = (Box::new(Query::Counts), Asker::Onlooker);
             let asked = Happening::Question { to, partition, question, committed, asker };
             self.queue.push(self.now + MS / 2, asked);
         }

@@ -12,7 +12,7 @@ use engine::partition::effect::Growth;
 use engine::partition::feed::command::{ConfigureFeed, ResendEvents};
 use engine::partition::feed::{LifecycleEvent, FeedStatus, dead_letters};
 use server::events::courier::{Courier, Outcome, Step, Terms};
-use server::partition::messages::{Answer, Event, Question, Request, Settled, Ticket};
+use server::partition::messages::{QueryResult, Event, Query, Request, Settled, Ticket};
 
 use super::World;
 use super::process::Resident;
@@ -109,12 +109,12 @@ impl World {
         let step = played.courier.as_mut().map(|courier| courier.next(now));
         let subscription = SUBSCRIPTION.to_owned();
         match step {
-            None => self.courier_asks(life, partition, Question::Feed),
+            None => self.courier_asks(life, partition, Query::Feed),
             Some(Step::Read { after }) => {
-                self.courier_asks(life, partition, Question::FeedEvents { after, limit: PAGE })
+                self.courier_asks(life, partition, Query::FeedEvents { after, limit: PAGE })
             }
             Some(Step::ReadLetters { after }) => {
-                self.courier_asks(life, partition, Question::FeedLetters { subscription, after, limit: PAGE })
+                self.courier_asks(life, partition, Query::FeedLetters { subscription, after, limit: PAGE })
             }
             Some(Step::Acknowledge(told)) => {
                 let request = Request::Partition(Command::AcknowledgeFeed(told));
@@ -136,7 +136,7 @@ impl World {
         &mut self,
         life: Life,
         partition: PartitionId,
-        question: Question,
+        question: Query,
     ) -> Result<(), Violation> {
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
         let ticket = resident.asked_by_courier();
@@ -151,9 +151,9 @@ impl World {
         played.is_busy = false;
         let is_answered = matches!(settled, Settled::Answer(Ok(_)));
         match (&mut played.courier, settled) {
-            (None, Settled::Answer(Ok(Answer::Feed(standing)))) => played.courier = begun(&standing),
-            (Some(courier), Settled::Answer(Ok(Answer::FeedEvents(events)))) => courier.on_read(events),
-            (Some(courier), Settled::Answer(Ok(Answer::FeedLetters(letters)))) => {
+            (None, Settled::Answer(Ok(QueryResult::Feed(standing)))) => played.courier = begun(&standing),
+            (Some(courier), Settled::Answer(Ok(QueryResult::FeedEvents(events)))) => courier.on_read(events),
+            (Some(courier), Settled::Answer(Ok(QueryResult::FeedLetters(letters)))) => {
                 courier.on_letters(letters);
             }
             (Some(courier), Settled::Reply(Ok(_))) => courier.on_acknowledged(),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use engine::id::PartitionId;
 use engine::serving::seed::Grant;
 use server::dispatch::Work;
-use server::partition::messages::{Event, Question, Request, Settled, StoreOutput};
+use server::partition::messages::{Event, Query, Request, Settled, StoreOutput};
 use storage::Tables;
 
 use super::carrying::Carried;
@@ -127,7 +127,7 @@ pub enum Happening {
         /// For which partition.
         partition: PartitionId,
         /// What.
-        question: Box<Question>,
+        question: Box<Query>,
         /// How far the partition was committed when it was asked.
         committed: u64,
         /// Who asks.

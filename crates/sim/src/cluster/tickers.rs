@@ -9,7 +9,7 @@ use engine::partition::schedules::command::{CatchUp, Overlap, PutSchedule, Spec}
 use engine::partition::schedules::{ScheduleView, schedule};
 use engine::partition::view;
 use engine::time::Timestamp;
-use server::partition::messages::{Answer, Event, Question, Request, Settled};
+use server::partition::messages::{QueryResult, Event, Query, Request, Settled};
 use server::schedules::plan::{self, Previous};
 
 use super::World;
@@ -102,7 +102,7 @@ impl World {
         self.feed(
             life,
             partition,
-            Event::Questioned { question: Question::DueSchedules { after: None, limit: 4 }, ticket },
+            Event::Questioned { question: Query::DueSchedules { after: None, limit: 4 }, ticket },
         )
     }
 
@@ -117,7 +117,7 @@ impl World {
         let Some(ticker) = ticker else { return Ok(()) };
         *ticker = Ticker::Waits;
         match settled {
-            Settled::Answer(Ok(Answer::Schedules(due))) => match due.first() {
+            Settled::Answer(Ok(QueryResult::Schedules(due))) => match due.first() {
                 Some(view) => {
                     is_in_time(view)?;
                     self.tick_or_wait(life, partition, view)

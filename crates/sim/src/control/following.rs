@@ -10,7 +10,7 @@ use replication::Membership;
 use server::node::cluster::reconciler::{has_left, kept_or_placed, others, stays};
 use server::node::cluster::node_lease::seeds;
 use server::node::layout::Layout;
-use server::partition::messages::{Answer, Event, Following, Question};
+use server::partition::messages::{QueryResult, Event, ReplicationProgress, Query};
 use server::partition::replica::MembersWanted;
 
 use super::{Asked, Call, group};
@@ -32,8 +32,8 @@ impl World {
         let at = self.soon(FOLLOW_EVERY / 2, FOLLOW_EVERY);
         self.queue.push(at, Happening::Follow(life));
         self.scrub(life);
-        let hubs = [group(CATALOG).0, HUB].map(|hub| Question::Placements { hub, name: None });
-        let questions = [Question::Nodes, Question::Hubs].into_iter().chain(hubs);
+        let hubs = [group(CATALOG).0, HUB].map(|hub| Query::Placements { hub, name: None });
+        let questions = [Query::Nodes, Query::Hubs].into_iter().chain(hubs);
         let Some(control) = self.control(life) else { return Ok(()) };
         control.calls.retain(|_, call| {
             !matches!(call, Call::Layout | Call::Leaves(_) | Call::Mends(_) | Call::Settles(_))
@@ -70,7 +70,7 @@ impl World {
     }
 
     /// A part of the layout is here; with the last one, it is followed.
-    pub(super) fn layout_told(&mut self, life: Life, answer: Answer) -> Result<(), Violation> {
+    pub(super) fn layout_told(&mut self, life: Life, answer: QueryResult) -> Result<(), Violation> {
         let (now, mut heard) = (self.monotonic(life.node), BTreeSet::from_iter(self.heard_by(life.node)));
         if let Some(failed) = self.runs_failed() {
             heard.remove(&node_id(failed));
@@ -78,9 +78,9 @@ impl World {
         let Some(control) = self.control(life) else { return Ok(()) };
         let (layout, missing) = &mut control.reading;
         match answer {
-            Answer::Nodes(charter, nodes) => (layout.charter, layout.nodes) = (charter, nodes),
-            Answer::Hubs(hubs) => layout.hubs = hubs,
-            Answer::Placements(placements) => layout.add_placements(placements),
+            QueryResult::Nodes(charter, nodes) => (layout.charter, layout.nodes) = (charter, nodes),
+            QueryResult::Hubs(hubs) => layout.hubs = hubs,
+            QueryResult::Placements(placements) => layout.add_placements(placements),
             _ => {}
         }
         *missing -= 1;
@@ -110,7 +110,7 @@ impl World {
             let goes = held.is_some_and(|replica| !stays(layout, group(partition), replica));
             // Where nobody says in time whether it has left, its group may need it.
             if goes && self.control(life).is_some_and(|control| control.asked_for.insert(partition)) {
-                self.ask_group(life, partition, Asked::Question(Question::Members), Call::Leaves(partition));
+                self.ask_group(life, partition, Asked::Question(Query::Members), Call::Leaves(partition));
             } else if let Some(seated) =
                 kept_or_placed(layout, group(partition), node_id(life.node), held.as_slice())
             {
@@ -128,7 +128,7 @@ impl World {
             });
             self.feed(life, partition, Event::Wanted(wanted))?;
             if !is_to_stay {
-                self.ask_group(life, partition, Asked::Question(Question::Members), Call::Leaves(partition));
+                self.ask_group(life, partition, Asked::Question(Query::Members), Call::Leaves(partition));
             }
         }
         self.mend(life, layout);
@@ -184,7 +184,7 @@ impl World {
         life: Life,
         partition: PartitionId,
         members: &Membership,
-        following: &Following,
+        following: &ReplicationProgress,
     ) -> Result<(), Violation> {
         let Some(process) = self.process(life) else { return Ok(()) };
         if let Some(resident) = process.residents.get_mut(&partition)

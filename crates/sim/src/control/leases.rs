@@ -16,7 +16,7 @@ use platform::clock::Clock as _;
 use server::node::cluster::leader_balance::Around;
 use server::node::cluster::leases::sites::SiteView;
 use server::node::cluster::leases::steps::{self, Known, Raised, Step};
-use server::partition::messages::{Event, Question, Request};
+use server::partition::messages::{Event, Query, Request};
 use server::partition::owner::Owner;
 
 use super::{Asked, Call, group, partition_of};
@@ -63,7 +63,7 @@ impl World {
         control.raising = None;
         let seen = SiteView::new(&control.layout.nodes, heard.into_iter(), &BTreeSet::new());
         control.watch.look(&seen, clock);
-        self.ask_group(life, CATALOG, Asked::Question(Question::Leases), Call::Leases);
+        self.ask_group(life, CATALOG, Asked::Question(Query::Leases), Call::Leases);
         Ok(())
     }
 
@@ -194,7 +194,7 @@ impl World {
             }
             Some(Raised::Over) => {
                 for partition in (0..all).map(PartitionId) {
-                    self.ask_group(life, partition, Asked::Question(Question::Meta), Call::Epoch(partition));
+                    self.ask_group(life, partition, Asked::Question(Query::Meta), Call::Epoch(partition));
                 }
             }
             Some(Raised::Some) | None => control.raising = None,

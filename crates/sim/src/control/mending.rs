@@ -12,7 +12,7 @@ use server::node::cluster::scrubber::{Found, scrub};
 use server::node::cluster::corrupt_replicas::{blank_seat, clear};
 use server::node::layout::Layout;
 use server::partition::core::Halt;
-use server::partition::messages::{Event, Following, Question, Request};
+use server::partition::messages::{Event, ReplicationProgress, Query, Request};
 use server::peers::frame::Raft;
 use storage::GroupKey;
 
@@ -66,7 +66,7 @@ impl World {
         for partition in self.groups() {
             let ailing = self.process(life).and_then(|process| process.ailing(partition));
             if ailing.is_some_and(|(key, harm)| is_to_go(layout, key, harm)) {
-                self.ask_group(life, partition, Asked::Question(Question::Members), Call::Mends(partition));
+                self.ask_group(life, partition, Asked::Question(Query::Members), Call::Mends(partition));
             }
         }
     }
@@ -77,7 +77,7 @@ impl World {
         life: Life,
         partition: PartitionId,
         members: &Membership,
-        following: &Following,
+        following: &ReplicationProgress,
     ) {
         let Some(process) = self.process(life) else { return };
         // A server decides by one layout; here another may have come meanwhile.

@@ -35,7 +35,7 @@ use engine::serving::lease::Lease;
 use engine::serving::seed::Seed;
 use server::node::cluster::leases::steps::Watch;
 use server::node::layout::Layout;
-use server::partition::messages::{Answer, Outcome, Question, Request, Settled};
+use server::partition::messages::{QueryResult, Outcome, Query, Request, Settled};
 
 use self::leases::Raising;
 use self::placing::Placing;
@@ -103,7 +103,7 @@ enum Call {
 #[derive(Debug)]
 enum Asked {
     Request(Request),
-    Question(Question),
+    Question(Query),
 }
 
 /// How the server calls a partition.
@@ -165,7 +165,7 @@ impl World {
                 Reply::Lease(lease) => from_ref(lease),
                 _ => &[],
             },
-            Settled::Answer(Ok(Answer::Leases(leases))) => leases.as_slice(),
+            Settled::Answer(Ok(QueryResult::Leases(leases))) => leases.as_slice(),
             Settled::Reply(_) | Settled::Answer(_) => &[],
         };
         leases.iter().try_for_each(|lease| self.checkers.steps.on_lease(lease))?;
@@ -186,13 +186,13 @@ impl World {
         let call = self.control(life).and_then(|control| control.calls.remove(&call));
         match (call, settled) {
             (Some(Call::Layout), Settled::Answer(Ok(answer))) => self.layout_told(life, answer),
-            (Some(Call::Leases), Settled::Answer(Ok(Answer::Leases(leases)))) => {
+            (Some(Call::Leases), Settled::Answer(Ok(QueryResult::Leases(leases)))) => {
                 self.leases_told(life, leases)
             }
-            (Some(Call::Leaves(partition)), Settled::Answer(Ok(Answer::Members(members, following)))) => {
+            (Some(Call::Leaves(partition)), Settled::Answer(Ok(QueryResult::Members(members, following)))) => {
                 self.leave(life, partition, &members, &following)
             }
-            (Some(Call::Mends(partition)), Settled::Answer(Ok(Answer::Members(members, following)))) => {
+            (Some(Call::Mends(partition)), Settled::Answer(Ok(QueryResult::Members(members, following)))) => {
                 self.mends(life, partition, &members, &following);
                 Ok(())
             }
@@ -204,7 +204,7 @@ impl World {
             }
             (Some(Call::Settles(partition)), Settled::Answer(answer)) => {
                 let told = match &answer {
-                    Ok(Answer::Members(members, following)) => Some((members, following)),
+                    Ok(QueryResult::Members(members, following)) => Some((members, following)),
                     Ok(_) | Err(_) => None,
                 };
                 self.settles(life, partition, told)
@@ -217,7 +217,7 @@ impl World {
                 self.raised(life, partition, reply.as_ref());
                 Ok(())
             }
-            (Some(Call::Epoch(partition)), Settled::Answer(Ok(Answer::Meta(meta)))) => {
+            (Some(Call::Epoch(partition)), Settled::Answer(Ok(QueryResult::Meta(meta)))) => {
                 self.epoch_told(life, partition, meta.epoch.lease);
                 Ok(())
             }

@@ -11,7 +11,7 @@ use engine::id::{HubId, NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
 use server::node::cluster::placer::{has_settled, leads_nowhere, moves, place, shrinks_to_the_unheard};
 use server::node::layout::Layout;
-use server::partition::messages::{Following, Question, Request};
+use server::partition::messages::{ReplicationProgress, Query, Request};
 
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;
@@ -41,7 +41,7 @@ impl World {
         let unsure: BTreeSet<_> = moves.iter().map(|step| partition_of((step.hub, step.partition))).collect();
         control.placing = Placing { moves, unsure: unsure.clone(), changing, ..Placing::default() };
         for partition in unsure {
-            self.ask_group(life, partition, Asked::Question(Question::Members), Call::Settles(partition));
+            self.ask_group(life, partition, Asked::Question(Query::Members), Call::Settles(partition));
         }
     }
 
@@ -50,7 +50,7 @@ impl World {
         &mut self,
         life: Life,
         partition: PartitionId,
-        told: Option<(&Membership, &Following)>,
+        told: Option<(&Membership, &ReplicationProgress)>,
     ) -> Result<(), Violation> {
         let (members, following) = told.unzip();
         self.trace.line(format_args!("{} node {} hears of {partition:?}: {members:?}", self.now, life.node));

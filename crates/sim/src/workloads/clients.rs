@@ -17,7 +17,7 @@ use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{EntityView, InstanceView};
 use engine::time::Timestamp;
 use platform::fault::SimEntropy;
-use server::partition::messages::{Answer, Outcome, Question, Settled, Unavailable};
+use server::partition::messages::{QueryResult, Outcome, Query, Settled, Unavailable};
 
 use super::scripts::{self, Deed, Script};
 use crate::cluster::World;
@@ -212,12 +212,12 @@ impl Client {
 }
 
 /// How an instance or an entity is.
-fn question_about(id: &str) -> Option<Question> {
+fn question_about(id: &str) -> Option<Query> {
     match EntityId::parse(id) {
-        Ok(entity) => Some(Question::Entity { entity, with_state: true }),
+        Ok(entity) => Some(Query::Entity { entity, with_state: true }),
         Err(_) => {
             let instance = InstanceId::parse(id).ok()?;
-            Some(Question::Instance { instance, with_values: true })
+            Some(Query::Instance { instance, with_values: true })
         }
     }
 }
@@ -348,10 +348,10 @@ impl World {
         let (instance, expected) = (client.script.instance.clone(), client.script.expected.clone());
         let done = match settled {
             Settled::Reply(Ok(Outcome::Partition(reply))) => self.replied(&instance, &deed, &reply)?,
-            Settled::Answer(Ok(Answer::Instance(view))) => {
+            Settled::Answer(Ok(QueryResult::Instance(view))) => {
                 self.shown(&instance, view.as_deref(), &expected)?
             }
-            Settled::Answer(Ok(Answer::Entity(view))) => self.ledger_shown(&instance, view.as_deref())?,
+            Settled::Answer(Ok(QueryResult::Entity(view))) => self.ledger_shown(&instance, view.as_deref())?,
             Settled::Reply(Err(why)) | Settled::Answer(Err(why)) => self.unavailable(&instance, &why)?,
             Settled::Reply(Ok(Outcome::Catalog(_))) | Settled::Answer(Ok(_)) => None,
         };

@@ -18,7 +18,7 @@ use prost::Message as _;
 use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::observe::codes;
-use crate::partition::messages::Answer;
+use crate::partition::messages::QueryResult;
 use crate::peers::calls;
 
 /// A longer file is none of these.
@@ -49,14 +49,14 @@ fn hash(answers: &[Bytes]) -> Vec<u8> {
 impl CacheFile {
     fn of(layout: &Layout) -> Self {
         let said = [
-            Answer::Nodes(layout.charter, layout.nodes.clone()),
-            Answer::Hubs(layout.hubs.clone()),
-            Answer::Placements(layout.placements.clone()),
+            QueryResult::Nodes(layout.charter, layout.nodes.clone()),
+            QueryResult::Hubs(layout.hubs.clone()),
+            QueryResult::Placements(layout.placements.clone()),
         ];
         Self::of_answers(said, layout.heard_at)
     }
 
-    fn of_answers(said: impl IntoIterator<Item = Answer>, heard_at: Duration) -> Self {
+    fn of_answers(said: impl IntoIterator<Item = QueryResult>, heard_at: Duration) -> Self {
         let answers: Vec<Bytes> = said.into_iter().map(|answer| calls::answer(&Ok(answer))).collect();
         let heard_at = u64::try_from(heard_at.as_millis()).unwrap_or(u64::MAX);
         Self { hash: hash(&answers), answers, heard_at }
@@ -79,9 +79,9 @@ impl CacheFile {
         let mut layout = Layout { heard_at, is_kept: true, ..Layout::default() };
         for answer in self.answers {
             match calls::read_answer(answer).ok()?.ok()? {
-                Answer::Nodes(charter, nodes) => (layout.charter, layout.nodes) = (charter, nodes),
-                Answer::Hubs(hubs) => layout.hubs = hubs,
-                Answer::Placements(placements) => layout.add_placements(placements),
+                QueryResult::Nodes(charter, nodes) => (layout.charter, layout.nodes) = (charter, nodes),
+                QueryResult::Hubs(hubs) => layout.hubs = hubs,
+                QueryResult::Placements(placements) => layout.add_placements(placements),
                 _ => return None,
             }
         }
@@ -163,7 +163,7 @@ impl Node {
     pub(crate) fn keep_credentials(&self, on_disk: &mut OnDisk, credentials: &[CredentialView]) {
         if self.is_one_of_several() {
             let now =
-                CacheFile::of_answers([Answer::Credentials(credentials.to_vec())], self.platform.clock.wall());
+                CacheFile::of_answers([QueryResult::Credentials(credentials.to_vec())], self.platform.clock.wall());
             let (disk, path) = (&*self.platform.disk, self.credentials_path());
             on_disk.keep(disk, &path, now);
             if on_disk.written.is_none() {
@@ -180,7 +180,7 @@ impl Node {
         drop(self.known().wait_for(|layout| layout.is_kept).await.ok()?);
         let kept = tokio::task::block_in_place(|| CacheFile::read(&*self.platform.disk, &self.credentials_path()));
         match calls::read_answer(kept.ok()??.answers.pop()?).ok()?.ok()? {
-            Answer::Credentials(credentials) => Some(credentials),
+            QueryResult::Credentials(credentials) => Some(credentials),
             _ => None,
         }
     }

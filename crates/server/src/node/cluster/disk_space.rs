@@ -19,7 +19,7 @@ use crate::node::layout::Layout;
 use crate::node::opening::place_of;
 use crate::observe::codes;
 use crate::observe::health::Condition;
-use crate::partition::replica::Seat;
+use crate::partition::replica::ReplicaHandle;
 
 /// The edition from which on a lack of room is heeded: an older node would choose this one again.
 const PASSED_ON_SINCE: u32 = 4;
@@ -44,7 +44,7 @@ impl SpaceShortages {
     }
 
     /// Whether a copy of so many bytes of rows may fit. One that cannot is not begun: it would take the log's room.
-    pub(super) fn admits(&self, seat: &Seat, bytes: u64) -> bool {
+    pub(super) fn admits(&self, seat: &ReplicaHandle, bytes: u64) -> bool {
         let may_fit = free_beside(seat).is_none_or(|free| bytes <= free);
         if !may_fit {
             self.found_none(seat, bytes);
@@ -53,14 +53,14 @@ impl SpaceShortages {
     }
 
     /// A copy has failed, and was thrown away. Its file is larger than its rows, and nobody knows by how much.
-    pub(super) fn failed(&self, seat: &Seat, error: &storage::Error) {
+    pub(super) fn failed(&self, seat: &ReplicaHandle, error: &storage::Error) {
         if matches!(error, storage::Error::Full { .. }) {
             self.found_none(seat, free_beside(seat).unwrap_or(0).saturating_mul(2).max(1));
         }
     }
 
     /// It is told once: the copy is offered every other second.
-    fn found_none(&self, seat: &Seat, needed: u64) {
+    fn found_none(&self, seat: &ReplicaHandle, needed: u64) {
         if self.lacks(seat.key, needed) {
             let (code, hub, partition) = (codes::ROWS_TOO_LARGE.id, seat.hub.0, seat.partition.0);
             tracing::warn!(code, hub, partition, needed, "the disk has no room for the rows of a replica");
@@ -76,7 +76,7 @@ impl SpaceShortages {
     }
 
     /// A copy is whole.
-    pub(super) fn fitted(&self, seat: &Seat) {
+    pub(super) fn fitted(&self, seat: &ReplicaHandle) {
         self.lock().remove(&seat.key);
     }
 
@@ -88,7 +88,7 @@ impl SpaceShortages {
     }
 }
 
-fn free_beside(seat: &Seat) -> Option<u64> {
+fn free_beside(seat: &ReplicaHandle) -> Option<u64> {
     seat.disk.free_bytes(seat.path.parent().unwrap_or(Path::new(""))).ok()
 }
 

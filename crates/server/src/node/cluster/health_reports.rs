@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::node::hub::mismatch;
 use crate::observe::codes::{self, Weight};
 use crate::observe::health::{self, Condition};
-use crate::partition::messages::{Answer, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Query, Unavailable};
 use crate::queued::Trouble;
 
 /// The edition from which on the catalog keeps reports.
@@ -30,8 +30,8 @@ impl Node {
         if !self.keeps_reports() {
             return Ok(Vec::new());
         }
-        match self.ask_catalog(Question::Reports).await? {
-            Answer::Reports(reports) => Ok(reports),
+        match self.ask_catalog(Query::Reports).await? {
+            QueryResult::Reports(reports) => Ok(reports),
             _ => Err(mismatch()),
         }
     }

@@ -14,7 +14,7 @@ use replication::{Membership, ReplicaId};
 
 use crate::node::Node;
 use crate::node::layout::Layout;
-use crate::partition::messages::{Following, Unavailable};
+use crate::partition::messages::{ReplicationProgress, Unavailable};
 
 /// Moves that are begun at once.
 const MOVES_MAX: usize = 16;
@@ -119,7 +119,7 @@ pub fn leads_nowhere(layout: &Layout, step: &Move, leader: Option<NodeId>) -> bo
 
 /// Whether a step only takes replicas away, and leaves no majority that the leader hears. It would never come to its end,
 /// and a replica that has halted is made anew only in a group that has.
-pub fn shrinks_to_the_unheard(layout: &Layout, step: &Move, following: &Following) -> bool {
+pub fn shrinks_to_the_unheard(layout: &Layout, step: &Move, following: &ReplicationProgress) -> bool {
     let placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
     let kept = placed.filter(|it| step.nodes.contains(&it.node));
     let heard = kept.clone().filter(|it| !following.unheard.contains(&it.replica));
@@ -241,7 +241,7 @@ mod tests {
     #[test]
     fn a_group_does_not_shrink_to_a_replica_that_has_halted() {
         let ((layout, _), (hub, partition)) = (group(&[1, 2, 4], &[], &[]), GROUP);
-        let following = Following { unheard: [1].into(), ..Following::default() };
+        let following = ReplicationProgress { unheard: [1].into(), ..ReplicationProgress::default() };
         let waits = |nodes: &[u64]| {
             let nodes = nodes.iter().copied().map(NodeId).collect();
             let step = Move { hub, partition, version: 1, nodes, why: Why::TooMany };

@@ -23,7 +23,7 @@ use crate::node::{HubError, Node, StartError};
 use crate::observe::codes;
 use crate::partition::address::Address;
 use crate::partition::machine::Machine;
-use crate::partition::messages::{Answer, Event, Following, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Event, ReplicationProgress, Query, Unavailable};
 use crate::partition::mutants;
 use crate::partition::replica::MembersWanted;
 
@@ -285,12 +285,12 @@ impl Node {
     }
 
     /// Whether a replica that has left may be removed: one that has what its leader has lost waits for a person.
-    async fn can_spare(&self, replica: &Address, following: Following) -> bool {
+    async fn can_spare(&self, replica: &Address, following: ReplicationProgress) -> bool {
         self.config.placement.discard_forked || replica.compare(following.position).await == Ok(true)
     }
 
     /// [`Self::members_following`], where there is a leader that answers at once: nobody here waits for an election.
-    pub(super) async fn members_soon(&self, group: (HubId, PartitionId)) -> Option<(Membership, Following)> {
+    pub(super) async fn members_soon(&self, group: (HubId, PartitionId)) -> Option<(Membership, ReplicationProgress)> {
         self.leader_of(group)?;
         tokio::time::timeout(MEMBERS_WAIT, self.members_following(group)).await.ok()?.ok()
     }
@@ -299,10 +299,10 @@ impl Node {
     pub(crate) async fn members_following(
         &self,
         (hub, partition): (HubId, PartitionId),
-    ) -> Result<(Membership, Following), Unavailable> {
+    ) -> Result<(Membership, ReplicationProgress), Unavailable> {
         let member = self.member_of(hub, partition)?;
-        match member.route.ask(&self.catalog_admission, Question::Members, None).await? {
-            Answer::Members(members, following) => Ok((members, following)),
+        match member.route.ask(&self.catalog_admission, Query::Members, None).await? {
+            QueryResult::Members(members, following) => Ok((members, following)),
             _ => Err(mismatch()),
         }
     }

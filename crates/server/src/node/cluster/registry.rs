@@ -11,18 +11,18 @@ use super::snapshots;
 use crate::partition::address::Address;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
-use crate::partition::replica::Seat;
+use crate::partition::replica::ReplicaHandle;
 use crate::peers::frame::{Frame, Kind, Leads, Raft};
 
 /// See the file's header. Clones share one table.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ReplicaRegistry(Arc<Mutex<Table>>);
 
-type Table = BTreeMap<(HubId, PartitionId), (Arc<Seat>, Address)>;
+type Table = BTreeMap<(HubId, PartitionId), (Arc<ReplicaHandle>, Address)>;
 
 impl ReplicaRegistry {
     /// A replica runs here from now on.
-    pub(crate) fn put(&self, seat: Arc<Seat>, address: Address) {
+    pub(crate) fn put(&self, seat: Arc<ReplicaHandle>, address: Address) {
         let place = (seat.hub, seat.partition);
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(place, (seat, address));
     }
@@ -33,14 +33,14 @@ impl ReplicaRegistry {
     }
 
     /// None of a hub's do any longer.
-    pub(crate) fn take_hub(&self, hub: HubId) -> Vec<Arc<Seat>> {
+    pub(crate) fn take_hub(&self, hub: HubId) -> Vec<Arc<ReplicaHandle>> {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let places: Vec<_> = table.keys().filter(|place| place.0 == hub).copied().collect();
         places.iter().filter_map(|place| table.remove(place)).map(|(seat, _)| seat).collect()
     }
 
     /// All of them.
-    pub(crate) fn all(&self) -> Vec<(Arc<Seat>, Address)> {
+    pub(crate) fn all(&self) -> Vec<(Arc<ReplicaHandle>, Address)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
@@ -50,7 +50,7 @@ impl ReplicaRegistry {
     }
 
     /// The replica of a partition that is here.
-    pub(crate) fn get(&self, hub: HubId, partition: PartitionId) -> Option<(Arc<Seat>, Address)> {
+    pub(crate) fn get(&self, hub: HubId, partition: PartitionId) -> Option<(Arc<ReplicaHandle>, Address)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&(hub, partition)).cloned()
     }
 
@@ -80,7 +80,7 @@ impl ReplicaRegistry {
     }
 }
 
-fn deliver((seat, address): (&Seat, &Address), from: NodeId, message: Raft) {
+fn deliver((seat, address): (&ReplicaHandle, &Address), from: NodeId, message: Raft) {
     if message.lineage != seat.key.lineage || message.to != seat.key.replica {
         return;
     }

@@ -24,9 +24,9 @@ use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::place_of;
 use crate::observe::codes;
-use crate::partition::messages::Following;
+use crate::partition::messages::ReplicationProgress;
 use crate::partition::mutants;
-use crate::partition::replica::Seat;
+use crate::partition::replica::ReplicaHandle;
 
 /// What is left of a partition's replicas must have a majority that can lose one.
 const OTHERS_MIN: usize = 2;
@@ -154,7 +154,7 @@ impl Node {
     }
 }
 
-fn harm_of(seat: &Seat) -> Option<ReplicaFault> {
+fn harm_of(seat: &ReplicaHandle) -> Option<ReplicaFault> {
     match (seat.is_damaged(), seat.has_halted()) {
         (true, true) => Some(ReplicaFault::Halted),
         (true, false) => Some(ReplicaFault::Damaged),
@@ -179,7 +179,7 @@ pub fn next_step(
     key: GroupKey,
     harm: ReplicaFault,
     members: &Membership,
-    following: &Following,
+    following: &ReplicationProgress,
 ) -> Option<Step> {
     let place @ (hub, partition) = place_of(key);
     match (harm, stays(layout, place, key.replica)) {
@@ -195,7 +195,7 @@ pub fn next_step(
 
 /// Whether a replica that works has to stay, because another may not. That one could not be given up after it, nor the
 /// group do without this one.
-fn is_needed(following: &Following, replica: u64) -> bool {
+fn is_needed(following: &ReplicationProgress, replica: u64) -> bool {
     following.unheard.iter().any(|other| *other != replica)
         && !mutants::active("given-up-beside-a-halted-replica")
 }
@@ -268,7 +268,7 @@ mod tests {
         let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
         let members = Membership::of_voters([1, 2, 3].map(ReplicaId));
         let goes = |harm, unheard: u64| {
-            let following = Following { unheard: [unheard].into(), ..Following::default() };
+            let following = ReplicationProgress { unheard: [unheard].into(), ..ReplicationProgress::default() };
             next_step(&layout, key, harm, &members, &following).is_some()
         };
         assert!(!goes(ReplicaFault::Rot, 2) && !goes(ReplicaFault::Damaged, 2), "the second may have halted");

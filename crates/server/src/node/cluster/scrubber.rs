@@ -12,7 +12,7 @@ use storage::Tables;
 use super::ReplicaRegistry;
 use crate::observe::codes;
 use crate::observe::metrics::LogMetrics;
-use crate::partition::replica::Seat;
+use crate::partition::replica::ReplicaHandle;
 
 /// What one step reads. A checkpoint may wait for as much.
 const STEP_BYTES: usize = 512 << 10;
@@ -28,7 +28,7 @@ pub(in crate::node) struct Scrubber {
     metrics: LogMetrics,
     interval: Duration,
     /// Replicas that this pass is not through with, and from which key on the last of them is to be read.
-    left: Vec<Arc<Seat>>,
+    left: Vec<Arc<ReplicaHandle>>,
     from: Vec<u8>,
     /// When the next step is due, by the monotonic clock.
     due_at: Duration,
@@ -71,7 +71,7 @@ impl Scrubber {
     }
 
     /// From where to go on in this replica's rows. The first damage ends that: no key behind it can be trusted to lead on.
-    fn read(&self, seat: &Seat, from: Vec<u8>) -> Option<Vec<u8>> {
+    fn read(&self, seat: &ReplicaHandle, from: Vec<u8>) -> Option<Vec<u8>> {
         let tables = seat.tables().filter(|_| !seat.has_halted())?;
         let (hub, partition) = (seat.hub.0, seat.partition.0);
         match scrub(&tables, from) {
@@ -133,11 +133,11 @@ mod tests {
 
     use super::*;
     use crate::partition::address::Address;
-    use crate::partition::runner::tray::Tray;
+    use crate::partition::runner::handle::RunnerHandle;
     use crate::peers::links::Links;
 
     /// A replica among `seats` with one row and no pages in memory; these bytes of its file cannot be read.
-    fn seated(seats: &ReplicaRegistry, partition: u32, bad: std::ops::Range<u64>) -> (Arc<Seat>, Arc<Tables>) {
+    fn seated(seats: &ReplicaRegistry, partition: u32, bad: std::ops::Range<u64>) -> (Arc<ReplicaHandle>, Arc<Tables>) {
         let (disk, path) = (Arc::new(SimDisk::new(1)), Path::new("/data/p.redb"));
         let options = Options { cache_bytes: 0, ..Options::default() };
         let tables = Arc::new(Tables::open(disk.clone(), path, options.clone()).expect("a new file"));
@@ -146,9 +146,9 @@ mod tests {
         assert!(disk.fail_reads(path, bad));
         let key = GroupKey { partition: (1 << 32) + u64::from(partition), lineage: 1, replica: 1 };
         let (place, disk): (_, Arc<dyn platform::Disk>) = ((HubId(1), PartitionId(partition)), disk);
-        let seat = Arc::new(Seat::new(place, key, (path.to_owned(), options), (disk, Links::none())));
+        let seat = Arc::new(ReplicaHandle::new(place, key, (path.to_owned(), options), (disk, Links::none())));
         seat.holds(&tables);
-        seats.put(Arc::clone(&seat), Address::new(Tray::default(), 1));
+        seats.put(Arc::clone(&seat), Address::new(RunnerHandle::default(), 1));
         (seat, tables)
     }
 

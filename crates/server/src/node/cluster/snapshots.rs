@@ -23,7 +23,7 @@ use crate::partition::address::Address;
 use crate::partition::core::Halt;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
-use crate::partition::replica::Seat;
+use crate::partition::replica::ReplicaHandle;
 use crate::peers::frame::{self, SnapshotBegin, SnapshotEnd, Kind, Row, RowsTaken};
 use crate::peers::links::Lane;
 
@@ -48,7 +48,7 @@ pub enum Job {
     /// The rows that a replica needs cannot be read at all.
     Failed {
         /// The replica here.
-        seat: Arc<Seat>,
+        seat: Arc<ReplicaHandle>,
         /// The replica that needs them.
         to: u64,
         /// Who takes part.
@@ -78,7 +78,7 @@ pub enum Job {
 #[derive(Debug)]
 pub struct Send {
     /// The replica here.
-    pub seat: Arc<Seat>,
+    pub seat: Arc<ReplicaHandle>,
     /// The replica that needs them.
     pub to: u64,
     /// As they are now.
@@ -90,7 +90,7 @@ pub struct Send {
 /// Rows cannot be read for another replica. If they are damaged, where the partition itself may never read, another voter
 /// is to lead, and has them copied; this one is replaced after that. It does not halt: its vote may be needed until then,
 /// and no bad row is used.
-fn make_way(seats: &ReplicaRegistry, seat: &Seat, members: &Membership, why: &Halt) {
+fn make_way(seats: &ReplicaRegistry, seat: &ReplicaHandle, members: &Membership, why: &Halt) {
     let code = why.storage().map_or(codes::UNAVAILABLE.id, storage::Error::code);
     tracing::error!(code, error = %why, "rows cannot be read for another replica");
     if !why.is_damage() {
@@ -120,7 +120,7 @@ struct Sending {
 struct Receiving {
     from: NodeId,
     copy: u64,
-    seat: Arc<Seat>,
+    seat: Arc<ReplicaHandle>,
     address: Address,
     file: SnapshotWriter,
     applied: Applied,
@@ -133,7 +133,7 @@ struct Receiving {
 #[derive(Debug)]
 struct Resting {
     until: Duration,
-    seat: Arc<Seat>,
+    seat: Arc<ReplicaHandle>,
     to: u64,
     /// Its node, if it only waits for one of the long copies that go there to end.
     behind: Option<NodeId>,
@@ -263,7 +263,7 @@ impl SnapshotTransfers {
         self.rest(send.seat, send.to, None);
     }
 
-    fn rest(&mut self, seat: Arc<Seat>, to: u64, behind: Option<NodeId>) {
+    fn rest(&mut self, seat: Arc<ReplicaHandle>, to: u64, behind: Option<NodeId>) {
         self.resting.push(Resting { until: self.clock.monotonic() + REST, seat, to, behind });
     }
 
@@ -435,7 +435,7 @@ impl Receiving {
     fn begin(
         from: NodeId,
         copy: u64,
-        (seat, address): (&Arc<Seat>, Address),
+        (seat, address): (&Arc<ReplicaHandle>, Address),
         begin: &SnapshotBegin,
         room: &SpaceShortages,
     ) -> Option<Self> {

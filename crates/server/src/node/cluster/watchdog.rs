@@ -2,7 +2,7 @@
 //!
 //! A disk that hangs gives no error, and its node goes on answering others: nobody would miss it. So whoever may wait
 //! for the disk has a pulse, and this task, which never does, looks at them. Not here: what a replica does about it
-//! (`partition::replica::office`), and other nodes (`peer_handler`).
+//! (`partition::replica::leadership`), and other nodes (`peer_handler`).
 
 use std::future::poll_fn;
 use std::pin::pin;

@@ -6,23 +6,23 @@
 //! what it knows is committed, and yet others may have gone on without it. A lone voter asks nobody.
 
 pub(super) mod moves;
-pub(super) mod questions;
+pub(super) mod queries;
 
-use super::core::{Halt, Partition, Room};
-use super::leader::Held;
-use super::messages::{Answer, Outputs, Question, Settled, Ticket, Unavailable};
+use super::core::{Halt, Partition, LogSpace};
+use super::leader::AwaitingCommit;
+use super::messages::{QueryResult, Outputs, Query, Settled, Ticket, Unavailable};
 use super::mutants;
 
 impl Partition {
     pub(super) fn on_questioned(
         &mut self,
-        question: &Question,
+        question: &Query,
         ticket: Ticket,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
         if self.leader.is_none() {
             let answer = match question {
-                Question::Here(_) if self.keeps_rows() => {
+                Query::Here(_) if self.keeps_rows() => {
                     within(question, self.answer_or_refuse(question, ticket, outputs)?)
                 }
                 _ => Err(Unavailable::NotLeading),
@@ -30,7 +30,7 @@ impl Partition {
             outputs.settled.push((ticket, Settled::Answer(answer)));
             return Ok(());
         }
-        if self.room == Room::None && self.applied.index > self.committed.index {
+        if self.room == LogSpace::None && self.applied.index > self.committed.index {
             // It would see what cannot be made durable, and nobody knows for how long.
             outputs.settled.push((ticket, Settled::Answer(Err(Unavailable::DiskFull))));
             return Ok(());
@@ -46,7 +46,7 @@ impl Partition {
         let alone = self.group.is_lone_voter() || mutants::active("read-without-quorum");
         let Some(leader) = &mut self.leader else { return Ok(()) };
         if alone {
-            leader.hold(self.applied.index, Held::Settle(ticket, Settled::Answer(Ok(answer))));
+            leader.hold(self.applied.index, AwaitingCommit::Settle(ticket, Settled::Answer(Ok(answer))));
             return Ok(());
         }
         leader.reads.insert(ticket, answer);
@@ -56,10 +56,10 @@ impl Partition {
     /// Nobody holds the ticket yet, so a halt would not tell it.
     fn answer_or_refuse(
         &mut self,
-        question: &Question,
+        question: &Query,
         ticket: Ticket,
         outputs: &mut Outputs,
-    ) -> Result<Answer, Halt> {
+    ) -> Result<QueryResult, Halt> {
         self.answer(question).inspect_err(|halt| {
             outputs.settled.push((ticket, Settled::Answer(Err(self.why_not(halt.to_string())))));
         })
@@ -73,13 +73,13 @@ impl Partition {
         let Some(leader) = &mut self.leader else { return };
         if let Some(answer) = leader.reads.remove(&Ticket(id)) {
             // At least what the answer saw; more only where more is held already.
-            leader.hold(self.applied.index, Held::Settle(Ticket(id), Settled::Answer(Ok(answer))));
+            leader.hold(self.applied.index, AwaitingCommit::Settle(Ticket(id), Settled::Answer(Ok(answer))));
         }
     }
 }
 
 /// The answer, if whoever asks has room for it.
-fn within(question: &Question, answer: Answer) -> Result<Answer, Unavailable> {
+fn within(question: &Query, answer: QueryResult) -> Result<QueryResult, Unavailable> {
     match (answer.bytes(), question.bytes_max()) {
         (bytes, Some(bytes_max)) if bytes > bytes_max => Err(Unavailable::TooLarge { bytes, bytes_max }),
         _ => Ok(answer),

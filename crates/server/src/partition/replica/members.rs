@@ -80,7 +80,7 @@ enum Step {
 
 /// What a leader knows when it looks for the next step.
 #[derive(Debug)]
-struct Sight<'a> {
+struct LeaderView<'a> {
     members: &'a Membership,
     wanted: &'a MembersWanted,
     own: ReplicaId,
@@ -171,7 +171,7 @@ impl Partition {
         let (silent, mut ready): (BTreeSet<_>, _) =
             members.members().into_iter().partition(|member| self.group.is_silent(*member));
         ready.retain(|member| self.group.has_caught_up(*member) && !self.was_asked_in_vain(*member));
-        let mut steps = Sight { members, wanted, own, silent, ready }.steps();
+        let mut steps = LeaderView { members, wanted, own, silent, ready }.steps();
         // It will be heard in a moment, or be silent.
         steps.retain(|step| !matches!(step, Step::HandOver(heir) if !self.group.has_heard(*heir)));
         self.take_first(steps)
@@ -197,7 +197,7 @@ impl Partition {
     }
 }
 
-impl Sight<'_> {
+impl LeaderView<'_> {
     /// What to try, the best first.
     fn steps(&self) -> Vec<Step> {
         // Whoever leads ends a change that is under way.
@@ -343,8 +343,8 @@ mod tests {
     }
 
     /// Replica 1 leads, and all follow.
-    fn sight<'a>(members: &'a Membership, wanted: &'a MembersWanted) -> Sight<'a> {
-        Sight { members, wanted, own: ReplicaId(1), silent: set(&[]), ready: members.members() }
+    fn sight<'a>(members: &'a Membership, wanted: &'a MembersWanted) -> LeaderView<'a> {
+        LeaderView { members, wanted, own: ReplicaId(1), silent: set(&[]), ready: members.members() }
     }
 
     fn step(voters: &[u64], learners: &[u64], wanted: &[u64]) -> Vec<Step> {
@@ -416,7 +416,7 @@ mod tests {
         const OLD: u64 = ReplicaId::WITNESSES_FROM + 3;
         const NEW: u64 = ReplicaId::WITNESSES_FROM + 5;
         let ways = |members: Membership, wanted: &[u64], silent: &[u64]| {
-            Sight { silent: set(silent), ..sight(&members, &only(wanted)) }.without_the_silent()
+            LeaderView { silent: set(silent), ..sight(&members, &only(wanted)) }.without_the_silent()
         };
         let (comes, goes) = (Voter(ReplicaId(4)), Remove(ReplicaId(2)));
         assert_eq!(ways(members(&[1, 2, OLD], &[4, NEW]), &[1, 4, NEW], &[2]), change(&[comes, goes]));
@@ -434,7 +434,7 @@ mod tests {
     #[test]
     fn a_leader_is_replaced_by_way_of_four_voters_only_where_no_other_can_lead() {
         let (members, wanted) = (members(&[1, 2, 3], &[4]), only(&[2, 3, 4]));
-        let steps = |ready| Sight { ready: set(ready), ..sight(&members, &wanted) }.steps();
+        let steps = |ready| LeaderView { ready: set(ready), ..sight(&members, &wanted) }.steps();
         assert_eq!(steps(&[2, 3]), [], "the fourth gets its rows first");
         assert_eq!(steps(&[3, 4]), hand_overs(&[3]));
         assert_eq!(steps(&[4]), change(&[MemberChange::Voter(ReplicaId(4))]));
@@ -472,7 +472,7 @@ mod tests {
         );
         let members = members(&[1, 2, 3], &[4]);
         let ways = [removal(ReplicaId(1)), Step::Change(vec![MemberChange::Learner(ReplicaId(5))])];
-        assert_eq!(Sight { own: ReplicaId(2), ..sight(&members, &wanted) }.steps(), ways);
+        assert_eq!(LeaderView { own: ReplicaId(2), ..sight(&members, &wanted) }.steps(), ways);
         assert_eq!(sight(&members, &wanted).steps(), hand_overs(&[2, 3]));
     }
 
@@ -485,7 +485,7 @@ mod tests {
     #[test]
     fn a_silent_voter_goes_first_where_the_one_in_the_way_cannot_be_spared_beside_it() {
         let wanted = MembersWanted { in_the_way: [(ReplicaId(3), ReplicaId(4))].into(), ..only(&[4]) };
-        let steps = Sight { silent: set(&[2]), ..sight(&members(&[1, 2, 3], &[4]), &wanted) }.steps();
+        let steps = LeaderView { silent: set(&[2]), ..sight(&members(&[1, 2, 3], &[4]), &wanted) }.steps();
         assert_eq!(
             (steps.first(), steps.last()),
             (Some(&removal(ReplicaId(3))), Some(&removal(ReplicaId(2))))

@@ -3,19 +3,19 @@
 //!
 //! Not here: the consensus itself (`replication`), and sessions between nodes (`peers`).
 
-mod agreement;
+mod consistency;
 #[cfg(test)]
-mod agreement_tests;
+mod consistency_tests;
 pub mod backpressure;
 pub(super) mod committing;
 pub mod freshness;
-pub mod looking;
+pub mod stale_reads;
 mod members;
-mod office;
-mod seat;
+mod leadership;
+mod handle;
 pub(super) mod timeline;
 pub(super) mod tuning;
 
 pub use self::members::{MembersWanted, Pace};
-pub use self::seat::Seat;
-pub use office::ASIDE_TICKS;
+pub use self::handle::ReplicaHandle;
+pub use leadership::ASIDE_TICKS;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use engine::id::LogId;
 use prost::Message;
 
-use crate::partition::core::{Partition, Room};
+use crate::partition::core::{Partition, LogSpace};
 
 /// Epochs with commands that are kept. Of a replica that has missed more nothing is known.
 const SPANS_MAX: usize = 32;
@@ -59,7 +59,7 @@ impl Partition {
     pub fn is_spare(&mut self, leaders: &storage::Applied) -> bool {
         // After a start its log tells what is committed only behind a sync. Where none will come, what is known has to do.
         let known = self.committing.entries().last().map_or(self.committed.index, |entry| entry.id.index);
-        let is_judged = known >= self.group.commit() || self.halted.is_some() || self.room == Room::None;
+        let is_judged = known >= self.group.commit() || self.halted.is_some() || self.room == LogSpace::None;
         !self.compare(leaders) && !self.group.is_forked() && is_judged
     }
 

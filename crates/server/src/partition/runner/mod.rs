@@ -2,11 +2,11 @@
 //! effects, and gives the records of all of them to the log together.
 //!
 //! Nothing is decided here. A runner holds several partitions, in slots; they share nothing but whoever
-//! does its work: one thread at a time (`tray`). Not here: one partition and who waits for it (`resident`).
+//! does its work: one thread at a time (`handle`). Not here: one partition and who waits for it (`hosted_replica`).
 
-mod resident;
+mod hosted_replica;
 mod slices;
-pub mod tray;
+pub mod handle;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use engine::time::Timestamp;
 
-use self::resident::{Company, Resident, Waiter, Waits};
+use self::hosted_replica::{Company, HostedReplica, Waiter, Waits};
 use self::slices::Slices;
 use super::address::{Delivery, MailFlow};
 use super::clock::{AgreedTime, StampClock};
 use super::mailbox::Mailbox;
-use super::messages::{Event, Question, Unavailable};
+use super::messages::{Event, Query, Unavailable};
 use super::replica::Pace;
 
 /// One tick of the groups' clock: a leader is heard of every two, and missed after ten to twenty.
@@ -34,7 +34,7 @@ const MANY: usize = 16;
 #[derive(Debug)]
 pub struct Runner {
     /// Each apart: they are large, and a tree's nodes are half empty.
-    residents: BTreeMap<u64, Box<Resident>>,
+    residents: BTreeMap<u64, Box<HostedReplica>>,
     /// What each of them waits for. Apart, since it is gone through each time, and they are large.
     waits: BTreeMap<u64, Waits>,
     clock: StampClock,
@@ -178,14 +178,14 @@ impl Runner {
 
     /// Gives one delivery to its partition; the slot, if it is to be settled.
     fn deliver(
-        (residents, waits): (&mut BTreeMap<u64, Box<Resident>>, &mut BTreeMap<u64, Waits>),
+        (residents, waits): (&mut BTreeMap<u64, Box<HostedReplica>>, &mut BTreeMap<u64, Waits>),
         delivery: Delivery,
         now: Timestamp,
     ) -> Option<u64> {
         match delivery {
             Delivery::Adopt { slot, resident } => {
                 let (partition, outside) = *resident;
-                residents.insert(slot, Box::new(Resident::new(partition, outside)));
+                residents.insert(slot, Box::new(HostedReplica::new(partition, outside)));
                 residents.get_mut(&slot)?.hear(Event::Woke, now);
                 Some(slot)
             }
@@ -220,7 +220,7 @@ impl Runner {
                     None
                 }
                 Some(resident) => {
-                    if let Question::Fitness(fitness) = &mut *question {
+                    if let Query::Fitness(fitness) = &mut *question {
                         resident.outside.judge(fitness);
                     }
                     let ticket = resident.ticket(Waiter::Answer(waiting));

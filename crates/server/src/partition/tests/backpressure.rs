@@ -47,7 +47,7 @@ fn count(solo: &Solo, why_not: Option<&Unavailable>) -> usize {
 #[test]
 fn commands_wait_for_a_checkpoint_that_is_far_behind_and_reads_do_not() {
     let (mut solo, stored) = ahead();
-    solo.feed(Event::Questioned { question: Question::Counts, ticket: Ticket(99) });
+    solo.feed(Event::Questioned { question: Query::Counts, ticket: Ticket(99) });
     assert!(matches!(solo.settled.pop(), Some(Settled::Answer(Ok(_)))));
     solo.feed(stored);
     assert_eq!(count(&solo, None), STARTS);

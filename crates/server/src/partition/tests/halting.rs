@@ -1,6 +1,6 @@
 //! A replica that halts, or cannot read its rows for another, leaves nobody waiting.
 //!
-//! Not here: why it halts (`storage`), and who leads then (`agreement_tests`).
+//! Not here: why it halts (`storage`), and who leads then (`consistency_tests`).
 
 use super::*;
 use crate::node::cluster::snapshots::{SnapshotTransfers, Job};
@@ -28,7 +28,7 @@ fn who_asks_for_what_cannot_be_read_hears_that_the_partition_has_halted() {
 
 #[test]
 fn so_does_who_only_reads() {
-    let question = || Question::History { instance: order(), after: 0, limit: 100 };
+    let question = || Query::History { instance: order(), after: 0, limit: 100 };
     let told = told(|_| Event::Questioned { question: question(), ticket: Ticket(8) });
     assert!(matches!(told[..], [(Ticket(8), Settled::Answer(Err(Unavailable::Halted(_))))]), "{told:?}");
 }
@@ -38,7 +38,7 @@ fn a_leader_whose_rows_are_too_damaged_to_begin_a_copy_makes_way() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = with_stored_history(&disk);
     assert!(disk.fail_reads(Path::new(TABLES), 1..u64::MAX));
-    let (tray, seats) = (Tray::default(), ReplicaRegistry::default());
+    let (tray, seats) = (RunnerHandle::default(), ReplicaRegistry::default());
     let outside = outside(&tray);
     seats.put(Arc::clone(&outside.seat), outside.address.clone());
     outside.carry(&mut solo.partition, [2].into_iter());

@@ -3,7 +3,7 @@
 mod backpressure;
 mod editions;
 mod halting;
-mod offices;
+mod leadership;
 mod owners;
 mod pages;
 
@@ -31,14 +31,14 @@ use super::core::{Partition, Parts, Tuning};
 use super::machine::Machine;
 use super::mailbox::Mailbox;
 use super::messages::{
-    Answer, Event, Outcome, Outputs, Perform, Question, Request, Settled, Ticket, Unavailable,
+    QueryResult, Event, Outcome, Outputs, Perform, Query, Request, Settled, Ticket, Unavailable,
 };
 #[cfg(feature = "mutants")]
 use super::mutants;
-use super::outside::Outside;
+use super::executor::EffectExecutor;
 use super::owner::Owner;
-use super::replica::Seat;
-use super::runner::tray::Tray;
+use super::replica::ReplicaHandle;
+use super::runner::handle::RunnerHandle;
 use crate::dispatch::{
     self, Claims, Dispatch, Ended, Grant, Item, Measure, Offer, PerKind, TokenKey, Work, Worker, WorkerStream,
 };
@@ -228,10 +228,10 @@ impl Solo {
 
     fn status(&mut self) -> Option<StatusName> {
         self.settled.clear();
-        let question = Question::Instance { instance: order(), with_values: true };
+        let question = Query::Instance { instance: order(), with_values: true };
         self.feed(Event::Questioned { question, ticket: Ticket(1) });
         match self.settled.pop() {
-            Some(Settled::Answer(Ok(Answer::Instance(found)))) => found.map(|found| found.status),
+            Some(Settled::Answer(Ok(QueryResult::Instance(found)))) => found.map(|found| found.status),
             other => panic!("no answer but {other:?}"),
         }
     }
@@ -382,7 +382,7 @@ fn a_rotten_row_under_a_turn_halts_the_partition_and_tells_those_who_wait() {
     let mut solo = with_stored_history(&disk);
     rot_history(&disk);
     let mut outputs = Outputs::default();
-    let question = Question::Instance { instance: order(), with_values: false };
+    let question = Query::Instance { instance: order(), with_values: false };
     let raised = Command::RaiseEvent(RaiseEvent { instance: "order-1".to_owned(), ..Default::default() });
     let request = Request::Partition(raised);
     solo.partition.step(Event::asked(request, Some(Ticket(8))), solo.now, &mut outputs);
@@ -391,7 +391,7 @@ fn a_rotten_row_under_a_turn_halts_the_partition_and_tells_those_who_wait() {
 
     let work = Work::Turn { instance: order() };
     let (_worker, grant) = slot_for(&work);
-    let tray = Tray::default();
+    let tray = RunnerHandle::default();
     let outside = outside(&tray);
     outside.hand_out(&mut solo.partition, &work, grant, solo.now);
     let mut heard = Vec::new();
@@ -408,13 +408,13 @@ fn a_rotten_row_under_a_turn_halts_the_partition_and_tells_those_who_wait() {
 }
 
 /// The outside of a partition of no hub, reached at `tray`.
-fn outside(tray: &Tray) -> Outside {
+fn outside(tray: &RunnerHandle) -> EffectExecutor {
     let disk: Arc<dyn platform::Disk> = Arc::new(SimDisk::new(1));
     let place = (HubId(1), PartitionId(0));
     let address = Address::new(tray.clone(), 1);
-    Outside {
+    EffectExecutor {
         partition: PartitionId(0),
-        seat: Arc::new(Seat::new(place, KEY, (TABLES.into(), Default::default()), (disk, Links::none()))),
+        seat: Arc::new(ReplicaHandle::new(place, KEY, (TABLES.into(), Default::default()), (disk, Links::none()))),
         copies: Mailbox::default(),
         lead: Lead::new(place, address.clone(), Gateway::alone("")),
         address,
@@ -490,7 +490,7 @@ fn a_command_is_not_answered_before_it_is_durable() {
     });
     let request = Request::Partition(start);
     solo.partition.step(Event::asked(request, Some(Ticket(9))), solo.now, &mut outputs);
-    let question = Question::Instance { instance: order(), with_values: false };
+    let question = Query::Instance { instance: order(), with_values: false };
     solo.partition.step(Event::Questioned { question, ticket: Ticket(10) }, solo.now, &mut outputs);
     solo.partition.settle(solo.now, &mut outputs);
     assert!(outputs.settled.is_empty(), "neither the start nor a read of it may be answered yet");
@@ -517,7 +517,7 @@ fn what_was_decided_before_the_process_stood_still_does_not_leave_after_its_leas
     };
     let request = Request::Partition(Command::StartOrchestration(start));
     solo.partition.step(Event::asked(request, Some(Ticket(9))), solo.now, &mut outputs);
-    let question = Question::Instance { instance: order(), with_values: false };
+    let question = Query::Instance { instance: order(), with_values: false };
     solo.partition.step(Event::Questioned { question, ticket: Ticket(10) }, solo.now, &mut outputs);
     solo.partition.settle(solo.now, &mut outputs);
     let number = outputs.log.last().expect("records to write").number;
@@ -561,7 +561,7 @@ fn who_waits_on_a_full_disk_is_told_and_the_work_goes_on_when_there_is_room() {
     let request = Request::Partition(Command::StartOrchestration(start));
     solo.partition.step(Event::asked(request, Some(Ticket(9))), solo.now, &mut outputs);
     solo.partition.step(Event::DiskFull(true), solo.now, &mut outputs);
-    let question = Question::Instance { instance: order(), with_values: false };
+    let question = Query::Instance { instance: order(), with_values: false };
     solo.partition.step(Event::Questioned { question, ticket: Ticket(10) }, solo.now, &mut outputs);
     let told: Vec<_> = outputs.settled.drain(..).map(|(_, settled)| settled).collect();
     assert!(

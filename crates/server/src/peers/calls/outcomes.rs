@@ -1,6 +1,6 @@
 //! What came of a command, and why there is no answer.
 //!
-//! Not here: answers to questions (`answers`).
+//! Not here: answers to questions (`query_results`).
 
 use bytes::Bytes;
 use engine::catalog::encoding::WireReply as CatalogReply;

@@ -26,7 +26,7 @@ use engine::partition::view::{
 
 use super::*;
 use crate::dispatch::{Filter, Fitness, Needed};
-use crate::partition::messages::{Answer, Following, Outcome, Question, Unavailable};
+use crate::partition::messages::{QueryResult, ReplicationProgress, Outcome, Query, Unavailable};
 
 fn at(seconds: i64) -> Timestamp {
     Timestamp::new(seconds, 7)
@@ -179,7 +179,7 @@ fn child() -> Child {
     child
 }
 
-fn questions() -> Vec<Question> {
+fn questions() -> Vec<Query> {
     let filter = InstancesFilter {
         statuses: StatusName::ALL.to_vec(),
         created_from: Some(at(1)),
@@ -187,42 +187,42 @@ fn questions() -> Vec<Question> {
         prefix: "or".to_owned(),
     };
     let kind = |kind| EntitiesFilter { kind, modified_to: Some(at(3)), ..EntitiesFilter::default() };
-    let entities = |filter| Question::Entities { filter, after: Some(entity("@c@d")), limit: 9 };
+    let entities = |filter| Query::Entities { filter, after: Some(entity("@c@d")), limit: 9 };
     vec![
-        Question::Instance { instance: instance("a"), with_values: true },
-        Question::Instances { filter, after: Some(instance("b")), limit: 65_536 },
-        Question::History { instance: instance("a"), after: u64::MAX, limit: 0 },
-        Question::Children { instance: instance("a"), after: Some(child().step), limit: 2 },
-        Question::Finished { span: at(1)..at(2), after: Some((at(1), instance("x"))), limit: 1 },
-        Question::Finished { span: at(1)..Timestamp::MAX, after: None, limit: 1 },
-        Question::Entity { entity: entity("@c@d"), with_state: false },
+        Query::Instance { instance: instance("a"), with_values: true },
+        Query::Instances { filter, after: Some(instance("b")), limit: 65_536 },
+        Query::History { instance: instance("a"), after: u64::MAX, limit: 0 },
+        Query::Children { instance: instance("a"), after: Some(child().step), limit: 2 },
+        Query::Finished { span: at(1)..at(2), after: Some((at(1), instance("x"))), limit: 1 },
+        Query::Finished { span: at(1)..Timestamp::MAX, after: None, limit: 1 },
+        Query::Entity { entity: entity("@c@d"), with_state: false },
         entities(kind(EntitiesKind::WithState)),
         entities(kind(EntitiesKind::All)),
         entities(kind(EntitiesKind::Stuck)),
-        Question::Locks { after: Some(entity("@c@d")), limit: 3 },
-        Question::Counts,
-        Question::Within(9, Box::new(Question::Counts)),
-        Question::Schedule { name: "nightly".to_owned() },
-        Question::Schedules { after: Some(String::new()), limit: 3 },
-        Question::DueSchedules { after: Some((Timestamp::new(7, 1), "nightly".to_owned())), limit: 64 },
-        Question::Feed,
-        Question::FeedEvents { after: 3, limit: 4 },
-        Question::FeedLetters { subscription: "mail".to_owned(), after: 3, limit: 4 },
-        Question::Meta,
-        Question::Hubs,
-        Question::Nodes,
-        Question::Placements { hub: HubId(3), name: None },
-        Question::Placements { hub: HubId(3), name: Some("orders".to_owned()) },
-        Question::Leases,
-        Question::Lease { hub: HubId(3) },
-        Question::LeaseChanges { hub: HubId(3) },
-        Question::Members,
-        Question::Fitness(fitness()),
-        Question::Singleton { name: "cron".to_owned() },
-        Question::Credentials,
-        Question::Approvals,
-        Question::Reports,
-        Question::Deeds { after: 7, limit: 100 },
+        Query::Locks { after: Some(entity("@c@d")), limit: 3 },
+        Query::Counts,
+        Query::Within(9, Box::new(Query::Counts)),
+        Query::Schedule { name: "nightly".to_owned() },
+        Query::Schedules { after: Some(String::new()), limit: 3 },
+        Query::DueSchedules { after: Some((Timestamp::new(7, 1), "nightly".to_owned())), limit: 64 },
+        Query::Feed,
+        Query::FeedEvents { after: 3, limit: 4 },
+        Query::FeedLetters { subscription: "mail".to_owned(), after: 3, limit: 4 },
+        Query::Meta,
+        Query::Hubs,
+        Query::Nodes,
+        Query::Placements { hub: HubId(3), name: None },
+        Query::Placements { hub: HubId(3), name: Some("orders".to_owned()) },
+        Query::Leases,
+        Query::Lease { hub: HubId(3) },
+        Query::LeaseChanges { hub: HubId(3) },
+        Query::Members,
+        Query::Fitness(fitness()),
+        Query::Singleton { name: "cron".to_owned() },
+        Query::Credentials,
+        Query::Approvals,
+        Query::Reports,
+        Query::Deeds { after: 7, limit: 100 },
     ]
 }
 
@@ -274,13 +274,13 @@ fn standing() -> FeedStatus {
     }
 }
 
-fn members() -> Answer {
+fn members() -> QueryResult {
     let position = storage::Applied { index: 40, term: 2, meta: "timeline".into() };
-    let following = Following { lags: [(3, 17)].into(), unheard: [3].into(), position };
-    Answer::Members(replication::Membership::of_voters([replication::ReplicaId(3)]), following)
+    let following = ReplicationProgress { lags: [(3, 17)].into(), unheard: [3].into(), position };
+    QueryResult::Members(replication::Membership::of_voters([replication::ReplicaId(3)]), following)
 }
 
-fn answers() -> Vec<Answer> {
+fn answers() -> Vec<QueryResult> {
     let tasks = OpenTasks { activities: 1, children: 2, timers: 3, calls: 4, locks: 5 };
     let reason = || "why".to_owned();
     let waiting = [
@@ -311,45 +311,45 @@ fn answers() -> Vec<Answer> {
     };
     let by_status = [(StatusName::Running, 4)].into();
     vec![
-        Answer::Instance(None),
-        Answer::Instance(views.first().cloned().map(Box::new)),
-        Answer::Instances(InstancesPage { instances: views, next: Some(instance("z")) }),
-        Answer::History(None),
-        Answer::History(Some(HistoryPage {
+        QueryResult::Instance(None),
+        QueryResult::Instance(views.first().cloned().map(Box::new)),
+        QueryResult::Instances(InstancesPage { instances: views, next: Some(instance("z")) }),
+        QueryResult::History(None),
+        QueryResult::History(Some(HistoryPage {
             execution: "e".to_owned(),
             events: vec![recorded],
             next: Some(0),
         })),
-        Answer::Children(vec![child()]),
-        Answer::Finished(vec![finished]),
-        Answer::Entity(None),
-        Answer::Entity(Some(Box::new(entity_of.clone()))),
-        Answer::Entities(EntitiesPage { entities: vec![entity_of], next: None }),
-        Answer::Locks(vec![locked]),
-        Answer::Counts(Counts { by_status, stuck: 1, stuck_entities: 2, has_locks: true }),
-        Answer::Schedule(None),
-        Answer::Schedule(Some(Box::new(schedule()))),
-        Answer::Schedules(vec![schedule()]),
-        Answer::Feed(standing()),
-        Answer::FeedEvents(vec![letter().event]),
-        Answer::FeedLetters(vec![letter()]),
-        Answer::Meta(meta),
-        Answer::Hubs(vec![hub()]),
-        Answer::Nodes(CHARTER, vec![node()]),
-        Answer::Placements(vec![placement()]),
-        Answer::Leases(vec![lease()]),
-        Answer::LeaseChanges(vec![LeaseChange {
+        QueryResult::Children(vec![child()]),
+        QueryResult::Finished(vec![finished]),
+        QueryResult::Entity(None),
+        QueryResult::Entity(Some(Box::new(entity_of.clone()))),
+        QueryResult::Entities(EntitiesPage { entities: vec![entity_of], next: None }),
+        QueryResult::Locks(vec![locked]),
+        QueryResult::Counts(Counts { by_status, stuck: 1, stuck_entities: 2, has_locks: true }),
+        QueryResult::Schedule(None),
+        QueryResult::Schedule(Some(Box::new(schedule()))),
+        QueryResult::Schedules(vec![schedule()]),
+        QueryResult::Feed(standing()),
+        QueryResult::FeedEvents(vec![letter().event]),
+        QueryResult::FeedLetters(vec![letter()]),
+        QueryResult::Meta(meta),
+        QueryResult::Hubs(vec![hub()]),
+        QueryResult::Nodes(CHARTER, vec![node()]),
+        QueryResult::Placements(vec![placement()]),
+        QueryResult::Leases(vec![lease()]),
+        QueryResult::LeaseChanges(vec![LeaseChange {
             epoch: 3,
             from: "west".to_owned(),
             ..LeaseChange::default()
         }]),
-        Answer::Fitness(fitness()),
-        Answer::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
+        QueryResult::Fitness(fitness()),
+        QueryResult::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
         members(),
-        Answer::Credentials(vec![credential()]),
-        Answer::Approvals(vec![Approval { number: 7, by: "ann".to_owned(), ..Approval::default() }]),
-        Answer::Reports(vec![engine::catalog::health::Report { sequence: 7, ..Default::default() }]),
-        Answer::Deeds(deeds()),
+        QueryResult::Credentials(vec![credential()]),
+        QueryResult::Approvals(vec![Approval { number: 7, by: "ann".to_owned(), ..Approval::default() }]),
+        QueryResult::Reports(vec![engine::catalog::health::Report { sequence: 7, ..Default::default() }]),
+        QueryResult::Deeds(deeds()),
     ]
 }
 
@@ -386,73 +386,73 @@ fn outcomes() -> Vec<Result<Outcome, Unavailable>> {
 }
 
 /// Which variant it is, so that one without a sample is noticed: a new one does not compile here.
-fn variant_of_question(question: &Question) -> usize {
+fn variant_of_question(question: &Query) -> usize {
     match question {
-        Question::Here(_) => unreachable!("no node asks another for it"),
-        Question::Within(_, question) => variant_of_question(question),
-        Question::Instance { .. } => 0,
-        Question::Instances { .. } => 1,
-        Question::History { .. } => 2,
-        Question::Finished { .. } => 3,
-        Question::Entity { .. } => 4,
-        Question::Entities { .. } => 5,
-        Question::Locks { .. } => 6,
-        Question::Counts => 7,
-        Question::Schedule { .. } => 8,
-        Question::Schedules { .. } => 9,
-        Question::DueSchedules { .. } => 10,
-        Question::Feed => 11,
-        Question::FeedEvents { .. } => 12,
-        Question::FeedLetters { .. } => 13,
-        Question::Meta => 14,
-        Question::Hubs => 15,
-        Question::Nodes => 16,
-        Question::Placements { .. } => 17,
-        Question::Members => 18,
-        Question::Leases => 19,
-        Question::LeaseChanges { .. } => 20,
-        Question::Credentials => 21,
-        Question::Deeds { .. } => 22,
-        Question::Fitness(_) => 23,
-        Question::Singleton { .. } => 24,
-        Question::Approvals => 25,
-        Question::Reports => 26,
-        Question::Lease { .. } => 27,
-        Question::Children { .. } => 28,
+        Query::Here(_) => unreachable!("no node asks another for it"),
+        Query::Within(_, question) => variant_of_question(question),
+        Query::Instance { .. } => 0,
+        Query::Instances { .. } => 1,
+        Query::History { .. } => 2,
+        Query::Finished { .. } => 3,
+        Query::Entity { .. } => 4,
+        Query::Entities { .. } => 5,
+        Query::Locks { .. } => 6,
+        Query::Counts => 7,
+        Query::Schedule { .. } => 8,
+        Query::Schedules { .. } => 9,
+        Query::DueSchedules { .. } => 10,
+        Query::Feed => 11,
+        Query::FeedEvents { .. } => 12,
+        Query::FeedLetters { .. } => 13,
+        Query::Meta => 14,
+        Query::Hubs => 15,
+        Query::Nodes => 16,
+        Query::Placements { .. } => 17,
+        Query::Members => 18,
+        Query::Leases => 19,
+        Query::LeaseChanges { .. } => 20,
+        Query::Credentials => 21,
+        Query::Deeds { .. } => 22,
+        Query::Fitness(_) => 23,
+        Query::Singleton { .. } => 24,
+        Query::Approvals => 25,
+        Query::Reports => 26,
+        Query::Lease { .. } => 27,
+        Query::Children { .. } => 28,
     }
 }
 
 /// See [`variant_of_question`].
-fn variant_of_answer(answer: &Answer) -> usize {
+fn variant_of_answer(answer: &QueryResult) -> usize {
     match answer {
-        Answer::Here(..) => unreachable!("no node asks another for it"),
-        Answer::Instance(_) => 0,
-        Answer::Instances(_) => 1,
-        Answer::History(_) => 2,
-        Answer::Finished(_) => 3,
-        Answer::Entity(_) => 4,
-        Answer::Entities(_) => 5,
-        Answer::Locks(_) => 6,
-        Answer::Counts(_) => 7,
-        Answer::Schedule(_) => 8,
-        Answer::Schedules(_) => 9,
-        Answer::Feed(_) => 10,
-        Answer::FeedEvents(_) => 11,
-        Answer::FeedLetters(_) => 12,
-        Answer::Meta(_) => 13,
-        Answer::Hubs(_) => 14,
-        Answer::Nodes(..) => 15,
-        Answer::Placements(_) => 16,
-        Answer::Members(..) => 17,
-        Answer::Leases(_) => 18,
-        Answer::LeaseChanges(_) => 19,
-        Answer::Credentials(_) => 20,
-        Answer::Deeds(_) => 21,
-        Answer::Fitness(_) => 22,
-        Answer::Singleton(_) => 23,
-        Answer::Approvals(_) => 24,
-        Answer::Reports(_) => 25,
-        Answer::Children(_) => 26,
+        QueryResult::Here(..) => unreachable!("no node asks another for it"),
+        QueryResult::Instance(_) => 0,
+        QueryResult::Instances(_) => 1,
+        QueryResult::History(_) => 2,
+        QueryResult::Finished(_) => 3,
+        QueryResult::Entity(_) => 4,
+        QueryResult::Entities(_) => 5,
+        QueryResult::Locks(_) => 6,
+        QueryResult::Counts(_) => 7,
+        QueryResult::Schedule(_) => 8,
+        QueryResult::Schedules(_) => 9,
+        QueryResult::Feed(_) => 10,
+        QueryResult::FeedEvents(_) => 11,
+        QueryResult::FeedLetters(_) => 12,
+        QueryResult::Meta(_) => 13,
+        QueryResult::Hubs(_) => 14,
+        QueryResult::Nodes(..) => 15,
+        QueryResult::Placements(_) => 16,
+        QueryResult::Members(..) => 17,
+        QueryResult::Leases(_) => 18,
+        QueryResult::LeaseChanges(_) => 19,
+        QueryResult::Credentials(_) => 20,
+        QueryResult::Deeds(_) => 21,
+        QueryResult::Fitness(_) => 22,
+        QueryResult::Singleton(_) => 23,
+        QueryResult::Approvals(_) => 24,
+        QueryResult::Reports(_) => 25,
+        QueryResult::Children(_) => 26,
     }
 }
 
@@ -537,7 +537,7 @@ fn what_is_twisted_is_refused_or_something_else_and_never_a_panic() {
             && read_outcome(bytes).is_err()
     };
     assert!(refused(b"") && refused(b"\xff\xff\xff\xff\xff\xff") && refused(b"\x82\x01\x7f"));
-    let page = Question::DueSchedules { after: None, limit: 65_537 };
+    let page = Query::DueSchedules { after: None, limit: 65_537 };
     assert!(read_question(question(&page)).is_err(), "nobody asks for that many");
     let mut texts: Vec<Bytes> = questions().iter().map(question).collect();
     texts.extend(answers().into_iter().map(|given| answer(&Ok(given))));

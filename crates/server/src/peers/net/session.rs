@@ -17,7 +17,7 @@ use super::greeting::Greeted;
 use super::lanes::{Lanes, Phase};
 use super::table::Place;
 use super::wire::{FRAME_BYTES_MAX, Incoming, put_sign_of_life};
-use crate::partition::runner::tray::Gathering;
+use crate::partition::runner::handle::BatchGuard;
 use crate::peers::frame::Frame;
 use crate::peers::links::{Hears, Peer};
 
@@ -123,7 +123,7 @@ async fn listen<S: AsyncRead>(
 
 fn hear_all(incoming: &mut Incoming, hears: &dyn Hears, peer: &Peer) -> Result<(), Why> {
     // Replicas of many partitions say little, all at once: whoever deals with that is woken once.
-    let _gathering = Gathering::begin();
+    let _gathering = BatchGuard::begin();
     while let Some(bytes) = incoming.take()? {
         let frame = Frame::decode(bytes)?;
         // A sign of life, or something that a later version says.

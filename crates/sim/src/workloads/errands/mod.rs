@@ -21,7 +21,7 @@ use engine::partition::effect::Reply;
 use engine::partition::feed::command::LeasePlace;
 use engine::partition::feed::{self, LifecycleEvent};
 use platform::fault::SimEntropy;
-use server::partition::messages::{Answer, Outcome, Question, Request, Settled};
+use server::partition::messages::{QueryResult, Outcome, Query, Request, Settled};
 
 use crate::cluster::World;
 use crate::cluster::process::Setup;
@@ -170,7 +170,7 @@ impl World {
         Some((self.now + 50 + random.below(if random.chance(late) { LATE } else { MS }), to))
     }
 
-    fn errand_question(&mut self, partition: PartitionId, question: Question, call: Call) {
+    fn errand_question(&mut self, partition: PartitionId, question: Query, call: Call) {
         let Some((at, to)) = self.errand_way(partition, 50) else { return };
         let (question, asker) = (Box::new(question), self.errands.asker(call));
         let committed = self.checkers.committed.highest(partition);
@@ -191,10 +191,10 @@ impl World {
         let goes_on = self.now < self.errands.until;
         let Some(call) = self.errands.calls.remove(&call).filter(|_| goes_on) else { return Ok(()) };
         match (call, settled) {
-            (Call::Singleton, Settled::Answer(Ok(Answer::Singleton(Some(held))))) => {
+            (Call::Singleton, Settled::Answer(Ok(QueryResult::Singleton(Some(held))))) => {
                 return self.singleton_shown(held);
             }
-            (Call::Ended, Settled::Answer(Ok(Answer::Finished(ended)))) => self.purge_old(&ended),
+            (Call::Ended, Settled::Answer(Ok(QueryResult::Finished(ended)))) => self.purge_old(&ended),
             (Call::Purge, Settled::Reply(Ok(Outcome::Partition(Reply::Purged { count })))) => {
                 self.marks.reach(if count > 0 {
                     "instance purged by its age"
@@ -202,20 +202,20 @@ impl World {
                     "purge by age in vain"
                 });
             }
-            (Call::Instance, Settled::Answer(Ok(Answer::Instance(Some(view))))) => {
+            (Call::Instance, Settled::Answer(Ok(QueryResult::Instance(Some(view))))) => {
                 return retention::look_at_end(&view);
             }
             (Call::Report(number), Settled::Reply(Ok(Outcome::Catalog(reply)))) => {
                 self.reported(number, *reply == catalog::Reply::Noted);
             }
-            (Call::Reports(noted), Settled::Answer(Ok(Answer::Reports(shown)))) => {
+            (Call::Reports(noted), Settled::Answer(Ok(QueryResult::Reports(shown)))) => {
                 return reports::look_at(&shown, noted);
             }
-            (Call::Feed, Settled::Answer(Ok(Answer::Feed(standing)))) => self.ask_for_news(standing.lease),
-            (Call::Lease(after), Settled::Answer(Ok(Answer::Leases(leases)))) => {
+            (Call::Feed, Settled::Answer(Ok(QueryResult::Feed(standing)))) => self.ask_for_news(standing.lease),
+            (Call::Lease(after), Settled::Answer(Ok(QueryResult::Leases(leases)))) => {
                 self.ask_for_receipts(after, leases);
             }
-            (Call::Changes(after, lease), Settled::Answer(Ok(Answer::LeaseChanges(changes)))) => {
+            (Call::Changes(after, lease), Settled::Answer(Ok(QueryResult::LeaseChanges(changes)))) => {
                 self.tell_news(after, &lease, &changes);
             }
             (_, Settled::Reply(_) | Settled::Answer(_)) => {}

@@ -11,7 +11,7 @@ use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::feed::command::{LeasePlace, TellOfLease};
 use engine::partition::feed::{Lifecycle, LifecycleEvent};
-use server::partition::messages::{Question, Request};
+use server::partition::messages::{Query, Request};
 
 use super::Call;
 use crate::cluster::World;
@@ -38,19 +38,19 @@ pub(super) fn look_at_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
 impl World {
     /// Somebody asks how far the feed is.
     pub(super) fn look_for_news(&mut self) {
-        self.errand_question(TOLD_IN, Question::Feed, Call::Feed);
+        self.errand_question(TOLD_IN, Query::Feed, Call::Feed);
     }
 
     /// Then where the lease is.
     pub(super) fn ask_for_news(&mut self, after: Option<LeasePlace>) {
-        self.errand_question(CATALOG, Question::Lease { hub: HUB }, Call::Lease(after));
+        self.errand_question(CATALOG, Query::Lease { hub: HUB }, Call::Lease(after));
     }
 
     /// Then, if it is further, how it came there.
     pub(super) fn ask_for_receipts(&mut self, after: Option<LeasePlace>, leases: Vec<Lease>) {
         if let Some(lease) = leases.into_iter().find(|lease| news_of_lease(lease, &[], after).is_some()) {
             let call = Call::Changes(after, Box::new(lease));
-            self.errand_question(CATALOG, Question::LeaseChanges { hub: HUB }, call);
+            self.errand_question(CATALOG, Query::LeaseChanges { hub: HUB }, call);
         }
     }
 

@@ -5,7 +5,7 @@
 
 use engine::catalog;
 use engine::catalog::health::{About, Kind, Report, TTL_MAX};
-use server::partition::messages::{Question, Request};
+use server::partition::messages::{Query, Request};
 
 use super::Call;
 use crate::cluster::World;
@@ -21,7 +21,7 @@ pub(super) fn look_at(shown: &[Report], noted: u64) -> Result<(), Violation> {
 impl World {
     /// The watcher says something, and somebody looks what it has said.
     pub(super) fn report(&mut self) {
-        self.errand_question(CATALOG, Question::Reports, Call::Reports(self.errands.noted));
+        self.errand_question(CATALOG, Query::Reports, Call::Reports(self.errands.noted));
         let (source, property) = ("watcher".to_owned(), "links".to_owned());
         let about = About { subject: Kind::Cluster.into(), source, property };
         let sequence = self.errands.number();

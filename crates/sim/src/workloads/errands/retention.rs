@@ -14,7 +14,7 @@ use engine::partition::command::{Command, Purge, PurgeFilter, Restart, Rewind, S
 use engine::partition::feed::{Lifecycle, LifecycleEvent};
 use engine::partition::view::{Finished, InstanceView};
 use engine::time::Timestamp;
-use server::partition::messages::{Question, Request};
+use server::partition::messages::{Query, Request};
 
 use super::Call;
 use crate::cluster::World;
@@ -74,7 +74,7 @@ impl World {
         match self.errands.random.below(5) {
             0 => self.purge_by_age(&instance, KEEP),
             1 => {
-                let question = Question::Instance { instance, with_values: true };
+                let question = Query::Instance { instance, with_values: true };
                 self.errand_question(partition, question, Call::Instance);
             }
             _ => self.begin_old(partition, |execution| {
@@ -93,7 +93,7 @@ impl World {
         }
         let now = self.nodes.get(node).map_or(Timestamp::ZERO, |machine| machine.time_of_day());
         let due = if self.errands.random.chance(400) { Timestamp::MAX } else { now.minus(KEEP) };
-        let question = Question::Finished { span: Timestamp::ZERO..due, after: None, limit: 100 };
+        let question = Query::Finished { span: Timestamp::ZERO..due, after: None, limit: 100 };
         self.errand_question(partition, question, Call::Ended);
     }
 

@@ -9,7 +9,7 @@ use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::singletons::{HoldSingleton, Singleton};
 use engine::time::Timestamp;
-use server::partition::messages::{Question, Request};
+use server::partition::messages::{Query, Request};
 
 use super::Call;
 use crate::cluster::World;
@@ -62,7 +62,7 @@ impl World {
         *gone += u64::from(ends);
         let hold = HoldSingleton { name: NAME.to_owned(), request: None, holder, seconds: u32::from(!ends) };
         self.errand_request(HELD_IN, &Request::Partition(Command::HoldSingleton(hold)), None);
-        self.errand_question(HELD_IN, Question::Singleton { name: NAME.to_owned() }, Call::Singleton);
+        self.errand_question(HELD_IN, Query::Singleton { name: NAME.to_owned() }, Call::Singleton);
     }
 
     pub(super) fn singleton_shown(&mut self, held: Singleton) -> Result<(), Violation> {

@@ -26,7 +26,7 @@ use crate::node::layout::Layout;
 use crate::node::{Hub, Node};
 use crate::observe::codes;
 use crate::partition::clock::timestamp;
-use crate::partition::messages::{Answer, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Query, Unavailable};
 
 /// After so long without an answer of every partition it is looked again whether the move is still wanted.
 const RAISE_WAIT: Duration = Duration::from_secs(2);
@@ -192,9 +192,9 @@ impl Node {
     async fn highest_epoch(&self, hub: &Hub) -> Result<u64, Unavailable> {
         let mut highest = 0;
         let asked =
-            (0..hub.partitions()).map(|partition| hub.question(PartitionId(partition), Question::Meta));
+            (0..hub.partitions()).map(|partition| hub.question(PartitionId(partition), Query::Meta));
         for answer in join_all(asked).await {
-            if let Answer::Meta(meta) = answer? {
+            if let QueryResult::Meta(meta) = answer? {
                 highest = highest.max(meta.epoch.lease.0);
             }
         }
@@ -207,10 +207,10 @@ impl Node {
 async fn open_work(hub: &Hub) -> Option<(OpenWork, Vec<LogPosition>)> {
     let counts = || Fitness { open_max: OPEN_MAX, ..Fitness::default() };
     let asked = hub.partition_ids();
-    let asked = asked.map(|partition| hub.question(partition, Question::Fitness(counts())));
+    let asked = asked.map(|partition| hub.question(partition, Query::Fitness(counts())));
     let (mut open, mut positions) = (OpenWork::default(), Vec::new());
     for told in join_all(asked).await {
-        let Ok(Answer::Fitness(Fitness { open: Some(found), committed: Some(at), .. })) = told else {
+        let Ok(QueryResult::Fitness(Fitness { open: Some(found), committed: Some(at), .. })) = told else {
             return None;
         };
         open.activities += found.activities;

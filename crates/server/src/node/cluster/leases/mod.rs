@@ -31,9 +31,9 @@ use self::steps::Watch;
 use crate::node::Node;
 use crate::node::hub::mismatch;
 use crate::node::layout::Layout;
-use crate::partition::messages::{Answer, Event, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Event, Query, Unavailable};
 use crate::partition::owner::Owner;
-use crate::partition::runner::tray::Gathering;
+use crate::partition::runner::handle::BatchGuard;
 
 /// Keeps the leases of a node without others until `stop`: nobody can take a hub from it, but one may be
 /// handed over to another app.
@@ -150,8 +150,8 @@ impl Node {
     /// Who owns which hub, as the catalog says.
     pub async fn leases(&self) -> Result<Vec<Lease>, Unavailable> {
         self.metrics.leases.messages.inc();
-        match self.ask_catalog(Question::Leases).await? {
-            Answer::Leases(leases) => Ok(leases),
+        match self.ask_catalog(Query::Leases).await? {
+            QueryResult::Leases(leases) => Ok(leases),
             _ => Err(mismatch()),
         }
     }
@@ -159,7 +159,7 @@ impl Node {
     /// Says to the replicas here who owns them, and to dispatch what others may run.
     fn tell_owners(&self, leases: &[Lease]) {
         let leases: BTreeMap<HubId, &Lease> = leases.iter().map(|lease| (HubId(lease.hub), lease)).collect();
-        let _gathering = Gathering::begin();
+        let _gathering = BatchGuard::begin();
         for (seat, address) in self.seats.all() {
             if let Some(lease) = leases.get(&seat.hub) {
                 address.send(Event::OwnedBy(Owner::from(*lease)));

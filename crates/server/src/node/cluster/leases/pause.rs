@@ -12,7 +12,7 @@ use platform::clock::Clock;
 use tokio::task::JoinSet;
 
 use crate::node::Hub;
-use crate::partition::messages::Question;
+use crate::partition::messages::Query;
 
 /// Between two reads of a partition.
 const READ_EVERY: Duration = Duration::from_millis(10);
@@ -36,7 +36,7 @@ impl Pause {
                 loop {
                     let asked = clock.monotonic();
                     // Whoever gets no answer waits as well.
-                    drop(hub.question(partition, Question::Meta).await);
+                    drop(hub.question(partition, Query::Meta).await);
                     let waited = u64::try_from((clock.monotonic() - asked).as_millis()).unwrap_or(u64::MAX);
                     longest.fetch_max(waited, Ordering::Relaxed);
                     tokio::time::sleep(READ_EVERY).await;

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use crate::dispatch::{Fitness, Needed, NeededKind};
 use crate::node::layout::Layout;
 use crate::node::{Hub, Node};
-use crate::partition::messages::{Answer, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Query, Unavailable};
 
 /// How long a partition may take to answer one question. It is asked many, each of them some round trips.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
@@ -100,11 +100,11 @@ impl Node {
             for site in sites {
                 let fitness = Fitness { site: site.clone(), app: app.to_owned(), ..Fitness::default() };
                 self.metrics.leases.messages.inc();
-                asked.push(hub.question(partition, Question::Fitness(fitness)));
+                asked.push(hub.question(partition, Query::Fitness(fitness)));
             }
         }
         while let Some(answer) = asked.next().await {
-            if let Ok(Answer::Fitness(Fitness { site, has_workers: true, .. })) = answer {
+            if let Ok(QueryResult::Fitness(Fitness { site, has_workers: true, .. })) = answer {
                 let is_first = sites.first() == Some(&site);
                 found.insert(site);
                 if is_first {
@@ -184,7 +184,7 @@ async fn ask(
         }
     }
     fitness.needed = open.into_iter().collect();
-    let Answer::Fitness(fitness) = in_time(hub.question(partition, Question::Fitness(fitness))).await? else {
+    let QueryResult::Fitness(fitness) = in_time(hub.question(partition, Query::Fitness(fitness))).await? else {
         return None;
     };
     Some((fitness, after.is_some()))

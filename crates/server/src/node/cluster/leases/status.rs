@@ -10,7 +10,7 @@ use engine::id::{HubId, NodeId};
 use crate::node::Node;
 use crate::node::hub::mismatch;
 use crate::node::layout::{Layout, drained};
-use crate::partition::messages::{Answer, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Query, Unavailable};
 
 /// A hub's lease and what can be seen of its surroundings from one node.
 #[derive(Debug, Clone)]
@@ -43,12 +43,12 @@ impl Node {
     /// show any more is among them.
     pub async fn lease_and_changes(&self, hub: HubId) -> Result<(Lease, Vec<LeaseChange>), Unavailable> {
         self.metrics.leases.messages.inc();
-        let Answer::Leases(leases) = self.ask_catalog(Question::Lease { hub }).await? else {
+        let QueryResult::Leases(leases) = self.ask_catalog(Query::Lease { hub }).await? else {
             return Err(mismatch());
         };
         let lease = leases.into_iter().find(|lease| lease.hub == hub.0).unwrap_or_default();
-        match self.ask_catalog(Question::LeaseChanges { hub }).await? {
-            Answer::LeaseChanges(changes) => Ok((lease, changes)),
+        match self.ask_catalog(Query::LeaseChanges { hub }).await? {
+            QueryResult::LeaseChanges(changes) => Ok((lease, changes)),
             _ => Err(mismatch()),
         }
     }

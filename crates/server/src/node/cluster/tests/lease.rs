@@ -12,7 +12,7 @@ use super::*;
 use crate::dispatch::{Filter, Names, PerKind, Worker};
 use crate::node::cluster::leases::preflight::takes_all;
 use crate::node::opening::CATALOG;
-use crate::partition::messages::{Answer, Event, Question};
+use crate::partition::messages::{QueryResult, Event, Query};
 
 impl Member {
     /// Waits until the hub's lease is at rest at a site.
@@ -128,8 +128,8 @@ async fn who_asks_for_one_lease_is_not_told_of_the_others() {
     member.has_voters(1).await;
     let hub =
         member.node.create_hub("later", (1, Mode::Conservative), "ann").await.expect("it is created").id();
-    let told = member.node.ask_catalog(Question::Lease { hub }).await;
-    let Ok(Answer::Leases(leases)) = told else { panic!("no leases but {told:?}") };
+    let told = member.node.ask_catalog(Query::Lease { hub }).await;
+    let Ok(QueryResult::Leases(leases)) = told else { panic!("no leases but {told:?}") };
     assert_eq!(leases.iter().map(|lease| lease.hub).collect::<Vec<_>>(), [hub.0]);
     member.end(&net).await;
     net.cable.unplug();

@@ -1,6 +1,6 @@
 //! Questions.
 //!
-//! Not here: their answers (`answers`).
+//! Not here: their answers (`query_results`).
 
 use bytes::Bytes;
 use engine::id::{HubId, InstanceId};
@@ -11,7 +11,7 @@ use prost::Message;
 
 use super::{Malformed, Numbered as _, Read, entity_id, instance_id, moment, number, numbered, time};
 use crate::dispatch::Fitness;
-use crate::partition::messages::Question;
+use crate::partition::messages::Query;
 
 /// More is asked for by nobody here.
 const LIMIT_MAX: usize = 65_536;
@@ -19,7 +19,7 @@ const LIMIT_MAX: usize = 65_536;
 numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 
 #[derive(Clone, PartialEq, Message)]
-struct WireQuestion {
+struct WireQuery {
     #[prost(
         oneof = "Kind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50"
@@ -31,7 +31,7 @@ struct WireQuestion {
     /// Of [`Kind::Leases`]: only this hub's. An older node passes over it, and answers with all.
     #[prost(uint32, optional, tag = "61")]
     lease_of: Option<u32>,
-    /// Of [`Question::Within`]. An older node passes over it, and answers at any length.
+    /// Of [`Query::Within`]. An older node passes over it, and answers at any length.
     #[prost(uint64, optional, tag = "62")]
     bytes_max: Option<u64>,
 }
@@ -172,14 +172,14 @@ struct Entities {
 }
 
 /// A read.
-pub fn question(question: &Question) -> Bytes {
-    let hub_name = if let Question::Placements { name, .. } = question { name.clone() } else { None };
-    let lease_of = if let Question::Lease { hub } = question { Some(hub.0) } else { None };
+pub fn question(question: &Query) -> Bytes {
+    let hub_name = if let Query::Placements { name, .. } = question { name.clone() } else { None };
+    let lease_of = if let Query::Lease { hub } = question { Some(hub.0) } else { None };
     let bytes_max = question.bytes_max().map(number);
-    WireQuestion { kind: Some(wire(question)), hub_name, lease_of, bytes_max }.encode_to_vec().into()
+    WireQuery { kind: Some(wire(question)), hub_name, lease_of, bytes_max }.encode_to_vec().into()
 }
 
-fn wire(question: &Question) -> Kind {
+fn wire(question: &Query) -> Kind {
     let one = |name: &str, whole| One { name: name.to_owned(), whole };
     let page = |after: Option<&str>, limit: usize| Page {
         after: after.map(str::to_owned),
@@ -188,29 +188,29 @@ fn wire(question: &Question) -> Kind {
     };
     match question {
         // What is here is read here; another node would be asked for what is there.
-        Question::Here(question) | Question::Within(_, question) => wire(question),
-        Question::Instance { instance, with_values } => Kind::Instance(one(instance.as_str(), *with_values)),
-        Question::Instances { filter, after, limit } => Kind::Instances(Instances {
+        Query::Here(question) | Query::Within(_, question) => wire(question),
+        Query::Instance { instance, with_values } => Kind::Instance(one(instance.as_str(), *with_values)),
+        Query::Instances { filter, after, limit } => Kind::Instances(Instances {
             page: Page { of: filter.prefix.clone(), ..page(after.as_ref().map(InstanceId::as_str), *limit) },
             statuses: filter.statuses.iter().map(|status| status.wire()).collect(),
             created_from: moment(filter.created_from),
             created_to: moment(filter.created_to),
         }),
-        Question::History { instance, after, limit } => {
+        Query::History { instance, after, limit } => {
             Kind::History(Page { of: instance.as_str().to_owned(), beyond: *after, ..page(None, *limit) })
         }
-        Question::Children { instance, after, limit } => Kind::Children(Children {
+        Query::Children { instance, after, limit } => Kind::Children(Children {
             page: Page { of: instance.as_str().to_owned(), ..page(None, *limit) },
             after: after.clone(),
         }),
-        Question::Finished { span, after, limit } => Kind::Finished(Finished {
+        Query::Finished { span, after, limit } => Kind::Finished(Finished {
             page: page(after.as_ref().map(|(_, instance)| instance.as_str()), *limit),
             from: span.start.into(),
             to: span.end.into(),
             after_at: moment(after.as_ref().map(|(at, _)| *at)),
         }),
-        Question::Entity { entity, with_state } => Kind::Entity(one(entity.as_str(), *with_state)),
-        Question::Entities { filter, after, limit } => Kind::Entities(Entities {
+        Query::Entity { entity, with_state } => Kind::Entity(one(entity.as_str(), *with_state)),
+        Query::Entities { filter, after, limit } => Kind::Entities(Entities {
             page: Page {
                 of: filter.prefix.clone(),
                 ..page(after.as_ref().map(|entity| entity.as_str()), *limit)
@@ -219,92 +219,92 @@ fn wire(question: &Question) -> Kind {
             modified_to: moment(filter.modified_to),
             kind: filter.kind.number(),
         }),
-        Question::Locks { after, limit } => {
+        Query::Locks { after, limit } => {
             Kind::Locks(page(after.as_ref().map(|entity| entity.as_str()), *limit))
         }
-        Question::Counts => Kind::Counts(()),
-        Question::Schedule { name } => Kind::Schedule(one(name, false)),
-        Question::Schedules { after, limit } => Kind::Schedules(page(after.as_deref(), *limit)),
-        Question::DueSchedules { after, limit } => Kind::DueSchedules(Page {
+        Query::Counts => Kind::Counts(()),
+        Query::Schedule { name } => Kind::Schedule(one(name, false)),
+        Query::Schedules { after, limit } => Kind::Schedules(page(after.as_deref(), *limit)),
+        Query::DueSchedules { after, limit } => Kind::DueSchedules(Page {
             after_tick: moment(after.as_ref().map(|(tick, _)| *tick)),
             ..page(after.as_ref().map(|(_, name)| name.as_str()), *limit)
         }),
-        Question::Feed => Kind::Feed(()),
-        Question::FeedEvents { after, limit } => {
+        Query::Feed => Kind::Feed(()),
+        Query::FeedEvents { after, limit } => {
             Kind::FeedEvents(Page { beyond: *after, ..page(None, *limit) })
         }
-        Question::FeedLetters { subscription, after, limit } => {
+        Query::FeedLetters { subscription, after, limit } => {
             Kind::FeedLetters(Page { of: subscription.clone(), beyond: *after, ..page(None, *limit) })
         }
-        Question::Meta => Kind::Meta(()),
-        Question::Hubs => Kind::Hubs(()),
-        Question::Nodes => Kind::Nodes(()),
-        Question::Placements { hub, name: _ } => Kind::Placements(hub.0),
-        Question::Leases | Question::Lease { .. } => Kind::Leases(()),
-        Question::LeaseChanges { hub } => Kind::LeaseChanges(hub.0),
-        Question::Members => Kind::Members(()),
-        Question::Fitness(asked) => Kind::Fitness(asked.clone()),
-        Question::Singleton { name } => Kind::Singleton(one(name, false)),
-        Question::Credentials => Kind::Credentials(()),
-        Question::Reports => Kind::Reports(()),
-        Question::Approvals => Kind::Approvals(()),
-        Question::Deeds { after, limit } => Kind::Deeds(Page { beyond: *after, ..page(None, *limit) }),
+        Query::Meta => Kind::Meta(()),
+        Query::Hubs => Kind::Hubs(()),
+        Query::Nodes => Kind::Nodes(()),
+        Query::Placements { hub, name: _ } => Kind::Placements(hub.0),
+        Query::Leases | Query::Lease { .. } => Kind::Leases(()),
+        Query::LeaseChanges { hub } => Kind::LeaseChanges(hub.0),
+        Query::Members => Kind::Members(()),
+        Query::Fitness(asked) => Kind::Fitness(asked.clone()),
+        Query::Singleton { name } => Kind::Singleton(one(name, false)),
+        Query::Credentials => Kind::Credentials(()),
+        Query::Reports => Kind::Reports(()),
+        Query::Approvals => Kind::Approvals(()),
+        Query::Deeds { after, limit } => Kind::Deeds(Page { beyond: *after, ..page(None, *limit) }),
     }
 }
 
 /// See [`question`].
-pub fn read_question(bytes: Bytes) -> Read<Question> {
-    let wire = WireQuestion::decode(bytes).map_err(|_| Malformed("a question that cannot be read"))?;
+pub fn read_question(bytes: Bytes) -> Read<Query> {
+    let wire = WireQuery::decode(bytes).map_err(|_| Malformed("a question that cannot be read"))?;
     match wire.bytes_max.and_then(|bytes_max| usize::try_from(bytes_max).ok()) {
-        Some(bytes_max) => Ok(Question::Within(bytes_max, Box::new(asked(wire)?))),
+        Some(bytes_max) => Ok(Query::Within(bytes_max, Box::new(asked(wire)?))),
         None => asked(wire),
     }
 }
 
-fn asked(wire: WireQuestion) -> Read<Question> {
+fn asked(wire: WireQuery) -> Read<Query> {
     Ok(match wire.kind.ok_or(Malformed("a question of an unknown kind"))? {
         Kind::Instance(One { name, whole }) => {
-            Question::Instance { instance: instance_id(&name)?, with_values: whole }
+            Query::Instance { instance: instance_id(&name)?, with_values: whole }
         }
         Kind::Instances(asked) => instances(asked)?,
         Kind::History(page) => {
-            Question::History { instance: instance_id(&page.of)?, after: page.beyond, limit: page.limit()? }
+            Query::History { instance: instance_id(&page.of)?, after: page.beyond, limit: page.limit()? }
         }
         Kind::Children(Children { page, after }) => {
-            Question::Children { instance: instance_id(&page.of)?, after, limit: page.limit()? }
+            Query::Children { instance: instance_id(&page.of)?, after, limit: page.limit()? }
         }
         Kind::Finished(asked) => finished(&asked)?,
         Kind::Entity(One { name, whole }) => {
-            Question::Entity { entity: entity_id(&name)?, with_state: whole }
+            Query::Entity { entity: entity_id(&name)?, with_state: whole }
         }
         Kind::Entities(asked) => entities(asked)?,
         Kind::Locks(page) => {
-            Question::Locks { after: page.after.as_deref().map(entity_id).transpose()?, limit: page.limit()? }
+            Query::Locks { after: page.after.as_deref().map(entity_id).transpose()?, limit: page.limit()? }
         }
-        Kind::Counts(()) => Question::Counts,
-        Kind::Schedule(One { name, .. }) => Question::Schedule { name },
-        Kind::Schedules(page) => Question::Schedules { limit: page.limit()?, after: page.after },
+        Kind::Counts(()) => Query::Counts,
+        Kind::Schedule(One { name, .. }) => Query::Schedule { name },
+        Kind::Schedules(page) => Query::Schedules { limit: page.limit()?, after: page.after },
         Kind::DueSchedules(page) => {
-            Question::DueSchedules { limit: page.limit()?, after: time(page.after_tick).zip(page.after) }
+            Query::DueSchedules { limit: page.limit()?, after: time(page.after_tick).zip(page.after) }
         }
-        Kind::Feed(()) => Question::Feed,
-        Kind::FeedEvents(page) => Question::FeedEvents { after: page.beyond, limit: page.limit()? },
+        Kind::Feed(()) => Query::Feed,
+        Kind::FeedEvents(page) => Query::FeedEvents { after: page.beyond, limit: page.limit()? },
         Kind::FeedLetters(page) => {
-            Question::FeedLetters { after: page.beyond, limit: page.limit()?, subscription: page.of }
+            Query::FeedLetters { after: page.beyond, limit: page.limit()?, subscription: page.of }
         }
-        Kind::Meta(()) => Question::Meta,
-        Kind::Hubs(()) => Question::Hubs,
-        Kind::Nodes(()) => Question::Nodes,
-        Kind::Placements(hub) => Question::Placements { hub: HubId(hub), name: wire.hub_name },
-        Kind::Leases(()) => wire.lease_of.map_or(Question::Leases, |hub| Question::Lease { hub: HubId(hub) }),
-        Kind::LeaseChanges(hub) => Question::LeaseChanges { hub: HubId(hub) },
-        Kind::Members(()) => Question::Members,
-        Kind::Fitness(asked) => Question::Fitness(asked),
-        Kind::Singleton(One { name, .. }) => Question::Singleton { name },
-        Kind::Credentials(()) => Question::Credentials,
-        Kind::Reports(()) => Question::Reports,
-        Kind::Approvals(()) => Question::Approvals,
-        Kind::Deeds(page) => Question::Deeds { after: page.beyond, limit: page.limit()? },
+        Kind::Meta(()) => Query::Meta,
+        Kind::Hubs(()) => Query::Hubs,
+        Kind::Nodes(()) => Query::Nodes,
+        Kind::Placements(hub) => Query::Placements { hub: HubId(hub), name: wire.hub_name },
+        Kind::Leases(()) => wire.lease_of.map_or(Query::Leases, |hub| Query::Lease { hub: HubId(hub) }),
+        Kind::LeaseChanges(hub) => Query::LeaseChanges { hub: HubId(hub) },
+        Kind::Members(()) => Query::Members,
+        Kind::Fitness(asked) => Query::Fitness(asked),
+        Kind::Singleton(One { name, .. }) => Query::Singleton { name },
+        Kind::Credentials(()) => Query::Credentials,
+        Kind::Reports(()) => Query::Reports,
+        Kind::Approvals(()) => Query::Approvals,
+        Kind::Deeds(page) => Query::Deeds { after: page.beyond, limit: page.limit()? },
     })
 }
 
@@ -315,10 +315,10 @@ impl Page {
     }
 }
 
-fn instances(asked: Instances) -> Read<Question> {
+fn instances(asked: Instances) -> Read<Query> {
     let status = |number: &i32| StatusName::from_wire(*number);
     let statuses: Option<Vec<StatusName>> = asked.statuses.iter().map(status).collect();
-    Ok(Question::Instances {
+    Ok(Query::Instances {
         limit: asked.page.limit()?,
         after: asked.page.after.as_deref().map(instance_id).transpose()?,
         filter: InstancesFilter {
@@ -330,17 +330,17 @@ fn instances(asked: Instances) -> Read<Question> {
     })
 }
 
-fn finished(asked: &Finished) -> Read<Question> {
+fn finished(asked: &Finished) -> Read<Query> {
     let after = match (time(asked.after_at), asked.page.after.as_deref()) {
         (Some(at), Some(instance)) => Some((at, instance_id(instance)?)),
         (None, None) => None,
         (Some(_), None) | (None, Some(_)) => return Err(Malformed("half a place in a list by time")),
     };
-    Ok(Question::Finished { span: asked.from.into()..asked.to.into(), after, limit: asked.page.limit()? })
+    Ok(Query::Finished { span: asked.from.into()..asked.to.into(), after, limit: asked.page.limit()? })
 }
 
-fn entities(asked: Entities) -> Read<Question> {
-    Ok(Question::Entities {
+fn entities(asked: Entities) -> Read<Query> {
+    Ok(Query::Entities {
         limit: asked.page.limit()?,
         after: asked.page.after.as_deref().map(entity_id).transpose()?,
         filter: EntitiesFilter {

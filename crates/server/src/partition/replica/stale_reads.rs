@@ -2,8 +2,8 @@
 //!
 //! Somebody *looks* here instead of asking the leader. It is a matter of the whole request, not of one
 //! question, and many questions may follow from one request: so it goes around what is done
-//! ([`Looking::around`]) and every question of a hub finds it. What is about all partitions passes over those that
-//! are not here, and names them ([`Looking::lacks`]). Not here: how old rows are (`freshness`).
+//! ([`StaleReads::around`]) and every question of a hub finds it. What is about all partitions passes over those that
+//! are not here, and names them ([`StaleReads::lacks`]). Not here: how old rows are (`freshness`).
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use platform::Clock;
 use super::freshness::{AsOf, Whole};
 use crate::partition::address::{Address, Waiting};
 use crate::partition::mailbox::Admission;
-use crate::partition::messages::{Answer, Question, Unavailable};
+use crate::partition::messages::{QueryResult, Query, Unavailable};
 
 /// Between two attempts, while the replica here loses or takes leadership.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -22,27 +22,27 @@ const AGAIN: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(5);
 
 tokio::task_local! {
-    static LOOKING: Arc<Looking>;
+    static LOOKING: Arc<StaleReads>;
 }
 
 /// See the file's header.
 #[derive(Debug)]
-pub struct Looking {
+pub struct StaleReads {
     clock: Arc<dyn Clock>,
     age_max: Option<Duration>,
-    inside: Mutex<Inside>,
+    inside: Mutex<Inner>,
 }
 
 #[derive(Debug, Default)]
-struct Inside {
-    oldest: Option<Seen>,
+struct Inner {
+    oldest: Option<StaleRead>,
     missing: Vec<PartitionId>,
-    refused: Option<Unseen>,
+    refused: Option<StaleReadError>,
 }
 
 /// What somebody was shown.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct StaleRead {
     /// How far the rows were.
     pub as_of: AsOf,
     /// For how long they can have lacked something; `None`: nobody knows.
@@ -51,7 +51,7 @@ pub struct Seen {
     pub missing: Vec<PartitionId>,
 }
 
-impl Seen {
+impl StaleRead {
     fn is_older_than(&self, other: &Self) -> bool {
         other.age.is_some_and(|other| self.age.is_none_or(|age| age > other))
     }
@@ -59,7 +59,7 @@ impl Seen {
 
 /// Why somebody was shown nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unseen {
+pub enum StaleReadError {
     /// There is nothing to look at.
     #[error("this node has no replica of partition {0}")]
     NoReplica(PartitionId),
@@ -79,7 +79,7 @@ fn shown(age: Option<&Duration>) -> String {
     age.map_or_else(|| "of any age".to_owned(), |age| format!("{}ms", age.as_nanos().div_ceil(1_000_000)))
 }
 
-impl Looking {
+impl StaleReads {
     /// Answers of any age, or at most of this one.
     pub fn new(clock: Arc<dyn Clock>, age_max: Option<Duration>) -> Self {
         Self { clock, age_max, inside: Mutex::default() }
@@ -87,13 +87,13 @@ impl Looking {
 
     /// Does something whose questions are answered by this node's replicas; the oldest that was seen, if any
     /// was. Where something could not be shown, that counts and not what came of the rest.
-    pub async fn around<T>(self, does: impl Future<Output = T>) -> Result<(T, Option<Seen>), Unseen> {
+    pub async fn around<T>(self, does: impl Future<Output = T>) -> Result<(T, Option<StaleRead>), StaleReadError> {
         let looking = Arc::new(self);
         let done = LOOKING.scope(Arc::clone(&looking), does).await;
         let inside = std::mem::take(&mut *looking.lock());
         match inside.refused {
             Some(why) => Err(why),
-            None => Ok((done, inside.oldest.map(|seen| Seen { missing: inside.missing, ..seen }))),
+            None => Ok((done, inside.oldest.map(|seen| StaleRead { missing: inside.missing, ..seen }))),
         }
     }
 
@@ -107,7 +107,7 @@ impl Looking {
         self.lock().missing = missing;
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inside> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -116,25 +116,25 @@ impl Looking {
         &self,
         (partition, here): (PartitionId, impl Fn() -> Option<Address>),
         admission: &Admission,
-        question: Question,
-    ) -> Result<Answer, Unavailable> {
+        question: Query,
+    ) -> Result<QueryResult, Unavailable> {
         let begun = self.clock.monotonic();
         loop {
             let Some(address) = here() else {
-                self.lock().refused = Some(Unseen::NoReplica(partition));
+                self.lock().refused = Some(StaleReadError::NoReplica(partition));
                 return Err(Unavailable::NotLeading);
             };
             let (waiting, told) = Waiting::new(admission.enter().ok_or(Unavailable::Overloaded)?);
-            address.question(Box::new(Question::Here(Box::new(question.clone()))), waiting);
+            address.question(Box::new(Query::Here(Box::new(question.clone()))), waiting);
             match told.await.unwrap_or(Err(Unavailable::NotLeading)) {
-                Ok(Answer::Here(answer, as_of)) => return self.see(as_of).map(|()| *answer),
+                Ok(QueryResult::Here(answer, as_of)) => return self.see(as_of).map(|()| *answer),
                 // It led when it was asked, and leads no more.
                 Err(Unavailable::NotLeading) if self.since(begun) < PATIENCE => {
                     tokio::time::sleep(AGAIN).await;
                 }
                 // A witness has no rows to show.
                 Err(Unavailable::NotLeading) => {
-                    self.lock().refused = Some(Unseen::NoReplica(partition));
+                    self.lock().refused = Some(StaleReadError::NoReplica(partition));
                     return Err(Unavailable::NotLeading);
                 }
                 told => return told,
@@ -154,9 +154,9 @@ impl Looking {
             Whole::At(at) => Some(self.since(at).max(Duration::from_millis(1))),
             Whole::Unknown => None,
         };
-        let (seen, mut inside) = (Seen { as_of, age, missing: Vec::new() }, self.lock());
+        let (seen, mut inside) = (StaleRead { as_of, age, missing: Vec::new() }, self.lock());
         if let Some(allowed) = self.age_max.filter(|allowed| age.is_none_or(|age| age > *allowed)) {
-            inside.refused = Some(Unseen::TooOld { partition: as_of.partition, age, allowed });
+            inside.refused = Some(StaleReadError::TooOld { partition: as_of.partition, age, allowed });
             return Err(Unavailable::NotLeading);
         }
         if inside.oldest.as_ref().is_none_or(|oldest| seen.is_older_than(oldest)) {

@@ -89,7 +89,7 @@ fn the_catalogs_time_goes_on_under_a_leader_whose_clock_is_an_hour_behind() {
 #[test]
 fn a_new_leader_has_its_node_look_at_the_catalog_at_once() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
-    let (outside, epoch) = (outside(&Tray::default()), solo.partition.leads().expect("it is alone"));
+    let (outside, epoch) = (outside(&RunnerHandle::default()), solo.partition.leads().expect("it is alone"));
     outside.perform(&mut solo.partition, Perform::Leading(epoch), solo.now);
     assert!(futures_util::FutureExt::now_or_never(outside.follow.notified()).is_some());
 }

@@ -19,10 +19,10 @@ use replication::Role;
 
 use super::freshness::Whole;
 use crate::dispatch::Work;
-use crate::partition::core::{Halt, Partition, Room};
+use crate::partition::core::{Halt, Partition, LogSpace};
 use crate::partition::leader::Leader;
 use crate::partition::machine::Machine;
-use crate::partition::messages::{Answer, Event, Outputs, Perform, Request, Settled, Unavailable};
+use crate::partition::messages::{QueryResult, Event, Outputs, Perform, Request, Settled, Unavailable};
 use crate::partition::mutants;
 use crate::partition::owner::Owner;
 
@@ -69,7 +69,7 @@ impl Partition {
         for (_, settled) in &mut outputs.settled {
             match settled {
                 // It says itself how old it may be.
-                Settled::Answer(Ok(Answer::Here(_, as_of))) if as_of.whole != Whole::Now => {}
+                Settled::Answer(Ok(QueryResult::Here(_, as_of))) if as_of.whole != Whole::Now => {}
                 Settled::Reply(Ok(_)) | Settled::Answer(Ok(_)) => {
                     *settled = settled.given_up(&Unavailable::NotLeading);
                 }
@@ -104,7 +104,7 @@ impl Partition {
 
     /// Whether others should lead, because this node's disk takes nothing more or it has stepped aside.
     pub(in crate::partition) fn gives_way(&self) -> bool {
-        let is_full = self.room == Room::None && !mutants::active("full-disk-keeps-the-lead");
+        let is_full = self.room == LogSpace::None && !mutants::active("full-disk-keeps-the-lead");
         let is_stalled = self.is_stalled && !mutants::active("stalled-node-keeps-the-lead");
         (is_full || is_stalled || self.aside_ticks > 0) && !self.group.is_lone_voter()
     }
@@ -130,15 +130,15 @@ impl Partition {
     /// What is in the log stays there and goes on once there is room. Where nobody else could lead, those who
     /// wait are told now: a full disk may stay full for days.
     pub(in crate::partition) fn on_disk_full(&mut self, full: bool, outputs: &mut Outputs) {
-        self.room = if full { Room::None } else { Room::Enough };
+        self.room = if full { LogSpace::None } else { LogSpace::Enough };
         if self.gives_way() {
             return self.leave_office(outputs);
         }
         let Some(leader) = &mut self.leader else { return };
         match self.room {
-            Room::None => outputs.settled.extend(leader.give_up(&Unavailable::DiskFull)),
+            LogSpace::None => outputs.settled.extend(leader.give_up(&Unavailable::DiskFull)),
             // What was refused meanwhile, and nobody waits for, is found again.
-            Room::Enough => leader.outstanding = Some(Cursor::default()),
+            LogSpace::Enough => leader.outstanding = Some(Cursor::default()),
         }
     }
 

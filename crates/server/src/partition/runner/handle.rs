@@ -23,10 +23,10 @@ const STEPS_MAX: u32 = 16;
 
 /// See the file's header. Clones are the same tray.
 #[derive(Debug, Clone, Default)]
-pub struct Tray(Arc<Inside>);
+pub struct RunnerHandle(Arc<Inner>);
 
 #[derive(Debug, Default)]
-struct Inside {
+struct Inner {
     mail: Mailbox<Delivery>,
     runner: Mutex<Option<Manned>>,
     /// Of whoever has the runner.
@@ -42,14 +42,14 @@ struct Manned {
 
 thread_local! {
     /// Trays that this thread has brought mail to and told nobody; `None`: it tells at once.
-    static BROUGHT: RefCell<Option<Vec<Tray>>> = const { RefCell::new(None) };
+    static BROUGHT: RefCell<Option<Vec<RunnerHandle>>> = const { RefCell::new(None) };
 }
 
-impl Tray {
-    /// The tray of a runner, whose thread is to call [`Tray::run`].
+impl RunnerHandle {
+    /// The tray of a runner, whose thread is to call [`RunnerHandle::run`].
     pub fn new(runner: Runner) -> Self {
         let manned = Manned { runner, sleeps_until: None };
-        Self(Arc::new(Inside { runner: Mutex::new(Some(manned)), ..Inside::default() }))
+        Self(Arc::new(Inner { runner: Mutex::new(Some(manned)), ..Inner::default() }))
     }
 
     /// What waits to be dealt with.
@@ -61,7 +61,7 @@ impl Tray {
         &self.0.pulse
     }
 
-    /// Brings something. It is dealt with soon, or when the [`Gathering`] of this thread ends.
+    /// Brings something. It is dealt with soon, or when the [`BatchGuard`] of this thread ends.
     pub fn post(&self, delivery: Delivery) {
         self.0.mail.put(delivery);
         let is_noted = BROUGHT.with_borrow_mut(|brought| {
@@ -131,11 +131,11 @@ pub(crate) fn or_abort<T>(work: impl FnOnce() -> T) -> T {
 
 /// While it lasts, mail from this thread wakes nobody: what a task has to say is dealt with together.
 #[derive(Debug)]
-pub struct Gathering {
+pub struct BatchGuard {
     steps_left: u32,
 }
 
-impl Gathering {
+impl BatchGuard {
     /// Begins. One at a time on a thread.
     pub fn begin() -> Self {
         BROUGHT.set(Some(Vec::new()));
@@ -165,7 +165,7 @@ impl Gathering {
     }
 }
 
-impl Drop for Gathering {
+impl Drop for BatchGuard {
     fn drop(&mut self) {
         BROUGHT.take().into_iter().flatten().for_each(|tray| tray.0.mail.wake());
     }
@@ -185,14 +185,14 @@ mod tests {
         (Delivery::Release { slot: 1, done }, released)
     }
 
-    fn tray() -> Tray {
-        Tray::new(Runner::new(Arc::new(SimClock::new(Duration::from_secs(1))), AgreedTime::default()))
+    fn tray() -> RunnerHandle {
+        RunnerHandle::new(Runner::new(Arc::new(SimClock::new(Duration::from_secs(1))), AgreedTime::default()))
     }
 
     #[test]
     fn a_little_mail_is_dealt_with_by_who_brings_it_when_he_has_brought_all() {
         let tray = tray();
-        let mut gathering = Gathering::begin();
+        let mut gathering = BatchGuard::begin();
         let ((first, mut one), (second, mut two)) = (release(), release());
         tray.post(first);
         tray.post(second);
@@ -222,8 +222,8 @@ mod tests {
         const IS_CHILD: &str = "OUTLAST_TEST_PANICS";
         if std::env::var_os(IS_CHILD).is_some() {
             let clock = Arc::new(Fragile::default());
-            let tray = Tray::new(Runner::new(clock.clone(), AgreedTime::default()));
-            let mut gathering = Gathering::begin();
+            let tray = RunnerHandle::new(Runner::new(clock.clone(), AgreedTime::default()));
+            let mut gathering = BatchGuard::begin();
             tray.post(release().0);
             clock.0.store(true, std::sync::atomic::Ordering::Relaxed);
             gathering.settle();
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn much_mail_and_that_of_a_busy_runner_is_left_to_the_thread() {
         let tray = tray();
-        let mut gathering = Gathering::begin();
+        let mut gathering = BatchGuard::begin();
         let busy = tray.runner();
         tray.post(release().0);
         assert!(!gathering.settle());
@@ -256,11 +256,11 @@ mod tests {
             move || tray.run(&SimClock::new(Duration::from_secs(1)), || {})
         });
         let (delivery, released) = release();
-        let gathering = Gathering::begin();
+        let gathering = BatchGuard::begin();
         tray.post(delivery);
         drop(gathering);
         assert!(released.blocking_recv().is_ok());
-        let mut gathering = Gathering::begin();
+        let mut gathering = BatchGuard::begin();
         tray.post(Delivery::Stop);
         gathering.settle();
         thread.join().expect("it ends, whoever has taken the order to stop");

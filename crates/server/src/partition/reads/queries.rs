@@ -23,11 +23,11 @@ use crate::partition::replica::freshness::AsOf;
 
 /// A read. Answered from proposed state, but only once all it saw is committed.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Question {
+pub enum Query {
     /// This, of the replica that is asked, whether or not it leads.
-    Here(Box<Question>),
-    /// This, unless its answer has more than so many [bytes](Answer::bytes): then `Unavailable::TooLarge` says how many.
-    Within(usize, Box<Question>),
+    Here(Box<Query>),
+    /// This, unless its answer has more than so many [bytes](QueryResult::bytes): then `Unavailable::TooLarge` says how many.
+    Within(usize, Box<Query>),
     /// One instance.
     Instance {
         /// Which.
@@ -157,7 +157,7 @@ pub enum Question {
     },
     /// Which site owns each of the catalog's hubs.
     Leases,
-    /// Which site owns one hub. It is answered as [`Question::Leases`] is: by an older node with all of them.
+    /// Which site owns one hub. It is answered as [`Query::Leases`] is: by an older node with all of them.
     Lease {
         /// Which.
         hub: HubId,
@@ -182,7 +182,7 @@ pub enum Question {
     },
 }
 
-impl Question {
+impl Query {
     /// The same [within](Self::Within) so many bytes, if it is one whose answer can have any.
     pub fn within(self, bytes_max: usize) -> Self {
         match self {
@@ -197,7 +197,7 @@ impl Question {
         }
     }
 
-    /// How many [bytes](Answer::bytes) whoever asks has room for, if that is said.
+    /// How many [bytes](QueryResult::bytes) whoever asks has room for, if that is said.
     pub fn bytes_max(&self) -> Option<usize> {
         match self {
             Self::Here(question) => question.bytes_max(),
@@ -207,69 +207,69 @@ impl Question {
     }
 }
 
-/// What a [`Question`] is answered with.
+/// What a [`Query`] is answered with.
 #[derive(Debug, Clone)]
-pub enum Answer {
-    /// To [`Question::Here`], and how far the rows were.
-    Here(Box<Answer>, AsOf),
-    /// To [`Question::Instance`].
+pub enum QueryResult {
+    /// To [`Query::Here`], and how far the rows were.
+    Here(Box<QueryResult>, AsOf),
+    /// To [`Query::Instance`].
     Instance(Option<Box<InstanceView>>),
-    /// To [`Question::Instances`].
+    /// To [`Query::Instances`].
     Instances(InstancesPage),
-    /// To [`Question::History`]; `None`: no such instance.
+    /// To [`Query::History`]; `None`: no such instance.
     History(Option<HistoryPage>),
-    /// To [`Question::Children`].
+    /// To [`Query::Children`].
     Children(Vec<Child>),
-    /// To [`Question::Finished`].
+    /// To [`Query::Finished`].
     Finished(Vec<Finished>),
-    /// To [`Question::Entity`].
+    /// To [`Query::Entity`].
     Entity(Option<Box<EntityView>>),
-    /// To [`Question::Entities`].
+    /// To [`Query::Entities`].
     Entities(EntitiesPage),
-    /// To [`Question::Locks`].
+    /// To [`Query::Locks`].
     Locks(Vec<LockedEntity>),
-    /// To [`Question::Counts`].
+    /// To [`Query::Counts`].
     Counts(Counts),
-    /// To [`Question::Schedule`].
+    /// To [`Query::Schedule`].
     Schedule(Option<Box<ScheduleView>>),
-    /// To [`Question::Schedules`] and [`Question::DueSchedules`].
+    /// To [`Query::Schedules`] and [`Query::DueSchedules`].
     Schedules(Vec<ScheduleView>),
-    /// To [`Question::Feed`].
+    /// To [`Query::Feed`].
     Feed(FeedStatus),
-    /// To [`Question::FeedEvents`].
+    /// To [`Query::FeedEvents`].
     FeedEvents(Vec<LifecycleEvent>),
-    /// To [`Question::FeedLetters`].
+    /// To [`Query::FeedLetters`].
     FeedLetters(Vec<DeadLetter>),
-    /// To [`Question::Members`], as of the last change that counts on the leader, after a restart too.
-    Members(replication::Membership, Following),
-    /// To [`Question::Fitness`].
+    /// To [`Query::Members`], as of the last change that counts on the leader, after a restart too.
+    Members(replication::Membership, ReplicationProgress),
+    /// To [`Query::Fitness`].
     Fitness(Fitness),
-    /// To [`Question::Singleton`]; `None`: nobody.
+    /// To [`Query::Singleton`]; `None`: nobody.
     Singleton(Option<Singleton>),
-    /// To [`Question::Meta`].
+    /// To [`Query::Meta`].
     Meta(Meta),
-    /// To [`Question::Hubs`].
+    /// To [`Query::Hubs`].
     Hubs(Vec<catalog::HubView>),
-    /// To [`Question::Nodes`]: what holds for all of them, and each in order of their numbers; removed ones are
+    /// To [`Query::Nodes`]: what holds for all of them, and each in order of their numbers; removed ones are
     /// not among them.
     Nodes(catalog::ClusterSettings, Vec<catalog::NodeView>),
-    /// To [`Question::Credentials`], in order of their names.
+    /// To [`Query::Credentials`], in order of their names.
     Credentials(Vec<catalog::CredentialView>),
-    /// To [`Question::Approvals`], in order of their numbers.
+    /// To [`Query::Approvals`], in order of their numbers.
     Approvals(Vec<catalog::Approval>),
-    /// To [`Question::Reports`].
+    /// To [`Query::Reports`].
     Reports(Vec<catalog::health::Report>),
-    /// To [`Question::Deeds`].
+    /// To [`Query::Deeds`].
     Deeds(catalog::AuditPage),
-    /// To [`Question::Placements`], one for each partition in order; none where there is no such hub.
+    /// To [`Query::Placements`], one for each partition in order; none where there is no such hub.
     Placements(Vec<catalog::PlacementView>),
-    /// To [`Question::Leases`], deleted hubs included, in order of the hubs' names.
+    /// To [`Query::Leases`], deleted hubs included, in order of the hubs' names.
     Leases(Vec<catalog::Lease>),
-    /// To [`Question::LeaseChanges`], the oldest first.
+    /// To [`Query::LeaseChanges`], the oldest first.
     LeaseChanges(Vec<catalog::LeaseChange>),
 }
 
-impl Answer {
+impl QueryResult {
     /// Bytes of what users have put into it: values, events, tags and failures. All else is short.
     pub fn bytes(&self) -> usize {
         let of_schedule = |schedule: &ScheduleView| schedule.spec.encoded_len();
@@ -288,7 +288,7 @@ impl Answer {
 
 /// How the members of a group follow its leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Following {
+pub struct ReplicationProgress {
     /// How many entries of the leader's log each of them lacks.
     pub lags: BTreeMap<u64, u64>,
     /// Those that have not answered it lately; for a moment now and then also such as do.

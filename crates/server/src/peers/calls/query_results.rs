@@ -21,10 +21,10 @@ use super::instances::{WireCounts, WireFinished, WireHistory, WireInstance, Wire
 use super::outcomes::WireUnavailable;
 use super::{Malformed, Read, all};
 use crate::dispatch::Fitness;
-use crate::partition::messages::{Answer, Following, Unavailable};
+use crate::partition::messages::{QueryResult, ReplicationProgress, Unavailable};
 
 #[derive(Clone, PartialEq, Message)]
-struct WireAnswer {
+struct WireQueryResult {
     #[prost(
         oneof = "Kind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50"
@@ -142,88 +142,88 @@ fn list<'a, T, W: Wire + From<&'a T>>(items: &'a [T]) -> List<W> {
 }
 
 /// What a question is answered with.
-pub fn answer(answer: &Result<Answer, Unavailable>) -> Bytes {
+pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
     let kind = match answer {
         Err(why) => Kind::Unavailable(why.into()),
         // Nobody asks another node for it.
-        Ok(Answer::Here(..)) => Kind::Unavailable((&Unavailable::NotLeading).into()),
-        Ok(Answer::Instance(view)) => Kind::Instance(found(view.as_deref())),
-        Ok(Answer::Instances(page)) => Kind::Instances(page.into()),
-        Ok(Answer::History(page)) => Kind::History(found(page.as_ref())),
-        Ok(Answer::Children(page)) => Kind::Children(List { items: page.clone() }),
-        Ok(Answer::Finished(page)) => Kind::Finished(list(page)),
-        Ok(Answer::Entity(view)) => Kind::Entity(found(view.as_deref())),
-        Ok(Answer::Entities(page)) => Kind::Entities(page.into()),
-        Ok(Answer::Locks(page)) => Kind::Locks(list(page)),
-        Ok(Answer::Counts(counts)) => Kind::Counts(counts.into()),
-        Ok(Answer::Schedule(view)) => Kind::Schedule(found(view.as_deref())),
-        Ok(Answer::Schedules(page)) => Kind::Schedules(list(page)),
-        Ok(Answer::Feed(standing)) => Kind::Feed(standing.into()),
-        Ok(Answer::FeedEvents(page)) => Kind::FeedEvents(list(page)),
-        Ok(Answer::FeedLetters(page)) => Kind::FeedLetters(list(page)),
-        Ok(Answer::Meta(meta)) => Kind::Meta(meta.into()),
-        Ok(Answer::Hubs(hubs)) => Kind::Hubs(list(hubs)),
-        Ok(Answer::Nodes(charter, nodes)) => {
+        Ok(QueryResult::Here(..)) => Kind::Unavailable((&Unavailable::NotLeading).into()),
+        Ok(QueryResult::Instance(view)) => Kind::Instance(found(view.as_deref())),
+        Ok(QueryResult::Instances(page)) => Kind::Instances(page.into()),
+        Ok(QueryResult::History(page)) => Kind::History(found(page.as_ref())),
+        Ok(QueryResult::Children(page)) => Kind::Children(List { items: page.clone() }),
+        Ok(QueryResult::Finished(page)) => Kind::Finished(list(page)),
+        Ok(QueryResult::Entity(view)) => Kind::Entity(found(view.as_deref())),
+        Ok(QueryResult::Entities(page)) => Kind::Entities(page.into()),
+        Ok(QueryResult::Locks(page)) => Kind::Locks(list(page)),
+        Ok(QueryResult::Counts(counts)) => Kind::Counts(counts.into()),
+        Ok(QueryResult::Schedule(view)) => Kind::Schedule(found(view.as_deref())),
+        Ok(QueryResult::Schedules(page)) => Kind::Schedules(list(page)),
+        Ok(QueryResult::Feed(standing)) => Kind::Feed(standing.into()),
+        Ok(QueryResult::FeedEvents(page)) => Kind::FeedEvents(list(page)),
+        Ok(QueryResult::FeedLetters(page)) => Kind::FeedLetters(list(page)),
+        Ok(QueryResult::Meta(meta)) => Kind::Meta(meta.into()),
+        Ok(QueryResult::Hubs(hubs)) => Kind::Hubs(list(hubs)),
+        Ok(QueryResult::Nodes(charter, nodes)) => {
             Kind::Nodes(WireNodes { items: list(nodes).items, charter: *charter })
         }
-        Ok(Answer::Placements(placements)) => Kind::Placements(list(placements)),
-        Ok(Answer::Leases(leases)) => Kind::Leases(List { items: leases.clone() }),
-        Ok(Answer::LeaseChanges(changes)) => Kind::LeaseChanges(List { items: changes.clone() }),
-        Ok(Answer::Fitness(fitness)) => Kind::Fitness(fitness.clone()),
-        Ok(Answer::Singleton(held)) => Kind::Singleton(Found { found: held.clone() }),
-        Ok(Answer::Members(members, _)) => Kind::Members(members.encode()),
-        Ok(Answer::Credentials(credentials)) => Kind::Credentials(list(credentials)),
-        Ok(Answer::Reports(reports)) => Kind::Reports(List { items: reports.clone() }),
-        Ok(Answer::Approvals(approvals)) => Kind::Approvals(List { items: approvals.clone() }),
-        Ok(Answer::Deeds(page)) => Kind::Deeds(page.into()),
+        Ok(QueryResult::Placements(placements)) => Kind::Placements(list(placements)),
+        Ok(QueryResult::Leases(leases)) => Kind::Leases(List { items: leases.clone() }),
+        Ok(QueryResult::LeaseChanges(changes)) => Kind::LeaseChanges(List { items: changes.clone() }),
+        Ok(QueryResult::Fitness(fitness)) => Kind::Fitness(fitness.clone()),
+        Ok(QueryResult::Singleton(held)) => Kind::Singleton(Found { found: held.clone() }),
+        Ok(QueryResult::Members(members, _)) => Kind::Members(members.encode()),
+        Ok(QueryResult::Credentials(credentials)) => Kind::Credentials(list(credentials)),
+        Ok(QueryResult::Reports(reports)) => Kind::Reports(List { items: reports.clone() }),
+        Ok(QueryResult::Approvals(approvals)) => Kind::Approvals(List { items: approvals.clone() }),
+        Ok(QueryResult::Deeds(page)) => Kind::Deeds(page.into()),
     };
-    let Following { lags, unheard, position: storage::Applied { index, term, meta } } =
-        if let Ok(Answer::Members(_, following)) = answer { following.clone() } else { Following::default() };
+    let ReplicationProgress { lags, unheard, position: storage::Applied { index, term, meta } } =
+        if let Ok(QueryResult::Members(_, following)) = answer { following.clone() } else { ReplicationProgress::default() };
     let unheard = unheard.into_iter().collect();
-    WireAnswer { kind: Some(kind), lags, unheard, index, term, meta }.encode_to_vec().into()
+    WireQueryResult { kind: Some(kind), lags, unheard, index, term, meta }.encode_to_vec().into()
 }
 
 /// See [`answer`].
-pub fn read_answer(bytes: Bytes) -> Read<Result<Answer, Unavailable>> {
-    let wire = WireAnswer::decode(bytes).map_err(|_| Malformed("an answer that cannot be read"))?;
+pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
+    let wire = WireQueryResult::decode(bytes).map_err(|_| Malformed("an answer that cannot be read"))?;
     Ok(Ok(match wire.kind.ok_or(Malformed("an answer of an unknown kind"))? {
         Kind::Unavailable(why) => return Ok(Err(why.read()?)),
         Kind::Instance(view) => {
-            Answer::Instance(view.found.map(WireInstance::read).transpose()?.map(Box::new))
+            QueryResult::Instance(view.found.map(WireInstance::read).transpose()?.map(Box::new))
         }
-        Kind::Instances(page) => Answer::Instances(page.read()?),
-        Kind::History(page) => Answer::History(page.found.map(HistoryPage::from)),
-        Kind::Children(page) => Answer::Children(page.items),
-        Kind::Finished(page) => Answer::Finished(all(page.items, WireFinished::read)?),
-        Kind::Entity(view) => Answer::Entity(view.found.map(WireEntity::read).transpose()?.map(Box::new)),
-        Kind::Entities(page) => Answer::Entities(page.read()?),
-        Kind::Locks(page) => Answer::Locks(all(page.items, WireLocked::read)?),
-        Kind::Counts(counts) => Answer::Counts(counts.read()?),
-        Kind::Schedule(view) => Answer::Schedule(view.found.map(|view| Box::new(view.into()))),
-        Kind::Schedules(page) => Answer::Schedules(page.items.into_iter().map(ScheduleView::from).collect()),
-        Kind::Feed(standing) => Answer::Feed(FeedStatus::from(standing)),
-        Kind::FeedEvents(page) => Answer::FeedEvents(all(page.items, WireLifecycle::read)?),
-        Kind::FeedLetters(page) => Answer::FeedLetters(all(page.items, WireDeadLetter::read)?),
-        Kind::Meta(meta) => Answer::Meta(Meta::from(meta)),
-        Kind::Hubs(hubs) => Answer::Hubs(all(hubs.items, |hub| hub.read().map_err(Malformed))?),
+        Kind::Instances(page) => QueryResult::Instances(page.read()?),
+        Kind::History(page) => QueryResult::History(page.found.map(HistoryPage::from)),
+        Kind::Children(page) => QueryResult::Children(page.items),
+        Kind::Finished(page) => QueryResult::Finished(all(page.items, WireFinished::read)?),
+        Kind::Entity(view) => QueryResult::Entity(view.found.map(WireEntity::read).transpose()?.map(Box::new)),
+        Kind::Entities(page) => QueryResult::Entities(page.read()?),
+        Kind::Locks(page) => QueryResult::Locks(all(page.items, WireLocked::read)?),
+        Kind::Counts(counts) => QueryResult::Counts(counts.read()?),
+        Kind::Schedule(view) => QueryResult::Schedule(view.found.map(|view| Box::new(view.into()))),
+        Kind::Schedules(page) => QueryResult::Schedules(page.items.into_iter().map(ScheduleView::from).collect()),
+        Kind::Feed(standing) => QueryResult::Feed(FeedStatus::from(standing)),
+        Kind::FeedEvents(page) => QueryResult::FeedEvents(all(page.items, WireLifecycle::read)?),
+        Kind::FeedLetters(page) => QueryResult::FeedLetters(all(page.items, WireDeadLetter::read)?),
+        Kind::Meta(meta) => QueryResult::Meta(Meta::from(meta)),
+        Kind::Hubs(hubs) => QueryResult::Hubs(all(hubs.items, |hub| hub.read().map_err(Malformed))?),
         Kind::Nodes(nodes) => {
-            Answer::Nodes(nodes.charter, all(nodes.items, |node| node.read().map_err(Malformed))?)
+            QueryResult::Nodes(nodes.charter, all(nodes.items, |node| node.read().map_err(Malformed))?)
         }
-        Kind::Placements(of) => Answer::Placements(of.items.into_iter().map(PlacementView::from).collect()),
-        Kind::Leases(leases) => Answer::Leases(leases.items),
-        Kind::LeaseChanges(changes) => Answer::LeaseChanges(changes.items),
-        Kind::Fitness(fitness) => Answer::Fitness(fitness),
-        Kind::Singleton(held) => Answer::Singleton(held.found),
-        Kind::Credentials(of) => Answer::Credentials(all(of.items, WireCredential::read)?),
-        Kind::Reports(reports) => Answer::Reports(reports.items),
-        Kind::Approvals(approvals) => Answer::Approvals(approvals.items),
-        Kind::Deeds(page) => Answer::Deeds(page.read()?),
+        Kind::Placements(of) => QueryResult::Placements(of.items.into_iter().map(PlacementView::from).collect()),
+        Kind::Leases(leases) => QueryResult::Leases(leases.items),
+        Kind::LeaseChanges(changes) => QueryResult::LeaseChanges(changes.items),
+        Kind::Fitness(fitness) => QueryResult::Fitness(fitness),
+        Kind::Singleton(held) => QueryResult::Singleton(held.found),
+        Kind::Credentials(of) => QueryResult::Credentials(all(of.items, WireCredential::read)?),
+        Kind::Reports(reports) => QueryResult::Reports(reports.items),
+        Kind::Approvals(approvals) => QueryResult::Approvals(approvals.items),
+        Kind::Deeds(page) => QueryResult::Deeds(page.read()?),
         Kind::Members(members) => {
             let members = replication::Membership::decode(members);
             let position = storage::Applied { index: wire.index, term: wire.term, meta: wire.meta };
             let following =
-                Following { lags: wire.lags, unheard: wire.unheard.into_iter().collect(), position };
-            Answer::Members(members.ok_or(Malformed("members that may not be"))?, following)
+                ReplicationProgress { lags: wire.lags, unheard: wire.unheard.into_iter().collect(), position };
+            QueryResult::Members(members.ok_or(Malformed("members that may not be"))?, following)
         }
     }))
 }

@@ -20,7 +20,7 @@ use super::address::Address;
 use super::core::{Halt, Partition};
 use super::mailbox::Mailbox;
 use super::messages::{Event, LogOutput, Perform, Request, StoreOutput};
-use super::replica::{MembersWanted, Seat};
+use super::replica::{MembersWanted, ReplicaHandle};
 use super::watch::Watchers;
 use crate::dispatch::{Claims, Dispatch, Fitness, Grant, Offer, Strangers, Work};
 use crate::node::cluster::snapshots;
@@ -97,11 +97,11 @@ fn wake(watched: &[watch::Sender<u64>], partition: PartitionId, counts: u64) {
 
 /// See the file's header.
 #[derive(Debug)]
-pub struct Outside {
+pub struct EffectExecutor {
     /// Which partition of the hub this is.
     pub partition: PartitionId,
     /// Which replica of it, and how others are reached.
-    pub seat: Arc<Seat>,
+    pub seat: Arc<ReplicaHandle>,
     /// The thread that carries rows.
     pub copies: Mailbox<snapshots::Job>,
     /// Where this partition is reached.
@@ -128,7 +128,7 @@ pub struct Outside {
     pub follow: Arc<Notify>,
 }
 
-impl Outside {
+impl EffectExecutor {
     /// Takes records for the log. They ride until there is haste; whether there is.
     pub(super) fn gather(&mut self, outputs: impl Iterator<Item = LogOutput>, flush: bool) -> bool {
         let mut urgent = flush;

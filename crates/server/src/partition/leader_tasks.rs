@@ -12,7 +12,7 @@ use engine::time::Timestamp;
 use prost::Message as _;
 
 use super::core::{Halt, Partition};
-use super::leader::Held;
+use super::leader::AwaitingCommit;
 use super::messages::{Outputs, Perform, Request};
 use super::mutants;
 use super::owner::Owner;
@@ -83,7 +83,7 @@ impl Partition {
             let force = ForceTerminate { instance: instance.clone(), execution };
             self.propose(Request::Partition(Command::ForceTerminate(force)), None, now, outputs)?;
             if let Some(leader) = self.leader.as_mut().filter(|_| self.applied != before) {
-                leader.hold(self.applied.index, Held::Perform(Perform::TerminationForced(instance)));
+                leader.hold(self.applied.index, AwaitingCommit::Perform(Perform::TerminationForced(instance)));
             }
         }
         Ok(())

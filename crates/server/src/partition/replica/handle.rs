@@ -20,7 +20,7 @@ use crate::peers::links::{Lane, Links};
 
 /// See the file's header.
 #[derive(Debug)]
-pub struct Seat {
+pub struct ReplicaHandle {
     /// The hub, 0 for the catalog.
     pub hub: HubId,
     /// The partition.
@@ -53,7 +53,7 @@ pub struct Seat {
     rot: AtomicBool,
 }
 
-impl Seat {
+impl ReplicaHandle {
     /// Of the replica `key.replica` of a partition.
     pub fn new(
         (hub, partition): (HubId, PartitionId),
@@ -227,10 +227,10 @@ mod tests {
 
     use super::*;
 
-    fn seat() -> Seat {
+    fn seat() -> ReplicaHandle {
         let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
         let (disk, links): (Arc<dyn Disk>, _) = (Arc::new(SimDisk::new(1)), Links::none());
-        Seat::new((HubId(1), PartitionId(0)), key, ("/data/p.redb".into(), Options::default()), (disk, links))
+        ReplicaHandle::new((HubId(1), PartitionId(0)), key, ("/data/p.redb".into(), Options::default()), (disk, links))
     }
 
     #[test]

@@ -8,8 +8,8 @@ use engine::time::Timestamp;
 
 use crate::partition::address::Waiting;
 use crate::partition::core::Partition;
-use crate::partition::messages::{Answer, Event, Outcome, Outputs, Settled, Ticket, Unavailable};
-use crate::partition::outside::{Outside, Trouble};
+use crate::partition::messages::{QueryResult, Event, Outcome, Outputs, Settled, Ticket, Unavailable};
+use crate::partition::executor::{EffectExecutor, Trouble};
 use crate::partition::replica::Pace;
 
 /// Room for outputs that is kept between batches; a larger batch's is given back.
@@ -18,7 +18,7 @@ const OUTPUTS_KEPT: usize = 1_024;
 #[derive(Debug)]
 pub(super) enum Waiter {
     Reply(Waiting<Outcome>),
-    Answer(Waiting<Answer>),
+    Answer(Waiting<QueryResult>),
 }
 
 /// Whose rows a replica has.
@@ -46,16 +46,16 @@ pub(super) enum Company {
     Idle,
     /// None.
     Alone,
-    /// Its records go to the log with theirs, see [`Resident::follow_up`]: one sync for the round.
+    /// Its records go to the log with theirs, see [`HostedReplica::follow_up`]: one sync for the round.
     Few,
     /// And so does what it says to other replicas, in few writes: mostly it is that it is there.
     Many,
 }
 
 #[derive(Debug)]
-pub(super) struct Resident {
+pub(super) struct HostedReplica {
     pub(super) partition: Partition,
-    pub(super) outside: Outside,
+    pub(super) outside: EffectExecutor,
     pub(super) outputs: Outputs,
     waiters: BTreeMap<Ticket, Waiter>,
     next_ticket: u64,
@@ -67,8 +67,8 @@ pub(super) struct Resident {
     is_urgent: bool,
 }
 
-impl Resident {
-    pub(super) fn new(partition: Partition, outside: Outside) -> Self {
+impl HostedReplica {
+    pub(super) fn new(partition: Partition, outside: EffectExecutor) -> Self {
         Self {
             partition,
             outside,
@@ -182,7 +182,7 @@ impl Resident {
     }
 }
 
-fn say(outside: &Outside, outputs: &mut Outputs) {
+fn say(outside: &EffectExecutor, outputs: &mut Outputs) {
     let messages = u64::try_from(outputs.messages.len()).unwrap_or(u64::MAX);
     outside.metrics.partitions.replica_messages.inc_by(messages);
     for (to, bytes) in outputs.messages.drain(..) {
@@ -190,7 +190,7 @@ fn say(outside: &Outside, outputs: &mut Outputs) {
     }
 }
 
-fn tell_troubles(outside: &Outside, told: &mut [bool], partition: &Partition) {
+fn tell_troubles(outside: &EffectExecutor, told: &mut [bool], partition: &Partition) {
     for (trouble, told) in Trouble::ALL.into_iter().zip(told) {
         if std::mem::replace(told, trouble.stands(partition)) != *told {
             outside.tell_trouble(trouble, *told);
