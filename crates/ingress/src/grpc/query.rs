@@ -19,7 +19,7 @@ use server::node::Hub;
 use server::node::access::deed;
 use server::observe::codes;
 use server::peers::bulk;
-use server::queued::Wish;
+use server::queued::QueueRequest;
 use tonic::Status;
 
 use super::call::Call;
@@ -203,7 +203,7 @@ pub(super) async fn purge(
         Some(Request::InstanceBatch(batch)) => batch.instance_ids.len() == 1,
         Some(Request::PurgeInstanceFilter(_)) | None => false,
     };
-    if !is_one && Wish::now().is_some() {
+    if !is_one && QueueRequest::now().is_some() {
         let told = "only the purge of one instance can be queued: nothing was purged or queued";
         return Err(status::invalid(&codes::METADATA_INVALID, told));
     }

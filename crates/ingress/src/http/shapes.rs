@@ -14,7 +14,7 @@ use engine::partition::command::Moment;
 use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
 use serde_json::value::RawValue;
-use server::dispatch::{Standing, Whose};
+use server::dispatch::{ItemStatus, Whose};
 use server::node;
 use server::observe::rfc3339;
 
@@ -146,7 +146,7 @@ pub(super) fn owner(lease: &Lease) -> HubOwner {
 }
 
 /// An instance; `standings`: its work that is on the board.
-pub(super) fn instance(view: InstanceView, partitions: u32, standings: &[Standing]) -> Instance {
+pub(super) fn instance(view: InstanceView, partitions: u32, standings: &[ItemStatus]) -> Instance {
     let waiting_for = waiting_for(&view, standings);
     let partition = view.instance.partition(partitions).0;
     let json = |text: Option<String>| text.map(|text| stored_json(&text));

@@ -4,14 +4,14 @@
 
 use engine::catalog::Party;
 use engine::partition::view::{InstanceView, OpenTasks, Waiting};
-use server::dispatch::{Kind, Stage, Standing};
+use server::dispatch::{Kind, Stage, ItemStatus};
 use server::observe::codes;
 
 use super::model::{WaitingFor, WaitingKind};
 use super::shapes::time;
 
 /// What an open instance waits for; `standings`: its work that is on the board.
-pub(super) fn waiting_for(view: &InstanceView, standings: &[Standing]) -> Option<WaitingFor> {
+pub(super) fn waiting_for(view: &InstanceView, standings: &[ItemStatus]) -> Option<WaitingFor> {
     let (kind, detail, code) = match &view.waiting {
         Waiting::Nothing => return None,
         Waiting::Worker => {
@@ -37,8 +37,8 @@ pub(super) fn waiting_for(view: &InstanceView, standings: &[Standing]) -> Option
 }
 
 /// What a turn or an activity waits for, with a code where somebody should do something about it.
-fn worker(standing: &Standing) -> (String, Option<&'static str>) {
-    let Standing { name, version, given_back, attempts, .. } = standing;
+fn worker(standing: &ItemStatus) -> (String, Option<&'static str>) {
+    let ItemStatus { name, version, given_back, attempts, .. } = standing;
     let what = match standing.kind {
         Kind::Turn => "orchestration",
         Kind::Activity => "activity",
@@ -69,7 +69,7 @@ fn worker(standing: &Standing) -> (String, Option<&'static str>) {
 }
 
 /// Where the owner of the task hub has no worker for this, others may well be connected: that is told too.
-fn no_worker(of: &str, Standing { whose, standing_by, .. }: &Standing) -> String {
+fn no_worker(of: &str, ItemStatus { whose, standing_by, .. }: &ItemStatus) -> String {
     if whose.trusted.is_some() && *standing_by > 0 {
         let grant = "it may run elsewhere, but `outlast lease grant` has not been given to";
         return format!("a worker for {of}; {grant} any of the {standing_by} connected");
@@ -116,10 +116,10 @@ mod tests {
 
     use super::*;
 
-    fn standing(stage: Stage, given_back: u32) -> Standing {
+    fn standing(stage: Stage, given_back: u32) -> ItemStatus {
         let (name, version) = ("pay".to_owned(), "2".to_owned());
         let (whose, standing_by) = (Whose::default(), 0);
-        Standing { kind: Kind::Activity, name, version, whose, standing_by, stage, given_back, attempts: 4 }
+        ItemStatus { kind: Kind::Activity, name, version, whose, standing_by, stage, given_back, attempts: 4 }
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
         );
         let whose = Whose::from(Party { site: "west", app: "shop" });
         let owned =
-            |standing_by| Standing { whose: whose.clone(), standing_by, ..standing(Stage::NoWorker, 0) };
+            |standing_by| ItemStatus { whose: whose.clone(), standing_by, ..standing(Stage::NoWorker, 0) };
         for (standing_by, told) in [(0, "which has none connected"), (1, "and the one connected stands by")] {
             let detail = worker(&owned(standing_by)).0;
             assert!(detail.ends_with(&format!("the task hub is owned by west/shop, {told}")), "{detail}");

@@ -11,7 +11,7 @@ use engine::catalog::{CredentialView, HubView, Lease, NodeView, Party};
 use engine::id::NodeId;
 use engine::time::Timestamp;
 use server::config::Config;
-use server::dispatch::{GivenBack, Kind, Queue};
+use server::dispatch::{AbandonedItem, Kind, Queue};
 use server::node::{Hub, Node};
 use server::observe::{codes, rfc3339};
 
@@ -90,8 +90,8 @@ fn no_worker(hub: &str, queue: &Queue) -> Warning {
     warning(&codes::NO_WORKER, format!("hub {hub}: no worker takes {what}"))
 }
 
-fn given_back(hub: &str, returned: &GivenBack) -> Warning {
-    let GivenBack { kind, name, version, items, most } = returned;
+fn given_back(hub: &str, returned: &AbandonedItem) -> Warning {
+    let AbandonedItem { kind, name, version, items, most } = returned;
     let what = work_of(*items, *kind, name, version);
     let detail = format!("hub {hub}: workers gave back {what}, up to {most} times");
     warning(&codes::GIVEN_BACK, detail)

@@ -1,7 +1,7 @@
 //! Which work a worker takes, as it said when it connected.
 //!
 //! The worker's filter is a statement about names and versions; it says nothing about how much it
-//! takes at once (`board::Limits`).
+//! takes at once (`matcher::Limits`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! Workers of one site and app with the same filter form a class. A class knows which lanes have work for it and which
 //! of its workers have a free slot, so that neither side of a match is ever searched for in a list.
-//! Not here: what an item is, how often it was tried, and when it is tried again (`board`).
+//! Not here: what an item is, how often it was tried, and when it is tried again (`matcher`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

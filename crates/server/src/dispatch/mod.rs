@@ -3,29 +3,29 @@
 //!
 //! - `offer`: what is offered, and how it ends
 //! - `filter`, `lanes`: which worker takes what; the queues
-//! - `board`: the state machine over both
+//! - `matcher`: the state machine over both
 //! - `shell`: the door: [`Dispatch`] · `delivery`: [`Grant`], [`WorkerStream`]
-//! - `strangers`: workers of other apps than the owner's
+//! - `other_apps`: workers of other apps than the owner's
 //! - `token`: what a worker sends back
 //! - `work_item`: the bytes a worker gets
 //!
 //! All of it may be lost at any time: partitions offer again (`docs/design/dispatch.md`).
 
-mod board;
+mod matcher;
 mod filter;
 mod lanes;
 mod offer;
 mod options;
 mod shell;
-mod strangers;
+mod other_apps;
 mod token;
 mod work_item;
 
-pub use board::{Fitness, GivenBack, HandOutId, Load, NAME_UNSAID, Needed, NeededKind, Stage, Standing};
+pub use matcher::{WorkerCoverage, AbandonedItem, HandOutId, Load, NAME_UNSAID, Needed, NeededKind, Stage, ItemStatus};
 pub use filter::{Filter, Names, Trusted, Whose};
 pub use offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 pub use options::Options;
 pub use shell::{BACKLOG_BYTES_MAX, Claims, Dispatch, Grant, Measure, Reading, Slots, Worker, WorkerStream};
-pub use strangers::{Strangers, Welcome};
+pub use other_apps::{OtherAppWorkers, WorkerAdmission};
 pub use token::{Invalid, Task, Token, TokenKey};
 pub use work_item::{Counts, CountsView, Item, Past};

@@ -16,7 +16,7 @@ use engine::partition::feed::{LifecycleEvent, FeedStatus};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-use super::courier::{Courier, Outcome, Step, Terms, pause_after};
+use super::sender::{WebhookSender, Outcome, Step, Terms, pause_after};
 use super::envelope::{self, Origin};
 use super::lease;
 use super::post::{self, Connections, Post};
@@ -169,7 +169,7 @@ impl Run {
             retry_for,
             acknowledged_together: ACKNOWLEDGED_TOGETHER,
         };
-        let mut courier = Courier::new(terms, upto);
+        let mut courier = WebhookSender::new(terms, upto);
         let Some(mut growth) = self.hub.feed_growth(self.partition) else { return };
         let (mut asked, mut failure) = (*growth.borrow(), None);
         loop {
@@ -213,7 +213,7 @@ impl Run {
         self.shared.node.platform().clock.monotonic()
     }
 
-    async fn read(&self, courier: &mut Courier, after: u64) -> Result<(), Unavailable> {
+    async fn read(&self, courier: &mut WebhookSender, after: u64) -> Result<(), Unavailable> {
         let events = self.hub.feed_events(self.partition, after, PAGE).await?;
         let missed = events.first().map_or(0, |first| first.number.saturating_sub(after + 1));
         if missed > 0 {
@@ -231,7 +231,7 @@ impl Run {
         Ok(())
     }
 
-    async fn read_letters(&self, courier: &mut Courier, after: u64) -> Result<(), Unavailable> {
+    async fn read_letters(&self, courier: &mut WebhookSender, after: u64) -> Result<(), Unavailable> {
         let name = self.subscription.name.clone();
         courier.on_letters(self.hub.feed_letters(self.partition, name, after, PAGE).await?);
         Ok(())
@@ -290,7 +290,7 @@ impl Run {
 }
 
 /// `asked` is how often letters had been asked for when the courier was last told.
-fn tell_growth(courier: &mut Courier, growth: &mut watch::Receiver<u64>, asked: &mut u64) {
+fn tell_growth(courier: &mut WebhookSender, growth: &mut watch::Receiver<u64>, asked: &mut u64) {
     courier.on_grown(Growth::Events);
     if std::mem::replace(asked, *growth.borrow_and_update()) != *asked {
         courier.on_grown(Growth::Letters);

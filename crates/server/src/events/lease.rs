@@ -12,7 +12,7 @@ use engine::partition::effect::Reply;
 use engine::partition::feed::Lifecycle;
 use engine::partition::feed::command::{LeaseEvent, LeasePlace, TellOfLease};
 
-use super::courier::pause_after;
+use super::sender::pause_after;
 use crate::node::{Hub, Node};
 use crate::partition::messages::Unavailable;
 

@@ -16,7 +16,7 @@ use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::courier::Outcome;
+use super::sender::Outcome;
 use crate::observe::codes;
 use crate::observe::log::with_causes;
 

@@ -23,7 +23,7 @@ use super::budget::DiskRoom;
 use super::cluster::leases::unknown_writes::{Begun, UnknownWrites};
 use super::request_counts::Counted;
 use super::payloads;
-use crate::dispatch::{Dispatch, Kind, Strangers, Worker};
+use crate::dispatch::{Dispatch, Kind, OtherAppWorkers, Worker};
 use crate::observe::codes;
 use crate::observe::metrics::HubMetrics;
 use crate::partition::mailbox::Admission;
@@ -36,7 +36,7 @@ use crate::peers::gateway::Gateway;
 use crate::peers::hold;
 use crate::peers::route::{Answered, Route};
 use crate::peers::work::Items;
-use crate::queued::Wish;
+use crate::queued::QueueRequest;
 
 /// A task hub that is open on this node.
 #[derive(Debug)]
@@ -159,7 +159,7 @@ impl Hub {
     }
 
     /// Workers of other apps that this node sent away.
-    pub fn strangers(&self) -> &Strangers {
+    pub fn strangers(&self) -> &OtherAppWorkers {
         &self.links.strangers
     }
 
@@ -184,10 +184,10 @@ impl Hub {
     }
 
     /// Asks the instance's partition; answers once the outcome is committed, or the command is queued where
-    /// the caller has a [`Wish`].
+    /// the caller has a [`QueueRequest`].
     pub async fn ask(&self, instance: &InstanceId, command: Command) -> Result<Reply, Unavailable> {
         let mut open = Open { hub: self, instance, begun: self.begun(&command) };
-        let told = match Wish::now() {
+        let told = match QueueRequest::now() {
             None => self.ask_now(instance, command).await,
             Some(wish) => Box::pin(wish.ask(self, instance, command)).await,
         };

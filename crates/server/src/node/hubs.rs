@@ -20,7 +20,7 @@ use super::hub::{Hub, mismatch};
 use super::layout::{Layout, ReplicasWanted, drained};
 use super::opening::{CATALOG, code_of, place_of};
 use super::{ADMITTED_MAX, Member, Node, StartError, log_writer};
-use crate::dispatch::{self, Dispatch, Strangers, TokenKey};
+use crate::dispatch::{self, Dispatch, OtherAppWorkers, TokenKey};
 use crate::observe::codes;
 use crate::partition::core::Halt;
 use crate::partition::mailbox::Admission;
@@ -535,7 +535,7 @@ impl Node {
             feeds: one_for_each(view.partitions),
             schedules: one_for_each(view.partitions),
             lease: watch::Sender::default(),
-            strangers: Strangers::default(),
+            strangers: OtherAppWorkers::default(),
             unsettled: UnknownWrites::new(self.gateway().me(), self.clock()),
         });
         let member = |route: &Route| Member::new(route.clone(), self.uploads.clone());

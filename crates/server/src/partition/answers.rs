@@ -19,7 +19,7 @@ use super::core::{Halt, Partition};
 use super::loading;
 use super::machine::Machine;
 use super::messages::{QueryResult, ReplicationProgress, Query};
-use crate::dispatch::{Fitness, Item, Work};
+use crate::dispatch::{WorkerCoverage, Item, Work};
 
 /// Nodes of one catalog that are listed: all that there may be.
 const NODES_MAX: usize = catalog::NODES_MAX as usize;
@@ -162,13 +162,13 @@ impl Partition {
         self.see(|rows| catalog::lease(rows, hub))
     }
 
-    fn fitness(&mut self, asked: &Fitness) -> Result<Fitness, Halt> {
+    fn fitness(&mut self, asked: &WorkerCoverage) -> Result<WorkerCoverage, Halt> {
         let there = asked.replicas.iter().filter_map(|id| self.group.behind(ReplicaId(*id)));
         let behind = there.min();
         let limit = usize::try_from(asked.open_max).unwrap_or(0);
         let counted = (limit > 0).then(|| self.see(|rows| view::open_work(rows, limit)));
         let committed = Some(self.committed().into());
-        Ok(Fitness { behind, open: counted.transpose()?, committed, ..asked.clone() })
+        Ok(WorkerCoverage { behind, open: counted.transpose()?, committed, ..asked.clone() })
     }
 
     /// What the rows say of the partition as a whole, entries that are only proposed included.

@@ -22,7 +22,7 @@ use super::mailbox::Mailbox;
 use super::messages::{Event, LogOutput, Perform, Request, StoreOutput};
 use super::replica::{MembersWanted, ReplicaHandle};
 use super::watch::Watchers;
-use crate::dispatch::{Claims, Dispatch, Fitness, Grant, Offer, Strangers, Work};
+use crate::dispatch::{Claims, Dispatch, WorkerCoverage, Grant, Offer, OtherAppWorkers, Work};
 use crate::node::cluster::snapshots;
 use crate::node::cluster::leases::unknown_writes::UnknownWrites;
 use crate::node::log_writer::{self, SharedLog};
@@ -77,7 +77,7 @@ pub struct HubLinks {
     /// Which site owns the hub, as the catalog last said to this node.
     pub lease: watch::Sender<Option<Lease>>,
     /// Workers that were sent away.
-    pub strangers: Strangers,
+    pub strangers: OtherAppWorkers,
     /// Writes whose outcome nobody knows.
     pub unsettled: UnknownWrites,
 }
@@ -168,7 +168,7 @@ impl EffectExecutor {
     }
 
     /// Says what workers there are for this partition's work at another site.
-    pub(super) fn judge(&self, fitness: &mut Fitness) {
+    pub(super) fn judge(&self, fitness: &mut WorkerCoverage) {
         if let Some(hub) = &self.hub {
             hub.dispatch.judge(self.partition, fitness);
         }

@@ -20,7 +20,7 @@ use platform::fault::{Restart, SimClock, SimDisk, SimEntropy};
 use prost::Message as _;
 
 use super::sending::settle;
-use super::store::{Attempt, Ended, LIMITS, Standing, Store, Write};
+use super::store::{Attempt, Ended, LIMITS, WriteStatus, Store, Write};
 use crate::partition::messages::Unavailable;
 
 const SEEDS: u64 = 60;
@@ -155,7 +155,7 @@ impl World {
     /// Somebody looks at the instances of undecided writes, and decides.
     fn decide(&mut self) {
         for (number, write, standing) in self.store.list() {
-            if standing != Standing::Undecided {
+            if standing != WriteStatus::Undecided {
                 continue;
             }
             let decided = if self.arrived(&write.instance).contains(&self.queued[&number]) {
@@ -197,7 +197,7 @@ fn live(seed: u64) {
         }
     }
     world.is_led = true;
-    let is_open = |standing| !matches!(standing, Standing::Ended(_));
+    let is_open = |standing| !matches!(standing, WriteStatus::Ended(_));
     for _ in 0..100 * STEPS {
         if world.store.numbers(is_open).count() == 0 {
             break;

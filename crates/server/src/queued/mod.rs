@@ -1,7 +1,7 @@
 //! Writes that nobody could carry out, since no leader of their partition was reached: kept by the node that
 //! was asked, and sent when there is one again, where the caller wanted that.
 //!
-//! What a caller wants is a matter of the whole request, so a [`Wish`] goes around it, as
+//! What a caller wants is a matter of the whole request, so a [`QueueRequest`] goes around it, as
 //! `partition::replica::stale_reads` does; `Hub::ask` finds it. Not here: the file (`store`), and how a partition
 //! knows a request again (`engine::partition`).
 
@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 
 pub use self::sending::run;
 pub(crate) use self::store::FILE;
-pub use self::store::{Ended, Standing, Trouble, Write};
+pub use self::store::{Ended, WriteStatus, Trouble, Write};
 use self::store::{LIMITS, Store};
 use crate::node::Hub;
 use crate::observe::metrics::PartitionMetrics;
@@ -33,7 +33,7 @@ use crate::peers::route::Route;
 const LEADER_PATIENCE: Duration = Duration::from_secs(2);
 
 tokio::task_local! {
-    static WISH: Arc<Wish>;
+    static WISH: Arc<QueueRequest>;
 }
 
 /// The queued writes of a node.
@@ -56,8 +56,8 @@ struct Summary {
 impl Summary {
     fn of(store: &Store) -> Self {
         Self {
-            waiting: store.numbers(|standing| !matches!(standing, Standing::Ended(_))).count(),
-            undecided: store.numbers(|standing| standing == Standing::Undecided).collect(),
+            waiting: store.numbers(|standing| !matches!(standing, WriteStatus::Ended(_))).count(),
+            undecided: store.numbers(|standing| standing == WriteStatus::Undecided).collect(),
             trouble: store.trouble().cloned(),
         }
     }
@@ -115,7 +115,7 @@ impl Queued {
     }
 
     /// All that wait, and the last that have ended, by number.
-    pub fn list(&self) -> Vec<(u64, Write, Standing)> {
+    pub fn list(&self) -> Vec<(u64, Write, WriteStatus)> {
         self.store().list()
     }
 
@@ -154,7 +154,7 @@ impl Queued {
 
 /// Somebody wants a write queued that nobody can carry out now.
 #[derive(Debug)]
-pub struct Wish {
+pub struct QueueRequest {
     queued: Arc<Queued>,
     /// A request id for the write, remembered as long as a caller's own.
     key: String,
@@ -170,7 +170,7 @@ pub struct Receipt {
     pub instance: String,
 }
 
-impl Wish {
+impl QueueRequest {
     /// `key` is 32 hex digits that nobody else has.
     pub fn new(queued: Arc<Queued>, key: String) -> Self {
         Self { queued, key, came_to: Mutex::default() }

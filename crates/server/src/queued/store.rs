@@ -95,7 +95,7 @@ pub enum Ended {
 
 /// What a write waits for, or what came of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum WriteStatus {
     /// It waits for its partition.
     Waiting,
     /// It may have been carried out, and nobody but a person can find out.
@@ -105,13 +105,13 @@ pub enum Standing {
 }
 
 impl Write {
-    fn standing(&self, now_ms: u64) -> Standing {
+    fn standing(&self, now_ms: u64) -> WriteStatus {
         if self.ended.is_some() {
-            return Standing::Ended(self.ended());
+            return WriteStatus::Ended(self.ended());
         }
         // An attempt that is yet to come was made by a clock that has been set back since: of any age.
         let is_known = |at: u64| at <= now_ms && now_ms - at < KNOWN_MS;
-        if self.unsure_ms.is_none_or(is_known) { Standing::Waiting } else { Standing::Undecided }
+        if self.unsure_ms.is_none_or(is_known) { WriteStatus::Waiting } else { WriteStatus::Undecided }
     }
 }
 
@@ -209,7 +209,7 @@ impl Store {
     /// What is undecided now stays so, whatever the clock does: it may catch up with an attempt that was ahead of it.
     pub(super) fn keep_doubts(&mut self) -> Result<(), Trouble> {
         let now = self.now_ms();
-        let is_new = |write: &Write| write.unsure_ms != Some(0) && write.standing(now) == Standing::Undecided;
+        let is_new = |write: &Write| write.unsure_ms != Some(0) && write.standing(now) == WriteStatus::Undecided;
         let new: Vec<u64> =
             self.open_writes().filter(|(_, it)| is_new(it)).map(|(number, _)| number).collect();
         new.into_iter()
@@ -229,13 +229,13 @@ impl Store {
     }
 
     /// All that is known, by number.
-    pub(super) fn list(&self) -> Vec<(u64, Write, Standing)> {
+    pub(super) fn list(&self) -> Vec<(u64, Write, WriteStatus)> {
         let now = self.now_ms();
         self.writes.iter().map(|(number, write)| (*number, write.clone(), write.standing(now))).collect()
     }
 
     /// The numbers of those that stand so.
-    pub(super) fn numbers(&self, so: impl Fn(Standing) -> bool) -> impl Iterator<Item = u64> {
+    pub(super) fn numbers(&self, so: impl Fn(WriteStatus) -> bool) -> impl Iterator<Item = u64> {
         let now = self.now_ms();
         self.writes.iter().filter(move |(_, write)| so(write.standing(now))).map(|(number, _)| *number)
     }
@@ -259,12 +259,12 @@ impl Store {
         let (request, now) = (new.request.as_ref()?, self.now_ms());
         let stands_for_it = |write: &Write| match write.standing(now) {
             // An attempt of the new one has to be remembered.
-            Standing::Waiting | Standing::Undecided => new.unsure_ms.is_none(),
-            Standing::Ended(Ended::Done) => {
+            WriteStatus::Waiting | WriteStatus::Undecided => new.unsure_ms.is_none(),
+            WriteStatus::Ended(Ended::Done) => {
                 let sent = write.unsure_ms.unwrap_or(0).max(write.queued_ms);
                 now.saturating_sub(sent) < REQUEST_WINDOW_SECONDS * 1_000
             }
-            Standing::Ended(Ended::Refused | Ended::Dropped) => false,
+            WriteStatus::Ended(Ended::Refused | Ended::Dropped) => false,
         };
         let is_same = |write: &Write| {
             write.hub == new.hub
@@ -308,7 +308,7 @@ impl Store {
         let starts = self.open_writes().filter(|(_, write)| {
             (write.hub, write.partition) == place
                 && !write.execution.is_empty()
-                && write.standing(now) == Standing::Undecided
+                && write.standing(now) == WriteStatus::Undecided
         });
         starts.map(|(number, write)| (number, write.clone())).collect()
     }
@@ -318,7 +318,7 @@ impl Store {
         let (now, mut held) = (self.now_ms(), BTreeSet::new());
         self.open_writes().filter(move |(number, write)| {
             let instance = (write.hub, write.instance.as_str());
-            if write.standing(now) == Standing::Undecided || self.unmeasured.contains(number) {
+            if write.standing(now) == WriteStatus::Undecided || self.unmeasured.contains(number) {
                 held.insert(instance);
             }
             !held.contains(&instance)
@@ -364,9 +364,9 @@ impl Store {
     /// A person has found that out. It is not said of an attempt that may still be under way.
     pub(super) fn decide(&mut self, number: u64) -> Result<bool, Trouble> {
         match self.writes.get(&number).map(|write| write.standing(self.now_ms())) {
-            Some(Standing::Undecided) => self.retry(number),
-            Some(Standing::Waiting) => Ok(true),
-            Some(Standing::Ended(_)) | None => Ok(false),
+            Some(WriteStatus::Undecided) => self.retry(number),
+            Some(WriteStatus::Waiting) => Ok(true),
+            Some(WriteStatus::Ended(_)) | None => Ok(false),
         }
     }
 
@@ -504,7 +504,7 @@ mod tests {
         Some(format!("{instance} {}", event.name))
     }
 
-    fn standings(store: &Store) -> Vec<Standing> {
+    fn standings(store: &Store) -> Vec<WriteStatus> {
         store.list().into_iter().map(|(.., standing)| standing).collect()
     }
 
@@ -557,7 +557,7 @@ mod tests {
         }
         let mut store = world.reopen(store);
         assert_eq!(next(&mut store), None);
-        assert_eq!(standings(&store), [Standing::Ended(Ended::Done); 3]);
+        assert_eq!(standings(&store), [WriteStatus::Ended(Ended::Done); 3]);
         assert_eq!(store.push(write("a"), event("four")), Ok(4), "no number is given twice");
     }
 
@@ -608,7 +608,7 @@ mod tests {
         assert_eq!(next(&mut store).as_deref(), Some("a one"));
         world.clock.advance(Duration::from_millis(KNOWN_MS));
         let mut store = world.reopen(store);
-        assert_eq!(standings(&store), [Standing::Undecided, Standing::Waiting, Standing::Waiting]);
+        assert_eq!(standings(&store), [WriteStatus::Undecided, WriteStatus::Waiting, WriteStatus::Waiting]);
         assert_eq!(next(&mut store).as_deref(), Some("b three"));
         assert_eq!(store.retry(1), Ok(true));
         assert_eq!(next(&mut store).as_deref(), Some("a one"));
@@ -625,7 +625,7 @@ mod tests {
         }
         assert_eq!(store.retry(1), Ok(true));
         world.clock.advance(Duration::from_millis(KNOWN_MS));
-        assert_eq!(standings(&store), [Standing::Waiting]);
+        assert_eq!(standings(&store), [WriteStatus::Waiting]);
         assert!(store.begin(PLACE, &[]).expect("the disk works").expect("a write").is_first);
     }
 
@@ -637,12 +637,12 @@ mod tests {
         assert!(next(&mut store).is_some());
         world.clock.jump_wall(Duration::from_secs(900_000));
         world.clock.advance(Duration::from_millis(KNOWN_MS));
-        assert_eq!(standings(&store), [Standing::Undecided]);
+        assert_eq!(standings(&store), [WriteStatus::Undecided]);
         let mut store = world.reopen(store);
-        assert_eq!(standings(&store), [Standing::Undecided]);
+        assert_eq!(standings(&store), [WriteStatus::Undecided]);
         store.keep_doubts().expect("the disk works");
         world.clock.jump_wall(Duration::from_secs(1_000_001));
-        assert_eq!(standings(&store), [Standing::Undecided], "the clock has reached the attempt");
+        assert_eq!(standings(&store), [WriteStatus::Undecided], "the clock has reached the attempt");
     }
 
     #[test]
@@ -659,7 +659,7 @@ mod tests {
         world.clock.jump_wall(Duration::from_secs(1_003_600));
         store.trust_clock();
         world.clock.jump_wall(Duration::from_secs(1_000_000));
-        assert_eq!(standings(&store)[0], Standing::Undecided);
+        assert_eq!(standings(&store)[0], WriteStatus::Undecided);
     }
 
     #[test]
@@ -670,9 +670,9 @@ mod tests {
         assert!(next(&mut store).is_some());
         assert_eq!(store.decide(1), Ok(true));
         world.clock.advance(Duration::from_millis(KNOWN_MS));
-        assert_eq!(standings(&store), [Standing::Undecided]);
+        assert_eq!(standings(&store), [WriteStatus::Undecided]);
         assert_eq!(store.decide(1), Ok(true));
-        assert_eq!(standings(&store), [Standing::Waiting]);
+        assert_eq!(standings(&store), [WriteStatus::Waiting]);
     }
 
     #[test]
@@ -684,7 +684,7 @@ mod tests {
         store.writes.extend((3..).zip(vec![done; ENDED_MAX]));
         assert_eq!(store.end(1, Ended::Refused, String::new()), Ok(true));
         assert_eq!(store.end(2, Ended::Done, String::new()), Ok(true));
-        assert_eq!((standings(&store)[0], store.list().len()), (Standing::Ended(Ended::Refused), ENDED_MAX));
+        assert_eq!((standings(&store)[0], store.list().len()), (WriteStatus::Ended(Ended::Refused), ENDED_MAX));
     }
 
     #[test]
@@ -697,7 +697,7 @@ mod tests {
         assert_eq!(store.decide(1), Ok(true));
         let unknown = Err(crate::partition::messages::Unavailable::Unknown);
         assert_eq!(crate::queued::sending::settle(&mut store, 1, false, unknown), Ok(false));
-        assert_eq!(standings(&store), [Standing::Undecided]);
+        assert_eq!(standings(&store), [WriteStatus::Undecided]);
     }
 
     #[test]
@@ -708,7 +708,7 @@ mod tests {
         let refused = Write { ended: Some(Ended::Refused.into()), ..write("c") };
         store.writes.extend((3..).zip(vec![refused; ENDED_MAX]));
         (1..=2).for_each(|number| assert_eq!(store.end(number, Ended::Done, String::new()), Ok(true)));
-        assert_eq!(standings(&store)[..2], [Standing::Ended(Ended::Done); 2]);
+        assert_eq!(standings(&store)[..2], [WriteStatus::Ended(Ended::Done); 2]);
     }
 
     #[test]

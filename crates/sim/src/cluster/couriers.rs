@@ -11,7 +11,7 @@ use engine::partition::command::Command;
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::{ConfigureFeed, ResendEvents};
 use engine::partition::feed::{LifecycleEvent, FeedStatus, dead_letters};
-use server::events::courier::{Courier, Outcome, Step, Terms};
+use server::events::sender::{WebhookSender, Outcome, Step, Terms};
 use server::partition::messages::{QueryResult, Event, Query, Request, Settled, Ticket};
 
 use super::World;
@@ -32,7 +32,7 @@ const RETRY_FOR: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub struct Played {
     /// `None` until it is known where it goes on.
-    courier: Option<Courier>,
+    courier: Option<WebhookSender>,
     /// A step is on its way, or its answer.
     is_busy: bool,
     /// When its leadership began: tells it from the courier of another one.
@@ -277,7 +277,7 @@ impl Resident {
 }
 
 /// `None` where the feed is not configured yet.
-fn begun(standing: &FeedStatus) -> Option<Courier> {
+fn begun(standing: &FeedStatus) -> Option<WebhookSender> {
     let known = standing.subscriptions.iter().find(|known| known.name == SUBSCRIPTION)?;
     let terms = Terms {
         subscription: known.name.clone(),
@@ -286,5 +286,5 @@ fn begun(standing: &FeedStatus) -> Option<Courier> {
         retry_for: RETRY_FOR,
         acknowledged_together: 1,
     };
-    Some(Courier::new(terms, known.upto))
+    Some(WebhookSender::new(terms, known.upto))
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue};
 use server::observe::codes;
-use server::queued::{Trouble, Wish};
+use server::queued::{Trouble, QueueRequest};
 use tonic::{Code, Status};
 
 use super::call::Call;
@@ -16,7 +16,7 @@ use super::status;
 
 impl Call {
     /// Whether what this call writes may be queued.
-    pub(super) fn wish(&self) -> Result<Option<Wish>, Status> {
+    pub(super) fn wish(&self) -> Result<Option<QueueRequest>, Status> {
         let writes = matches!(
             self.rpc,
             Rpc::StartInstance
@@ -33,7 +33,7 @@ impl Call {
         match self.metadata.get("outlast-when-unreachable") {
             None => Ok(None),
             Some(value) if value == "queue" => {
-                Ok(Some(Wish::new(Arc::clone(self.shared.node.queued()), self.fresh_id())))
+                Ok(Some(QueueRequest::new(Arc::clone(self.shared.node.queued()), self.fresh_id())))
             }
             Some(_) => {
                 let told = "\"outlast-when-unreachable\" is `queue` or left out";
@@ -45,7 +45,7 @@ impl Call {
 
 /// Answers a call whose write may be queued; its number if it was.
 pub(super) async fn answered<T>(
-    wish: Wish,
+    wish: QueueRequest,
     answer: impl Future<Output = Result<T, Status>>,
 ) -> Result<(T, Option<u64>), Status> {
     let (answer, receipt) = wish.around(answer).await.map_err(|trouble| {

@@ -10,7 +10,7 @@ use server::node::{HubError, payloads};
 use server::partition::messages::{self, Outcome, Unavailable};
 use server::peers::gateway::Gateway;
 use server::peers::route::Answered;
-use server::queued::{self, Ended, Standing};
+use server::queued::{self, Ended, WriteStatus};
 use server::testing::cable::Cable;
 
 use super::*;
@@ -312,7 +312,7 @@ async fn events_that_are_queued_arrive_once_and_in_order_also_when_one_had_arriv
     two.mend();
     let node = Arc::clone(&two.gateway.node);
     let sending = tokio::spawn(queued::run(Arc::clone(&node), std::future::pending()));
-    let is_done = |write: &(u64, queued::Write, Standing)| write.2 == Standing::Ended(Ended::Done);
+    let is_done = |write: &(u64, queued::Write, WriteStatus)| write.2 == WriteStatus::Ended(Ended::Done);
     let sent = async {
         while !node.queued().list().iter().all(is_done) {
             tokio::task::yield_now().await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use engine::catalog::{Lease, Party};
 use platform::Clock;
-use server::dispatch::{Welcome, Worker};
+use server::dispatch::{WorkerAdmission, Worker};
 use server::events::lease::tell_of_refused;
 use server::node::Hub;
 use server::observe::codes;
@@ -21,12 +21,12 @@ use crate::grpc::status;
 pub(super) fn receive(hub: &Arc<Hub>, worker: &Worker, now: Duration) -> Result<(), Status> {
     // Who is let in before the lease is known here gets no work either, unless it is the owner's.
     let Some(lease) = hub.lease().borrow().clone() else { return Ok(()) };
-    let welcome = Welcome::of(&lease, &worker.app);
-    if welcome == Welcome::Works {
+    let welcome = WorkerAdmission::of(&lease, &worker.app);
+    if welcome == WorkerAdmission::Works {
         return Ok(());
     }
     let (code, told) = (codes::WORKER_OF_ANOTHER_APP.id, named(hub.name(), &lease, worker));
-    if welcome == Welcome::StandsBy {
+    if welcome == WorkerAdmission::StandsBy {
         tracing::info!(code, "a worker stands by: {told}");
         return Ok(());
     }
@@ -52,7 +52,7 @@ impl Guest {
     /// Whether it may be here no more. What it has would be done again elsewhere, so it stays until that is nothing.
     pub(super) fn is_refused(&self) -> bool {
         let lease = self.hub.lease();
-        lease.borrow().as_ref().is_some_and(|lease| Welcome::of(lease, &self.worker.app) == Welcome::Refused)
+        lease.borrow().as_ref().is_some_and(|lease| WorkerAdmission::of(lease, &self.worker.app) == WorkerAdmission::Refused)
     }
 
     /// Lets it in once more, or says why not.

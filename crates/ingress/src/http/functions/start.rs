@@ -13,7 +13,7 @@ use engine::partition::command::{Command, ReusePolicy, StartOrchestration};
 use engine::partition::effect::Reply;
 use http::StatusCode;
 use server::auth::{Action, Resource};
-use server::queued::Wish;
+use server::queued::QueueRequest;
 
 use super::super::App;
 use super::super::extract::{parse_id, parse_name, parse_new_id, parse_value};
@@ -81,7 +81,7 @@ pub(super) fn timeout(app: &App, call: &Call) -> Result<Option<Duration>, Refuse
 
 /// The answer to a start: the instance's end, where that comes within `timeout`.
 pub(super) async fn waited(app: &App, call: &Call, id: InstanceId, timeout: Option<Duration>) -> Response {
-    let Some(timeout) = timeout.filter(|_| !Wish::is_queued()) else { return started(call, &id) };
+    let Some(timeout) = timeout.filter(|_| !QueueRequest::is_queued()) else { return started(call, &id) };
     // It has been started: whoever is told of a failure now starts a second one.
     let found = app.wait(call.hub(), id.clone(), timeout).await.ok().flatten();
     let Some(instance) = found.filter(|instance| instance.status.is_final()) else {

@@ -13,7 +13,7 @@ use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 use server::auth::{Action, Resource};
 use server::observe::{codes, rfc3339};
-use server::queued::{Ended, Queued, Receipt, Standing, Trouble, Wish, Write};
+use server::queued::{Ended, Queued, Receipt, WriteStatus, Trouble, QueueRequest, Write};
 use utoipa::{IntoParams, ToSchema};
 
 use super::extract::NumberPath;
@@ -92,7 +92,7 @@ pub(super) async fn wish(State(app): State<App>, request: Request, next: Next) -
     };
     let path = request.extensions().get::<MatchedPath>().cloned();
     let is_ours = path.is_none_or(|path| !path.as_str().starts_with(functions::BASE));
-    let wish = Wish::new(queued, app.backend.fresh_id());
+    let wish = QueueRequest::new(queued, app.backend.fresh_id());
     match Box::pin(wish.around(next.run(request))).await {
         Ok((response, None)) => response,
         Ok((response, Some(Receipt { number, instance }))) => {
@@ -181,13 +181,13 @@ async fn decide(
     found().map(shaped).map(JsonBody)
 }
 
-fn shaped((number, write, standing): (u64, Write, Standing)) -> QueuedWrite {
+fn shaped((number, write, standing): (u64, Write, WriteStatus)) -> QueuedWrite {
     let state = match standing {
-        Standing::Waiting => "waiting",
-        Standing::Undecided => "undecided",
-        Standing::Ended(Ended::Done) => "done",
-        Standing::Ended(Ended::Refused) => "refused",
-        Standing::Ended(Ended::Dropped) => "dropped",
+        WriteStatus::Waiting => "waiting",
+        WriteStatus::Undecided => "undecided",
+        WriteStatus::Ended(Ended::Done) => "done",
+        WriteStatus::Ended(Ended::Refused) => "refused",
+        WriteStatus::Ended(Ended::Dropped) => "dropped",
     };
     QueuedWrite {
         number,

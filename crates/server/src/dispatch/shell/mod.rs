@@ -2,7 +2,7 @@
 //! tasks call.
 //!
 //! The lock is held for the board's own steps only: never while work is encoded, sent or claimed.
-//! Not here: which item goes to which worker (`board`), how it is encoded (`work_item`).
+//! Not here: which item goes to which worker (`matcher`), how it is encoded (`work_item`).
 
 mod delivery;
 
@@ -22,7 +22,7 @@ use tokio::sync::{Notify, mpsc};
 
 use self::delivery::SharedBacklog;
 use self::delivery::narrowing::Narrowing;
-use super::board::{Action, Board, Fitness, GivenBack, Load, Standing};
+use super::matcher::{Action, Matcher, WorkerCoverage, AbandonedItem, Load, ItemStatus};
 use super::filter::{Filter, Taker, Whose};
 use super::lanes::StreamId;
 use super::offer::{Ended, Kind, Offer, PerKind, Queue, Work};
@@ -79,7 +79,7 @@ impl Measure {
 
 #[derive(Debug, Default)]
 struct Inner {
-    board: Board,
+    board: Matcher,
     narrowing: Narrowing,
     routes: BTreeMap<StreamId, Route>,
     closed: bool,
@@ -130,7 +130,7 @@ impl Dispatch {
         claims: Box<dyn Claims>,
         measure: Measure,
     ) -> Self {
-        let inner = Inner { board: Board::new(options), ..Inner::default() };
+        let inner = Inner { board: Matcher::new(options), ..Inner::default() };
         Self(Arc::new(Shell {
             hub,
             key,
@@ -209,7 +209,7 @@ impl Dispatch {
     }
 
     /// Says what the work of a partition would find at another site.
-    pub fn judge(&self, partition: PartitionId, fitness: &mut Fitness) {
+    pub fn judge(&self, partition: PartitionId, fitness: &mut WorkerCoverage) {
         self.lock().board.judge(partition, fitness);
     }
 
@@ -380,12 +380,12 @@ impl Dispatch {
     }
 
     /// Where the work of an instance stands that is on the board.
-    pub fn standings(&self, instance: &InstanceId) -> Vec<Standing> {
+    pub fn standings(&self, instance: &InstanceId) -> Vec<ItemStatus> {
         self.lock().board.standings(instance)
     }
 
     /// What workers have given back at least `often` times and waits for its next try.
-    pub fn given_back(&self, often: u32) -> Vec<GivenBack> {
+    pub fn given_back(&self, often: u32) -> Vec<AbandonedItem> {
         self.lock().board.given_back(often)
     }
 
@@ -409,7 +409,7 @@ impl Dispatch {
         self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn change(&self, step: impl FnOnce(&mut Board)) {
+    fn change(&self, step: impl FnOnce(&mut Matcher)) {
         let mut inner = self.lock();
         step(&mut inner.board);
         let grants = self.take_grants(&mut inner);

@@ -11,7 +11,7 @@ use engine::id::{EntityId, Epoch, HubId, InstanceId, LeaseEpoch, Lineage, Partit
 use engine::partition::command::{ActivityKey, TokenEpoch};
 use engine::time::Timestamp;
 
-use super::board::HandOutId;
+use super::matcher::HandOutId;
 use super::offer::Work;
 use crate::hex;
 

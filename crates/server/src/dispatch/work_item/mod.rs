@@ -16,7 +16,7 @@ use outlast_proto::Keep;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
-use super::board::Assignment;
+use super::matcher::Assignment;
 use super::token::{TEXT_BYTES_MAX, Task, Token};
 use crate::hex;
 

@@ -217,7 +217,7 @@ fn a_turn_is_sent_up_to_the_last_byte_that_workers_accept_beside_a_second_token(
 #[test]
 fn a_token_names_the_work_it_was_made_for() {
     let assignment = |work| Assignment {
-        hand_out: super::super::board::HandOutId(8),
+        hand_out: super::super::matcher::HandOutId(8),
         stream: super::super::lanes::StreamId(1),
         partition: PartitionId(2),
         work: std::sync::Arc::new(work),

@@ -18,7 +18,7 @@ use engine::partition::view::{
 use engine::time::Timestamp;
 use prost::Message;
 
-use crate::dispatch::Fitness;
+use crate::dispatch::WorkerCoverage;
 use crate::partition::replica::freshness::AsOf;
 
 /// A read. Answered from proposed state, but only once all it saw is committed.
@@ -136,7 +136,7 @@ pub enum Query {
     /// Who takes part in the partition's group.
     Members,
     /// What the partition would find at another site.
-    Fitness(Fitness),
+    Fitness(WorkerCoverage),
     /// Who holds a singleton.
     Singleton {
         /// Its name.
@@ -243,7 +243,7 @@ pub enum QueryResult {
     /// To [`Query::Members`], as of the last change that counts on the leader, after a restart too.
     Members(replication::Membership, ReplicationProgress),
     /// To [`Query::Fitness`].
-    Fitness(Fitness),
+    Fitness(WorkerCoverage),
     /// To [`Query::Singleton`]; `None`: nobody.
     Singleton(Option<Singleton>),
     /// To [`Query::Meta`].

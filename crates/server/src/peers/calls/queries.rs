@@ -10,7 +10,7 @@ use engine::partition::view::{EntitiesFilter, EntitiesKind, InstancesFilter};
 use prost::Message;
 
 use super::{Malformed, Numbered as _, Read, entity_id, instance_id, moment, number, numbered, time};
-use crate::dispatch::Fitness;
+use crate::dispatch::WorkerCoverage;
 use crate::partition::messages::Query;
 
 /// More is asked for by nobody here.
@@ -83,7 +83,7 @@ enum Kind {
     #[prost(uint32, tag = "21")]
     LeaseChanges(u32),
     #[prost(message, tag = "22")]
-    Fitness(Fitness),
+    Fitness(WorkerCoverage),
     #[prost(message, tag = "23")]
     Singleton(One),
     #[prost(message, tag = "24")]

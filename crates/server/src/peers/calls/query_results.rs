@@ -20,7 +20,7 @@ use super::feeds::{WireDeadLetter, WireLifecycle, WireSchedule, WireFeedStatus};
 use super::instances::{WireCounts, WireFinished, WireHistory, WireInstance, WireInstances, WireMeta};
 use super::outcomes::WireUnavailable;
 use super::{Malformed, Read, all};
-use crate::dispatch::Fitness;
+use crate::dispatch::WorkerCoverage;
 use crate::partition::messages::{QueryResult, ReplicationProgress, Unavailable};
 
 #[derive(Clone, PartialEq, Message)]
@@ -91,7 +91,7 @@ enum Kind {
     #[prost(message, tag = "21")]
     LeaseChanges(List<LeaseChange>),
     #[prost(message, tag = "22")]
-    Fitness(Fitness),
+    Fitness(WorkerCoverage),
     #[prost(message, tag = "23")]
     Singleton(Found<Singleton>),
     #[prost(message, tag = "24")]

@@ -25,7 +25,7 @@ use engine::partition::view::{
 };
 
 use super::*;
-use crate::dispatch::{Filter, Fitness, Needed};
+use crate::dispatch::{Filter, WorkerCoverage, Needed};
 use crate::partition::messages::{QueryResult, ReplicationProgress, Outcome, Query, Unavailable};
 
 fn at(seconds: i64) -> Timestamp {
@@ -226,14 +226,14 @@ fn questions() -> Vec<Query> {
     ]
 }
 
-fn fitness() -> Fitness {
+fn fitness() -> WorkerCoverage {
     let needed = Needed { kind: 1, name: "mail".to_owned(), version: "2".to_owned() };
-    Fitness {
+    WorkerCoverage {
         site: "west".to_owned(),
         replicas: vec![3],
         needed: vec![needed],
         behind: Some(0),
-        ..Fitness::default()
+        ..WorkerCoverage::default()
     }
 }
 

@@ -1,6 +1,6 @@
 //! From a worker's free slot to the bytes on its stream.
 //!
-//! Not here: whose slot it is (`board`), and how an item is encoded (`work_item`).
+//! Not here: whose slot it is (`matcher`), and how an item is encoded (`work_item`).
 
 pub(super) mod backlog;
 pub(super) mod narrowing;
@@ -15,7 +15,7 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 
 use self::backlog::{Backlog, Reading};
 use super::{Dispatch, Route};
-use crate::dispatch::board::Assignment;
+use crate::dispatch::matcher::Assignment;
 use crate::dispatch::lanes::StreamId;
 use crate::dispatch::offer::{Kind, PerKind, Work};
 use crate::dispatch::work_item::{self, Encoded, Item, Past};

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use super::pause::{Pause, Pauses};
 use super::sites::SiteView;
 use super::steps::{self, Known, Raised, Step, Watch};
-use crate::dispatch::{Fitness, Whose};
+use crate::dispatch::{WorkerCoverage, Whose};
 use crate::node::access::audited;
 use crate::node::layout::Layout;
 use crate::node::{Hub, Node};
@@ -205,12 +205,12 @@ impl Node {
 /// What is under way in a hub that has its new owner, and how far each log is; `None`: some partition did not say
 /// so.
 async fn open_work(hub: &Hub) -> Option<(OpenWork, Vec<LogPosition>)> {
-    let counts = || Fitness { open_max: OPEN_MAX, ..Fitness::default() };
+    let counts = || WorkerCoverage { open_max: OPEN_MAX, ..WorkerCoverage::default() };
     let asked = hub.partition_ids();
     let asked = asked.map(|partition| hub.question(partition, Query::Fitness(counts())));
     let (mut open, mut positions) = (OpenWork::default(), Vec::new());
     for told in join_all(asked).await {
-        let Ok(QueryResult::Fitness(Fitness { open: Some(found), committed: Some(at), .. })) = told else {
+        let Ok(QueryResult::Fitness(WorkerCoverage { open: Some(found), committed: Some(at), .. })) = told else {
             return None;
         };
         open.activities += found.activities;

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use super::preflight::{replicas_at, takes_all};
 use super::steps;
 use crate::auth::PROBE_HEADER;
-use crate::events::courier::Outcome;
+use crate::events::sender::Outcome;
 use crate::events::post::{self, Post};
 use crate::node::access::audited;
 use crate::node::{Hub, Node};

@@ -14,7 +14,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::task::JoinSet;
 
-use crate::dispatch::{Fitness, Needed, NeededKind};
+use crate::dispatch::{WorkerCoverage, Needed, NeededKind};
 use crate::node::layout::Layout;
 use crate::node::{Hub, Node};
 use crate::partition::messages::{QueryResult, Query, Unavailable};
@@ -98,13 +98,13 @@ impl Node {
         let mut asked = FuturesUnordered::new();
         for partition in leaders.into_values() {
             for site in sites {
-                let fitness = Fitness { site: site.clone(), app: app.to_owned(), ..Fitness::default() };
+                let fitness = WorkerCoverage { site: site.clone(), app: app.to_owned(), ..WorkerCoverage::default() };
                 self.metrics.leases.messages.inc();
                 asked.push(hub.question(partition, Query::Fitness(fitness)));
             }
         }
         while let Some(answer) = asked.next().await {
-            if let Ok(QueryResult::Fitness(Fitness { site, has_workers: true, .. })) = answer {
+            if let Ok(QueryResult::Fitness(WorkerCoverage { site, has_workers: true, .. })) = answer {
                 let is_first = sites.first() == Some(&site);
                 found.insert(site);
                 if is_first {
@@ -118,11 +118,11 @@ impl Node {
 async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
     let mut asked = JoinSet::new();
     for partition in hub.partition_ids() {
-        let fitness = Fitness {
+        let fitness = WorkerCoverage {
             site: to.site.to_owned(),
             app: to.app.to_owned(),
             replicas: replicas_at(layout, (hub, partition), to.site),
-            ..Fitness::default()
+            ..WorkerCoverage::default()
         };
         let hub = Arc::clone(hub);
         asked.spawn(async move { (partition, ask(&hub, partition, fitness, PAGES_MAX).await) });
@@ -145,7 +145,7 @@ async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
 /// Whether another owner's workers take all work of these partitions, however many instances are open.
 pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to: Party<'_>) -> bool {
     for partition in partitions {
-        let fitness = Fitness { site: to.site.to_owned(), app: to.app.to_owned(), ..Fitness::default() };
+        let fitness = WorkerCoverage { site: to.site.to_owned(), app: to.app.to_owned(), ..WorkerCoverage::default() };
         let answer = tokio::time::timeout(ALL_WAIT, ask(hub, *partition, fitness, usize::MAX)).await;
         if !matches!(answer, Ok(Some((fitness, _))) if fitness.needed.is_empty()) {
             return false;
@@ -165,9 +165,9 @@ pub(super) fn replicas_at(layout: &Layout, (hub, partition): (&Hub, PartitionId)
 async fn ask(
     hub: &Hub,
     partition: PartitionId,
-    mut fitness: Fitness,
+    mut fitness: WorkerCoverage,
     pages_max: usize,
-) -> Option<(Fitness, bool)> {
+) -> Option<(WorkerCoverage, bool)> {
     let (mut open, mut after) = (BTreeSet::new(), None);
     for _ in 0..pages_max {
         let statuses = vec![StatusName::Pending, StatusName::Running, StatusName::Suspended];

@@ -17,7 +17,7 @@ const KNOWN_MAX: usize = 64;
 
 /// How a hub receives a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Welcome {
+pub enum WorkerAdmission {
     /// Its app owns the hub, or is about to, or no app does.
     Works,
     /// It may wait until the hub is handed over to its app.
@@ -26,7 +26,7 @@ pub enum Welcome {
     Refused,
 }
 
-impl Welcome {
+impl WorkerAdmission {
     /// How workers of an app are received.
     pub fn of(lease: &Lease, app: &str) -> Self {
         let is_own = |owner: Party<'_>| owner.app.is_empty() || owner.app == app;
@@ -41,7 +41,7 @@ impl Welcome {
 
 /// Who was sent away from a hub by this node, by site and app.
 #[derive(Debug, Default)]
-pub struct Strangers(Mutex<BTreeMap<(String, String), Seen>>);
+pub struct OtherAppWorkers(Mutex<BTreeMap<(String, String), Seen>>);
 
 #[derive(Debug)]
 struct Seen {
@@ -49,7 +49,7 @@ struct Seen {
     told: Duration,
 }
 
-impl Strangers {
+impl OtherAppWorkers {
     /// A worker was sent away. Whether that is news.
     pub fn sent_away(&self, (site, app): (&str, &str), now: Duration) -> bool {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -88,22 +88,22 @@ mod tests {
     fn workers_of_another_app_are_refused_unless_they_may_wait() {
         let of = |app: &str| Lease { app: app.to_owned(), ..Lease::default() };
         let shop = of("shop");
-        let all = |lease: &Lease| ["shop", "laptop", ""].map(|app| Welcome::of(lease, app));
-        assert_eq!(all(&of("")), [Welcome::Works; 3], "a hub that names no app is everybody's");
-        assert_eq!(all(&shop), [Welcome::Works, Welcome::Refused, Welcome::Refused]);
+        let all = |lease: &Lease| ["shop", "laptop", ""].map(|app| WorkerAdmission::of(lease, app));
+        assert_eq!(all(&of("")), [WorkerAdmission::Works; 3], "a hub that names no app is everybody's");
+        assert_eq!(all(&shop), [WorkerAdmission::Works, WorkerAdmission::Refused, WorkerAdmission::Refused]);
         let goes = LeaseMove { app: "laptop".to_owned(), ..LeaseMove::default() };
         let leaving = Lease { moving: Some(goes), ..shop.clone() };
-        assert_eq!(all(&leaving), [Welcome::Works, Welcome::Works, Welcome::Refused]);
+        assert_eq!(all(&leaving), [WorkerAdmission::Works, WorkerAdmission::Works, WorkerAdmission::Refused]);
         let policy = LeasePolicy { other_apps: OtherApps::StandBy.into(), ..LeasePolicy::default() };
         let patient = Lease { policy, ..shop.clone() };
-        assert_eq!(all(&patient), [Welcome::Works, Welcome::StandsBy, Welcome::StandsBy]);
+        assert_eq!(all(&patient), [WorkerAdmission::Works, WorkerAdmission::StandsBy, WorkerAdmission::StandsBy]);
         let policy = LeasePolicy { ownership: Ownership::EverySite.into(), ..LeasePolicy::default() };
-        assert_eq!(all(&Lease { policy, ..shop }), [Welcome::Works; 3]);
+        assert_eq!(all(&Lease { policy, ..shop }), [WorkerAdmission::Works; 3]);
     }
 
     #[test]
     fn who_tries_again_and_again_is_news_once_an_hour() {
-        let (strangers, second) = (Strangers::default(), Duration::from_secs);
+        let (strangers, second) = (OtherAppWorkers::default(), Duration::from_secs);
         let news = (0..7_300).filter(|now| strangers.sent_away(("west", "laptop"), second(*now)));
         assert_eq!(news.collect::<Vec<u64>>(), [0, 3_600, 7_200]);
         assert!(strangers.sent_away(("west", "desktop"), second(7_300)));

@@ -7,13 +7,13 @@
 //! has. One that says so gets no more of that name and version for as long as it is connected: SDKs register nothing
 //! meanwhile. Where no worker is left, the work waits as if none were connected. A worker of Outlast's own stream says
 //! that it takes no more; of the others that is known when they have gone. Not here: how workers say it
-//! (`ingress::grpc::workers`), and what a worker still held when it went (`board`).
+//! (`ingress::grpc::workers`), and what a worker still held when it went (`matcher`).
 
 use std::collections::BTreeSet;
 
 use engine::id::Epoch;
 
-use super::{Board, End, HandOutId, ItemId, PerKind, State, StreamId, Work};
+use super::{Matcher, End, HandOutId, ItemId, PerKind, State, StreamId, Work};
 use crate::dispatch::lanes::LaneKey;
 
 /// So many names are remembered of a worker, for each kind. What is beyond them it may be handed again.
@@ -24,7 +24,7 @@ const PAUSED_MAX: usize = 10_000;
 /// The name of what a worker lacks whose SDK does not say it: that of what it was handed.
 pub const NAME_UNSAID: &str = "*";
 
-impl Board {
+impl Matcher {
     /// Whether a worker holds anything.
     pub(in crate::dispatch) fn has_out(&self, id: StreamId) -> bool {
         self.hand_outs.values().any(|out| out.stream == id)

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use engine::id::PartitionId;
 
-use super::{Board, End, HandOutId, ItemId, Kind, LaneId, State, StreamId};
+use super::{Matcher, End, HandOutId, ItemId, Kind, LaneId, State, StreamId};
 use crate::dispatch::offer::Work;
 
 /// How long a worker is counted on.
@@ -31,13 +31,13 @@ pub(super) enum Code {
 
 /// Who has an instance's code.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Keeper {
+pub(super) struct StickyWorker {
     pub(super) stream: StreamId,
     pub(super) partition: PartitionId,
     pub(super) until: Duration,
 }
 
-impl Board {
+impl Matcher {
     /// The worker of a hand-out is told to keep the code.
     pub(in crate::dispatch) fn keeps(&mut self, hand_out: HandOutId) {
         if let Some(out) = self.hand_outs.get_mut(&hand_out).filter(|out| out.code == Code::Afresh) {
@@ -49,7 +49,7 @@ impl Board {
     pub(super) fn remember_keeper(&mut self, id: ItemId) {
         let Some(item) = self.items.get(&id) else { return };
         if let (Some(stream), true) = (item.keeper, self.keepers.len() < KEPT_MAX) {
-            let keeper = Keeper { stream, partition: item.partition, until: self.now + KEPT_FOR };
+            let keeper = StickyWorker { stream, partition: item.partition, until: self.now + KEPT_FOR };
             self.keepers.insert(Arc::clone(&item.work), keeper);
         }
     }
@@ -60,7 +60,7 @@ impl Board {
     }
 
     /// A worker has gone, a partition is led elsewhere, or time has passed.
-    pub(super) fn forget_keepers(&mut self, is_gone: impl Fn(&Keeper) -> bool) {
+    pub(super) fn forget_keepers(&mut self, is_gone: impl Fn(&StickyWorker) -> bool) {
         self.keepers.retain(|_, keeper| !is_gone(keeper));
     }
 

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use engine::catalog::{LogPosition, OpenWork, Party};
 use engine::id::PartitionId;
 
-use super::{Board, Kind, LaneKey, State, Whose};
+use super::{Matcher, Kind, LaneKey, State, Whose};
 
 /// A question to a partition's leader, and with the gaps filled its answer.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Fitness {
+pub struct WorkerCoverage {
     /// The site.
     #[prost(string, tag = "1")]
     pub site: String,
@@ -91,9 +91,9 @@ impl From<Kind> for NeededKind {
     }
 }
 
-impl Board {
+impl Matcher {
     /// Fills the gaps that concern workers.
-    pub(in crate::dispatch) fn judge(&self, partition: PartitionId, fitness: &mut Fitness) {
+    pub(in crate::dispatch) fn judge(&self, partition: PartitionId, fitness: &mut WorkerCoverage) {
         let mut needed: BTreeSet<Needed> = std::mem::take(&mut fitness.needed).into_iter().collect();
         for item in self.items.values().filter(|item| item.partition == partition) {
             let Some((LaneKey { kind, name, version, .. }, _)) = self.lanes.key(item.lane) else { continue };

@@ -5,9 +5,9 @@
 
 use engine::id::{Epoch, PartitionId};
 
-use super::{Board, HandOutId, ItemId, StreamId, Work};
+use super::{Matcher, HandOutId, ItemId, StreamId, Work};
 
-impl Board {
+impl Matcher {
     /// The partition does not lead any more: everything of it is forgotten, slots excepted.
     pub(in crate::dispatch) fn reset(&mut self, partition: PartitionId) {
         self.overflowed.remove(&partition);

@@ -11,17 +11,17 @@
 //! Out --(abandoned)--> Delayed      Answered --(unanswered)--> Delayed     Delayed --(tick)--> Waiting
 //! ```
 
-mod fitness;
-mod keeping;
-mod leaving;
-mod owning;
-mod passing;
-mod room;
-mod standing;
+mod coverage;
+mod sticky;
+mod cleanup;
+mod ownership;
+mod reassignment;
+mod eviction;
+mod status;
 
-pub use fitness::{Fitness, Needed, NeededKind};
-pub use passing::NAME_UNSAID;
-pub use standing::{GivenBack, Load, Stage, Standing};
+pub use coverage::{WorkerCoverage, Needed, NeededKind};
+pub use reassignment::NAME_UNSAID;
+pub use status::{AbandonedItem, Load, Stage, ItemStatus};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use std::time::Duration;
 use engine::catalog::{LeasePolicy, WorkerGrant};
 use engine::id::{Epoch, PartitionId};
 
-use self::keeping::{Code, Keeper};
+use self::sticky::{Code, StickyWorker};
 use super::filter::{Taker, Trusted, Whose};
 use super::lanes::{End, ItemId, LaneId, LaneKey, Lanes, Place, Stream, StreamId};
 use super::offer::{Ended, Kind, Offer, PerKind, Work};
@@ -111,7 +111,7 @@ struct HandOut {
 /// Invariant: an item in `Building`, `Out` or `Answered` names its newest hand-out, and no two items
 /// name the same; `used` of a stream counts its hand-outs.
 #[derive(Debug, Default)]
-pub(super) struct Board {
+pub(super) struct Matcher {
     options: Options,
     now: Duration,
     items: BTreeMap<ItemId, Item>,
@@ -123,7 +123,7 @@ pub(super) struct Board {
     /// Partitions whose offers found no room although nothing waits.
     overflowed: BTreeSet<PartitionId>,
     /// Who has the code for the next turn of instances with a long past.
-    keepers: BTreeMap<Arc<Work>, Keeper>,
+    keepers: BTreeMap<Arc<Work>, StickyWorker>,
     /// Who owns each partition, as its log says.
     owners: BTreeMap<PartitionId, Owner>,
     /// What workers of others than the owner may take.
@@ -138,7 +138,7 @@ pub(super) struct Board {
     actions: Vec<Action>,
 }
 
-impl Board {
+impl Matcher {
     pub(super) fn new(options: Options) -> Self {
         Self { options, ..Self::default() }
     }

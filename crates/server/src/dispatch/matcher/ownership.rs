@@ -9,9 +9,9 @@ use std::sync::Arc;
 use engine::catalog::{LeasePolicy, Party, PlaceRule};
 use engine::id::{Epoch, LeaseEpoch, PartitionId};
 
-use super::{Board, End, Item, ItemId, Kind, LaneKey, Owner, State, Trusted, Whose};
+use super::{Matcher, End, Item, ItemId, Kind, LaneKey, Owner, State, Trusted, Whose};
 
-impl Board {
+impl Matcher {
     /// Whose workers may have this work of a partition.
     pub(super) fn whose(&self, partition: PartitionId, kind: Kind, name: &str) -> Whose {
         let owner = self.owners.get(&partition).map_or(Party { site: "", app: "" }, Owner::party);

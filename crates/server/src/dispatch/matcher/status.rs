@@ -9,7 +9,7 @@ use std::time::Duration;
 use engine::id::InstanceId;
 use engine::partition::command::ActivityKey;
 
-use super::{Board, Item, State};
+use super::{Matcher, Item, State};
 use crate::dispatch::filter::Whose;
 use crate::dispatch::lanes::LaneKey;
 use crate::dispatch::offer::{Kind, PerKind, Work};
@@ -21,7 +21,7 @@ const GIVEN_BACK_MAX: usize = 10_000;
 
 /// Where one item stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Standing {
+pub struct ItemStatus {
     /// A turn or an activity.
     pub kind: Kind,
     /// Its name.
@@ -58,7 +58,7 @@ pub enum Stage {
 
 /// Work of one name and version that workers keep giving back.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GivenBack {
+pub struct AbandonedItem {
     /// Turns or activities.
     pub kind: Kind,
     /// Their name.
@@ -84,7 +84,7 @@ pub struct Load {
     pub redelivered: u64,
 }
 
-impl Board {
+impl Matcher {
     pub(in crate::dispatch) fn load(&self) -> Load {
         Load {
             waiting: self.lanes.waiting(),
@@ -95,7 +95,7 @@ impl Board {
     }
 
     /// Where the work of an instance stands that is on the board.
-    pub(in crate::dispatch) fn standings(&self, instance: &InstanceId) -> Vec<Standing> {
+    pub(in crate::dispatch) fn standings(&self, instance: &InstanceId) -> Vec<ItemStatus> {
         let turn = self.by_work.get(&Work::Turn { instance: instance.clone() });
         let text = instance.as_str();
         let first = ActivityKey { instance: text.to_owned(), ..ActivityKey::default() };
@@ -106,7 +106,7 @@ impl Board {
         turn.into_iter().chain(activities).filter_map(|id| self.standing(self.items.get(id)?)).collect()
     }
 
-    fn standing(&self, item: &Item) -> Option<Standing> {
+    fn standing(&self, item: &Item) -> Option<ItemStatus> {
         let (key, taken) = self.lanes.key(item.lane)?;
         let stage = match item.state {
             State::Waiting if !taken => Stage::NoWorker,
@@ -114,7 +114,7 @@ impl Board {
             State::Delayed { due } => Stage::NextTry { after: due.saturating_sub(self.now) },
             State::Building { .. } | State::Out { .. } | State::Answered { .. } => Stage::Answer,
         };
-        Some(Standing {
+        Some(ItemStatus {
             kind: key.kind,
             name: key.name.clone(),
             version: key.version.clone(),
@@ -127,7 +127,7 @@ impl Board {
     }
 
     /// What was given back at least `often` times and waits for its next try.
-    pub(in crate::dispatch) fn given_back(&self, often: u32) -> Vec<GivenBack> {
+    pub(in crate::dispatch) fn given_back(&self, often: u32) -> Vec<AbandonedItem> {
         let mut found: BTreeMap<&LaneKey, (usize, u32)> = BTreeMap::new();
         for (_, id) in self.delayed.iter().take(GIVEN_BACK_MAX) {
             let Some(item) = self.items.get(id).filter(|item| item.given_back >= often) else { continue };
@@ -136,7 +136,7 @@ impl Board {
             *items += 1;
             *most = (*most).max(item.given_back);
         }
-        let told = |(key, (items, most)): (&LaneKey, (usize, u32))| GivenBack {
+        let told = |(key, (items, most)): (&LaneKey, (usize, u32))| AbandonedItem {
             kind: key.kind,
             name: key.name.clone(),
             version: key.version.clone(),

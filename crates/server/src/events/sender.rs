@@ -1,6 +1,6 @@
 //! One subscription's way through one partition's feed, step by step.
 //!
-//! Synchronous and without a clock: [`Courier::next`] says what to do, the `on_` verbs say what came
+//! Synchronous and without a clock: [`WebhookSender::next`] says what to do, the `on_` verbs say what came
 //! of it. `delivery` does it in a server, the simulation plays it.
 //!
 //! The one rule: an event is acknowledged only after somebody has answered for it: the receiver by
@@ -46,19 +46,19 @@ pub struct Terms {
 /// What to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Read committed events beyond this one; then [`Courier::on_read`].
+    /// Read committed events beyond this one; then [`WebhookSender::on_read`].
     Read {
         /// The last one that is known.
         after: u64,
     },
-    /// Read a page of letters; then [`Courier::on_letters`].
+    /// Read a page of letters; then [`WebhookSender::on_letters`].
     ReadLetters {
         /// The event of the last one that is known.
         after: u64,
     },
-    /// Post these; then [`Courier::on_posted`].
+    /// Post these; then [`WebhookSender::on_posted`].
     Post(Vec<LifecycleEvent>),
-    /// Propose this; then [`Courier::on_acknowledged`] or [`Courier::on_unavailable`].
+    /// Propose this; then [`WebhookSender::on_acknowledged`] or [`WebhookSender::on_unavailable`].
     Acknowledge(AcknowledgeFeed),
     /// Ask again after so long, or once the feed grows.
     Pause(Duration),
@@ -87,7 +87,7 @@ struct Batch {
 
 /// See the file's header.
 #[derive(Debug)]
-pub struct Courier {
+pub struct WebhookSender {
     terms: Terms,
     /// The last event that somebody has answered for.
     settled: u64,
@@ -126,7 +126,7 @@ impl Look {
     }
 }
 
-impl Courier {
+impl WebhookSender {
     /// Goes on after the last acknowledged event.
     pub fn new(terms: Terms, acknowledged: u64) -> Self {
         Self {
@@ -312,11 +312,11 @@ mod tests {
         }
     }
 
-    fn courier(batch: usize) -> Courier {
+    fn courier(batch: usize) -> WebhookSender {
         let wanted = vec![Lifecycle::Started, Lifecycle::Completed];
         let subscription = "mail".to_owned();
         let retry_for = Duration::from_secs(100);
-        Courier::new(Terms { subscription, wanted, batch, retry_for, acknowledged_together: 64 }, 4)
+        WebhookSender::new(Terms { subscription, wanted, batch, retry_for, acknowledged_together: 64 }, 4)
     }
 
     fn posted(step: Step) -> Vec<u64> {

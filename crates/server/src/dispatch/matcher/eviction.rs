@@ -7,9 +7,9 @@
 
 use engine::id::PartitionId;
 
-use super::{Action, Board, LaneId};
+use super::{Action, Matcher, LaneId};
 
-impl Board {
+impl Matcher {
     /// Whether there is room for one more item of a lane, and makes some if another lane is longer.
     pub(super) fn make_room(&mut self, own: LaneId, partition: PartitionId) -> bool {
         if self.lanes.miss_too(own, partition) {

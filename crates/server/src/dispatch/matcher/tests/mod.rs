@@ -4,8 +4,8 @@
 use engine::id::{InstanceId, LeaseEpoch, Lineage};
 use engine::partition::command::ActivityKey;
 
-mod owning;
-mod room;
+mod ownership;
+mod eviction;
 mod workers;
 
 use super::super::filter::{Filter, Names};
@@ -45,7 +45,7 @@ fn only(kind: Kind, list: &[(&str, &[&str])]) -> Filter {
 
 /// A board with everything told as the shell would.
 struct Table {
-    board: Board,
+    board: Matcher,
     now: Duration,
 }
 
@@ -55,7 +55,7 @@ impl Table {
     }
 
     fn with(options: Options) -> Self {
-        Self { board: Board::new(options), now: Duration::ZERO }
+        Self { board: Matcher::new(options), now: Duration::ZERO }
     }
 
     fn worker(&mut self, turns: u32, activities: u32) -> StreamId {
@@ -106,7 +106,7 @@ impl Table {
     }
 }
 
-impl Board {
+impl Matcher {
     /// The invariants of the file's header, and that nothing is left over anywhere.
     fn check(&self) {
         self.lanes.check();
