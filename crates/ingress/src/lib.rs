@@ -1,6 +1,6 @@
 //! Ways in: each turns requests into commands and queries, and answers into its own format.
 //!
-//! [`serve`] starts a node with its listeners, [`door`] looks at who comes, [`grpc`] and [`http`] speak with them.
+//! [`serve`] starts a node with its listeners, [`auth`] looks at who comes, [`grpc`] and [`http`] speak with them.
 //! Not here: deciding; and the node that carries commands out (`server`), which knows nothing of this crate.
 
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 
 pub mod bind;
 mod calls;
-pub mod door;
+pub mod auth;
 pub mod grpc;
 pub mod http;
 mod membership;

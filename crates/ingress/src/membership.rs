@@ -20,11 +20,11 @@ use server::observe::codes;
 use server::peers::Refusal;
 use server::peers::frame::Frame;
 use server::peers::gateway::Gateway;
-use server::peers::identity::admitting::{Admits, Admitted, Asks, Joins};
-use server::peers::identity::files::{Files, Kept};
-use server::peers::identity::renewing::Renewing;
-use server::peers::links::{Carrier, Hears, Lane, Links, Peer};
-use server::peers::net::{Sessions, Settings, Start, Way};
+use server::peers::identity::admission::{Admits, Admitted, Asks, Joins};
+use server::peers::identity::files::{Files, NodeRecord};
+use server::peers::identity::renewal::Renewing;
+use server::peers::links::{Carrier, FrameHandler, Lane, Links, Peer};
+use server::peers::net::{Sessions, Settings, Start, Connector};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
@@ -42,7 +42,7 @@ const BY: &str = "join-token";
 #[derive(Debug)]
 pub(crate) struct Membership {
     files: Files,
-    kept: Kept,
+    kept: NodeRecord,
     /// `peers.moved`. Not among what is kept: a number that is mistyped would pass for that of a node that is gone.
     moved: BTreeMap<NodeId, String>,
     about: RegisterNode,
@@ -51,7 +51,7 @@ pub(crate) struct Membership {
     listener: Option<TcpListener>,
     listens: Option<SocketAddr>,
     settings: Settings,
-    way: Way,
+    way: Connector,
     platform: Platform,
     /// See [`Place::founds`].
     founds: bool,
@@ -171,7 +171,7 @@ impl Membership {
             incarnation: u64::from_le_bytes(incarnation),
             agreed: self.gateway.agreed().clone(),
             listener,
-            hears: Arc::clone(&self.gateway) as Arc<dyn Hears>,
+            hears: Arc::clone(&self.gateway) as Arc<dyn FrameHandler>,
             settings: self.settings,
             way: self.way.clone(),
             joins: Some(Arc::new(joins)),
@@ -224,14 +224,14 @@ fn where_others_are(
 }
 
 /// Numbers are given in order and never twice: those up to the `last` that are missing are of nodes that are gone.
-fn gone(kept: &Kept, nodes: &BTreeMap<NodeId, String>, last: u64) -> BTreeSet<NodeId> {
+fn gone(kept: &NodeRecord, nodes: &BTreeMap<NodeId, String>, last: u64) -> BTreeSet<NodeId> {
     let highest = nodes.keys().next_back().map_or(0, |node| node.0).max(last);
     let given = (1..=highest).map(NodeId).chain(kept.nodes.keys().chain(&kept.gone).copied());
     given.filter(|node| !nodes.contains_key(node) && *node != kept.node).collect()
 }
 
 /// Tells the sessions which nodes there are, and keeps that for the next start.
-async fn know(node: Arc<Node>, sessions: Arc<Sessions>, (files, mut kept): (Files, Kept)) {
+async fn know(node: Arc<Node>, sessions: Arc<Sessions>, (files, mut kept): (Files, NodeRecord)) {
     let mut known = node.known();
     drop(node);
     kept.gone.iter().for_each(|node| sessions.expel(*node));
@@ -344,7 +344,7 @@ mod tests {
     #[test]
     fn a_node_that_came_and_went_unheard_is_gone() {
         let nodes: BTreeMap<_, _> = (1..=3).map(|node| (NodeId(node), "h:1".to_owned())).collect();
-        let kept = Kept {
+        let kept = NodeRecord {
             cluster: server::peers::identity::ClusterId([1; 16]),
             node: NodeId(3),
             name: "c".to_owned(),

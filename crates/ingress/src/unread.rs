@@ -27,14 +27,14 @@ const REMIND_EVERY: Duration = Duration::from_secs(1);
 
 /// The room of one listener.
 #[derive(Debug, Clone)]
-pub(crate) struct Room {
+pub(crate) struct ResponseBudget {
     bytes: Arc<Semaphore>,
     /// Told while somebody waits for it.
     wanted: Arc<Notify>,
     short_bytes_max: usize,
 }
 
-impl Room {
+impl ResponseBudget {
     /// Answers of at most `short_bytes_max` need no room, and never wait: they are limited by their number.
     pub(crate) fn new(short_bytes_max: usize) -> Self {
         Self { bytes: Arc::new(Semaphore::new(LISTENER_BYTES_MAX)), wanted: Arc::default(), short_bytes_max }
@@ -50,7 +50,7 @@ impl Room {
 /// What one connection has not read.
 #[derive(Debug)]
 pub(crate) struct Unread {
-    room: Room,
+    room: ResponseBudget,
     share: Arc<Semaphore>,
     last: AtomicU64,
     /// Of the answers, counted up.
@@ -120,7 +120,7 @@ impl Unread {
     fn hold(self: &Arc<Self>, bytes: Bytes, permits: Permits) -> Bytes {
         let number = self.last.fetch_add(1, Ordering::Relaxed);
         self.numbers().insert(number);
-        Bytes::from_owner(Held { bytes, number, of: Arc::clone(self), _permits: permits })
+        Bytes::from_owner(BudgetedResponse { bytes, number, of: Arc::clone(self), _permits: permits })
     }
 
     fn numbers(&self) -> MutexGuard<'_, BTreeSet<u64>> {
@@ -152,20 +152,20 @@ impl Unread {
 }
 
 /// An answer with its room.
-struct Held {
+struct BudgetedResponse {
     bytes: Bytes,
     number: u64,
     of: Arc<Unread>,
     _permits: Permits,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for BudgetedResponse {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Drop for Held {
+impl Drop for BudgetedResponse {
     fn drop(&mut self) {
         self.of.numbers().remove(&self.number);
     }
@@ -196,7 +196,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn who_does_not_read_delays_only_his_own_large_answers() {
-        let room = Room::new(SHORT);
+        let room = ResponseBudget::new(SHORT);
         let (slow, other) = (room.share(), room.share());
         let unread = answer(&slow, SHARE + 1).await.expect("it is alone");
         assert!(answer(&slow, SHORT + 1).await.is_none());
@@ -208,7 +208,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn who_does_not_read_is_closed_once_others_wait_for_the_room() {
-        let (room, mut connections) = (Room::new(SHORT), JoinSet::new());
+        let (room, mut connections) = (ResponseBudget::new(SHORT), JoinSet::new());
         for _ in 0..LISTENER_BYTES_MAX / SHARE {
             let unread = room.share();
             let held = answer(&unread, SHARE).await;
@@ -225,7 +225,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_that_does_not_come_again_gives_its_room_back() {
-        let (unread, asked) = (Room::new(SHORT).share(), AtomicU64::new(0));
+        let (unread, asked) = (ResponseBudget::new(SHORT).share(), AtomicU64::new(0));
         let first = answer(&unread, SHARE).await;
         let once = unread.answer(|| async {
             if asked.fetch_add(1, Ordering::Relaxed) == 0 { made(SHARE).await } else { pending().await }

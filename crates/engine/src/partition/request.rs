@@ -1,6 +1,6 @@
 //! Ids by which a client's call is known again when it is sent again.
 //!
-//! Not here: giving them (`server::peers::numbering`), and what was answered (`state::requests`).
+//! Not here: giving them (`server::peers::request_ids`), and what was answered (`state::requests`).
 
 use crate::event::EventKind;
 use crate::id::{fmix64, fnv1a64};

@@ -11,7 +11,7 @@ use engine::partition::command::{Command, RequestId};
 use engine::partition::effect::Reply;
 use hyper::body::Incoming;
 use prost::Message;
-use server::auth::access::Unproved;
+use server::auth::access::AuthError;
 use server::auth::{Action, Principal, Resource, authorize};
 use server::hex;
 use server::node::{HUB_DEFAULT, Hub};
@@ -24,7 +24,7 @@ use super::serve::Shared;
 use super::unary::{self, Refused};
 use super::workers::Latest;
 use super::{check, status};
-use crate::door::Visitor;
+use crate::auth::ClientConnection;
 use crate::request_id;
 use crate::unread::Unread;
 
@@ -39,7 +39,7 @@ pub(super) struct Asker {
     pub(super) shared: Arc<Shared>,
     pub(super) rpc: Rpc,
     /// `None`: nothing need be proved.
-    pub(super) visitor: Option<Arc<Visitor>>,
+    pub(super) visitor: Option<Arc<ClientConnection>>,
     pub(super) latest: Arc<Latest>,
     pub(super) unread: Arc<Unread>,
 }
@@ -54,7 +54,7 @@ pub(super) struct Call {
     /// Of its connection.
     pub(super) latest: Arc<Latest>,
     pub(super) unread: Arc<Unread>,
-    visitor: Option<Arc<Visitor>>,
+    visitor: Option<Arc<ClientConnection>>,
 }
 
 impl Call {
@@ -103,7 +103,7 @@ impl Call {
                 (Some(visitor), Principal::Known(known)) => Box::pin(visitor.porter.until_over(&known)).await,
                 _ => std::future::pending().await,
             }
-            status::unproved(Unproved::Unknown)
+            status::unproved(AuthError::Unknown)
         }
     }
 

@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 
 use super::serve::{Options, Phase};
 use super::service::TaskHubService;
-use crate::door::Door;
+use crate::auth::ListenerAuth;
 
 /// Connections at once; more wait in the system's queue.
 const CONNECTIONS_MAX: usize = 8_192;
@@ -46,7 +46,7 @@ const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
 /// Serves connections until the phase is `Stopped`, then until each has ended.
-pub(super) async fn serve(listener: TcpListener, service: TaskHubService, door: Door) {
+pub(super) async fn serve(listener: TcpListener, service: TaskHubService, door: ListenerAuth) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut connections = JoinSet::new();
     let shared = Arc::clone(&service.shared);
@@ -66,11 +66,11 @@ pub(super) async fn serve(listener: TcpListener, service: TaskHubService, door: 
 }
 
 /// Lets a connection in, if the door asks for something.
-async fn admit(stream: TcpStream, _permit: OwnedSemaphorePermit, mut service: TaskHubService, door: Door) {
+async fn admit(stream: TcpStream, _permit: OwnedSemaphorePermit, mut service: TaskHubService, door: ListenerAuth) {
     match door {
-        Door::Open => connection(stream, service).await,
+        ListenerAuth::Open => connection(stream, service).await,
         // In a box: an open door has no room to give away.
-        Door::Proof(porter) => {
+        ListenerAuth::Proof(porter) => {
             Box::pin(async move {
                 let Some((stream, visitor)) = porter.receive(stream).await else { return };
                 service.visitor = Some(Arc::clone(&visitor));

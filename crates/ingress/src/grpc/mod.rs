@@ -9,7 +9,7 @@
 //!
 //! Not here: deciding. A call becomes a command or a question; its answer goes back once durable.
 
-mod again;
+mod rerun;
 mod call;
 mod check;
 mod codec;
@@ -21,7 +21,7 @@ mod entities;
 mod history;
 mod hubs;
 mod instances;
-mod looks;
+mod stale_reads;
 mod query;
 mod queued;
 mod rpc;

@@ -24,8 +24,8 @@ use super::service::TaskHubService;
 use super::status;
 use super::unary::SHORT_BYTES_MAX;
 use super::workers::parts::Parts;
-use crate::door::Door;
-use crate::unread::Room;
+use crate::auth::ListenerAuth;
+use crate::unread::ResponseBudget;
 
 /// The service's name, for health checks.
 const SERVICE: &str = "TaskHubSidecarService";
@@ -81,7 +81,7 @@ pub(super) struct Shared {
     /// Turns' answers that arrive in parts.
     pub(super) parts: Parts,
     /// For large answers until they are read.
-    pub(super) room: Room,
+    pub(super) room: ResponseBudget,
     /// Bytes that clients' large messages may still take until they are whole.
     pub(super) from_clients: Semaphore,
     /// The same of workers': no client shall make them do their work again.
@@ -118,7 +118,7 @@ pub async fn serve(
     listener: TcpListener,
     options: Options,
     phase: watch::Receiver<Phase>,
-    door: Door,
+    door: ListenerAuth,
 ) -> Result<(), Error> {
     let (reporter, health) = tonic_health::server::health_reporter();
     let mut others = Routes::builder();
@@ -134,7 +134,7 @@ pub async fn serve(
         sends_away: Notify::new(),
         handled,
         parts: Parts::default(),
-        room: Room::new(SHORT_BYTES_MAX),
+        room: ResponseBudget::new(SHORT_BYTES_MAX),
         from_clients: Semaphore::new(options.arriving_bytes_max),
         from_workers: Semaphore::new(options.arriving_bytes_max),
     });

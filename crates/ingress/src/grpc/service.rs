@@ -27,9 +27,9 @@ use super::codec::Copy;
 use super::rpc::Rpc;
 use super::serve::Shared;
 use super::unary::{self, AnswerBody};
-use super::workers::{Latest, answers, batch, batched, skimming, stream};
-use super::{again, deadline, entities, history, hubs, instances, looks, query, queued, status};
-use crate::door::Visitor;
+use super::workers::{Latest, answers, batch, batched, token_recovery, stream};
+use super::{rerun, deadline, entities, history, hubs, instances, stale_reads, query, queued, status};
+use crate::auth::ClientConnection;
 use crate::unread::Unread;
 
 /// All paths begin with this.
@@ -46,7 +46,7 @@ pub(super) struct TaskHubService {
     pub(super) shared: Arc<Shared>,
     pub(super) others: Routes,
     /// Whoever is at the other end, where he must prove who he is.
-    pub(super) visitor: Option<Arc<Visitor>>,
+    pub(super) visitor: Option<Arc<ClientConnection>>,
     /// Of this connection.
     pub(super) latest: Arc<Latest>,
     pub(super) unread: Arc<Unread>,
@@ -143,8 +143,8 @@ fn route(caller: Caller) -> Answer {
         Rpc::DeleteTaskHub => caller.unary(hubs::delete),
         Rpc::GetWorkItems => caller.streaming(|call, asked| stream::get_work_items(call, asked).map_ok(body)),
         Rpc::StreamInstanceHistory => caller.streaming(history::stream),
-        Rpc::RestartInstance => caller.unary(again::restart),
-        Rpc::RewindInstance => caller.unary(again::rewind),
+        Rpc::RestartInstance => caller.unary(rerun::restart),
+        Rpc::RewindInstance => caller.unary(rerun::rewind),
         Rpc::SignalEntity => caller.unary(entities::signal),
         Rpc::GetEntity => caller.reading(entities::get),
         Rpc::QueryEntities => caller.reading(entities::query),
@@ -204,7 +204,7 @@ impl Caller {
                 let message = match call.read(body).await? {
                     Ok(message) => message,
                     Err(refused) => {
-                        return Ok((Box::pin(skimming::settle(call, refused)).await?, None, None));
+                        return Ok((Box::pin(token_recovery::settle(call, refused)).await?, None, None));
                     }
                 };
                 // In boxes: most calls ask the leader, and do not carry these around.
@@ -214,7 +214,7 @@ impl Caller {
                 }
                 let (answer, seen) = match call.looks()? {
                     None => (handler(call, message).await?, None),
-                    Some(looking) => Box::pin(looks::answered(looking, handler(call, message))).await?,
+                    Some(looking) => Box::pin(stale_reads::answered(looking, handler(call, message))).await?,
                 };
                 Ok((answer, seen, None))
             });
@@ -222,7 +222,7 @@ impl Caller {
                 Ok((message, seen, number)) => {
                     shared.handled.of(rpc).inc();
                     let mut answer = unary::answer(message);
-                    looks::tell(answer.headers_mut(), seen.as_ref());
+                    stale_reads::tell(answer.headers_mut(), seen.as_ref());
                     queued::tell(answer.headers_mut(), number);
                     answer
                 }

@@ -6,7 +6,7 @@
 
 use engine::limits::REWIND_BYTES_MAX;
 use engine::partition::effect::Refusal;
-use server::auth::access::Unproved;
+use server::auth::access::AuthError;
 use server::dispatch::Invalid;
 use server::node::HubError;
 use server::node::access::barred;
@@ -31,10 +31,10 @@ pub(super) fn invalid(kind: &codes::Code, told: impl Into<String>) -> Status {
 }
 
 /// It is not known who calls.
-pub(super) fn unproved(why: Unproved) -> Status {
+pub(super) fn unproved(why: AuthError) -> Status {
     let (kind, code) = match why {
-        Unproved::NotReady => (&codes::NOT_READY, Code::Unavailable),
-        Unproved::Missing | Unproved::Unknown | Unproved::Expired => {
+        AuthError::NotReady => (&codes::NOT_READY, Code::Unavailable),
+        AuthError::Missing | AuthError::Unknown | AuthError::Expired => {
             (&codes::NOT_AUTHENTICATED, Code::Unauthenticated)
         }
     };

@@ -23,7 +23,7 @@ use tonic::{Code, Status};
 use super::rpc::Rpc;
 use super::serve::{Options, Shared};
 use super::status;
-use super::workers::{FromWorker, crowding, garbled};
+use super::workers::{FromWorker, message_limit, invalid_utf8};
 
 /// Bytes before a message: whether it is compressed, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -47,9 +47,9 @@ pub(super) async fn read<In: Message + Default>(
     let mut gathered = Gathered::default();
     let whole = gathered.fill(&mut body, shared, rpc).await;
     let message = whole.and_then(|()| gathered.message()).and_then(|message| {
-        crowding::check_call(message, rpc)?;
+        message_limit::check_call(message, rpc)?;
         In::decode(message)
-            .or_else(|error| In::decode(garbled::mended(message, rpc).ok_or(error)?.as_slice()))
+            .or_else(|error| In::decode(invalid_utf8::mended(message, rpc).ok_or(error)?.as_slice()))
             .map_err(|error| unreadable(&format!("decode the request: {error}")))
     });
     message.map_err(|status| Box::new(Refused { status, begun: gathered.into_bytes(), rest: body }))
@@ -66,7 +66,7 @@ pub(super) async fn read_on(
         let Some(data) = data_of(body.frame().await)? else { return Ok(None) };
         *ahead = data;
     }
-    let (mut gathered, mut room) = (Gathered::default(), Room::of(&shared.from_workers));
+    let (mut gathered, mut room) = (Gathered::default(), Reservation::of(&shared.from_workers));
     loop {
         let is_whole = gathered.take_from(ahead);
         gathered.check(shared.options.message_bytes_max)?;
@@ -78,7 +78,7 @@ pub(super) async fn read_on(
         *ahead = data;
     }
     let message = gathered.message()?;
-    crowding::check(message, crowding::FROM_WORKER)?;
+    message_limit::check(message, message_limit::FROM_WORKER)?;
     FromWorker::decode(message).map(Some).map_err(|error| unreadable(&format!("decode a message: {error}")))
 }
 
@@ -102,12 +102,12 @@ fn data_of(frame: Option<hyper::Result<Frame<Bytes>>>) -> Result<Option<Bytes>, 
 }
 
 /// What one message holds of the bytes that may be arriving at once.
-struct Room<'a> {
+struct Reservation<'a> {
     all: &'a Semaphore,
     held: Option<SemaphorePermit<'a>>,
 }
 
-impl<'a> Room<'a> {
+impl<'a> Reservation<'a> {
     fn of(all: &'a Semaphore) -> Self {
         Self { all, held: None }
     }
@@ -159,7 +159,7 @@ impl Gathered {
     /// Takes all of a body in.
     async fn fill(&mut self, body: &mut Incoming, shared: &Shared, rpc: Rpc) -> Result<(), Status> {
         let mut room =
-            Room::of(if rpc.action() == Action::Work { &shared.from_workers } else { &shared.from_clients });
+            Reservation::of(if rpc.action() == Action::Work { &shared.from_workers } else { &shared.from_clients });
         while let Some(data) = next(body, &shared.options).await? {
             self.add(data);
             self.check(shared.options.message_bytes_max)?;
@@ -342,7 +342,7 @@ mod tests {
     #[test]
     fn a_message_that_finds_no_more_room_is_refused_and_leaves_its_own_to_others() {
         let arriving = Semaphore::new(100_000);
-        let [mut first, mut second] = [&arriving; 2].map(Room::of);
+        let [mut first, mut second] = [&arriving; 2].map(Reservation::of);
         first.hold(60_000).and(second.hold(30_000)).unwrap();
         let refusal = second.hold(40_001).unwrap_err();
         assert_eq!(refusal.metadata().get(status::CODE).unwrap().to_str().unwrap(), "OL-4006");

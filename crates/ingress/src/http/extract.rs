@@ -22,7 +22,7 @@ use serde_json::value::RawValue;
 use server::observe::{codes, rfc3339};
 
 use super::problem::Problem;
-use crate::door::Visitor;
+use crate::auth::ClientConnection;
 use crate::request_id;
 
 /// How long a request's body may take to arrive.
@@ -150,7 +150,7 @@ pub(super) async fn read<S: Send + Sync>(request: Request<Body>, state: &S) -> R
         return Err(Problem::new(&codes::CONTENT_TYPE, "the body is compressed; send it as it is"));
     }
     let proof =
-        request.extensions().get::<Arc<Visitor>>().map(|it| (Arc::clone(it), request.headers().clone()));
+        request.extensions().get::<Arc<ClientConnection>>().map(|it| (Arc::clone(it), request.headers().clone()));
     let read = tokio::time::timeout(BODY_WAIT, Bytes::from_request(request, state)).await;
     if let Some((visitor, headers)) = proof {
         visitor.look(&headers).map_err(super::permits::unproved)?;

@@ -22,7 +22,7 @@ mod functions;
 mod guard;
 mod leases;
 mod listing;
-mod looks;
+mod stale_reads;
 mod model;
 mod node;
 #[cfg(test)]
@@ -74,7 +74,7 @@ pub use leases::{
     HubFailBack, HubLease, HubLeaseMove, HubOtherApps, HubOwnership, HubReturn, HubWorkerGrant, LeaseMoved,
     LeaseReceipt, LeaseReceiptList, MoveMode, MoveProspect, NewLeaseMove, NewLeasePolicy,
 };
-pub use looks::AsOf;
+pub use stale_reads::AsOf;
 pub use model::*;
 pub use node::{Addresses, NodeApi};
 pub use openapi::document;
@@ -87,14 +87,14 @@ pub use specification::{
     NewPlan, Planned, PlannedChange, Specification, WantedHub, WantedLease, WantedNode, WantedNodeState,
 };
 
-use server::auth::access::Unproved;
+use server::auth::access::AuthError;
 use server::auth::{Action, Principal, Resource, authorize};
 use server::config;
 use server::node::access::{audited, barred, deed};
 use server::observe::codes;
 use server::observe::metrics::Metrics;
 
-use crate::door::{Door, Porter};
+use crate::auth::{ListenerAuth, Authenticator};
 
 /// What every handler has.
 #[derive(Clone)]
@@ -103,7 +103,7 @@ struct App {
     metrics: Arc<Metrics>,
     http: Arc<config::Http>,
     /// Where callers must prove who they are.
-    porter: Option<Arc<Porter>>,
+    porter: Option<Arc<Authenticator>>,
 }
 
 tokio::task_local! {
@@ -123,7 +123,7 @@ impl App {
         if self.porter.is_none() {
             return Ok(Principal::Local);
         }
-        let nobody = |_| Problem::new(&codes::NOT_AUTHENTICATED, Unproved::Missing.to_string());
+        let nobody = |_| Problem::new(&codes::NOT_AUTHENTICATED, AuthError::Missing.to_string());
         CALLER.try_with(Principal::clone).map_err(nobody)
     }
 
@@ -169,11 +169,11 @@ pub fn router(
     backend: Arc<dyn Backend>,
     metrics: Arc<Metrics>,
     settings: &config::Http,
-    door: &Door,
+    door: &ListenerAuth,
 ) -> Router {
     let porter = match door {
-        Door::Open => None,
-        Door::Proof(porter) => Some(Arc::clone(porter)),
+        ListenerAuth::Open => None,
+        ListenerAuth::Proof(porter) => Some(Arc::clone(porter)),
     };
     let app = App { backend, metrics, http: Arc::new(settings.clone()), porter };
     let table = routes::table().into_iter().chain(functions::table());

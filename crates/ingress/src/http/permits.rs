@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request};
-use server::auth::access::Unproved;
+use server::auth::access::AuthError;
 use server::auth::{Action, Denied, Principal, Resource, authorize};
 use server::observe::codes;
 
 use super::extract::path_values;
 use super::functions;
 use super::problem::Problem;
-use crate::door::Visitor;
+use crate::auth::ClientConnection;
 
 /// What a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -148,8 +148,8 @@ pub(super) async fn admit(request: Request) -> Result<(Option<Principal>, Reques
     if need == Nothing {
         return Ok((None, request));
     }
-    let visitor = request.extensions().get::<Arc<Visitor>>().cloned();
-    let visitor = visitor.ok_or_else(|| unproved(Unproved::Missing))?;
+    let visitor = request.extensions().get::<Arc<ClientConnection>>().cloned();
+    let visitor = visitor.ok_or_else(|| unproved(AuthError::Missing))?;
     let caller = Principal::Known(visitor.identify(request.headers()).await.map_err(unproved)?);
     let (mut parts, body) = request.into_parts();
     let hub = if path.as_str().starts_with(functions::BASE) {
@@ -161,10 +161,10 @@ pub(super) async fn admit(request: Request) -> Result<(Option<Principal>, Reques
     Ok((Some(caller), Request::from_parts(parts, body)))
 }
 
-pub(super) fn unproved(why: Unproved) -> Problem {
+pub(super) fn unproved(why: AuthError) -> Problem {
     let code = match why {
-        Unproved::NotReady => &codes::NOT_READY,
-        Unproved::Missing | Unproved::Unknown | Unproved::Expired => &codes::NOT_AUTHENTICATED,
+        AuthError::NotReady => &codes::NOT_READY,
+        AuthError::Missing | AuthError::Unknown | AuthError::Expired => &codes::NOT_AUTHENTICATED,
     };
     Problem::new(code, why.to_string())
 }

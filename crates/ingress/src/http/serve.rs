@@ -27,8 +27,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
-use crate::door::Door;
-use crate::unread::{Room, Unread};
+use crate::auth::ListenerAuth;
+use crate::unread::{ResponseBudget, Unread};
 
 /// Connections at once; more wait in the system's queue.
 const CONNECTIONS_MAX: usize = 1_024;
@@ -45,9 +45,9 @@ const UNWANTED_WAIT: Duration = Duration::from_secs(1);
 
 /// Serves until `stop`, then until every request in flight is answered. The caller bounds the
 /// second part with its drain timeout.
-pub async fn serve(listener: TcpListener, router: Router, door: Door, stop: impl Future<Output = ()>) {
+pub async fn serve(listener: TcpListener, router: Router, door: ListenerAuth, stop: impl Future<Output = ()>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let room = Room::new(SHORT_BYTES_MAX);
+    let room = ResponseBudget::new(SHORT_BYTES_MAX);
     let (closing, closed) = watch::channel(false);
     let mut connections = JoinSet::new();
     let mut stop = std::pin::pin!(stop);
@@ -72,7 +72,7 @@ async fn admit(
     (stream, _permit): (TcpStream, OwnedSemaphorePermit),
     unread: Arc<Unread>,
     router: TowerToHyperService<Router>,
-    door: Door,
+    door: ListenerAuth,
     closed: watch::Receiver<bool>,
 ) {
     let router = service_fn(|mut request: http::Request<Incoming>| {
@@ -80,8 +80,8 @@ async fn admit(
         answer(&router, request)
     });
     match door {
-        Door::Open => unread.around(connection(stream, router, closed)).await,
-        Door::Proof(porter) => {
+        ListenerAuth::Open => unread.around(connection(stream, router, closed)).await,
+        ListenerAuth::Proof(porter) => {
             if let Some((stream, visitor)) = porter.receive(stream).await {
                 let router = service_fn(|mut request: http::Request<Incoming>| {
                     request.extensions_mut().insert(Arc::clone(&visitor));
@@ -190,7 +190,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         let (stop, stopped) = oneshot::channel();
-        let server = tokio::spawn(serve(listener, router, Door::Open, async move {
+        let server = tokio::spawn(serve(listener, router, ListenerAuth::Open, async move {
             let _told = stopped.await;
         }));
         (address, stop, server)

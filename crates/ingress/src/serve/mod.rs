@@ -21,8 +21,8 @@ use tokio::task::JoinSet;
 
 use crate::bind::{BindError, bind, bind_if_free};
 use crate::calls::CallThreads;
-use crate::door::tls::{Certificates, Protocol};
-use crate::door::{Door, HANDSHAKE_MAX, Porter};
+use crate::auth::tls::{Certificates, Protocol};
+use crate::auth::{ListenerAuth, HANDSHAKE_MAX, Authenticator};
 use crate::grpc::{self, Phase};
 use crate::http::{self, Addresses, NodeApi};
 use crate::membership::Membership;
@@ -81,7 +81,7 @@ impl Server {
         let mut listeners = JoinSet::new();
         let api = NodeApi::new(config.clone(), platform.clone(), Arc::clone(&metrics), addresses.clone());
         let api = Arc::new(api);
-        let doors = Doors::new(&config, &platform, api.access())?;
+        let doors = Authenticators::new(&config, &platform, api.access())?;
         for listener in listening.http {
             let stopped = reached(phase.subscribe(), Phase::Stopped);
             let door = doors.of(&listener, Protocol::Http);
@@ -210,11 +210,11 @@ impl Server {
 const RELOAD_EVERY: Duration = Duration::from_secs(5);
 
 /// The doors of all listeners; `None`: nobody has to prove anything.
-struct Doors {
-    guarded: Option<[Arc<Porter>; 2]>,
+struct Authenticators {
+    guarded: Option<[Arc<Authenticator>; 2]>,
 }
 
-impl Doors {
+impl Authenticators {
     fn new(config: &Config, platform: &Platform, access: &Arc<Access>) -> Result<Self, Error> {
         let (disk, clock) = (Arc::clone(&platform.disk), Arc::clone(&platform.clock));
         let certificates = config.tls.as_ref().map(|tls| Certificates::open(tls, disk, clock));
@@ -222,7 +222,7 @@ impl Doors {
         let failures = Arc::default();
         let guarded = certificates.map(|certificates| {
             [Protocol::Grpc, Protocol::Http].map(|protocol| {
-                Arc::new(Porter {
+                Arc::new(Authenticator {
                     protocol,
                     access: Arc::clone(access),
                     certificates: Arc::clone(&certificates),
@@ -236,10 +236,10 @@ impl Doors {
         Ok(Self { guarded })
     }
 
-    fn of(&self, listener: &Listener, protocol: Protocol) -> Door {
+    fn of(&self, listener: &Listener, protocol: Protocol) -> ListenerAuth {
         let porters = self.guarded.iter().flatten();
         let porter = porters.filter(|_| listener.is_guarded).find(|porter| porter.protocol == protocol);
-        porter.map_or(Door::Open, |porter| Door::Proof(Arc::clone(porter)))
+        porter.map_or(ListenerAuth::Open, |porter| ListenerAuth::Proof(Arc::clone(porter)))
     }
 
     /// Keeps certificates and credentials as they are elsewhere, where anybody asks for them.
@@ -321,7 +321,7 @@ const MESSAGE_WAIT: Duration = Duration::from_secs(30);
 /// As much as a node has on its way to partitions.
 const ARRIVING_BYTES_MAX: usize = 256 << 20;
 
-async fn serve_grpc(node: Arc<Node>, listener: TcpListener, phase: watch::Receiver<Phase>, door: Door) {
+async fn serve_grpc(node: Arc<Node>, listener: TcpListener, phase: watch::Receiver<Phase>, door: ListenerAuth) {
     let settings = &node.config().grpc;
     let options = grpc::Options {
         message_bytes_max: settings.message_bytes_max,

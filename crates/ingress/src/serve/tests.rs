@@ -17,7 +17,7 @@ use proto::work_item::Request as Work;
 use server::config::{Loader, Profile};
 use server::partition::messages::Unavailable;
 use server::peers::identity::files::Files;
-use server::peers::identity::founding;
+use server::peers::identity::bootstrap;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::Streaming;
 use tonic::transport::Channel;
@@ -393,7 +393,7 @@ async fn a_node_of_a_cluster_with_nothing_to_finish_does_not_wait_until_its_time
     let files = Files::new(Arc::new(disk.clone()), "/data".as_ref());
     let clock = platform::real::RealClock::new();
     let entropy = platform::fault::SimEntropy::new(1);
-    founding::found(&files, "a", "a.example:4003", clock.wall(), &entropy).expect("a new cluster");
+    bootstrap::found(&files, "a", "a.example:4003", clock.wall(), &entropy).expect("a new cluster");
     let settings = [("peers.listen", "127.0.0.1:0"), ("node.drain_timeout", "10m")];
     let server = start_on(disk, &settings).await;
     assert!(server.peers().is_some(), "it listens for others");
@@ -407,7 +407,7 @@ async fn a_node_whose_certificate_has_ended_starts_with_a_new_one_and_says_when_
     let files = Files::new(Arc::new(disk.clone()), "/data".as_ref());
     let (now, year) = (platform::real::RealClock::new().wall(), Duration::from_secs(365 * 86_400));
     let entropy = platform::fault::SimEntropy::new(1);
-    founding::found(&files, "a", "a.example:4003", now - year * 11, &entropy).expect("a new cluster");
+    bootstrap::found(&files, "a", "a.example:4003", now - year * 11, &entropy).expect("a new cluster");
     let server = start_on(disk, &[("peers.listen", "127.0.0.1:0")]).await;
     let said = async {
         // The authority's was good for twenty years, the node's is good for ten from now on.

@@ -19,7 +19,7 @@ use server::events::signature::Secret;
 use server::node::Platform;
 use tokio::sync::watch;
 
-use crate::door::Door;
+use crate::auth::ListenerAuth;
 use crate::http::serve;
 use crate::serve::Server;
 use crate::suites::Client;
@@ -43,7 +43,7 @@ impl Receiver {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let url = format!("http://{}/hook", listener.local_addr().expect("it is bound"));
         let router = Router::new().route("/hook", post(take)).with_state(receiver.clone());
-        tokio::spawn(serve(listener, router, Door::Open, std::future::pending()));
+        tokio::spawn(serve(listener, router, ListenerAuth::Open, std::future::pending()));
         (receiver, url)
     }
 

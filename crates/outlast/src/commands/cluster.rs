@@ -13,8 +13,8 @@ use server::config::{Kind, Value as Setting, host_of, is_this_machine};
 use server::node::Platform;
 use server::observe::codes;
 use server::peers::Refusal;
-use server::peers::identity::files::{Files, Kept};
-use server::peers::identity::{clients, founding, replacing, tokens};
+use server::peers::identity::files::{Files, NodeRecord};
+use server::peers::identity::{clients, bootstrap, ca_rotation, tokens};
 
 use crate::api::{Api, note};
 use crate::cli::Global;
@@ -156,7 +156,7 @@ impl Init {
         let data = directory.find_to_write()?;
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
         let files = Files::new(Arc::clone(&disk), &data);
-        let kept = founding::found(&files, &name, &address, clock.wall(), &*entropy);
+        let kept = bootstrap::found(&files, &name, &address, clock.wall(), &*entropy);
         let kept = kept.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
         output::print(&Single { item: &shown(&kept), columns: NODE, id: "node" }.text(&Look::of(global)))?;
         if !global.quiet {
@@ -233,7 +233,7 @@ impl NewAuthority {
             return Err(Failed::usage(format!("{file} is there already, and nodes may have taken it")));
         }
         let Platform { disk, clock, .. } = Platform::real();
-        let made = replacing::make(&Files::new(disk, &data), clock.wall());
+        let made = ca_rotation::make(&Files::new(disk, &data), clock.wall());
         let made = made.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
         write_new(&self.file, &made, 0o600).map_err(|error| Failed::local(format!("{file}: {error}")))?;
         output::print_done(&json!({ "schema": 1, "authority": file }), global)?;
@@ -255,10 +255,10 @@ impl TakeAuthority {
         doctor::check(&data)?;
         let made = std::fs::read_to_string(&self.file);
         let made = made.map_err(|error| Failed::local(format!("{}: {error}", self.file.display())))?;
-        let key = if self.keep_key { replacing::Key::Kept } else { replacing::Key::Forgotten };
+        let key = if self.keep_key { ca_rotation::Key::Kept } else { ca_rotation::Key::Forgotten };
         let Platform { disk, clock, .. } = Platform::real();
         let kept =
-            replacing::take(&Files::new(disk, &data), &made, key, clock.wall()).map_err(|refusal| {
+            ca_rotation::take(&Files::new(disk, &data), &made, key, clock.wall()).map_err(|refusal| {
                 let failed = failed(&data.display().to_string(), &refusal);
                 if refusal.code == &codes::DATA_DIR_UNUSABLE {
                     failed.not_happened("it may be half done: run it again before the node starts")
@@ -306,8 +306,8 @@ fn parse_valid(text: &str) -> Result<Duration, Failed> {
 }
 
 /// A node as it is shown.
-pub(crate) fn shown(kept: &Kept) -> Value {
-    let Kept { cluster, node, name, address, .. } = kept;
+pub(crate) fn shown(kept: &NodeRecord) -> Value {
+    let NodeRecord { cluster, node, name, address, .. } = kept;
     json!({ "schema": 1, "node": node.0, "name": name, "address": address, "cluster": cluster.to_string() })
 }
 

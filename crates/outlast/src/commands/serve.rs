@@ -9,8 +9,8 @@ use std::sync::Arc;
 use clap::Args;
 use server::config::{Config, Loader, Profile};
 use server::node::Platform;
-use server::peers::identity::files::{Files, Kept};
-use server::peers::identity::founding::FIRST;
+use server::peers::identity::files::{Files, NodeRecord};
+use server::peers::identity::bootstrap::FIRST;
 use server::peers::identity::joining::{self, Wanted};
 use server::peers::identity::tokens::JoinToken;
 
@@ -138,7 +138,7 @@ impl Join {
             Some(address) => joined.and_then(|kept| joining::move_to(&files, &token, kept, &address)),
             None => joined,
         };
-        let Kept { cluster, node, name, address, .. } = kept.map_err(told)?;
+        let NodeRecord { cluster, node, name, address, .. } = kept.map_err(told)?;
         if !is_quiet {
             note(&format!("node {node} ({name}) of cluster {cluster}, reached at {address}"));
         }

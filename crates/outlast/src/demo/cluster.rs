@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use server::node::Platform;
 use server::peers::Refusal;
 use server::peers::identity::files::Files;
-use server::peers::identity::{clients, founding, tokens};
+use server::peers::identity::{clients, bootstrap, tokens};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -139,7 +139,7 @@ impl Cluster {
         let told = |refusal: Refusal| failed("the demo's cluster", &refusal);
         let address = |place: &Place| format!("{}:{PEERS}", place.name);
         let first = &self.places[0];
-        founding::found(&files, &first.name, &address(first), clock.wall(), &*entropy).map_err(told)?;
+        bootstrap::found(&files, &first.name, &address(first), clock.wall(), &*entropy).map_err(told)?;
         for (launch, place) in self.launches.iter_mut().zip(&self.places).skip(1) {
             let token = tokens::make(&files, TOKEN_VALID, clock.wall(), &*entropy).map_err(told)?;
             launch.arguments.extend([

@@ -34,7 +34,7 @@ const PLACE_BYTES: usize = 8;
 
 /// Why a proof is none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Unproved {
+pub enum AuthError {
     /// The catalog has not been heard yet: nobody can be known.
     #[error("this node does not know yet who may come in")]
     NotReady,
@@ -182,13 +182,13 @@ impl Access {
     }
 
     /// Whose token this is. The hash is compared as a whole, in the same time wherever it differs.
-    pub fn by_token(&self, token: &str, now: Timestamp) -> Result<Arc<CredentialView>, Unproved> {
+    pub fn by_token(&self, token: &str, now: Timestamp) -> Result<Arc<CredentialView>, AuthError> {
         let hash = blake3::hash(token.as_bytes());
         let known = self.known.borrow();
-        let known = known.as_ref().ok_or(Unproved::NotReady)?;
-        let place = hash.as_bytes().first_chunk().ok_or(Unproved::Unknown)?;
+        let known = known.as_ref().ok_or(AuthError::NotReady)?;
+        let place = hash.as_bytes().first_chunk().ok_or(AuthError::Unknown)?;
         let found = known.by_token.get(place).filter(|found| hash == *found.secret_hash.as_ref());
-        in_time(found.ok_or(Unproved::Unknown)?, now)
+        in_time(found.ok_or(AuthError::Unknown)?, now)
     }
 
     /// The first credential, by name, whose name is in the certificate. That its authority is the right one
@@ -197,12 +197,12 @@ impl Access {
         &self,
         certificate: &CertificateDer<'_>,
         now: Timestamp,
-    ) -> Result<Arc<CredentialView>, Unproved> {
+    ) -> Result<Arc<CredentialView>, AuthError> {
         let known = self.known.borrow();
-        let known = known.as_ref().ok_or(Unproved::NotReady)?;
-        let parsed = EndEntityCert::try_from(certificate).map_err(|_| Unproved::Unknown)?;
+        let known = known.as_ref().ok_or(AuthError::NotReady)?;
+        let parsed = EndEntityCert::try_from(certificate).map_err(|_| AuthError::Unknown)?;
         let names = |credential: &&Arc<CredentialView>| has_name(&parsed, &credential.name);
-        in_time(known.by_certificate.iter().find(names).ok_or(Unproved::Unknown)?, now)
+        in_time(known.by_certificate.iter().find(names).ok_or(AuthError::Unknown)?, now)
     }
 
     /// Returns once `credential` is no more, or another.
@@ -229,9 +229,9 @@ fn has_name(certificate: &EndEntityCert<'_>, name: &str) -> bool {
     }
 }
 
-fn in_time(found: &Arc<CredentialView>, now: Timestamp) -> Result<Arc<CredentialView>, Unproved> {
+fn in_time(found: &Arc<CredentialView>, now: Timestamp) -> Result<Arc<CredentialView>, AuthError> {
     if found.expires.is_some_and(|expires| expires <= now) {
-        return Err(Unproved::Expired);
+        return Err(AuthError::Expired);
     }
     Ok(Arc::clone(found))
 }
@@ -259,7 +259,7 @@ mod tests {
         let (before, after, ()) =
             tokio::join!(before, after, async { answer.send(vec![ann]).expect("it waits") });
         assert_eq!((before, after), (Ok(()), Ok(())));
-        assert_eq!(access.by_token("ann", Timestamp::ZERO), Err(Unproved::Unknown));
+        assert_eq!(access.by_token("ann", Timestamp::ZERO), Err(AuthError::Unknown));
     }
 
     #[test]

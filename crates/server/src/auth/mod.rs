@@ -1,11 +1,11 @@
 //! Who calls, and who may do what: one function that every operation of every protocol asks.
 //!
-//! [`access`] knows the credentials of the cluster, [`newcomers`] counts who has proved nothing yet. What a role may
+//! [`access`] knows the credentials of the cluster, [`unauthenticated`] counts who has proved nothing yet. What a role may
 //! do is the table below; the page `docs/reference/roles.md` shows it by call and route. Not here: keeping
-//! credentials (`engine::catalog`), and looking at a connection's proof (`ingress::door`).
+//! credentials (`engine::catalog`), and looking at a connection's proof (`ingress::auth`).
 
 pub mod access;
-pub mod newcomers;
+pub mod unauthenticated;
 
 use std::fmt;
 use std::sync::Arc;

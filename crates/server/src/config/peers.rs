@@ -9,7 +9,7 @@ use std::time::Duration;
 use engine::catalog::is_address;
 use engine::id::NodeId;
 
-use crate::peers::net::Way;
+use crate::peers::net::Connector;
 
 /// Where nodes listen for each other unless told otherwise.
 const PEERS_PORT: u16 = 4003;
@@ -83,8 +83,8 @@ impl Peers {
     }
 
     /// How this node reaches others.
-    pub fn way(&self) -> Way {
-        Way::new(self.proxy.clone())
+    pub fn way(&self) -> Connector {
+        Connector::new(self.proxy.clone())
     }
 
     /// Where a node of a cluster listens for others; `own`: the address it has there, `HOST:PORT`.

@@ -236,7 +236,7 @@ mod tests {
         let (data, entropy) = (data(&disk), platform::fault::SimEntropy::new(1));
         let (files, now) =
             (Files::new(Arc::clone(&disk), &data), std::time::Duration::from_secs(1_700_000_000));
-        crate::peers::identity::founding::found(&files, "a", "127.0.0.1:1", now, &entropy)
+        crate::peers::identity::bootstrap::found(&files, "a", "127.0.0.1:1", now, &entropy)
             .expect("a cluster");
         assert!(!examine_on(&disk, &data).iter().any(Finding::is_damage));
         assert!(sim.flip_bit(&data.join("cluster/node.pem"), 0, 1));

@@ -1,6 +1,6 @@
 //! Who may come in and who did what, as the catalog keeps it.
 //!
-//! Not here: looking at proofs (`ingress::door`).
+//! Not here: looking at proofs (`ingress::auth`).
 
 use engine::catalog::{self, Approval, Audited, CredentialView, AuditPage, RecordAuditEvent, Refusal};
 

@@ -58,7 +58,7 @@ use crate::partition::mailbox::{Admission, Mailbox};
 use crate::partition::replica::backpressure::Backpressure;
 use crate::partition::runner::handle::RunnerHandle;
 use crate::peers::gateway::Gateway;
-use crate::peers::links::Hears;
+use crate::peers::links::FrameHandler;
 use crate::queued::Queued;
 
 /// Requests that may wait inside one hub or the catalog.
@@ -281,7 +281,7 @@ impl Node {
             platform,
             metrics,
         };
-        node.gateway().set_replicas(Arc::clone(&node.hearing) as Arc<dyn Hears>);
+        node.gateway().set_replicas(Arc::clone(&node.hearing) as Arc<dyn FrameHandler>);
         node.leave_closed(&recovered.quarantined);
         node.hearing.suspects.found(&recovered.remains);
         node.start_threads(log).map_err(system("start a thread"))?;

@@ -1,6 +1,6 @@
 //! What another node has asked of a partition here is answered once, whatever comes of it.
 //!
-//! Not here: how the call gets to its partition (`gateway`), and the side that asks (`asking`).
+//! Not here: how the call gets to its partition (`gateway`), and the side that asks (`pending_calls`).
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use engine::partition::effect::{Refusal, Reply};
 use super::calls;
 use super::frame::{Call, Kind, Told};
 use super::net::wire::FRAME_BYTES_MAX;
-use super::post::Post;
+use super::backlog::SendBacklog;
 use crate::dispatch::{Dispatch, Token};
 use crate::partition::address::Tells;
 use crate::partition::messages::{QueryResult, Outcome, Query, Unavailable};
@@ -24,7 +24,7 @@ const KEPT_BYTES_MAX: usize = 256;
 /// Somebody on another node who waits for what comes of a call.
 #[derive(Debug)]
 pub(super) struct Caller {
-    post: Arc<Post>,
+    post: Arc<SendBacklog>,
     node: NodeId,
     call: u64,
     /// What it is told where nobody knows; `None`: it was told already.
@@ -35,7 +35,7 @@ pub(super) struct Caller {
 
 impl Caller {
     pub(super) fn new(
-        post: &Arc<Post>,
+        post: &Arc<SendBacklog>,
         node: NodeId,
         call: &Call,
         answers: Option<(Dispatch, Token)>,
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn thousands_of_answers_that_are_not_quite_large_do_not_end_a_full_session() {
-        let post = Arc::new(Post::new(Links::new(Arc::new(Full))));
+        let post = Arc::new(SendBacklog::new(Links::new(Arc::new(Full))));
         post.connected(NodeId(2));
         let events = vec![RecordedEvent { event: vec![0; 60_000].into(), visible: true }];
         let answer = QueryResult::History(Some(HistoryPage { execution: String::new(), events, next: None }));

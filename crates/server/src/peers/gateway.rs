@@ -13,17 +13,17 @@ use platform::entropy::Entropy;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Notify;
 
-use super::asking::{Asking, Called};
+use super::pending_calls::{PendingCalls, Called};
 use super::caller::Caller;
 use super::calls::{self, Malformed};
 use super::downloads::Downloads;
 use super::frame::{Call, Frame, GivenBack, Kind, Leads};
-use super::links::{Hears, Links, Peer};
-use super::numbering::Numbering;
-use super::post::Post;
+use super::links::{FrameHandler, Links, Peer};
+use super::request_ids::RequestIds;
+use super::backlog::SendBacklog;
 use super::route::Route;
 use super::routing::{Key, Rank, Routing};
-use super::work::{Desk, Items, given_back, hubs_of};
+use super::work::{WorkerRegistry, Items, given_back, hubs_of};
 use crate::auth::{Action, Principal, Resource, authorize};
 use crate::dispatch::{Dispatch, Token, Worker};
 use crate::node::Hub;
@@ -41,11 +41,11 @@ pub struct Gateway {
     me: NodeId,
     /// Where it is; its workers are there too.
     site: String,
-    post: Arc<Post>,
+    post: Arc<SendBacklog>,
     routing: Routing,
-    asking: Asking,
-    numbering: Numbering,
-    desk: Desk,
+    asking: PendingCalls,
+    numbering: RequestIds,
+    desk: WorkerRegistry,
     downloads: Downloads,
     served: RwLock<Served>,
     /// Whether this node may act for its partitions, and its disk is full, as soon as somebody has said so.
@@ -54,7 +54,7 @@ pub struct Gateway {
     /// Whether others say that this node was removed.
     removed: AtomicBool,
     /// Hears what is between replicas and of the catalog.
-    replicas: OnceLock<Arc<dyn Hears>>,
+    replicas: OnceLock<Arc<dyn FrameHandler>>,
 }
 
 /// What others may ask of.
@@ -75,18 +75,18 @@ struct Target {
 impl Gateway {
     /// Of node `me` at `site`, which reaches others over `links`. `entropy` tells this process from others.
     pub fn new(me: NodeId, site: &str, links: Links, entropy: &dyn Entropy) -> Arc<Self> {
-        Self::with(me, site, links, (Numbering::new(me, entropy), Asking::new(entropy)))
+        Self::with(me, site, links, (RequestIds::new(me, entropy), PendingCalls::new(entropy)))
     }
 
-    fn with(me: NodeId, site: &str, links: Links, (numbering, asking): (Numbering, Asking)) -> Arc<Self> {
+    fn with(me: NodeId, site: &str, links: Links, (numbering, asking): (RequestIds, PendingCalls)) -> Arc<Self> {
         Arc::new(Self {
             me,
             site: site.to_owned(),
-            post: Arc::new(Post::new(links)),
+            post: Arc::new(SendBacklog::new(links)),
             routing: Routing::default(),
             asking,
             numbering,
-            desk: Desk::default(),
+            desk: WorkerRegistry::default(),
             downloads: Downloads::default(),
             served: RwLock::default(),
             able: OnceLock::new(),
@@ -98,7 +98,7 @@ impl Gateway {
 
     /// Of a node without others, at `site`.
     pub fn alone(site: &str) -> Arc<Self> {
-        Self::with(NodeId(1), site, Links::none(), (Numbering::default(), Asking::default()))
+        Self::with(NodeId(1), site, Links::none(), (RequestIds::default(), PendingCalls::default()))
     }
 
     /// Which node this is.
@@ -126,7 +126,7 @@ impl Gateway {
         self.removed.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn numbering(&self) -> &Numbering {
+    pub(crate) fn numbering(&self) -> &RequestIds {
         &self.numbering
     }
 
@@ -166,9 +166,9 @@ impl Gateway {
         self.here.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who hears `Raft`, `Rows`, `RowsTaken`, `CatalogMoved`, `Hears`, `Hold`, leases and `Leaving`, and each session's begin and end after
+    /// Who hears `Raft`, `Rows`, `RowsTaken`, `CatalogMoved`, `FrameHandler`, `Hold`, leases and `Leaving`, and each session's begin and end after
     /// this has. The first one counts.
-    pub fn set_replicas(&self, replicas: Arc<dyn Hears>) {
+    pub fn set_replicas(&self, replicas: Arc<dyn FrameHandler>) {
         drop(self.replicas.set(replicas));
     }
 
@@ -234,7 +234,7 @@ impl Gateway {
         Items::connect(self, hub, worker)
     }
 
-    pub(super) fn desk(&self) -> &Desk {
+    pub(super) fn desk(&self) -> &WorkerRegistry {
         &self.desk
     }
 
@@ -262,7 +262,7 @@ impl Gateway {
         }
     }
 
-    /// See [`Desk::pace`].
+    /// See [`WorkerRegistry::pace`].
     pub(super) fn pace(&self, worker: u64) {
         self.desk.pace(worker, &self.post);
     }
@@ -425,7 +425,7 @@ impl Gateway {
     }
 }
 
-impl Hears for Gateway {
+impl FrameHandler for Gateway {
     fn connected(&self, peer: Peer) {
         if !self.routing.connected(peer.node) {
             // Its process is another one, or the end of the last session was not heard.

@@ -42,7 +42,7 @@ pub trait Carrier: Send + Sync + std::fmt::Debug {
 }
 
 /// What becomes of what is heard. Called from the session's task: implementations only post.
-pub trait Hears: Send + Sync + std::fmt::Debug {
+pub trait FrameHandler: Send + Sync + std::fmt::Debug {
     /// A session begins.
     fn connected(&self, peer: Peer);
     /// A frame of a session has come.

@@ -11,21 +11,21 @@
 //! A frame may be lost with its session, never doubled or reordered within one: whoever needs an answer
 //! learns from `Hears::lost` that none will come.
 
-mod asking;
+mod pending_calls;
 pub mod bulk;
 mod caller;
 pub mod calls;
 mod downloads;
 pub mod edition;
 pub mod frame;
-mod gate;
+mod limiter;
 pub mod gateway;
 pub mod hold;
 pub mod identity;
 pub mod links;
 pub mod net;
-mod numbering;
-mod post;
+mod request_ids;
+mod backlog;
 mod refusal;
 pub mod route;
 pub mod routing;

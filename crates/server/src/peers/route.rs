@@ -2,7 +2,7 @@
 //!
 //! What is asked goes to the local replica while that leads, else to the leader's node, and waits a
 //! while for a leader where there is none. What was answered "nothing was changed" because leadership
-//! was elsewhere is asked again; so is what its next leader knows again (`numbering`), where nobody knows
+//! was elsewhere is asked again; so is what its next leader knows again (`request_ids`), where nobody knows
 //! what came of it. Not here: who leads (`routing`), and what the other node does with a call (`gateway`).
 
 use std::cell::Cell;
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::calls::{self, Malformed};
 use super::gateway::Gateway;
-use super::numbering::{Numbering, is_sent_again};
+use super::request_ids::{RequestIds, is_sent_again};
 use super::routing::{Key, Leading, Rank};
 use super::{frame, hold};
 use crate::dispatch::{Dispatch, Token};
@@ -59,7 +59,7 @@ pub trait Asked: Clone + Send + Sync + 'static {
     fn put(&self, call: &mut frame::Call);
     fn read(told: Bytes) -> Result<Result<Self::Told, Unavailable>, Malformed>;
     /// To be called before it is asked. Whether asking it twice does nothing that once does not.
-    fn may_repeat(&mut self, numbering: &Numbering) -> bool;
+    fn may_repeat(&mut self, numbering: &RequestIds) -> bool;
     /// It is asked again, and may have happened.
     fn is_repeated(&mut self);
 }
@@ -80,7 +80,7 @@ impl Asked for Request {
         calls::read_outcome(told)
     }
 
-    fn may_repeat(&mut self, numbering: &Numbering) -> bool {
+    fn may_repeat(&mut self, numbering: &RequestIds) -> bool {
         match self {
             Self::Partition(command) => numbering.number(command),
             Self::Catalog(command) => command.request().is_some(),
@@ -111,7 +111,7 @@ impl Asked for Query {
         calls::read_answer(told)
     }
 
-    fn may_repeat(&mut self, _: &Numbering) -> bool {
+    fn may_repeat(&mut self, _: &RequestIds) -> bool {
         true
     }
 

@@ -174,16 +174,16 @@ pub(super) struct Leaders {
 
 /// The table. Its lock is held for its own steps only.
 #[derive(Debug, Default)]
-pub(super) struct Routing(Mutex<Inside>);
+pub(super) struct Routing(Mutex<Inner>);
 
 #[derive(Debug, Default)]
-struct Inside {
+struct Inner {
     entries: BTreeMap<Key, Entry>,
     connected: BTreeSet<NodeId>,
 }
 
 impl Routing {
-    fn lock(&self) -> MutexGuard<'_, Inside> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         // Each step leaves the table whole.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

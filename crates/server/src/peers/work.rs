@@ -2,7 +2,7 @@
 //!
 //! A worker's stream is connected to the board of its own node, and mirrored to each node that leads
 //! partitions of its hub, with a share of its slots. Shares are divided again whenever others lead.
-//! Not here: which items a worker gets (`dispatch`), and that it never has too many (`gate`).
+//! Not here: which items a worker gets (`dispatch`), and that it never has too many (`limiter`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -18,10 +18,10 @@ use tokio::task::AbortHandle;
 
 use super::calls;
 use super::frame::{self, GivenBack, Kind, Work, WorkerGone};
-use super::gate::{Gate, Out};
+use super::limiter::{WorkerLimiter, Out};
 use super::gateway::Gateway;
 use super::net::wire::FRAME_BYTES_MAX;
-use super::post::Post;
+use super::backlog::SendBacklog;
 use super::routing::{Key, Leaders, Rank};
 use crate::dispatch::{Dispatch, Past, PerKind, Reading, Slots, Token, Worker, WorkerStream};
 use crate::node::Hub;
@@ -37,12 +37,12 @@ const WORKERS_MAX: usize = 10_000;
 
 /// The workers of a node: those that are connected to it, and those of others.
 #[derive(Debug, Default)]
-pub(super) struct Desk {
+pub(super) struct WorkerRegistry {
     last: AtomicU64,
     near: Mutex<BTreeMap<u64, Near>>,
     far: Mutex<BTreeMap<(NodeId, u64), Far>>,
     /// Who has an item that was handed out.
-    holders: Mutex<BTreeMap<Out, Arc<Gate>>>,
+    holders: Mutex<BTreeMap<Out, Arc<WorkerLimiter>>>,
 }
 
 /// A worker that is connected here.
@@ -53,7 +53,7 @@ struct Near {
     worker: frame::Worker,
     slots: PerKind<u32>,
     here: Slots,
-    gate: Arc<Gate>,
+    gate: Arc<WorkerLimiter>,
     told: BTreeMap<NodeId, PerKind<u32>>,
 }
 
@@ -81,7 +81,7 @@ fn share(slots: PerKind<u32>, nodes: usize) -> PerKind<u32> {
 
 impl Near {
     /// Divides its slots among those who lead.
-    fn divide(&mut self, me: NodeId, leaders: &Leaders, post: &Post) -> Vec<Out> {
+    fn divide(&mut self, me: NodeId, leaders: &Leaders, post: &SendBacklog) -> Vec<Out> {
         let mut dropped = Vec::new();
         let gone: Vec<NodeId> =
             self.told.keys().filter(|node| !leaders.nodes.contains(node)).copied().collect();
@@ -115,8 +115,8 @@ impl Near {
     }
 }
 
-impl Desk {
-    fn holders(&self) -> std::sync::MutexGuard<'_, BTreeMap<Out, Arc<Gate>>> {
+impl WorkerRegistry {
+    fn holders(&self) -> std::sync::MutexGuard<'_, BTreeMap<Out, Arc<WorkerLimiter>>> {
         self.holders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -130,7 +130,7 @@ impl Desk {
 
     /// Divides the slots of a hub's workers again. The lock is held throughout: what is divided last
     /// is what was last known.
-    pub(super) fn divide(&self, me: NodeId, hub: HubId, leaders: impl FnOnce() -> Leaders, post: &Post) {
+    pub(super) fn divide(&self, me: NodeId, hub: HubId, leaders: impl FnOnce() -> Leaders, post: &SendBacklog) {
         let mut near = self.near();
         let leaders = leaders();
         let of_hub = near.values_mut().filter(|near| near.hub == hub);
@@ -169,7 +169,7 @@ impl Desk {
         }
     }
 
-    fn arrived(&self, gate: &Arc<Gate>, from: NodeId, (token, item): (Option<&Token>, Bytes)) -> bool {
+    fn arrived(&self, gate: &Arc<WorkerLimiter>, from: NodeId, (token, item): (Option<&Token>, Bytes)) -> bool {
         if let Some(token) = token {
             self.holders().insert(Out::from(token), Arc::clone(gate));
         }
@@ -182,7 +182,7 @@ impl Desk {
     }
 
     /// Tells those who lead if a worker has fallen behind or caught up. Under the lock: the last word is the true one.
-    pub(super) fn pace(&self, worker: u64, post: &Post) {
+    pub(super) fn pace(&self, worker: u64, post: &SendBacklog) {
         let mut near = self.near();
         let Some(near) = near.get_mut(&worker) else { return };
         let is_behind = near.gate.is_behind();
@@ -197,7 +197,7 @@ impl Desk {
         from: NodeId,
         work: Work,
         hub: impl FnOnce(HubId) -> Option<Arc<Hub>>,
-        post: &Post,
+        post: &SendBacklog,
     ) {
         let near = self.near();
         let known = near.get(&work.worker).filter(|near| near.told.contains_key(&from));
@@ -216,12 +216,12 @@ impl Desk {
     }
 
     /// A worker of another node, or its new share.
-    pub(super) fn far_worker(&self, from: NodeId, hub: &Hub, told: frame::Worker, post: &Arc<Post>) {
+    pub(super) fn far_worker(&self, from: NodeId, hub: &Hub, told: frame::Worker, post: &Arc<SendBacklog>) {
         connect_far(&mut self.far(), (from, told), hub, post);
     }
 
     /// A hub is open again: workers that came through nodes which had opened it sooner were turned away.
-    pub(super) fn reopened(&self, hub: &Hub, post: &Arc<Post>) {
+    pub(super) fn reopened(&self, hub: &Hub, post: &Arc<SendBacklog>) {
         let mut far = self.far();
         let of_hub = far.iter().filter(|(_, known)| known.told.hub == hub.id().0);
         let of_hub: Vec<_> = of_hub.map(|((from, _), known)| (*from, known.told.clone())).collect();
@@ -234,12 +234,12 @@ impl Desk {
     }
 }
 
-/// See [`Desk::far_worker`].
+/// See [`WorkerRegistry::far_worker`].
 fn connect_far(
     far: &mut BTreeMap<(NodeId, u64), Far>,
     (from, told): (NodeId, frame::Worker),
     hub: &Hub,
-    post: &Arc<Post>,
+    post: &Arc<SendBacklog>,
 ) {
     let key = (from, told.worker);
     let slots = PerKind { turns: told.turns, activities: told.activities, batches: told.batches };
@@ -282,7 +282,7 @@ fn connect_far(
 }
 
 /// Sends a worker's items to its node until it goes.
-async fn pump(mut stream: WorkerStream, post: Arc<Post>, (node, worker): (NodeId, u64)) {
+async fn pump(mut stream: WorkerStream, post: Arc<SendBacklog>, (node, worker): (NodeId, u64)) {
     while let Some(item) = poll_fn(|context| stream.poll_next(context)).await {
         // Where there is no session any more, this is about to be aborted.
         while !post.send_now(node, Kind::Work(Work { worker, item: item.clone() })) {
@@ -329,7 +329,7 @@ pub struct Items {
 struct Mirror {
     number: u64,
     dispatch: Dispatch,
-    gate: Arc<Gate>,
+    gate: Arc<WorkerLimiter>,
     gateway: Arc<Gateway>,
 }
 
@@ -352,7 +352,7 @@ impl Items {
             ..frame::Worker::default()
         };
         let here = dispatch.connect(worker);
-        let gate = Arc::new(Gate::new(slots));
+        let gate = Arc::new(WorkerLimiter::new(slots));
         gate.share(gateway.me(), slots);
         let number = told.worker;
         let near = Near {
@@ -470,7 +470,7 @@ mod tests {
     #[test]
     fn slots_are_divided_among_those_who_lead_and_again_when_others_do() {
         let told = Arc::new(Told::default());
-        let post = Post::new(Links::new(Arc::<Told>::clone(&told)));
+        let post = SendBacklog::new(Links::new(Arc::<Told>::clone(&told)));
         let me = NodeId(1);
         [2, 3].into_iter().for_each(|node| post.connected(NodeId(node)));
         let key = TokenKey { id: 1, secret: [1; 32] };
@@ -484,10 +484,10 @@ mod tests {
             worker: frame::Worker { worker: 7, ..frame::Worker::default() },
             slots,
             here: here.slots(),
-            gate: Arc::new(Gate::new(slots)),
+            gate: Arc::new(WorkerLimiter::new(slots)),
             told: BTreeMap::new(),
         };
-        let desk = Desk::default();
+        let desk = WorkerRegistry::default();
         desk.near().insert(7, near);
         let divide = |hub: u32, here: bool, nodes: &[u64]| {
             let nodes = nodes.iter().copied().map(NodeId).collect();

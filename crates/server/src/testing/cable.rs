@@ -9,7 +9,7 @@ use engine::id::NodeId;
 use tokio::sync::{mpsc, watch};
 
 use crate::peers::frame::{Frame, Kind};
-use crate::peers::links::{Carrier, Hears, Lane, Links, Peer};
+use crate::peers::links::{Carrier, FrameHandler, Lane, Links, Peer};
 
 /// Frames on their way to one node.
 const ROOM: usize = 10_000;
@@ -20,12 +20,12 @@ pub struct Cable(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    inside: Mutex<Inside>,
+    inside: Mutex<Inner>,
     swallowed: watch::Sender<usize>,
 }
 
 #[derive(Debug, Default)]
-struct Inside {
+struct Inner {
     ears: BTreeMap<NodeId, mpsc::Sender<Said>>,
     /// Pairs with a session, the lower node first, and which session it is.
     up: BTreeMap<(NodeId, NodeId), u64>,
@@ -68,7 +68,7 @@ impl Cable {
         Self(Arc::new(Shared { inside: Mutex::default(), swallowed: watch::channel(0).0 }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inside> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         self.0.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -78,7 +78,7 @@ impl Cable {
     }
 
     /// `hears` hears for `node` from now on.
-    pub fn plug_in(&self, node: NodeId, hears: Arc<dyn Hears>) {
+    pub fn plug_in(&self, node: NodeId, hears: Arc<dyn FrameHandler>) {
         let (ear, mut said) = mpsc::channel(ROOM);
         self.lock().ears.insert(node, ear);
         let cable = self.clone();
@@ -178,7 +178,7 @@ impl Cable {
     }
 }
 
-impl Inside {
+impl Inner {
     fn say(&self, to: NodeId, said: Said) -> bool {
         self.ears.get(&to).is_some_and(|ear| ear.try_send(said).is_ok())
     }

@@ -1,6 +1,6 @@
 //! What clients were answered, so that a call sent again is answered alike and done once.
 //!
-//! Not here: giving calls their ids (`server::peers::numbering`), and starts, which are known by the
+//! Not here: giving calls their ids (`server::peers::request_ids`), and starts, which are known by the
 //! instance that they made. Answers are kept for [`limits::REQUEST_WINDOW_SECONDS`], those to a gateway's
 //! numbers for [`limits::CALL_WINDOW_SECONDS`]; later requests clear older ones away, a few at a time.
 

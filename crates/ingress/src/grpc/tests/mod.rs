@@ -22,7 +22,7 @@ mod gateways;
 mod go;
 mod limits;
 mod payloads;
-mod strangers;
+mod other_apps;
 mod whole;
 
 use server::config::{Loader, Profile};
@@ -31,7 +31,7 @@ use server::node::{Node, Platform};
 use server::observe::metrics::Metrics;
 
 use super::*;
-use crate::door::Door;
+use crate::auth::ListenerAuth;
 
 mod batched;
 
@@ -87,7 +87,7 @@ impl Bench {
         let address = listener.local_addr().expect("an address");
         let (phase, phases) = watch::channel(Phase::Serving);
         tick(&node);
-        let serving = tokio::spawn(serve(Arc::clone(&node), listener, options, phases, Door::Open));
+        let serving = tokio::spawn(serve(Arc::clone(&node), listener, options, phases, ListenerAuth::Open));
         let channel = Channel::from_shared(format!("http://{address}")).expect("an address");
         let channel = channel.connect().await.expect("a connection");
         let client = Client::new(channel.clone()).max_decoding_message_size(32 << 20);

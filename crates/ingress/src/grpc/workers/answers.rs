@@ -18,7 +18,7 @@ use tonic::Status;
 use super::parts::{Joined, PartOf, Parts};
 use super::tokenless::{self, go, java};
 use super::wire::{ActivityAnswer, TurnAnswer};
-use super::{lacking, turn};
+use super::{unregistered, turn};
 use crate::grpc::call::Call;
 use crate::grpc::status;
 
@@ -60,8 +60,8 @@ fn check_activity(hub: &Hub, answer: ActivityAnswer, site: String) -> Checked {
     let Task::Activity { scheduled_by, ordinal, task } = token.task else {
         return Err(invalid("the completion token is not an activity's"));
     };
-    if let Some(name) = lacking::activity(&answer) {
-        lacking::pass_on(hub, &token, name);
+    if let Some(name) = unregistered::activity(&answer) {
+        unregistered::pass_on(hub, &token, name);
         return Ok(None);
     }
     let (result, failure) = outcome(answer);
@@ -149,8 +149,8 @@ fn check_turn(parts: &Parts, hub: &Hub, answer: TurnAnswer) -> Checked {
         return Ok(None);
     }
     let Some((answer, bytes)) = whole(parts, hub, &token, answer)? else { return Ok(None) };
-    if let Some(name) = lacking::orchestration(&answer) {
-        lacking::pass_on(hub, &token, name);
+    if let Some(name) = unregistered::orchestration(&answer) {
+        unregistered::pass_on(hub, &token, name);
         return Ok(None);
     }
     let answer = turn::check(answer, bytes).map_err(|unusable| give_up(hub, &token, &unusable))?;

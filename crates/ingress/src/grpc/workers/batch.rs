@@ -25,7 +25,7 @@ use server::observe::codes;
 use tonic::Status;
 
 use super::answers::{SAID_CHARS_MAX, abandon as give_back, answer_with, give_up, token};
-use super::{lacking, turn};
+use super::{unregistered, turn};
 use crate::grpc::call::Call;
 use crate::grpc::serve::Shared;
 use crate::grpc::{check, convert, status};
@@ -60,8 +60,8 @@ pub(super) async fn settle(
         hub.abandoned(&token);
         return Ok(());
     }
-    if let Some(name) = lacking::entity(&answer) {
-        lacking::pass_on(hub, &token, name);
+    if let Some(name) = unregistered::entity(&answer) {
+        unregistered::pass_on(hub, &token, name);
         return Ok(());
     }
     match kept(answer, shared.node.config().hubs.id_reuse_policy) {

@@ -1,10 +1,10 @@
 //! Workers' calls: their stream of work items, and their answers.
 //!
-//! - `stream`: the stream, its pings and its end · `strangers`: who is not let in · `batched`: answers in lists
-//! - `answers`: completions and items given back · `wire`: how they are read · `crowding`: which are not
-//! - `skimming`: what becomes of the work whose answer is not read · `garbled`: failures that are no UTF-8
+//! - `stream`: the stream, its pings and its end · `other_apps`: who is not let in · `batched`: answers in lists
+//! - `answers`: completions and items given back · `wire`: how they are read · `message_limit`: which are not
+//! - `token_recovery`: what becomes of the work whose answer is not read · `invalid_utf8`: failures that are no UTF-8
 //! - `tokenless`: what the SDKs need that know of no tokens, Java's and Go's
-//! - `lacking`: answers of workers that have not registered what they were handed
+//! - `unregistered`: answers of workers that have not registered what they were handed
 //! - `batch`: completions of entity batches · `older_form`: batches for workers that want trace contexts
 //! - `dotnet`: what the .NET SDK's orchestrations say of entities, and read of it
 //! - `parts`: answers that arrive in parts · `turn`: what an answer may ask for
@@ -14,14 +14,14 @@
 pub(super) mod answers;
 pub(super) mod batch;
 pub(super) mod batched;
-pub(super) mod crowding;
+pub(super) mod message_limit;
 pub(super) mod dotnet;
-pub(super) mod garbled;
-mod lacking;
+pub(super) mod invalid_utf8;
+mod unregistered;
 mod older_form;
 pub(super) mod parts;
-pub(super) mod skimming;
-mod strangers;
+pub(super) mod token_recovery;
+mod other_apps;
 pub(super) mod stream;
 mod tokenless;
 mod turn;

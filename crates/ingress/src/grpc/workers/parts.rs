@@ -13,7 +13,7 @@ use engine::limits::TURN_BYTES_MAX;
 use prost::Message as _;
 use server::dispatch::{HandOutId, Work};
 
-use super::crowding;
+use super::message_limit;
 use super::wire::TurnAnswer;
 
 /// Bytes of all parts that wait for their last one.
@@ -48,7 +48,7 @@ struct Pending {
 }
 
 #[derive(Debug, Default)]
-struct Inside {
+struct Inner {
     pending: BTreeMap<(HubId, Work), Pending>,
     bytes: usize,
     touches: u64,
@@ -58,7 +58,7 @@ struct Inside {
 ///
 /// Invariant: `bytes` is the sum over `pending`.
 #[derive(Debug, Default)]
-pub(in crate::grpc) struct Parts(Mutex<Inside>);
+pub(in crate::grpc) struct Parts(Mutex<Inner>);
 
 /// What a part made of its answer.
 #[derive(Debug, PartialEq)]
@@ -100,7 +100,7 @@ impl Parts {
         pending.add(part, bytes);
         if !is_partial {
             let bytes = pending.bytes;
-            if crowding::check(&pending.actions, crowding::TURN).is_err() {
+            if message_limit::check(&pending.actions, message_limit::TURN).is_err() {
                 return Joined::TooLarge(bytes);
             }
             return Joined::Whole(pending.whole(), bytes);
@@ -124,7 +124,7 @@ impl Parts {
     }
 }
 
-impl Inside {
+impl Inner {
     fn take(&mut self, key: &(HubId, Work)) -> Option<Pending> {
         let pending = self.pending.remove(key)?;
         self.bytes -= pending.bytes;

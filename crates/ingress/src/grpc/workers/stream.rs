@@ -20,7 +20,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::Stream;
 use tonic::{Code, Status};
 
-use super::strangers::{self, Guest};
+use super::other_apps::{self, AdmittedWorker};
 use super::tokenless::Tokenless;
 use super::{dotnet, older_form};
 use crate::grpc::call::Call;
@@ -71,7 +71,7 @@ pub(super) async fn open(
     let hub = call.hub().await?;
     let tokenless = Tokenless::of(&call, &hub, &mut worker, asks_for_nothing);
     let clock = Arc::clone(&call.shared.node.platform().clock);
-    strangers::receive(&hub, &worker, clock.monotonic())?;
+    other_apps::receive(&hub, &worker, clock.monotonic())?;
     let too_many = |told| status::coded(&codes::TOO_MANY_WORKERS, Code::ResourceExhausted, told);
     if hub.dispatch().workers() >= WORKERS_MAX {
         return Err(too_many(format!("{WORKERS_MAX} workers are connected to this task hub already")));
@@ -84,7 +84,7 @@ pub(super) async fn open(
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     Ok(WorkItems {
         items: hub.connect(worker.clone()),
-        guest: Guest { hub, worker, clock },
+        guest: AdmittedWorker { hub, worker, clock },
         tokenless,
         read,
         look,
@@ -161,7 +161,7 @@ fn names(filters: impl Iterator<Item = (String, Vec<String>)>) -> Result<Names, 
 /// The work items of one worker.
 pub(in crate::grpc) struct WorkItems {
     items: Items,
-    guest: Guest,
+    guest: AdmittedWorker,
     /// Set where the worker's SDK knows of no tokens.
     tokenless: Option<Tokenless>,
     /// An item as the worker reads it.

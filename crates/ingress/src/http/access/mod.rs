@@ -1,6 +1,6 @@
 //! Who may come in, and who did what: shapes of credentials and of the audit log.
 //!
-//! Not here: proofs (`ingress::door`) and keeping (`engine::catalog`).
+//! Not here: proofs (`ingress::auth`) and keeping (`engine::catalog`).
 
 pub(super) mod routes;
 

@@ -21,7 +21,7 @@ use super::super::extract::{is_json, parse_id, parse_name, path_values, read};
 use super::super::problem::Problem;
 use super::Refused;
 use super::payload::quoted;
-use crate::door::Visitor;
+use crate::auth::ClientConnection;
 
 /// The task hub of a call that names none, as in gRPC.
 const HUB: &str = "default";
@@ -45,7 +45,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Call {
             .map_err(|error| Problem::new(&codes::PARAMETER_INVALID, error.body_text()))?;
         check_hub(&query.0)?;
         let path = path_values(parts, state).await?;
-        let is_encrypted = parts.extensions.get::<Arc<Visitor>>().is_some();
+        let is_encrypted = parts.extensions.get::<Arc<ClientConnection>>().is_some();
         Ok(Self {
             path,
             query: query.0,

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use super::super::cluster::constraints::HubPlacement;
 use super::super::entities::HubLocks;
 use super::super::leases::HubOwnership;
-use super::super::looks::AsOf;
+use super::super::stale_reads::AsOf;
 use super::{Status, whole_number};
 
 /// A task hub.

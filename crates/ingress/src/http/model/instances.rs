@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::super::looks::AsOf;
+use super::super::stale_reads::AsOf;
 use super::Status;
 
 /// Starts an instance.

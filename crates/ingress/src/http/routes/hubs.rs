@@ -14,7 +14,7 @@ use utoipa::IntoParams;
 
 use super::super::App;
 use super::super::extract::{HubPath, Json, Params};
-use super::super::looks::{AgeMax, Looks};
+use super::super::stale_reads::{AgeMax, Looks};
 use super::super::model::{Hub, HubList, NewHub, SCHEMA};
 use super::super::problem::Problem;
 

@@ -19,7 +19,7 @@ use super::super::extract::{
     HubPath, InstancePath, Json, Params, Repeat, parse_id, parse_name, parse_new_id, parse_span, parse_tags,
     parse_time, parse_value,
 };
-use super::super::looks::{AgeMax, Looks};
+use super::super::stale_reads::{AgeMax, Looks};
 use super::super::model::{History, Instance, InstanceList, NewInstance, SCHEMA, StartedInstance, Status};
 use super::super::problem::Problem;
 use super::super::queued::{WhenUnreachable, WriteQueued};

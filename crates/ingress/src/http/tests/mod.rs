@@ -209,7 +209,7 @@ impl Api {
             hosts_allowed: Vec::new(),
             wait_max: Duration::from_secs(60),
         };
-        let mut router = router(self.node.clone(), self.metrics.clone(), &settings, &Door::Open);
+        let mut router = router(self.node.clone(), self.metrics.clone(), &settings, &ListenerAuth::Open);
         let (parts, body) = router.call(request).await.expect("a router cannot fail").into_parts();
         let bytes = body.collect().await.expect("the body is in memory").to_bytes();
         let text = String::from_utf8(bytes.to_vec()).expect("answers are text");

@@ -23,7 +23,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use server::auth::access::token_hash;
 use server::auth::{ROLES, grants, role_name};
 use server::config::{Loader, Profile};
-use server::peers::identity::authority::{Authority, new_key};
+use server::peers::identity::ca::{CertificateAuthority, new_key};
 use server::peers::identity::{ClusterId, host_of};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -32,7 +32,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
 
 use super::*;
-use crate::door::NEWCOMERS_MAX;
+use crate::auth::NEWCOMERS_MAX;
 use crate::grpc::Rpc;
 use crate::http::permits::{Need, PERMITS};
 
@@ -50,7 +50,7 @@ fn put(disk: &dyn Disk, path: &str, text: &str) {
 /// A server that asks everybody for a proof, and what its clients trust.
 struct Guarded {
     server: Server,
-    authority: Authority,
+    authority: CertificateAuthority,
     disk: Arc<dyn Disk>,
 }
 
@@ -68,7 +68,7 @@ impl Guarded {
         };
         let disk = Arc::clone(&platform.disk);
         let now = platform.clock.wall();
-        let authority = Authority::found(ClusterId([7; 16]), now).expect("an authority");
+        let authority = CertificateAuthority::found(ClusterId([7; 16]), now).expect("an authority");
         disk.create_dir_all(Path::new("/tls")).expect("a directory");
         renew(&*disk, &authority, now);
         put(&*disk, "/tls/clients.pem", authority.certificate_pem());
@@ -159,7 +159,7 @@ impl Guarded {
     }
 }
 
-fn renew(disk: &dyn Disk, authority: &Authority, now: Duration) -> String {
+fn renew(disk: &dyn Disk, authority: &CertificateAuthority, now: Duration) -> String {
     let (certificate, key) =
         authority.sign_for_clients(&["127.0.0.1".to_owned()], now).expect("a certificate");
     put(disk, "/tls/server.pem", &certificate);
@@ -524,9 +524,9 @@ async fn a_certificate_proves_whoever_has_its_name() {
 async fn who_says_nothing_keeps_nobody_waiting() {
     let guarded = Guarded::start().await;
     let config = guarded.server.node.config().clone();
-    let doors = Doors::new(&config, guarded.server.node.platform(), guarded.server.api.access());
+    let doors = Authenticators::new(&config, guarded.server.node.platform(), guarded.server.api.access());
     let [grpc, _] = doors.expect("they fit").guarded.expect("there is a certificate");
-    let hasty = Arc::new(Porter {
+    let hasty = Arc::new(Authenticator {
         protocol: Protocol::Grpc,
         access: Arc::clone(&grpc.access),
         certificates: Arc::clone(&grpc.certificates),
@@ -550,7 +550,7 @@ async fn who_says_nothing_keeps_nobody_waiting() {
         tokio::io::AsyncWriteExt::write_all(&mut stream, b"PRI").await.expect("it is open");
         stream
     };
-    let lenient = Arc::new(Porter {
+    let lenient = Arc::new(Authenticator {
         patience: Duration::from_secs(1),
         ..Arc::into_inner(hasty).expect("nobody is in")
     });
@@ -568,7 +568,7 @@ async fn an_address_has_only_so_many_connections_that_have_proved_nothing() {
     let guarded = Guarded::start().await;
     guarded.let_in("ann", Role::Worker, &[OWN]).await;
     let config = guarded.server.node.config().clone();
-    let doors = Doors::new(&config, guarded.server.node.platform(), guarded.server.api.access());
+    let doors = Authenticators::new(&config, guarded.server.node.platform(), guarded.server.api.access());
     let [porter, _] = doors.expect("they fit").guarded.expect("there is a certificate");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound");

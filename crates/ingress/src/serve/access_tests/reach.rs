@@ -95,17 +95,17 @@ async fn a_body_that_is_held_back_until_after_a_revocation_does_nothing() {
 async fn a_connection_ends_when_the_authority_of_its_certificate_is_taken_away() {
     let guarded = Guarded::start().await;
     let now = guarded.server.node.platform().clock.wall();
-    let next = Authority::found(ClusterId([8; 16]), now).expect("an authority");
+    let next = CertificateAuthority::found(ClusterId([8; 16]), now).expect("an authority");
     put(
         &*guarded.disk,
         "/tls/clients.pem",
         &[guarded.authority.certificate_pem(), next.certificate_pem()].concat(),
     );
     let doors =
-        Doors::new(guarded.server.node.config(), guarded.server.node.platform(), guarded.server.api.access());
+        Authenticators::new(guarded.server.node.config(), guarded.server.node.platform(), guarded.server.api.access());
     let [porter, _] = doors.expect("they fit").guarded.expect("there is a certificate");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let comes = async |authority: &Authority| {
+    let comes = async |authority: &CertificateAuthority| {
         let key = new_key().expect("a key");
         let certificate = authority.sign(NodeId(2), &key.public, now).expect("a certificate");
         let speaks = async {

@@ -25,7 +25,7 @@ use crate::observe::codes;
 use crate::observe::pulse::Pulse;
 use crate::partition::mailbox::Mailbox;
 use crate::peers::frame::{self, Frame, Kind};
-use crate::peers::links::{Hears, Peer};
+use crate::peers::links::{FrameHandler, Peer};
 
 /// See the file's header.
 #[derive(Debug)]
@@ -290,7 +290,7 @@ impl Node {
     }
 }
 
-impl Hears for PeerHandler {
+impl FrameHandler for PeerHandler {
     fn connected(&self, peer: Peer) {
         {
             let mut heard = self.lock();

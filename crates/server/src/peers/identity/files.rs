@@ -21,8 +21,8 @@ use engine::id::NodeId;
 use platform::{Disk, Mode};
 use serde::{Deserialize, Serialize};
 
-use super::authority::{Authority, NewKey, new_key};
-use super::{ClusterId, Identity, Proof, Unusable};
+use super::ca::{CertificateAuthority, NewKey, new_key};
+use super::{ClusterId, Identity, NodeCredentials, Unusable};
 use crate::observe::codes;
 use crate::peers::Refusal;
 
@@ -40,7 +40,7 @@ const SCHEMA: u32 = 1;
 
 /// What a node knows of itself and of the others, without the proof.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Kept {
+pub struct NodeRecord {
     /// Which cluster.
     pub cluster: ClusterId,
     /// Which node.
@@ -94,7 +94,7 @@ impl Files {
     }
 
     /// Whose they are; `None`: there is no identity, and never was one that a node has run with.
-    pub fn read(&self) -> Result<Option<Kept>, Refusal> {
+    pub fn read(&self) -> Result<Option<NodeRecord>, Refusal> {
         let Some(text) = self.read_file(IDENTITY)? else {
             // Alone it would make anew what is elsewhere; a new cluster would take the place of the authority's key.
             let has_run = self.ran_before()? || self.of_log().read_file(OWNER)?.is_some();
@@ -107,7 +107,7 @@ impl Files {
             return Err(self.spoilt(IDENTITY, &format!("it has schema {}, not {SCHEMA}", written.schema)));
         }
         let cluster = ClusterId::parse(&written.cluster);
-        Ok(Some(Kept {
+        Ok(Some(NodeRecord {
             cluster: cluster.ok_or_else(|| self.spoilt(IDENTITY, "its cluster is none"))?,
             node: NodeId(written.node),
             name: written.name,
@@ -118,13 +118,13 @@ impl Files {
     }
 
     /// The same where there has to be an identity.
-    pub(super) fn of_a_node(&self) -> Result<Kept, Refusal> {
+    pub(super) fn of_a_node(&self) -> Result<NodeRecord, Refusal> {
         self.read()?.ok_or_else(|| Refusal::new(&codes::NO_IDENTITY, "there is no identity of a node here"))
     }
 
     /// The proof that goes with it.
-    pub fn identity(&self, kept: &Kept) -> Result<Identity, Refusal> {
-        let proof = Proof {
+    pub fn identity(&self, kept: &NodeRecord) -> Result<Identity, Refusal> {
+        let proof = NodeCredentials {
             ca: self.read_needed(CA)?,
             certificate: self.read_needed(NODE)?,
             key: self.read_needed(NODE_KEY)?,
@@ -134,20 +134,20 @@ impl Files {
     }
 
     /// The authority, where this node may let others join.
-    pub fn authority(&self, kept: &Kept) -> Result<Option<Authority>, Refusal> {
+    pub fn authority(&self, kept: &NodeRecord) -> Result<Option<CertificateAuthority>, Refusal> {
         let Some(key) = self.read_file(CA_KEY)? else { return Ok(None) };
-        let authority = Authority::load(kept.cluster, self.read_needed(CA)?, &key);
+        let authority = CertificateAuthority::load(kept.cluster, self.read_needed(CA)?, &key);
         authority.map(Some).map_err(|error| self.unusable(&error))
     }
 
     /// The same where it is needed.
-    pub(super) fn needed_authority(&self, kept: &Kept) -> Result<Authority, Refusal> {
+    pub(super) fn needed_authority(&self, kept: &NodeRecord) -> Result<CertificateAuthority, Refusal> {
         self.authority(kept)?
             .ok_or_else(|| Refusal::new(&codes::NO_IDENTITY, "the authority's key (ca.key) is not here"))
     }
 
     /// Keeps the authority's key: before the identity that rests on it.
-    pub(super) fn keep_authority(&self, authority: &Authority) -> Result<(), Refusal> {
+    pub(super) fn keep_authority(&self, authority: &CertificateAuthority) -> Result<(), Refusal> {
         self.write_file(CA_KEY, &authority.key_pem(), Readers::OwnerAlone)
     }
 
@@ -157,10 +157,10 @@ impl Files {
     }
 
     /// Keeps an identity, last of all that makes a node part of a cluster.
-    pub(super) fn keep(&self, kept: &Kept, proof: &Proof) -> Result<(), Refusal> {
+    pub(super) fn keep(&self, kept: &NodeRecord, proof: &NodeCredentials) -> Result<(), Refusal> {
         // The key of a cluster that was begun here and never had an identity.
         if let Some(key) = self.read_file(CA_KEY)?
-            && Authority::load(kept.cluster, proof.ca.clone(), &key).is_err()
+            && CertificateAuthority::load(kept.cluster, proof.ca.clone(), &key).is_err()
         {
             self.forget_authority()?;
         }
@@ -176,7 +176,7 @@ impl Files {
     }
 
     /// Keeps what is known now: the node's name and address, and where the others are.
-    pub fn remember(&self, kept: &Kept) -> Result<(), Refusal> {
+    pub fn remember(&self, kept: &NodeRecord) -> Result<(), Refusal> {
         let written = Written {
             schema: SCHEMA,
             cluster: kept.cluster.to_string(),
@@ -203,7 +203,7 @@ impl Files {
 
     /// Before the node log is opened: an identity whose log is gone is refused. Its replicas have promised
     /// votes and entries that nobody here remembers; a new log would let them promise otherwise.
-    pub fn check_data(&self, kept: &Kept) -> Result<(), Refusal> {
+    pub fn check_data(&self, kept: &NodeRecord) -> Result<(), Refusal> {
         let is_ours = match (self.of_log().read_file(OWNER)?, self.read_file(HAS_RUN)?) {
             (Some(said), _) => said == owner(kept) && self.has_data()?,
             // Empty: of before logs said whose they are.
@@ -213,7 +213,7 @@ impl Files {
         if is_ours {
             return Ok(());
         }
-        let Kept { node, cluster, .. } = kept;
+        let NodeRecord { node, cluster, .. } = kept;
         let log = self.data_dir.join("log");
         let mut text =
             format!("this is node {node} of cluster {cluster}, and {} is gone or another's", log.display());
@@ -233,7 +233,7 @@ impl Files {
 
     /// After the node log was opened and before anything is said to other nodes: from now on the identity
     /// is worth nothing without it.
-    pub fn has_run(&self, kept: &Kept) -> Result<(), Refusal> {
+    pub fn has_run(&self, kept: &NodeRecord) -> Result<(), Refusal> {
         let owner = owner(kept);
         if self.read_file(HAS_RUN)?.is_none_or(|ran| ran.is_empty()) {
             self.of_log().write_file(OWNER, &owner, Readers::All)?;
@@ -343,6 +343,6 @@ impl Files {
     }
 }
 
-fn owner(kept: &Kept) -> String {
+fn owner(kept: &NodeRecord) -> String {
     format!("node {} of cluster {}\n", kept.node, kept.cluster)
 }

@@ -1,7 +1,7 @@
 //! Joins a cluster: an empty data directory becomes a node's, with the help of a token.
 //!
 //! The key is drawn and kept before anybody is asked, and the identity after the answer: a crash at any
-//! point leaves a directory that can ask again with the same token. Not here: who answers (`admitting`).
+//! point leaves a directory that can ask again with the same token. Not here: who answers (`admission`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use engine::id::NodeId;
 use platform::Clock;
 use tokio::time::timeout;
 
-use super::admitting::{Answer, Request};
-use super::authority::NewKey;
-use super::files::{Files, Kept};
+use super::admission::{Answer, Request};
+use super::ca::NewKey;
+use super::files::{Files, NodeRecord};
 use super::tokens::JoinToken;
-use super::{ClusterId, Fingerprint, Identity, Proof, founding, is_for};
+use super::{ClusterId, Fingerprint, Identity, NodeCredentials, bootstrap, is_for};
 use crate::config::{host_of, is_this_machine};
 use crate::observe::codes;
 use crate::peers::Refusal;
-use crate::peers::net::greeting::Trouble;
+use crate::peers::net::handshake::HandshakeError;
 use crate::peers::net::wire::{Incoming, PROTOCOL, PROTOCOL_OLDEST, say};
-use crate::peers::net::{Way, tls};
+use crate::peers::net::{Connector, tls};
 
 /// How long connecting may take.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(10);
@@ -54,9 +54,9 @@ pub async fn join(
     files: &Files,
     token: &JoinToken,
     mut wanted: Wanted,
-    way: &Way,
+    way: &Connector,
     clock: Arc<dyn Clock>,
-) -> Result<Kept, Refusal> {
+) -> Result<NodeRecord, Refusal> {
     if let Some(kept) = files.read()? {
         // Not by the authority, which may have been replaced since.
         if kept.cluster == token.maker.0 {
@@ -80,12 +80,12 @@ pub async fn join(
         let digits = blake3::hash(&key.public).to_hex();
         wanted.name = format!("node-{}", digits.chars().take(8).collect::<String>());
     }
-    founding::check(&wanted.name, &wanted.address)?;
+    bootstrap::check(&wanted.name, &wanted.address)?;
     check_reached(token, &wanted.address)?;
     let request = request(token, &wanted, &key);
     let whom = (token.fingerprint, Some(token.maker));
     let asking = timeout(ANSWERED_WITHIN, ask(&token.address, whom, &request, way, clock));
-    let answer = asking.await.unwrap_or(Err(Trouble::Late));
+    let answer = asking.await.unwrap_or(Err(HandshakeError::Late));
     let answer = answer.map_err(|trouble| refusal(&token.address, trouble))?;
     if !answer.code.is_empty() {
         return Err(Refusal::told(&answer.code, &answer.text));
@@ -94,13 +94,13 @@ pub async fn join(
 }
 
 /// Keeps where a node is reached from now on, if that has changed. The others hear of it when it starts.
-pub fn move_to(files: &Files, token: &JoinToken, kept: Kept, address: &str) -> Result<Kept, Refusal> {
+pub fn move_to(files: &Files, token: &JoinToken, kept: NodeRecord, address: &str) -> Result<NodeRecord, Refusal> {
     if kept.address == address {
         return Ok(kept);
     }
-    founding::check(&kept.name, address)?;
+    bootstrap::check(&kept.name, address)?;
     check_reached(token, address)?;
-    let kept = Kept { address: address.to_owned(), ..kept };
+    let kept = NodeRecord { address: address.to_owned(), ..kept };
     files.remember(&kept)?;
     Ok(kept)
 }
@@ -124,14 +124,14 @@ pub(super) async fn ask(
     address: &str,
     (authority, only): (Fingerprint, Option<(ClusterId, NodeId)>),
     request: &Request,
-    way: &Way,
+    way: &Connector,
     clock: Arc<dyn Clock>,
-) -> Result<Answer, Trouble> {
+) -> Result<Answer, HandshakeError> {
     let config = tls::joining(authority, clock)
-        .map_err(|error| Trouble::Refused(Refusal::new(&codes::INTERNAL, error.to_string())))?;
-    way.first_hop(address).find().await.map_err(Trouble::Broken)?;
+        .map_err(|error| HandshakeError::Refused(Refusal::new(&codes::INTERNAL, error.to_string())))?;
+    way.first_hop(address).find().await.map_err(HandshakeError::Broken)?;
     let connecting = timeout(CONNECTED_WITHIN, way.connect(address));
-    let stream = connecting.await.map_err(|_| Trouble::Late)?.map_err(Trouble::Broken)?;
+    let stream = connecting.await.map_err(|_| HandshakeError::Late)?.map_err(HandshakeError::Broken)?;
     let connector = tokio_rustls::TlsConnector::from(config);
     let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
     // A node that was removed has a good certificate still, and would join with the secret itself.
@@ -139,7 +139,7 @@ pub(super) async fn ask(
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         if !shown.is_some_and(|shown| is_for(shown, cluster, node)) {
             let text = format!("the token was made by node {node}, and another one answers at {address}");
-            return Err(Trouble::Refused(Refusal::new(&codes::PEER_OTHER_NODE, text)));
+            return Err(HandshakeError::Refused(Refusal::new(&codes::PEER_OTHER_NODE, text)));
         }
     }
     say(&mut stream, request).await.map_err(tls::trouble)?;
@@ -168,10 +168,10 @@ fn keep(
     wanted: Wanted,
     key: NewKey,
     answer: Answer,
-) -> Result<Kept, Refusal> {
+) -> Result<NodeRecord, Refusal> {
     let nonsense = |why: String| Refusal::new(&codes::PEER_NONSENSE, format!("the answer is no good: {why}"));
     let cluster = <[u8; 16]>::try_from(answer.cluster).map_err(|_| nonsense("no cluster".to_owned()))?;
-    let kept = Kept {
+    let kept = NodeRecord {
         cluster: ClusterId(cluster),
         node: NodeId(answer.node),
         name: wanted.name,
@@ -179,7 +179,7 @@ fn keep(
         nodes: answer.nodes.into_iter().map(|(node, address)| (NodeId(node), address)).collect(),
         gone: BTreeSet::new(),
     };
-    let proof = Proof { ca: answer.ca, certificate: answer.certificate, key: key.pem };
+    let proof = NodeCredentials { ca: answer.ca, certificate: answer.certificate, key: key.pem };
     let identity = Identity::new(kept.cluster, kept.node, kept.name.clone(), &proof);
     let identity = identity.map_err(|error| nonsense(error.to_string()))?;
     let authority: Fingerprint = identity.fingerprint();
@@ -191,12 +191,12 @@ fn keep(
 }
 
 /// Why a node at an address did not answer what it was asked.
-pub(super) fn refusal(address: &str, trouble: Trouble) -> Refusal {
+pub(super) fn refusal(address: &str, trouble: HandshakeError) -> Refusal {
     let unreachable = |why: String| Refusal::new(&codes::PEER_UNREACHABLE, format!("ask {address}: {why}"));
     match trouble {
-        Trouble::Refused(refusal) | Trouble::RefusedBy(refusal) => refusal,
-        Trouble::Broken(error) => unreachable(error.to_string()),
-        Trouble::Late => unreachable("it did not answer in time".to_owned()),
-        Trouble::Spare => unreachable("it has no use for the connection".to_owned()),
+        HandshakeError::Refused(refusal) | HandshakeError::RefusedBy(refusal) => refusal,
+        HandshakeError::Broken(error) => unreachable(error.to_string()),
+        HandshakeError::Late => unreachable("it did not answer in time".to_owned()),
+        HandshakeError::Spare => unreachable("it has no use for the connection".to_owned()),
     }
 }

@@ -9,16 +9,16 @@ use platform::fault::{Restart, SimClock, SimDisk, SimEntropy};
 use platform::{Disk, Mode};
 use tokio::net::TcpListener;
 
-use super::admitting::{Admits, Admitted, Asks, Joins};
-use super::files::{Files, Kept};
-use super::founding::found;
+use super::admission::{Admits, Admitted, Asks, Joins};
+use super::files::{Files, NodeRecord};
+use super::bootstrap::found;
 use super::joining::{Wanted, join, move_to};
 use super::tokens::{JoinToken, make};
 use crate::observe::codes::{self, Code};
 use crate::peers::Refusal;
 use crate::peers::edition::Agreed;
 use crate::peers::net::testing::{Heard, NOW, SILENCE_MAX, clock};
-use crate::peers::net::{Sessions, Settings, Start, Way};
+use crate::peers::net::{Sessions, Settings, Start, Connector};
 
 const DATA: &str = "/data";
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -45,7 +45,7 @@ impl Admits for Catalog {
 
 struct First {
     files: Files,
-    kept: Kept,
+    kept: NodeRecord,
     catalog: Arc<Catalog>,
     sessions: Arc<Sessions>,
 }
@@ -73,7 +73,7 @@ async fn first(seed: u64) -> First {
 
 fn start(
     files: &Files,
-    kept: &Kept,
+    kept: &NodeRecord,
     listener: TcpListener,
     joins: Option<Arc<Joins>>,
     hears: Arc<Heard>,
@@ -85,7 +85,7 @@ fn start(
         listener,
         hears,
         settings: Settings { silence_max: SILENCE_MAX },
-        way: Way::default(),
+        way: Connector::default(),
         joins,
         clock: clock(),
         entropy: Arc::new(SimEntropy::new(kept.node.0)),
@@ -102,7 +102,7 @@ pub(super) fn wanted(name: &str) -> Wanted {
 }
 
 async fn check_refused(files: &Files, token: &JoinToken, name: &str, code: &Code) -> Refusal {
-    let refusal = join(files, token, wanted(name), &Way::default(), clock()).await.expect_err("refused");
+    let refusal = join(files, token, wanted(name), &Connector::default(), clock()).await.expect_err("refused");
     assert_eq!(refusal.code.id, code.id, "{refusal}");
     refusal
 }
@@ -116,7 +116,7 @@ async fn a_node_joins_with_a_token_and_has_a_session_at_once() {
     let text = token(&first, 7).encode();
     let wanted = Wanted { address: address.clone(), site: "s1".to_owned(), ..wanted("b") };
     let kept =
-        join(&files, &JoinToken::parse(&text).unwrap(), wanted, &Way::default(), clock()).await.unwrap();
+        join(&files, &JoinToken::parse(&text).unwrap(), wanted, &Connector::default(), clock()).await.unwrap();
     assert_eq!((kept.cluster, kept.node), (first.kept.cluster, NodeId(2)));
     assert_eq!(kept.nodes, [(NodeId(1), first.kept.address.clone())].into());
     assert_eq!(first.catalog.0.lock().unwrap()[0].site, "s1");
@@ -137,18 +137,18 @@ async fn a_token_is_for_one_node_which_may_ask_again() {
     let token = token(&first, 7);
     let (disk, files) = empty(2);
     check_refused(&files, &token, "taken", &codes::JOIN_REFUSED).await;
-    let kept = join(&files, &token, wanted("b"), &Way::default(), clock())
+    let kept = join(&files, &token, wanted("b"), &Connector::default(), clock())
         .await
         .expect("the same node, another name");
     // The answer was lost: the key is there, the identity is not.
     let identity = Path::new(DATA).join("cluster/identity.json");
     disk.remove(&identity).unwrap();
-    assert_eq!(join(&files, &token, wanted("b"), &Way::default(), clock()).await.unwrap().node, kept.node);
+    assert_eq!(join(&files, &token, wanted("b"), &Connector::default(), clock()).await.unwrap().node, kept.node);
     let (_, other) = empty(3);
     let refusal = check_refused(&other, &token, "c", &codes::JOIN_TOKEN_INVALID).await;
     assert!(refusal.text.contains("another node"), "{refusal}");
     assert_eq!(
-        join(&files, &token, wanted("b"), &Way::default(), clock()).await.unwrap(),
+        join(&files, &token, wanted("b"), &Connector::default(), clock()).await.unwrap(),
         kept,
         "it is a node already"
     );
@@ -158,9 +158,9 @@ async fn a_token_is_for_one_node_which_may_ask_again() {
 async fn a_key_that_has_joined_under_one_authority_is_a_stranger_to_another() {
     let (old, new) = (first(1).await, first(2).await);
     let ((_, node), (_, thief)) = (empty(3), empty(4));
-    join(&node, &token(&old, 7), wanted("b"), &Way::default(), clock()).await.unwrap();
+    join(&node, &token(&old, 7), wanted("b"), &Connector::default(), clock()).await.unwrap();
     thief.write_file("node.key", &node.own_key().unwrap().pem, super::files::Readers::OwnerAlone).unwrap();
-    join(&thief, &token(&new, 8), wanted("c"), &Way::default(), clock()).await.unwrap();
+    join(&thief, &token(&new, 8), wanted("c"), &Connector::default(), clock()).await.unwrap();
     assert_eq!(thief.own_key().unwrap().public, node.own_key().unwrap().public);
     assert_ne!(old.catalog.0.lock().unwrap()[0].join, new.catalog.0.lock().unwrap()[0].join);
 }
@@ -178,7 +178,7 @@ async fn tokens_that_are_wrong_or_over_are_refused_by_whoever_looks() {
     let guessed = JoinToken { secret: [1; 32], ..good.clone() };
     check_refused(&files, &guessed, "b", &codes::JOIN_TOKEN_INVALID).await;
     let late = Arc::new(SimClock::new(NOW + HOUR));
-    let refusal = join(&files, &good, wanted("b"), &Way::default(), late).await.expect_err("over");
+    let refusal = join(&files, &good, wanted("b"), &Connector::default(), late).await.expect_err("over");
     assert_eq!(refusal.code, &codes::JOIN_TOKEN_EXPIRED);
     assert!(refusal.text.contains("check the clock"), "{refusal}");
     // A clock that is behind, or somebody who changed the time in the token: the other side looks too.
@@ -213,7 +213,7 @@ async fn a_token_that_leads_to_another_cluster_is_refused_by_the_fingerprint() {
     for (name, address) in [("no name", "h:1"), ("b", "no address"), ("b", "h:0"), ("b", "0.0.0.0:1")] {
         let wanted = Wanted { address: address.to_owned(), ..wanted(name) };
         let refusal =
-            join(&files, &token(&there, 9), wanted, &Way::default(), clock()).await.expect_err("refused");
+            join(&files, &token(&there, 9), wanted, &Connector::default(), clock()).await.expect_err("refused");
         assert_eq!(refusal.code, &codes::PARAMETER_INVALID);
     }
 }
@@ -222,7 +222,7 @@ async fn a_token_that_leads_to_another_cluster_is_refused_by_the_fingerprint() {
 async fn a_tokens_secret_is_told_to_no_other_node_than_made_it() {
     let first = first(1).await;
     let ((_, other), (_, new)) = (empty(2), empty(3));
-    let kept = join(&other, &token(&first, 7), wanted("b"), &Way::default(), clock()).await.unwrap();
+    let kept = join(&other, &token(&first, 7), wanted("b"), &Connector::default(), clock()).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let sessions = start(&other, &kept, listener, None, Arc::new(Heard::default()));
@@ -237,7 +237,7 @@ async fn a_node_that_others_could_not_reach_does_not_join() {
     let far = JoinToken { address: "a.example:4003".to_owned(), ..token(&first, 7) };
     for address in ["127.0.0.1:4003", "localhost:4003", "[::1]:4003"] {
         let wanted = Wanted { address: address.to_owned(), ..wanted("b") };
-        let refusal = join(&files, &far, wanted, &Way::default(), clock()).await.expect_err("refused");
+        let refusal = join(&files, &far, wanted, &Connector::default(), clock()).await.expect_err("refused");
         assert_eq!(refusal.code, &codes::JOIN_REFUSED);
         assert!(refusal.text.contains("--address") && refusal.text.contains(address), "{refusal}");
     }
@@ -249,14 +249,14 @@ async fn a_node_that_joins_again_keeps_its_new_address() {
     let first = first(1).await;
     let (_, files) = empty(2);
     let token = token(&first, 7);
-    let kept = join(&files, &token, wanted("b"), &Way::default(), clock()).await.unwrap();
+    let kept = join(&files, &token, wanted("b"), &Connector::default(), clock()).await.unwrap();
     let far = JoinToken { address: "a.example:4003".to_owned(), ..token };
     for (wrong, code) in [("b.example", &codes::PARAMETER_INVALID), ("localhost:5", &codes::JOIN_REFUSED)] {
         let refusal = move_to(&files, &far, kept.clone(), wrong).expect_err("refused");
         assert_eq!(refusal.code, code);
     }
     let moved = move_to(&files, &far, kept.clone(), "b.example:4003").unwrap();
-    assert_eq!(moved, Kept { address: "b.example:4003".to_owned(), ..kept });
+    assert_eq!(moved, NodeRecord { address: "b.example:4003".to_owned(), ..kept });
     assert_eq!(files.read().unwrap(), Some(moved), "it is on the disk");
 }
 
@@ -264,7 +264,7 @@ async fn a_node_that_joins_again_keeps_its_new_address() {
 async fn only_where_the_authoritys_key_is_tokens_are_made_and_nodes_let_in() {
     let first = first(1).await;
     let (_, files) = empty(2);
-    let kept = join(&files, &token(&first, 7), wanted("b"), &Way::default(), clock()).await.unwrap();
+    let kept = join(&files, &token(&first, 7), wanted("b"), &Connector::default(), clock()).await.unwrap();
     let none = make(&files, HOUR, NOW, &SimEntropy::new(1)).expect_err("no key");
     assert_eq!(none.code, &codes::NO_IDENTITY);
     let (_, empty) = empty(3);
@@ -281,7 +281,7 @@ async fn only_where_the_authoritys_key_is_tokens_are_made_and_nodes_let_in() {
     files.remove_file("ca.key").unwrap();
     check_refused(&empty, &token, "c", &codes::NO_IDENTITY).await;
     files.keep_authority(&authority).unwrap();
-    join(&empty, &token, wanted("c"), &Way::default(), clock()).await.unwrap();
+    join(&empty, &token, wanted("c"), &Connector::default(), clock()).await.unwrap();
     sessions.stop().await;
 }
 
@@ -363,7 +363,7 @@ fn a_log_and_an_identity_that_have_run_together_run_with_no_other_and_not_alone(
         (files, kept, remove, found)
     };
     let (files, kept, remove, _) = ran();
-    assert!(files.check_data(&Kept { node: NodeId(2), ..kept.clone() }).is_err(), "another's log");
+    assert!(files.check_data(&NodeRecord { node: NodeId(2), ..kept.clone() }).is_err(), "another's log");
     remove("log/owner");
     assert_eq!(files.check_data(&kept).expect_err("a log that was begun anew").code, &codes::DATA_GONE);
     for gone in ["log/owner", "cluster/has-run"] {

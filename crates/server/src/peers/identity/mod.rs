@@ -1,20 +1,20 @@
 //! Who a node is, and how it proves it to the others.
 //!
 //! A cluster has an id and a private authority; each node has a number, a key and a certificate of that
-//! authority for the name `node-NUMBER.CLUSTER.outlast`. [`authority`] makes certificates, [`files`] keeps
-//! all of it in the data directory, [`founding`] begins a cluster, [`clients`] makes certificates for those who are no
-//! nodes to see, [`tokens`] let others join, [`admitting`] lets them in and [`joining`] asks for it, [`renewing`] has a
-//! certificate signed anew before it ends, [`replacing`] by a new authority. Not here: the connection that the
+//! authority for the name `node-NUMBER.CLUSTER.outlast`. [`ca`] makes certificates, [`files`] keeps
+//! all of it in the data directory, [`bootstrap`] begins a cluster, [`clients`] makes certificates for those who are no
+//! nodes to see, [`tokens`] let others join, [`admission`] lets them in and [`joining`] asks for it, [`renewal`] has a
+//! certificate signed anew before it ends, [`ca_rotation`] by a new authority. Not here: the connection that the
 //! certificate is shown on (`net`).
 
-pub mod admitting;
-pub mod authority;
+pub mod admission;
+pub mod ca;
 pub mod clients;
 pub mod files;
-pub mod founding;
+pub mod bootstrap;
 pub mod joining;
-pub mod renewing;
-pub mod replacing;
+pub mod renewal;
+pub mod ca_rotation;
 pub mod tokens;
 pub mod validity;
 
@@ -68,7 +68,7 @@ pub fn host_of(cluster: ClusterId, node: NodeId) -> String {
 
 /// The proof of an identity, as its files hold it.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Proof {
+pub struct NodeCredentials {
     /// The authority's certificate, PEM.
     pub ca: String,
     /// The node's certificate, PEM.
@@ -77,7 +77,7 @@ pub struct Proof {
     pub key: String,
 }
 
-impl fmt::Debug for Proof {
+impl fmt::Debug for NodeCredentials {
     /// Without the key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Proof").field("certificate", &self.certificate).finish_non_exhaustive()
@@ -127,14 +127,14 @@ pub struct Identity {
     /// What people call it.
     pub name: String,
     pub(super) ca: CertificateDer<'static>,
-    pub(super) shown: renewing::Shown,
+    pub(super) shown: renewal::Shown,
     pub(super) key: PrivateKeyDer<'static>,
 }
 
 impl Identity {
     /// Reads the proof and checks that the certificate is this node's. Whether it is good now is up
     /// to those it is shown to.
-    pub fn new(cluster: ClusterId, node: NodeId, name: String, proof: &Proof) -> Result<Self, Unusable> {
+    pub fn new(cluster: ClusterId, node: NodeId, name: String, proof: &NodeCredentials) -> Result<Self, Unusable> {
         let ca = certificate("the authority's certificate", &proof.ca)?;
         let own = certificate("the node's certificate", &proof.certificate)?;
         let key = PrivateKeyDer::from_pem_slice(proof.key.as_bytes())
@@ -142,7 +142,7 @@ impl Identity {
         if !is_for(&own, cluster, node) {
             return Err(Unusable::OtherNode { host: host_of(cluster, node) });
         }
-        Ok(Self { cluster, node, name, ca, shown: renewing::Shown::new(own), key })
+        Ok(Self { cluster, node, name, ca, shown: renewal::Shown::new(own), key })
     }
 
     /// What the cluster's authority is recognised by.
@@ -166,13 +166,13 @@ pub(super) fn is_for(certificate: &CertificateDer<'_>, cluster: ClusterId, node:
 #[cfg(test)]
 mod joining_tests;
 #[cfg(test)]
-mod renewing_tests;
+mod renewal_tests;
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use super::authority::{Authority, new_key};
+    use super::ca::{CertificateAuthority, new_key};
     use super::*;
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
@@ -189,9 +189,9 @@ mod tests {
     #[test]
     fn a_certificate_is_for_one_node_of_one_cluster() {
         let cluster = ClusterId([1; 16]);
-        let authority = Authority::found(cluster, NOW).unwrap();
+        let authority = CertificateAuthority::found(cluster, NOW).unwrap();
         let key = new_key().unwrap();
-        let proof = Proof {
+        let proof = NodeCredentials {
             ca: authority.certificate_pem().to_owned(),
             certificate: authority.sign(NodeId(12), &key.public, NOW).unwrap(),
             key: key.pem,
@@ -202,7 +202,7 @@ mod tests {
             assert!(matches!(identity(cluster, node), Err(Unusable::OtherNode { .. })), "{node}");
         }
         assert!(!format!("{proof:?}").contains(&proof.key), "a key is not logged by accident");
-        let spoilt = Proof { key: "no key".to_owned(), ..proof.clone() };
+        let spoilt = NodeCredentials { key: "no key".to_owned(), ..proof.clone() };
         let refused = Identity::new(cluster, NodeId(12), String::new(), &spoilt);
         assert!(matches!(refused, Err(Unusable::Text { what: "the node's key", .. })));
     }

@@ -17,8 +17,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
-use super::detour;
-use super::greeting::{Dialled, Greeted, Trouble};
+use super::relay;
+use super::handshake::{Dialled, Greeted, HandshakeError};
 use super::session;
 use super::sessions::{Addresses, Shared};
 use super::tls;
@@ -52,7 +52,7 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
         let began = shared.clock.monotonic();
         let stream = match found {
             Ok(()) => connect(&shared, address).await,
-            Err(error) => Err(Trouble::Broken(error)),
+            Err(error) => Err(HandshakeError::Broken(error)),
         };
         match greet(&shared, stream, Dialled { node, is_detour: false }).await {
             Ok(greeted) => {
@@ -64,10 +64,10 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
             Err(trouble) => {
                 pause = longer(pause);
                 shared.quiet.tell_dialled(node, address, &trouble);
-                if matches!(&trouble, Trouble::RefusedBy(refusal) if refusal.code == &codes::PEER_REMOVED) {
+                if matches!(&trouble, HandshakeError::RefusedBy(refusal) if refusal.code == &codes::PEER_REMOVED) {
                     shared.hears.removed();
                 }
-                let is_cut_off = matches!(trouble, Trouble::Broken(_) | Trouble::Late) && before.is_none();
+                let is_cut_off = matches!(trouble, HandshakeError::Broken(_) | HandshakeError::Late) && before.is_none();
                 if is_cut_off && let Some(greeted) = take_detour(&shared, node, &nodes).await {
                     let shared = Arc::clone(&shared);
                     detours.spawn(async move { run_session(&shared, greeted).await });
@@ -97,16 +97,16 @@ where
     }
 }
 
-async fn connect(shared: &Shared, address: &str) -> Result<TcpStream, Trouble> {
+async fn connect(shared: &Shared, address: &str) -> Result<TcpStream, HandshakeError> {
     let connecting = timeout(shared.settings.silence_max, shared.way.connect(address));
-    connecting.await.map_err(|_| Trouble::Late)?.map_err(Trouble::Broken)
+    connecting.await.map_err(|_| HandshakeError::Late)?.map_err(HandshakeError::Broken)
 }
 
 async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
     shared: &Shared,
-    stream: Result<S, Trouble>,
+    stream: Result<S, HandshakeError>,
     dialled: Dialled,
-) -> Result<Greeted<TlsStream<S>>, Trouble> {
+) -> Result<Greeted<TlsStream<S>>, HandshakeError> {
     let stream = stream?;
     let greeting = async {
         let connector = tokio_rustls::TlsConnector::from(Arc::clone(&shared.dialling));
@@ -114,7 +114,7 @@ async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
         shared.own.greet(stream, certificate.map(|it| it.into_owned()), Some(dialled), &shared.table).await
     };
-    timeout(shared.settings.greeting_max(), greeting).await.map_err(|_| Trouble::Late)?
+    timeout(shared.settings.greeting_max(), greeting).await.map_err(|_| HandshakeError::Late)?
 }
 
 /// A session through a third node that hears both.
@@ -123,7 +123,7 @@ async fn take_detour(
     node: NodeId,
     nodes: &Addresses,
 ) -> Option<Greeted<TlsStream<TlsStream<TcpStream>>>> {
-    let (carrier, stream) = detour::find(shared, node, nodes).await?;
+    let (carrier, stream) = relay::find(shared, node, nodes).await?;
     let greeted = greet(shared, Ok(stream), Dialled { node, is_detour: true }).await.ok()?;
     let (node, carrier) = (node.0, carrier.0);
     tracing::warn!(code = codes::PEER_DETOUR.id, node, carrier, "a node is reached through another one");

@@ -9,11 +9,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use super::greeting::{Dialled, Greeted, Own};
+use super::handshake::{Dialled, Greeted, Own};
 use super::table::Table;
 use super::testing::{Node, Said, World, clock};
 use super::tls;
-use super::wire::{Detour, FRAME_BYTES_MAX, GREETING_BYTES_MAX, Incoming, Verdict, say};
+use super::wire::{Relay, FRAME_BYTES_MAX, GREETING_BYTES_MAX, Incoming, Verdict, say};
 use crate::peers::edition::Agreed;
 
 async fn dial(world: &World, own: u64, to: &Node) -> TlsStream<TcpStream> {
@@ -137,13 +137,13 @@ async fn nodes_alone_are_carried_and_only_to_one_that_is_heard() {
         (Arc::new(stranger), 2, None),
     ] {
         let mut stream = dial_with(config, &node).await;
-        drop(say(&mut stream, &Detour { node: wanted }).await);
+        drop(say(&mut stream, &Relay { node: wanted }).await);
         let verdict = Incoming::new(GREETING_BYTES_MAX).hear::<Verdict>(&mut stream).await;
         assert_eq!(verdict.ok().map(|verdict| verdict.code).as_deref(), code, "to node {wanted}");
     }
     node.sessions.expel(NodeId(3));
     let mut stream = dial_with(mine, &node).await;
-    drop(say(&mut stream, &Detour { node: 2 }).await);
+    drop(say(&mut stream, &Relay { node: 2 }).await);
     assert!(Incoming::new(GREETING_BYTES_MAX).hear::<Verdict>(&mut stream).await.is_err(), "it is removed");
     check_alive(&world, &node).await;
 }

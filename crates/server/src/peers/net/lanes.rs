@@ -18,15 +18,15 @@ use crate::peers::links::Lane;
 
 /// What may wait in a lane. One frame always may, however long.
 #[derive(Debug, Clone, Copy)]
-struct Room {
+struct Capacity {
     bytes: usize,
     frames: usize,
 }
 
 /// Two of the longest entries: a leader that is that far ahead of a follower has to slow down anyway.
-const URGENT: Room = Room { bytes: 64 << 20, frames: 32_768 };
+const URGENT: Capacity = Capacity { bytes: 64 << 20, frames: 32_768 };
 /// The sender waits for parts to be taken before it sends more.
-const BULK: Room = Room { bytes: 16 << 20, frames: 1_024 };
+const BULK: Capacity = Capacity { bytes: 16 << 20, frames: 1_024 };
 /// Bytes that are written at once.
 const BATCH_BYTES: usize = 256 << 10;
 /// Full writes of urgent frames that go before one of the bulk, at most.
@@ -47,11 +47,11 @@ pub(super) enum Phase {
 struct Queue {
     frames: Fair,
     bytes: usize,
-    room: Room,
+    room: Capacity,
 }
 
 impl Queue {
-    fn new(room: Room) -> Self {
+    fn new(room: Capacity) -> Self {
         Self { frames: Fair::default(), bytes: 0, room }
     }
 

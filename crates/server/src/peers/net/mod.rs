@@ -4,32 +4,32 @@
 //! |---|---|
 //! | [`sessions`] | the door: what a node starts and stops, and the listener |
 //! | `dialler` | reaches for one node, again and again |
-//! | `detour` | through a third node, where there is no straight way |
-//! | `greeting` | the first words: each side says who it is and checks the other |
+//! | `relay` | through a third node, where there is no straight way |
+//! | `handshake` | the first words: each side says who it is and checks the other |
 //! | `table` | with whom there is a session |
 //! | `session` | one session: reads, writes, notices silence |
 //! | `lanes` | frames that wait to be written |
 //! | `fair` | which of them goes next |
-//! | `quiet` | says what is wrong, not too often |
+//! | `log_throttle` | says what is wrong, not too often |
 //! | `tls` | what certificates are asked for, and what a failure of TLS means |
-//! | [`way`] | straight to other nodes, or through a proxy |
+//! | [`connector`] | straight to other nodes, or through a proxy |
 //! | `wire` | messages with their length, and the messages of the greeting |
 //!
 //! Which of two connections between the same nodes becomes the session is decided by the node with the
 //! lower number alone: it says so on that connection, and refuses others while the session lives.
 //! Not here: what frames mean (`frame`), and who may join (`identity`), for which connections come here too.
 
-mod detour;
+mod relay;
 mod dialler;
 mod fair;
-pub(super) mod greeting;
+pub(super) mod handshake;
 mod lanes;
-mod quiet;
+mod log_throttle;
 mod session;
 pub mod sessions;
 mod table;
 pub(super) mod tls;
-pub mod way;
+pub mod connector;
 pub(super) mod wire;
 
 #[cfg(test)]
@@ -43,4 +43,4 @@ pub(super) mod testing;
 
 pub use self::sessions::{Sessions, Settings, Start};
 pub use self::tls::Wall;
-pub use self::way::Way;
+pub use self::connector::Connector;

@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
-use super::greeting::{Dialled, Own, Trouble};
+use super::handshake::{Dialled, Own, HandshakeError};
 use super::table::{Place, Table};
 use super::testing::{NOW, World, clock};
 use super::tls;
@@ -46,7 +46,7 @@ async fn meet(
     (dialler, theirs): (&Own, &Arc<Table>),
     (listener, ours): (&Own, &Arc<Table>),
     wanted: NodeId,
-) -> (Result<Place, Trouble>, Result<Place, Trouble>) {
+) -> (Result<Place, HandshakeError>, Result<Place, HandshakeError>) {
     let (near, far) = tls(dialler, listener).await;
     let near_shown = shown(near.get_ref().1.peer_certificates());
     let far_shown = shown(far.get_ref().1.peer_certificates());
@@ -57,9 +57,9 @@ async fn meet(
     (near.map(|greeted| greeted.place), far.map(|greeted| greeted.place))
 }
 
-fn refused(trouble: &Result<Place, Trouble>) -> &'static Code {
+fn refused(trouble: &Result<Place, HandshakeError>) -> &'static Code {
     match trouble {
-        Err(Trouble::Refused(refusal) | Trouble::RefusedBy(refusal)) => refusal.code,
+        Err(HandshakeError::Refused(refusal) | HandshakeError::RefusedBy(refusal)) => refusal.code,
         other => panic!("not refused: {other:?}"),
     }
 }
@@ -132,7 +132,7 @@ async fn a_second_connection_is_spare_or_takes_over_as_the_lower_number_says() {
     let (at_low, at_high) = meet((&low, &lows), (&high, &highs), NodeId(2)).await;
     let (at_low, at_high) = (at_low.unwrap(), at_high.unwrap());
     let (near, far) = meet((&high, &highs), (&low, &lows), NodeId(1)).await;
-    assert!(matches!((near, far), (Err(Trouble::Spare), Err(Trouble::Spare))));
+    assert!(matches!((near, far), (Err(HandshakeError::Spare), Err(HandshakeError::Spare))));
     // The lower one has lost it, the higher one has not noticed yet.
     drop(at_low);
     let ended = async {
@@ -144,7 +144,7 @@ async fn a_second_connection_is_spare_or_takes_over_as_the_lower_number_says() {
 }
 
 /// What a node tells another that speaks this version and no other, and what it makes of it.
-async fn verdict_on(node: &Own, other: &Own, protocol: u32) -> (Verdict, Result<Place, Trouble>) {
+async fn verdict_on(node: &Own, other: &Own, protocol: u32) -> (Verdict, Result<Place, HandshakeError>) {
     let (mut near, far) = tls(other, node).await;
     let certificate = shown(far.get_ref().1.peer_certificates());
     let table = Table::new();
@@ -205,7 +205,7 @@ async fn check_tls(dialler: &Own, listener: &Own, late: Duration, code: &Code) {
     let (near, far) = tokio::join!(near, far);
     for found in [near.map(drop), far.map(drop)] {
         match found {
-            Err(Trouble::Refused(refusal) | Trouble::RefusedBy(refusal)) => {
+            Err(HandshakeError::Refused(refusal) | HandshakeError::RefusedBy(refusal)) => {
                 assert_eq!(refusal.code.id, code.id, "{refusal}");
             }
             other => panic!("not refused: {other:?}"),
@@ -236,7 +236,7 @@ fn a_certificate_that_has_expired_is_told_from_a_clock_that_is_behind() {
     use rustls::{AlertDescription, CertificateError, Error};
     let told = |error: Error| match tls::trouble(std::io::Error::new(std::io::ErrorKind::InvalidData, error))
     {
-        Trouble::Refused(refusal) | Trouble::RefusedBy(refusal) => refusal.text,
+        HandshakeError::Refused(refusal) | HandshakeError::RefusedBy(refusal) => refusal.text,
         other => panic!("not refused: {other:?}"),
     };
     let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));

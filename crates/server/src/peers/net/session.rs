@@ -1,7 +1,7 @@
 //! One session: what is heard goes up, what waits is written, silence ends it.
 //!
 //! Each direction has a task of its own: in one, the busier could starve the other. Not here: how it came about
-//! (`greeting`), and what happens afterwards (`dialler`).
+//! (`handshake`), and what happens afterwards (`dialler`).
 
 use std::io;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
 
-use super::greeting::Greeted;
+use super::handshake::Greeted;
 use super::lanes::{Lanes, Phase};
 use super::table::Place;
 use super::wire::{FRAME_BYTES_MAX, Incoming, put_sign_of_life};
 use crate::partition::runner::handle::BatchGuard;
 use crate::peers::frame::Frame;
-use crate::peers::links::{Hears, Peer};
+use crate::peers::links::{FrameHandler, Peer};
 
 /// Signs of life within the time after which silence is the end.
 const BEATS: u32 = 4;
@@ -59,7 +59,7 @@ pub(super) enum Why {
 
 /// Says that the session is lost when it goes, however it goes; its place is free only after that.
 struct Announced<'a> {
-    hears: &'a dyn Hears,
+    hears: &'a dyn FrameHandler,
     place: Place,
 }
 
@@ -72,7 +72,7 @@ impl Drop for Announced<'_> {
 /// Runs a session to its end.
 pub(super) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
     greeted: Greeted<S>,
-    hears: Arc<dyn Hears>,
+    hears: Arc<dyn FrameHandler>,
     silence_max: Duration,
 ) -> Why {
     let Greeted { stream, mut incoming, place, name: _ } = greeted;
@@ -99,7 +99,7 @@ pub(super) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
 async fn listen<S: AsyncRead>(
     mut reading: ReadHalf<S>,
     mut incoming: Incoming,
-    hears: &dyn Hears,
+    hears: &dyn FrameHandler,
     peer: &Peer,
     silence_max: Duration,
 ) -> Why {
@@ -121,7 +121,7 @@ async fn listen<S: AsyncRead>(
     }
 }
 
-fn hear_all(incoming: &mut Incoming, hears: &dyn Hears, peer: &Peer) -> Result<(), Why> {
+fn hear_all(incoming: &mut Incoming, hears: &dyn FrameHandler, peer: &Peer) -> Result<(), Why> {
     // Replicas of many partitions say little, all at once: whoever deals with that is woken once.
     let _gathering = BatchGuard::begin();
     while let Some(bytes) = incoming.take()? {

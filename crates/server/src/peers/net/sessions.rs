@@ -1,7 +1,7 @@
 //! The door: what a node starts, tells about the others, and stops.
 //!
 //! One task accepts connections and keeps a dialler for each node that is known. Not here: what is said
-//! (`frame`), and who is believed (`greeting`).
+//! (`frame`), and who is believed (`handshake`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -17,22 +17,22 @@ use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
-use super::detour;
+use super::relay;
 use super::dialler;
-use super::greeting::{Greeted, Own, Trouble};
-use super::quiet::Quiet;
+use super::handshake::{Greeted, Own, HandshakeError};
+use super::log_throttle::LogThrottle;
 use super::table::Table;
 use super::tls;
-use super::way::Way;
+use super::connector::Connector;
 use crate::accept::{Callers, accept};
-use crate::auth::newcomers::{Newcomer, Newcomers};
+use crate::auth::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};
 use crate::observe::codes;
 use crate::peers::Refusal;
 use crate::peers::edition::Agreed;
 use crate::peers::frame::Frame;
-use crate::peers::identity::admitting::Joins;
+use crate::peers::identity::admission::Joins;
 use crate::peers::identity::{Identity, Unusable};
-use crate::peers::links::{Carrier, Hears, Lane, Peer};
+use crate::peers::links::{Carrier, FrameHandler, Lane, Peer};
 
 /// Connections at once that have not said who they are. More wait in the system's queue.
 const STRANGERS_MAX: usize = 128;
@@ -70,11 +70,11 @@ pub struct Start {
     /// Where other nodes come in.
     pub listener: TcpListener,
     /// What becomes of what is heard.
-    pub hears: Arc<dyn Hears>,
+    pub hears: Arc<dyn FrameHandler>,
     /// Times.
     pub settings: Settings,
     /// How others are reached.
-    pub way: Way,
+    pub way: Connector,
     /// Lets others join, where this node may.
     pub joins: Option<Arc<Joins>>,
     /// For certificates and pauses.
@@ -88,9 +88,9 @@ pub struct Start {
 pub(super) struct Shared {
     pub(super) own: Own,
     pub(super) table: Arc<Table>,
-    pub(super) hears: Arc<dyn Hears>,
+    pub(super) hears: Arc<dyn FrameHandler>,
     pub(super) settings: Settings,
-    pub(super) way: Way,
+    pub(super) way: Connector,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,
     pub(super) dialling: Arc<ClientConfig>,
@@ -100,7 +100,7 @@ pub(super) struct Shared {
     carried: Semaphore,
     listening: Arc<ServerConfig>,
     joins: Option<Arc<Joins>>,
-    pub(super) quiet: Quiet,
+    pub(super) quiet: LogThrottle,
 }
 
 /// Sessions with all other nodes that are known or come by themselves.
@@ -122,7 +122,7 @@ impl Sessions {
         let shared = Arc::new(Shared {
             detours: tls::detours(&dialling),
             dialling,
-            carried: Semaphore::new(detour::CARRIED_MAX),
+            carried: Semaphore::new(relay::CARRIED_MAX),
             listening: tls::listening(&identity, Arc::clone(&clock))?,
             own: Own { identity, incarnation, agreed },
             table: Table::new(),
@@ -130,13 +130,13 @@ impl Sessions {
             hears,
             settings,
             way,
-            quiet: Quiet::new(Arc::clone(&clock)),
+            quiet: LogThrottle::new(Arc::clone(&clock)),
             clock,
             entropy,
         });
         let known = watch::Sender::new(Addresses::new());
         let stopping = watch::Sender::new(false);
-        let keeper = Keeper {
+        let keeper = Supervisor {
             shared: Arc::clone(&shared),
             known: known.subscribe(),
             diallers: BTreeMap::new(),
@@ -194,17 +194,17 @@ impl Carrier for Sessions {
 }
 
 /// The task that the others belong to.
-struct Keeper {
+struct Supervisor {
     shared: Arc<Shared>,
     known: watch::Receiver<Addresses>,
     diallers: BTreeMap<NodeId, AbortHandle>,
     tasks: JoinSet<()>,
 }
 
-impl Keeper {
+impl Supervisor {
     async fn run(mut self, listener: TcpListener, mut stopping: watch::Receiver<bool>) {
         let strangers = Arc::new(Semaphore::new(STRANGERS_MAX));
-        let newcomers = Arc::new(Newcomers::default());
+        let newcomers = Arc::new(UnauthenticatedConnections::default());
         self.know();
         loop {
             tokio::select! {
@@ -221,7 +221,7 @@ impl Keeper {
                 (stream, permit) = accept(&listener, &strangers, Callers::Peers) => {
                     let Ok(from) = stream.peer_addr() else { continue };
                     let Some(newcomer) = newcomers.admit(from.ip(), STRANGERS_OF_ONE_MAX) else { continue };
-                    super::way::hurry(&stream);
+                    super::connector::hurry(&stream);
                     let known = self.known.clone();
                     self.tasks.spawn(hear(Arc::clone(&self.shared), known, stream, (permit, newcomer)));
                 }
@@ -266,11 +266,11 @@ async fn hear(
     shared: Arc<Shared>,
     known: watch::Receiver<Addresses>,
     stream: TcpStream,
-    permit: (OwnedSemaphorePermit, Newcomer),
+    permit: (OwnedSemaphorePermit, UnauthenticatedConnection),
 ) {
     let from = stream.peer_addr().map_or(IpAddr::from([0, 0, 0, 0]), |address| address.ip());
     let patience = shared.settings.greeting_max();
-    let met = timeout(patience, meet(&shared, stream)).await.unwrap_or(Err(Trouble::Late));
+    let met = timeout(patience, meet(&shared, stream)).await.unwrap_or(Err(HandshakeError::Late));
     match met {
         Ok(Met::Node(greeted)) => {
             drop(permit);
@@ -282,7 +282,7 @@ async fn hear(
             // Who finds no room asks another node.
             let Ok(_carried) = shared.carried.try_acquire() else { return };
             drop(permit);
-            if let Err(trouble) = detour::carry(&shared, stream, &nodes).await {
+            if let Err(trouble) = relay::carry(&shared, stream, &nodes).await {
                 shared.quiet.tell_heard(from, &trouble);
             }
         }
@@ -308,13 +308,13 @@ enum Met {
     Joiner(TlsStream<TcpStream>, Arc<Joins>),
 }
 
-async fn meet(shared: &Shared, stream: TcpStream) -> Result<Met, Trouble> {
+async fn meet(shared: &Shared, stream: TcpStream) -> Result<Met, HandshakeError> {
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::clone(&shared.listening));
     let stream = acceptor.accept(stream).await.map_err(tls::trouble)?;
     let (_, connection) = stream.get_ref();
     if connection.alpn_protocol() == Some(tls::JOIN) {
         let joins = shared.joins.clone().ok_or_else(|| {
-            Trouble::Refused(Refusal::new(&codes::NO_IDENTITY, "this node does not have the authority's key"))
+            HandshakeError::Refused(Refusal::new(&codes::NO_IDENTITY, "this node does not have the authority's key"))
         });
         return Ok(Met::Joiner(stream, joins?));
     }

@@ -1,7 +1,7 @@
 //! With whom there is a session: at most one for each node.
 //!
 //! A session has its place here from before it is announced until after its loss was. Not here: who
-//! decides between two connections (`greeting`).
+//! decides between two connections (`handshake`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};

@@ -14,12 +14,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use super::{Sessions, Settings, Start, Way};
+use super::{Sessions, Settings, Start, Connector};
 use crate::peers::edition::Agreed;
 use crate::peers::frame::{Frame, Kind, Row, Rows};
-use crate::peers::identity::authority::{Authority, new_key};
-use crate::peers::identity::{ClusterId, Identity, Proof};
-use crate::peers::links::{Hears, Peer};
+use crate::peers::identity::ca::{CertificateAuthority, new_key};
+use crate::peers::identity::{ClusterId, Identity, NodeCredentials};
+use crate::peers::links::{FrameHandler, Peer};
 
 pub(in crate::peers) const NOW: Duration = Duration::from_secs(1_800_000_000);
 pub(in crate::peers) const SILENCE_MAX: Duration = Duration::from_millis(500);
@@ -63,7 +63,7 @@ impl Heard {
     }
 }
 
-impl Hears for Heard {
+impl FrameHandler for Heard {
     fn connected(&self, peer: Peer) {
         self.push(Said::Connected(peer));
     }
@@ -84,7 +84,7 @@ impl Hears for Heard {
 /// A cluster that can be joined without asking.
 pub(super) struct World {
     pub(super) cluster: ClusterId,
-    authority: Authority,
+    authority: CertificateAuthority,
     /// Of the nodes that begin from now on.
     pub(super) silence_max: Duration,
 }
@@ -92,13 +92,13 @@ pub(super) struct World {
 impl World {
     pub(super) fn new() -> Self {
         let cluster = ClusterId([9; 16]);
-        Self { cluster, authority: Authority::found(cluster, NOW).unwrap(), silence_max: SILENCE_MAX }
+        Self { cluster, authority: CertificateAuthority::found(cluster, NOW).unwrap(), silence_max: SILENCE_MAX }
     }
 
     pub(super) fn identity(&self, node: u64) -> Identity {
         let key = new_key().unwrap();
         let certificate = self.authority.sign(NodeId(node), &key.public, NOW).unwrap();
-        let proof = Proof { ca: self.authority.certificate_pem().to_owned(), certificate, key: key.pem };
+        let proof = NodeCredentials { ca: self.authority.certificate_pem().to_owned(), certificate, key: key.pem };
         Identity::new(self.cluster, NodeId(node), format!("n{node}"), &proof).unwrap()
     }
 
@@ -113,7 +113,7 @@ impl World {
             listener,
             hears: heard.clone(),
             settings: Settings { silence_max: self.silence_max },
-            way: Way::default(),
+            way: Connector::default(),
             joins: None,
             clock: clock(),
             entropy: Arc::new(SimEntropy::new(node)),

@@ -1,6 +1,6 @@
 //! TLS between nodes: version 1.3 only, certificates of the cluster's own authority, both sides show one.
 //!
-//! The name in a certificate is not checked here but with the first words (`greeting`), where both sides
+//! The name in a certificate is not checked here but with the first words (`handshake`), where both sides
 //! can be told what is wrong. Not here: the files (`identity`).
 
 use std::borrow::Cow;
@@ -21,10 +21,10 @@ use rustls::{
     SignatureScheme,
 };
 
-use super::greeting::Trouble;
+use super::handshake::HandshakeError;
 use crate::observe::{codes, rfc3339};
 use crate::peers::Refusal;
-use crate::peers::identity::renewing::Shown;
+use crate::peers::identity::renewal::Shown;
 use crate::peers::identity::{Fingerprint, Identity, Unusable};
 
 /// What a session is asked for with, in the words of ALPN.
@@ -243,17 +243,17 @@ impl ServerCertVerifier for OfCluster {
 
 /// What a failure of the stream means. One of TLS is a refusal, ours or theirs; with TLS 1.3 a dialler
 /// hears that its certificate was refused only when it reads.
-pub(in crate::peers) fn trouble(error: io::Error) -> Trouble {
+pub(in crate::peers) fn trouble(error: io::Error) -> HandshakeError {
     use rustls::Error as Tls;
     if error.kind() == io::ErrorKind::InvalidData && error.get_ref().is_some_and(|inner| !inner.is::<Tls>()) {
-        return Trouble::Refused(Refusal::new(&codes::PEER_NONSENSE, error.to_string()));
+        return HandshakeError::Refused(Refusal::new(&codes::PEER_NONSENSE, error.to_string()));
     }
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Tls>()) {
-        None => Trouble::Broken(error),
-        Some(Tls::InvalidCertificate(why)) => Trouble::Refused(certificate_refused(why)),
-        Some(Tls::NoCertificatesPresented) => Trouble::Refused(no_certificate()),
-        Some(Tls::AlertReceived(alert)) => Trouble::RefusedBy(alerted(*alert)),
-        Some(other) => Trouble::Refused(Refusal::new(&codes::PEER_NONSENSE, other.to_string())),
+        None => HandshakeError::Broken(error),
+        Some(Tls::InvalidCertificate(why)) => HandshakeError::Refused(certificate_refused(why)),
+        Some(Tls::NoCertificatesPresented) => HandshakeError::Refused(no_certificate()),
+        Some(Tls::AlertReceived(alert)) => HandshakeError::RefusedBy(alerted(*alert)),
+        Some(other) => HandshakeError::Refused(Refusal::new(&codes::PEER_NONSENSE, other.to_string())),
     }
 }
 
@@ -316,10 +316,10 @@ mod tests {
         use rustls::pki_types::pem::PemObject as _;
 
         use crate::peers::identity::ClusterId;
-        use crate::peers::identity::authority::Authority;
+        use crate::peers::identity::ca::CertificateAuthority;
         use crate::peers::net::testing::NOW;
 
-        let authority = Authority::found(ClusterId([7; 16]), NOW).unwrap();
+        let authority = CertificateAuthority::found(ClusterId([7; 16]), NOW).unwrap();
         let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let ca = der(authority.certificate_pem());
         let (shown, _) = authority.sign_for_clients(&["orders.example".to_owned()], NOW).unwrap();

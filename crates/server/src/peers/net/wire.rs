@@ -58,7 +58,7 @@ pub(super) struct Hello {
 
 /// What somebody says who wants to be carried to a node.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Detour {
+pub(super) struct Relay {
     /// Its number.
     #[prost(uint64, tag = "1")]
     pub node: u64,

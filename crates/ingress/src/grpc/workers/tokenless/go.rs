@@ -27,7 +27,7 @@ use server::peers::work::token_of;
 
 use super::is_token;
 use crate::grpc::call::Call;
-use crate::grpc::workers::lacking;
+use crate::grpc::workers::unregistered;
 use crate::grpc::workers::wire::TurnAnswer;
 
 /// Turns that are remembered of one connection: more than a worker has at once, unless it asks for more slots, which
@@ -127,7 +127,7 @@ pub(in crate::grpc::workers) fn find_in_turn(hub: &Hub, latest: &Latest, answer:
         return;
     }
     let latest = latest.answered(&answer.instance);
-    let lacked = latest.filter(|_| lacking::orchestration(answer).is_some());
+    let lacked = latest.filter(|_| unregistered::orchestration(answer).is_some());
     let echo = echo.as_ref().and_then(repeated).map(str::to_owned);
     answer.completion_token = echo.or(lacked).unwrap_or_default();
 }

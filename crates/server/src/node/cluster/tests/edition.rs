@@ -10,7 +10,7 @@ use crate::node::cluster::Place;
 use crate::observe::codes;
 use crate::observe::metrics::Metrics;
 use crate::peers::frame::{CatalogMoved, Frame, Kind};
-use crate::peers::links::Hears;
+use crate::peers::links::FrameHandler;
 
 /// All that a program of edition 3 opens.
 const NONE_NOTED: &str = "outlast node log 1\n";
@@ -29,7 +29,7 @@ async fn a_node_notes_an_edition_with_the_first_frame_of_it_and_not_before() {
     let node = open(&net, (2, "none"), &disk).await;
     let hear = |agreed| {
         let kind = Some(Kind::CatalogMoved(CatalogMoved::default()));
-        Hears::heard(&**node.gateway(), NodeId(1), Frame { kind, agreed });
+        FrameHandler::heard(&**node.gateway(), NodeId(1), Frame { kind, agreed });
         (node.gateway().agreed().edition(), format_of(&disk))
     };
     assert_eq!(hear(3), (3, NONE_NOTED.to_owned()), "it can still go back");

@@ -53,10 +53,10 @@ struct Item {
 
 /// See the file's header.
 #[derive(Debug)]
-pub(super) struct Gate(Mutex<Inside>);
+pub(super) struct WorkerLimiter(Mutex<Inner>);
 
 #[derive(Debug)]
-struct Inside {
+struct Inner {
     slots: PerKind<u32>,
     shares: BTreeMap<NodeId, PerKind<u32>>,
     /// With the worker, by whom they were handed out, in the order of hand-outs.
@@ -69,10 +69,10 @@ struct Inside {
     is_behind: bool,
 }
 
-impl Gate {
+impl WorkerLimiter {
     /// For a worker with so many slots.
     pub(super) fn new(slots: PerKind<u32>) -> Self {
-        Self(Mutex::new(Inside {
+        Self(Mutex::new(Inner {
             slots,
             shares: BTreeMap::new(),
             out: BTreeMap::new(),
@@ -83,7 +83,7 @@ impl Gate {
         }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inside> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -194,7 +194,7 @@ impl Gate {
     }
 }
 
-impl Inside {
+impl Inner {
     fn wake(&mut self) {
         if let Some(stream) = self.stream.take() {
             stream.wake();
@@ -245,19 +245,19 @@ mod tests {
         PerKind { turns: count, activities: count, batches: count }
     }
 
-    fn arrives(gate: &Gate, from: NodeId, token: &Token) {
+    fn arrives(gate: &WorkerLimiter, from: NodeId, token: &Token) {
         let bytes = Bytes::copy_from_slice(&token.hand_out.0.to_be_bytes());
         assert!(gate.arrived(from, Some(token), bytes).0);
     }
 
-    fn next(gate: &Gate) -> Option<u64> {
+    fn next(gate: &WorkerLimiter) -> Option<u64> {
         let bytes = gate.next(Waker::noop())?;
         Some(u64::from_be_bytes(*bytes.first_chunk().expect("eight bytes")))
     }
 
     #[test]
     fn a_worker_is_behind_with_what_it_does_not_read_and_not_with_what_it_has_no_slot_for() {
-        let gate = Gate::new(slots(1));
+        let gate = WorkerLimiter::new(slots(1));
         for hand_out in 1..=3 {
             assert!(gate.arrived(THERE, Some(&token(hand_out, 0)), vec![0; BACKLOG_BYTES_MAX].into()).0);
             assert_eq!(gate.is_behind(), hand_out > 1);
@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn a_worker_has_no_more_than_its_slots_whoever_hands_out() {
-        let gate = Gate::new(slots(1));
+        let gate = WorkerLimiter::new(slots(1));
         [HERE, THERE].into_iter().for_each(|node| gate.share(node, slots(1)));
         let (first, second) = (token(1, 0), token(2, 1));
         arrives(&gate, HERE, &first);
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn an_answer_that_went_elsewhere_is_noticed_with_the_next_item() {
-        let gate = Gate::new(slots(1));
+        let gate = WorkerLimiter::new(slots(1));
         gate.share(THERE, slots(1));
         arrives(&gate, THERE, &token(1, 0));
         assert_eq!(next(&gate), Some(1));
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn what_a_node_handed_out_holds_no_slot_when_it_leads_no_more() {
-        let gate = Gate::new(slots(1));
+        let gate = WorkerLimiter::new(slots(1));
         [HERE, THERE].into_iter().for_each(|node| gate.share(node, slots(1)));
         arrives(&gate, THERE, &token(1, 0));
         arrives(&gate, HERE, &token(2, 1));
@@ -303,7 +303,7 @@ mod tests {
 
     #[test]
     fn what_was_handed_out_for_a_partition_holds_no_slot_when_another_node_leads_it() {
-        let gate = Gate::new(slots(1));
+        let gate = WorkerLimiter::new(slots(1));
         [HERE, THERE].into_iter().for_each(|node| gate.share(node, slots(1)));
         arrives(&gate, HERE, &token(1, 0));
         arrives(&gate, THERE, &token(2, 1));
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn what_waits_for_a_partition_goes_when_another_node_leads_it() {
-        let gate = Gate::new(slots(1));
+        let gate = WorkerLimiter::new(slots(1));
         arrives(&gate, THERE, &token(1, 0));
         assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), HERE)), [Out::from(&token(1, 0))]);
         arrives(&gate, HERE, &token(2, 0));
@@ -326,7 +326,7 @@ mod tests {
 
     #[test]
     fn what_comes_late_of_a_former_leader_takes_no_slot_nor_does_his_late_word() {
-        let (gate, later) = (Gate::new(slots(1)), Epoch { term: 2, ..Epoch::default() });
+        let (gate, later) = (WorkerLimiter::new(slots(1)), Epoch { term: 2, ..Epoch::default() });
         assert_eq!(gate.led_by(PartitionId(0), (later.into(), THERE)), []);
         assert!(!gate.arrived(HERE, Some(&token(1, 0)), Bytes::new()).0);
         arrives(&gate, THERE, &Token { epoch: later, ..token(2, 0) });
@@ -336,7 +336,7 @@ mod tests {
 
     #[test]
     fn what_waits_goes_with_its_node() {
-        let gate = Gate::new(slots(1));
+        let gate = WorkerLimiter::new(slots(1));
         [HERE, THERE].into_iter().for_each(|node| gate.share(node, slots(1)));
         let first = token(1, 0);
         arrives(&gate, HERE, &first);

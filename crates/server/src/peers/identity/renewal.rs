@@ -2,7 +2,7 @@
 //!
 //! Where the authority's key is, the node does so itself. Others ask the nodes that they know until one has it, and
 //! show it their old certificate, which may have ended: so a cluster whose certificates have all ended goes on as
-//! soon as a node with the authority's key has started. Not here: who signs for others (`admitting`).
+//! soon as a node with the authority's key has started. Not here: who signs for others (`admission`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,15 +13,15 @@ use platform::Clock;
 use rustls::pki_types::CertificateDer;
 use tokio::time::timeout;
 
-use super::admitting::Request;
-use super::files::{Files, Kept};
+use super::admission::Request;
+use super::files::{Files, NodeRecord};
 use super::joining::{ANSWERED_WITHIN, ask, refusal};
 use super::validity::{begins_after, end_of, is_signed};
 use super::{Identity, certificate, is_for};
 use crate::observe::codes;
 use crate::observe::metrics::{Certificate, Metrics};
 use crate::peers::Refusal;
-use crate::peers::net::Way;
+use crate::peers::net::Connector;
 use crate::peers::net::wire::{PROTOCOL, PROTOCOL_OLDEST};
 
 /// So long before it ends, a certificate is signed anew.
@@ -39,11 +39,11 @@ pub struct Renewing {
     /// Where the certificate is kept.
     pub files: Files,
     /// Whose it is.
-    pub kept: Kept,
+    pub kept: NodeRecord,
     /// Who shows it.
     pub identity: Arc<Identity>,
     /// How others are reached.
-    pub way: Way,
+    pub way: Connector,
     /// What certificates are measured by.
     pub clock: Arc<dyn Clock>,
 }

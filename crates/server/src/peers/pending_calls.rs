@@ -13,11 +13,11 @@ use platform::entropy::Entropy;
 use tokio::sync::oneshot;
 
 use super::frame::{Call, Kind, Told};
-use super::post::Post;
+use super::backlog::SendBacklog;
 
 /// See the file's header. Numbers of calls are never used again within a process.
 #[derive(Debug, Default)]
-pub(super) struct Asking {
+pub(super) struct PendingCalls {
     last: AtomicU64,
     open: Mutex<BTreeMap<u64, Open>>,
 }
@@ -31,12 +31,12 @@ struct Open {
 /// One call that is open for as long as somebody waits.
 #[derive(Debug)]
 pub(super) struct Called<'a> {
-    asking: &'a Asking,
+    asking: &'a PendingCalls,
     number: u64,
     told: oneshot::Receiver<Bytes>,
 }
 
-impl Asking {
+impl PendingCalls {
     /// Its numbers are not those of this node's process before, whose answers may still come.
     pub(super) fn new(entropy: &dyn Entropy) -> Self {
         Self { last: AtomicU64::new(entropy.next_u64() >> 8), open: Mutex::default() }
@@ -47,7 +47,7 @@ impl Asking {
     }
 
     /// Sends a call; `None`: it was not sent.
-    pub(super) fn call(&self, post: &Post, node: NodeId, mut call: Call) -> Option<Called<'_>> {
+    pub(super) fn call(&self, post: &SendBacklog, node: NodeId, mut call: Call) -> Option<Called<'_>> {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let (told, receiver) = oneshot::channel();
         // Open before it is sent: the session may end in between, and must find it.

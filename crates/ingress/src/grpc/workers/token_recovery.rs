@@ -11,7 +11,7 @@ use server::node::Hub;
 use server::observe::codes;
 use tonic::{Code, Status};
 
-use super::crowding::first_field;
+use super::message_limit::first_field;
 use super::wire::{ActivityAnswer, TurnAnswer};
 use super::{answers, batch, tokenless, turn};
 use crate::grpc::call::Call;
@@ -24,7 +24,7 @@ const NAME_BYTES_MAX: usize = 4_096;
 /// Where a call was an answer, ends its work or has it handed out again. Any other is only refused.
 pub(in crate::grpc) async fn settle(call: Call, refused: Box<Refused>) -> Result<Bytes, Status> {
     let Refused { status, begun, mut rest } = *refused;
-    let Some(mut skimmed) = Skimmed::of(call.rpc) else { return Err(status) };
+    let Some(mut skimmed) = RecoveredToken::of(call.rpc) else { return Err(status) };
     let mut is_readable = skimmed.add(&begun);
     drop(begun);
     while is_readable && let Ok(Some(data)) = unary::next(&mut rest, &call.shared.options).await {
@@ -37,8 +37,8 @@ pub(in crate::grpc) async fn settle(call: Call, refused: Box<Refused>) -> Result
     answers::told(&call, &hub, settled).map(|told: CompleteTaskResponse| unary::framed(&told))
 }
 
-async fn settle_skimmed(call: &Call, hub: &Hub, skimmed: Skimmed, refusal: Status) -> Result<(), Status> {
-    let (Skimmed { instance, token: completion_token, .. }, why) = (skimmed, refusal.message());
+async fn settle_skimmed(call: &Call, hub: &Hub, skimmed: RecoveredToken, refusal: Status) -> Result<(), Status> {
+    let (RecoveredToken { instance, token: completion_token, .. }, why) = (skimmed, refusal.message());
     let Ok(token) = answers::token(hub, &completion_token) else {
         let instance = InstanceId::parse(&instance).ok();
         let named = instance.as_ref().map(InstanceId::as_str);
@@ -78,7 +78,7 @@ async fn settle_skimmed(call: &Call, hub: &Hub, skimmed: Skimmed, refusal: Statu
 
 /// What an answer says of its work, as far as it has come.
 #[derive(Debug, Default)]
-struct Skimmed {
+struct RecoveredToken {
     instance: String,
     token: String,
     /// The numbers of these two fields; 0: there is none.
@@ -89,7 +89,7 @@ struct Skimmed {
     skip: usize,
 }
 
-impl Skimmed {
+impl RecoveredToken {
     /// `None`: this call brings no answer.
     fn of(rpc: Rpc) -> Option<Self> {
         let answers = [
@@ -126,7 +126,7 @@ impl Skimmed {
     }
 }
 
-impl tokenless::Answer for Skimmed {
+impl tokenless::Answer for RecoveredToken {
     fn names(&mut self) -> (&mut String, &mut String) {
         (&mut self.instance, &mut self.token)
     }
@@ -149,7 +149,7 @@ mod tests {
             completion_token: "t".repeat(NAME_BYTES_MAX),
         };
         for length in [1, 2, 7, NAME_BYTES_MAX + 1, usize::MAX] {
-            let mut skimmed = Skimmed::of(Rpc::CompleteActivityTask).unwrap();
+            let mut skimmed = RecoveredToken::of(Rpc::CompleteActivityTask).unwrap();
             assert!(unary::framed(&answer).chunks(length).all(|piece| skimmed.add(piece)));
             assert_eq!((&skimmed.instance, &skimmed.token), (&answer.instance_id, &answer.completion_token));
         }
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn of_what_is_no_answer_little_is_kept() {
         for byte in 0..=u8::MAX {
-            let mut skimmed = Skimmed::of(Rpc::CompleteOrchestratorTask).unwrap();
+            let mut skimmed = RecoveredToken::of(Rpc::CompleteOrchestratorTask).unwrap();
             skimmed.add(&[byte].repeat(5 * NAME_BYTES_MAX));
             assert!(skimmed.begun.len() < 3 * NAME_BYTES_MAX, "{byte}");
         }

@@ -22,12 +22,12 @@ const KEPT_BYTES_MAX: usize = 64 << 20;
 
 /// Frames of one session that found no room, in order.
 #[derive(Debug, Default)]
-struct Kept {
+struct SessionBacklog {
     frames: VecDeque<Kind>,
     bytes: usize,
 }
 
-impl Kept {
+impl SessionBacklog {
     fn is_empty(&self) -> bool {
         self.frames.is_empty()
     }
@@ -55,16 +55,16 @@ impl Kept {
 
 /// See the file's header. The lock is held while a frame is sent: a carrier only queues.
 #[derive(Debug)]
-pub(super) struct Post {
+pub(super) struct SendBacklog {
     links: Links,
-    kept: Mutex<BTreeMap<NodeId, Kept>>,
+    kept: Mutex<BTreeMap<NodeId, SessionBacklog>>,
     /// Something may be kept.
     keeps: AtomicBool,
     /// Told while something is.
     pub(super) alarm: Arc<Notify>,
 }
 
-impl Post {
+impl SendBacklog {
     pub(super) fn new(links: Links) -> Self {
         Self { links, kept: Mutex::default(), keeps: AtomicBool::new(false), alarm: Arc::default() }
     }
@@ -73,13 +73,13 @@ impl Post {
         &self.links
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Kept>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, SessionBacklog>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A session begins: from now on frames for this node are kept.
     pub(super) fn connected(&self, node: NodeId) {
-        self.lock().insert(node, Kept::default());
+        self.lock().insert(node, SessionBacklog::default());
     }
 
     /// The session has ended, and with it what was kept.
@@ -118,7 +118,7 @@ impl Post {
     /// Sends a frame now, behind all others; `false`: it is gone.
     pub(super) fn send_now(&self, to: NodeId, kind: Kind) -> bool {
         let kept = self.lock();
-        kept.get(&to).is_some_and(Kept::is_empty) && self.links.send(to, Lane::Urgent, kind)
+        kept.get(&to).is_some_and(SessionBacklog::is_empty) && self.links.send(to, Lane::Urgent, kind)
     }
 
     /// Sends what was kept, as far as there is room. To be called a while after each alarm.
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn a_session_ends_before_a_frame_is_lost() {
         let narrow = Arc::new(Narrow::default());
-        let post = Post::new(Links::new(Arc::<Narrow>::clone(&narrow)));
+        let post = SendBacklog::new(Links::new(Arc::<Narrow>::clone(&narrow)));
         post.connected(NodeId(2));
         let sent = (0..).take(2 * KEPT_MAX).position(|worker| {
             post.send(NodeId(2), Kind::WorkerGone(WorkerGone { worker }));
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn what_finds_no_room_is_sent_later_and_in_order() {
         let narrow = Arc::new(Narrow::default());
-        let post = Post::new(Links::new(Arc::<Narrow>::clone(&narrow)));
+        let post = SendBacklog::new(Links::new(Arc::<Narrow>::clone(&narrow)));
         let gone = |worker| Kind::WorkerGone(WorkerGone { worker });
         let node = NodeId(2);
         narrow.room(1);

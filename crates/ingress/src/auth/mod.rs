@@ -16,8 +16,8 @@ use engine::time::Timestamp;
 use http::{HeaderMap, header};
 use platform::Clock;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use server::auth::access::{Access, Unproved};
-use server::auth::newcomers::{Newcomer, Newcomers};
+use server::auth::access::{Access, AuthError};
+use server::auth::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};
 use server::partition::clock::timestamp;
 use tokio::io::AsyncBufReadExt as _;
 use tokio::net::TcpStream;
@@ -39,16 +39,16 @@ const UNPROVED_STAY: u32 = 7;
 
 /// See the file's header.
 #[derive(Debug, Clone)]
-pub enum Door {
+pub enum ListenerAuth {
     /// Whoever can reach the address may do everything.
     Open,
     /// Only who proves who he is comes in.
-    Proof(Arc<Porter>),
+    Proof(Arc<Authenticator>),
 }
 
 /// Looks at proofs, for one kind of listener.
 #[derive(Debug)]
-pub struct Porter {
+pub struct Authenticator {
     /// What is spoken behind the door.
     pub protocol: Protocol,
     /// Whom it lets in.
@@ -58,19 +58,19 @@ pub struct Porter {
     /// Who was turned away.
     pub failures: Arc<Failures>,
     /// Who has not proved anything yet.
-    pub newcomers: Arc<Newcomers>,
+    pub newcomers: Arc<UnauthenticatedConnections>,
     /// When it is, until the node is up.
     pub clock: Arc<dyn Clock>,
     /// How long he waits for somebody to say something: [`HANDSHAKE_MAX`].
     pub patience: Duration,
 }
 
-impl Porter {
+impl Authenticator {
     /// Encrypts a connection; `None`: it did not come about, in time or at all, or its address has too many.
     pub(crate) async fn receive(
         self: Arc<Self>,
         stream: TcpStream,
-    ) -> Option<(TlsStream<TcpStream>, Arc<Visitor>)> {
+    ) -> Option<(TlsStream<TcpStream>, Arc<ClientConnection>)> {
         let address = stream.peer_addr().ok()?.ip();
         let newcomer = Mutex::new(Some(self.newcomers.admit(address, NEWCOMERS_MAX)?));
         // Before the handshake, which may end under what it began with.
@@ -85,7 +85,7 @@ impl Porter {
         let stream = tokio::time::timeout(self.patience, encrypting).await.ok()?.ok()?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         let came = UnixTime::since_unix_epoch(self.clock.wall());
-        Some((stream, Arc::new(Visitor { porter: self, address, chain, came, trust, newcomer })))
+        Some((stream, Arc::new(ClientConnection { porter: self, address, chain, came, trust, newcomer })))
     }
 
     /// Returns once a credential lets nobody in any more: for what lasts longer than a call.
@@ -102,22 +102,22 @@ impl Porter {
 
 /// Whoever is at the other end of a connection.
 #[derive(Debug)]
-pub struct Visitor {
-    pub(crate) porter: Arc<Porter>,
+pub struct ClientConnection {
+    pub(crate) porter: Arc<Authenticator>,
     pub(super) address: IpAddr,
     /// His own certificate first, if he has shown one.
     chain: Vec<CertificateDer<'static>>,
     came: UnixTime,
     trust: watch::Receiver<Trust>,
     /// Until he has proved who he is.
-    newcomer: Mutex<Option<Newcomer>>,
+    newcomer: Mutex<Option<UnauthenticatedConnection>>,
 }
 
-impl Visitor {
+impl ClientConnection {
     /// Who makes a call with these headers. A "no" takes its time.
-    pub(crate) async fn identify(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, Unproved> {
+    pub(crate) async fn identify(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
         let mut found = self.look(headers);
-        if matches!(found, Err(Unproved::Unknown)) {
+        if matches!(found, Err(AuthError::Unknown)) {
             // It may have been made a moment ago, through another node.
             self.porter.access.catch_up().await;
             found = self.look(headers);
@@ -125,7 +125,7 @@ impl Visitor {
         if found.is_ok() {
             *self.newcomer.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }
-        if matches!(found, Err(Unproved::Missing | Unproved::Unknown | Unproved::Expired)) {
+        if matches!(found, Err(AuthError::Missing | AuthError::Unknown | AuthError::Expired)) {
             let wait = self.porter.failures.note(self.address, self.porter.clock.monotonic());
             tokio::time::sleep(wait).await;
         }
@@ -133,19 +133,19 @@ impl Visitor {
     }
 
     /// The same at once, for who has been let in before.
-    pub(crate) fn look(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, Unproved> {
-        let Porter { access, .. } = &*self.porter;
+    pub(crate) fn look(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
+        let Authenticator { access, .. } = &*self.porter;
         match (headers.get(header::AUTHORIZATION), self.chain.first()) {
             (Some(said), _) => {
-                let said = said.to_str().map_err(|_| Unproved::Unknown)?;
-                let (scheme, token) = said.split_once(' ').ok_or(Unproved::Unknown)?;
+                let said = said.to_str().map_err(|_| AuthError::Unknown)?;
+                let (scheme, token) = said.split_once(' ').ok_or(AuthError::Unknown)?;
                 if !scheme.eq_ignore_ascii_case("bearer") {
-                    return Err(Unproved::Unknown);
+                    return Err(AuthError::Unknown);
                 }
                 access.by_token(token.trim(), self.porter.now())
             }
             (None, Some(certificate)) => access.by_certificate(certificate, self.porter.now()),
-            (None, None) => Err(Unproved::Missing),
+            (None, None) => Err(AuthError::Missing),
         }
     }
 

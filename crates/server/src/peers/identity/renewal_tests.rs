@@ -8,19 +8,19 @@ use engine::id::NodeId;
 use platform::fault::{SimClock, SimDisk, SimEntropy};
 use tokio::net::TcpListener;
 
-use super::admitting::Joins;
-use super::files::{Files, Kept};
-use super::founding::found;
+use super::admission::Joins;
+use super::files::{Files, NodeRecord};
+use super::bootstrap::found;
 use super::joining::join;
 use super::joining_tests::{Catalog, wanted};
-use super::renewing::Renewing;
+use super::renewal::Renewing;
 use super::tokens::make;
 use super::validity::{begins_after, end_of};
 use super::{Identity, is_for};
 use crate::observe::codes;
 use crate::peers::edition::Agreed;
 use crate::peers::net::testing::{Heard, NOW, SILENCE_MAX};
-use crate::peers::net::{Sessions, Settings, Start, Way};
+use crate::peers::net::{Sessions, Settings, Start, Connector};
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
@@ -32,17 +32,17 @@ struct Started {
     heard: Arc<Heard>,
 }
 
-fn renewing(files: &Files, kept: &Kept, clock: &Arc<SimClock>) -> Renewing {
+fn renewing(files: &Files, kept: &NodeRecord, clock: &Arc<SimClock>) -> Renewing {
     Renewing {
         files: files.clone(),
         kept: kept.clone(),
         identity: Arc::new(files.identity(kept).unwrap()),
-        way: Way::default(),
+        way: Connector::default(),
         clock: clock.clone(),
     }
 }
 
-async fn start(files: &Files, kept: &Kept, clock: &Arc<SimClock>) -> Started {
+async fn start(files: &Files, kept: &NodeRecord, clock: &Arc<SimClock>) -> Started {
     let renewing = renewing(files, kept, clock);
     let identity = Arc::clone(&renewing.identity);
     let joins = Joins::new(files.clone(), kept.clone(), Arc::new(Catalog::default()), clock.clone());
@@ -55,7 +55,7 @@ async fn start(files: &Files, kept: &Kept, clock: &Arc<SimClock>) -> Started {
         listener: TcpListener::bind(&kept.address).await.unwrap(),
         hears: heard.clone(),
         settings: Settings { silence_max: SILENCE_MAX },
-        way: Way::default(),
+        way: Connector::default(),
         joins: Some(Arc::new(joins.unwrap())),
         clock: clock.clone(),
         entropy: Arc::new(SimEntropy::new(kept.node.0)),
@@ -74,13 +74,13 @@ async fn free_address() -> String {
 }
 
 /// A cluster of two, each with what it keeps; the first has the authority's key.
-async fn two(clock: &Arc<SimClock>) -> [(Files, Kept); 2] {
+async fn two(clock: &Arc<SimClock>) -> [(Files, NodeRecord); 2] {
     let (one, two) = (files(1), files(2));
     let mut first = found(&one, "a", &free_address().await, NOW, &SimEntropy::new(1)).unwrap();
     let running = start(&one, &first, clock).await;
     let token = make(&one, YEAR, NOW, &SimEntropy::new(7)).unwrap();
     let about = super::joining::Wanted { address: free_address().await, ..wanted("b") };
-    let second = join(&two, &token, about, &Way::default(), clock.clone()).await.unwrap();
+    let second = join(&two, &token, about, &Connector::default(), clock.clone()).await.unwrap();
     running.sessions.stop().await;
     first.nodes.insert(second.node, second.address.clone());
     [(one, first), (two, second)]
@@ -164,7 +164,7 @@ async fn a_new_certificate_of_another_authority_is_not_kept() {
     let clock = Arc::new(SimClock::new(NOW));
     let [_, (two, second)] = two(&clock).await;
     let (node, key) = (start(&two, &second, &clock).await, two.own_key().unwrap());
-    let other = super::authority::Authority::found(second.cluster, NOW).unwrap();
+    let other = super::ca::CertificateAuthority::found(second.cluster, NOW).unwrap();
     let forged = other.sign(second.node, &key.public, NOW + YEAR).unwrap();
     assert!(node.renewing.take(&forged, &key.public).is_err());
 }
@@ -174,12 +174,12 @@ async fn who_shows_a_certificate_is_not_told_where_the_nodes_are() {
     let clock = Arc::new(SimClock::new(NOW));
     let [(one, first), (two, second)] = two(&clock).await;
     let running = start(&one, &first, &clock).await;
-    let request = super::admitting::Request {
+    let request = super::admission::Request {
         public_key: two.own_key().unwrap().public,
         certificate: two.identity(&second).unwrap().shown.now().to_vec(),
         ..Default::default()
     };
-    let (any_node, way) = ((running.identity.fingerprint(), None), Way::default());
+    let (any_node, way) = ((running.identity.fingerprint(), None), Connector::default());
     let answer = super::joining::ask(&first.address, any_node, &request, &way, clock.clone()).await.unwrap();
     assert!(answer.code.is_empty() && answer.nodes.is_empty());
 }

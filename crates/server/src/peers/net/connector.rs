@@ -19,13 +19,13 @@ const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 /// See the file's header. Without a proxy it is straight.
 #[derive(Debug, Clone, Default)]
-pub struct Way {
+pub struct Connector {
     proxy: Option<String>,
     /// By `HOST:PORT`: the proxy, or the nodes that this process has known. Clones share them.
     hosts: Arc<Mutex<BTreeMap<String, Host>>>,
 }
 
-impl Way {
+impl Connector {
     /// Through a proxy at `HOST:PORT`, or straight.
     pub fn new(proxy: Option<String>) -> Self {
         Self { proxy, hosts: Arc::default() }
@@ -87,7 +87,7 @@ mod tests {
     /// What comes of a connection through a proxy that gives this answer, and what the proxy was asked.
     async fn connect(answer: &'static str) -> (io::Result<String>, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let way = Way::new(Some(listener.local_addr().unwrap().to_string()));
+        let way = Connector::new(Some(listener.local_addr().unwrap().to_string()));
         let proxy = tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             let asked = read_head(&mut stream).await.unwrap();

@@ -12,13 +12,13 @@ use platform::entropy::Entropy;
 
 /// See the file's header.
 #[derive(Debug, Default)]
-pub struct Numbering {
+pub struct RequestIds {
     /// Of this process alone, since the next one counts anew. `None`: there are no numbers.
     source: Option<String>,
     last: AtomicU64,
 }
 
-impl Numbering {
+impl RequestIds {
     pub(super) fn new(node: NodeId, entropy: &dyn Entropy) -> Self {
         let source = Some(format!("{node}.{:x}", entropy.next_u64()));
         Self { source, last: AtomicU64::new(0) }
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn each_call_has_a_number_of_its_own_and_keeps_it() {
         let entropy = SimEntropy::new(1);
-        let (first, second) = (Numbering::new(NodeId(3), &entropy), Numbering::new(NodeId(3), &entropy));
+        let (first, second) = (RequestIds::new(NodeId(3), &entropy), RequestIds::new(NodeId(3), &entropy));
         let mut ids = Vec::new();
         for numbering in [&first, &first, &second] {
             let mut command = event();
@@ -91,19 +91,19 @@ mod tests {
     #[test]
     fn a_node_alone_numbers_nothing() {
         let mut command = event();
-        assert!(!Numbering::default().number(&mut command));
+        assert!(!RequestIds::default().number(&mut command));
         assert_eq!(id(&mut command), None);
     }
 
     #[test]
     fn what_a_leader_says_to_itself_is_not_sent_again() {
-        let numbering = Numbering::new(NodeId(1), &SimEntropy::new(1));
+        let numbering = RequestIds::new(NodeId(1), &SimEntropy::new(1));
         assert!(!numbering.number(&mut Command::FireTimers(FireTimers {})));
     }
 
     #[test]
     fn a_start_needs_a_number_only_when_it_is_sent_again() {
-        let numbering = Numbering::new(NodeId(1), &SimEntropy::new(1));
+        let numbering = RequestIds::new(NodeId(1), &SimEntropy::new(1));
         let start = StartOrchestration { execution: "e".repeat(32), ..StartOrchestration::default() };
         let mut command = Command::StartOrchestration(start);
         assert!(numbering.number(&mut command));

@@ -10,9 +10,9 @@ use engine::catalog::{is_address, is_node_name};
 use engine::id::NodeId;
 use platform::Entropy;
 
-use super::authority::{Authority, new_key};
-use super::files::{Files, Kept};
-use super::{ClusterId, Proof, Unusable};
+use super::ca::{CertificateAuthority, new_key};
+use super::files::{Files, NodeRecord};
+use super::{ClusterId, NodeCredentials, Unusable};
 use crate::config::is_unspecified;
 use crate::observe::codes;
 use crate::peers::Refusal;
@@ -45,7 +45,7 @@ pub fn found(
     address: &str,
     now: Duration,
     entropy: &dyn Entropy,
-) -> Result<Kept, Refusal> {
+) -> Result<NodeRecord, Refusal> {
     check(name, address)?;
     if let Some(kept) = files.read()? {
         let text = format!("it is node {} of cluster {}", kept.node, kept.cluster);
@@ -53,7 +53,7 @@ pub fn found(
     }
     let mut cluster = ClusterId([0; 16]);
     entropy.fill(&mut cluster.0);
-    let kept = Kept {
+    let kept = NodeRecord {
         cluster,
         node: FIRST,
         name: name.to_owned(),
@@ -61,13 +61,13 @@ pub fn found(
         nodes: BTreeMap::new(),
         gone: BTreeSet::new(),
     };
-    let proof = |authority: &Authority| -> Result<Proof, Unusable> {
+    let proof = |authority: &CertificateAuthority| -> Result<NodeCredentials, Unusable> {
         let key = new_key()?;
         let certificate = authority.sign(FIRST, &key.public, now)?;
-        Ok(Proof { ca: authority.certificate_pem().to_owned(), certificate, key: key.pem })
+        Ok(NodeCredentials { ca: authority.certificate_pem().to_owned(), certificate, key: key.pem })
     };
     let unusable = |error: Unusable| Refusal::new(&codes::IDENTITY_UNUSABLE, error.to_string());
-    let authority = Authority::found(cluster, now).map_err(unusable)?;
+    let authority = CertificateAuthority::found(cluster, now).map_err(unusable)?;
     let proof = proof(&authority).map_err(unusable)?;
     files.keep_authority(&authority)?;
     files.keep(&kept, &proof)?;

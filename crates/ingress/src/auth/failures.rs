@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use server::auth::newcomers::network;
+use server::auth::unauthenticated::network;
 
 /// What the first "no" takes; each further one twice as long.
 const FIRST: Duration = Duration::from_millis(20);

@@ -3,7 +3,7 @@
 //! JavaScript cuts texts within a character, and its SDK sends the half as it is. Refused, the activity would run
 //! again and again. Not here: values and names, in which nothing is ever changed.
 
-use super::crowding::{DEPTH_MAX, answer_of, first_field, within};
+use super::message_limit::{DEPTH_MAX, answer_of, first_field, within};
 use crate::grpc::rpc::Rpc;
 
 const FAILURE: &str = ".TaskFailureDetails";

@@ -13,10 +13,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::{client, server};
 
-use super::greeting::Trouble;
+use super::handshake::HandshakeError;
 use super::sessions::{Addresses, Shared};
 use super::tls;
-use super::wire::{Detour, GREETING_BYTES_MAX, Incoming, Verdict, say};
+use super::wire::{Relay, GREETING_BYTES_MAX, Incoming, Verdict, say};
 use crate::observe::codes;
 use crate::peers::Refusal;
 use crate::peers::identity::is_for;
@@ -49,16 +49,16 @@ pub(super) async fn find(
     None
 }
 
-async fn ask(shared: &Shared, address: &str, node: NodeId) -> Result<client::TlsStream<TcpStream>, Trouble> {
-    let stream = shared.way.connect(address).await.map_err(Trouble::Broken)?;
+async fn ask(shared: &Shared, address: &str, node: NodeId) -> Result<client::TlsStream<TcpStream>, HandshakeError> {
+    let stream = shared.way.connect(address).await.map_err(HandshakeError::Broken)?;
     let connector = tokio_rustls::TlsConnector::from(shared.detours.clone());
     let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
-    say(&mut stream, &Detour { node: node.0 }).await.map_err(tls::trouble)?;
+    say(&mut stream, &Relay { node: node.0 }).await.map_err(tls::trouble)?;
     // The other end waits for this side's first words, so that nothing comes after the verdict yet.
     let verdict: Verdict = Incoming::new(GREETING_BYTES_MAX).hear(&mut stream).await.map_err(tls::trouble)?;
     match verdict.code.is_empty() {
         true => Ok(stream),
-        false => Err(Trouble::RefusedBy(Refusal::told(&verdict.code, &verdict.text))),
+        false => Err(HandshakeError::RefusedBy(Refusal::told(&verdict.code, &verdict.text))),
     }
 }
 
@@ -68,22 +68,22 @@ pub(super) async fn carry(
     shared: &Shared,
     mut stream: server::TlsStream<TcpStream>,
     addresses: &Addresses,
-) -> Result<(), Trouble> {
+) -> Result<(), HandshakeError> {
     let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let shown = shown.ok_or_else(|| Trouble::Refused(tls::no_certificate()))?;
+    let shown = shown.ok_or_else(|| HandshakeError::Refused(tls::no_certificate()))?;
     if let Some(node) = shared.table.find_expelled(|node| is_for(shown, shared.own.identity.cluster, node)) {
         let text = format!("node {node} was removed from the cluster");
-        return Err(Trouble::Refused(Refusal::new(&codes::PEER_REMOVED, text)));
+        return Err(HandshakeError::Refused(Refusal::new(&codes::PEER_REMOVED, text)));
     }
     let patience = shared.settings.greeting_max();
     let connecting = async {
-        let wanted: Detour = Incoming::new(GREETING_BYTES_MAX).hear(&mut stream).await?;
+        let wanted: Relay = Incoming::new(GREETING_BYTES_MAX).hear(&mut stream).await?;
         let node = NodeId(wanted.node);
         let address = addresses.get(&node).filter(|_| shared.table.straight().contains(&node));
         let Some(address) = address else { return Ok(Err(format!("node {node} is not heard here either"))) };
         io::Result::Ok(shared.way.connect(address).await.map_err(|error| error.to_string()))
     };
-    let connected = timeout(patience, connecting).await.map_err(|_| Trouble::Late)?.map_err(tls::trouble)?;
+    let connected = timeout(patience, connecting).await.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
     let verdict = match &connected {
         Ok(_) => Verdict::default(),
         Err(text) => {
@@ -91,7 +91,7 @@ pub(super) async fn carry(
         }
     };
     let told = timeout(patience, say(&mut stream, &verdict)).await;
-    told.map_err(|_| Trouble::Late)?.map_err(tls::trouble)?;
+    told.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
     let Ok(far) = connected else { return Ok(()) };
     let (near_reads, near_writes) = tokio::io::split(stream);
     let (far_reads, far_writes) = far.into_split();

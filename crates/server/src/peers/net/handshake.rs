@@ -26,7 +26,7 @@ use crate::peers::links::Peer;
 
 /// Why a connection did not become a session.
 #[derive(Debug)]
-pub(in crate::peers) enum Trouble {
+pub(in crate::peers) enum HandshakeError {
     /// This node does not want it.
     Refused(Refusal),
     /// The other one does not.
@@ -75,7 +75,7 @@ impl Own {
         certificate: Option<CertificateDer<'static>>,
         dialled: Option<Dialled>,
         table: &Arc<Table>,
-    ) -> Result<Greeted<S>, Trouble> {
+    ) -> Result<Greeted<S>, HandshakeError> {
         let mut incoming = Incoming::new(GREETING_BYTES_MAX);
         let hello = async {
             say(&mut stream, &Hello { detour: dialled.is_some_and(|it| it.is_detour), ..self.hello() })
@@ -85,7 +85,7 @@ impl Own {
         let hello = hello.await.map_err(tls::trouble)?;
         if let Err(refusal) = self.check(&hello, certificate.as_ref(), dialled.map(|it| it.node), table) {
             refuse(stream, &refusal).await;
-            return Err(Trouble::Refused(refusal));
+            return Err(HandshakeError::Refused(refusal));
         }
         let peer = Peer { node: NodeId(hello.node), incarnation: hello.incarnation };
         let is_detour = hello.detour || dialled.is_some_and(|it| it.is_detour);
@@ -98,12 +98,12 @@ impl Own {
                 }
                 Err(Occupied::Same(_) | Occupied::Detour(_)) => {
                     finish(stream, &Verdict { spare: true, ..Verdict::default() }).await;
-                    return Err(Trouble::Spare);
+                    return Err(HandshakeError::Spare);
                 }
                 Err(Occupied::Other(incarnation)) => {
                     let refusal = twice(&peer, incarnation);
                     refuse(stream, &refusal).await;
-                    return Err(Trouble::Refused(refusal));
+                    return Err(HandshakeError::Refused(refusal));
                 }
             }
         } else {
@@ -113,7 +113,7 @@ impl Own {
         };
         // Whoever is put out while he greets has no place yet that could be cut.
         self.check(&hello, certificate.as_ref(), dialled.map(|it| it.node), table)
-            .map_err(Trouble::Refused)?;
+            .map_err(HandshakeError::Refused)?;
         let name = hello.name.chars().filter(|letter| !letter.is_control()).take(100).collect();
         Ok(Greeted { stream, incoming, place, name })
     }
@@ -209,14 +209,14 @@ fn shown(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control()).take(40).collect()
 }
 
-fn agreed(verdict: &Verdict) -> Result<(), Trouble> {
+fn agreed(verdict: &Verdict) -> Result<(), HandshakeError> {
     if verdict.spare {
-        return Err(Trouble::Spare);
+        return Err(HandshakeError::Spare);
     }
     if verdict.code.is_empty() {
         return Ok(());
     }
-    Err(Trouble::RefusedBy(Refusal::told(&verdict.code, &verdict.text)))
+    Err(HandshakeError::RefusedBy(Refusal::told(&verdict.code, &verdict.text)))
 }
 
 /// A place for a session that this side chooses: a detour gives way to a straight one.
@@ -234,7 +234,7 @@ async fn claim(table: &Arc<Table>, peer: &Peer, is_detour: bool) -> Result<Place
 
 /// The other side has made this connection the session: one that this side still holds with the same
 /// process has ended there.
-async fn take(table: &Arc<Table>, peer: &Peer, is_detour: bool) -> Result<Place, Trouble> {
+async fn take(table: &Arc<Table>, peer: &Peer, is_detour: bool) -> Result<Place, HandshakeError> {
     loop {
         match table.claim(peer, is_detour) {
             Ok(place) => return Ok(place),
@@ -242,7 +242,7 @@ async fn take(table: &Arc<Table>, peer: &Peer, is_detour: bool) -> Result<Place,
                 table.cut(peer.node);
                 gone.wait().await;
             }
-            Err(Occupied::Other(incarnation)) => return Err(Trouble::Refused(twice(peer, incarnation))),
+            Err(Occupied::Other(incarnation)) => return Err(HandshakeError::Refused(twice(peer, incarnation))),
         }
     }
 }

@@ -39,7 +39,7 @@ pub(super) fn receive(hub: &Arc<Hub>, worker: &Worker, now: Duration) -> Result<
 }
 
 /// A worker that was let in. Its hub may be another app's later.
-pub(super) struct Guest {
+pub(super) struct AdmittedWorker {
     /// The hub.
     pub(super) hub: Arc<Hub>,
     /// What it said.
@@ -48,7 +48,7 @@ pub(super) struct Guest {
     pub(super) clock: Arc<dyn Clock>,
 }
 
-impl Guest {
+impl AdmittedWorker {
     /// Whether it may be here no more. What it has would be done again elsewhere, so it stays until that is nothing.
     pub(super) fn is_refused(&self) -> bool {
         let lease = self.hub.lease();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use engine::id::NodeId;
 use platform::Clock;
 
-use super::greeting::Trouble;
+use super::handshake::HandshakeError;
 use crate::observe::codes::{self, Code};
 
 const AGAIN_AFTER: Duration = Duration::from_secs(60);
@@ -26,18 +26,18 @@ enum About {
 
 /// See the file's header.
 #[derive(Debug)]
-pub(super) struct Quiet {
+pub(super) struct LogThrottle {
     said: Mutex<BTreeMap<About, (&'static str, Duration)>>,
     clock: Arc<dyn Clock>,
 }
 
-impl Quiet {
+impl LogThrottle {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { said: Mutex::default(), clock }
     }
 
     /// A node was not reached.
-    pub(super) fn tell_dialled(&self, node: NodeId, address: &str, trouble: &Trouble) {
+    pub(super) fn tell_dialled(&self, node: NodeId, address: &str, trouble: &HandshakeError) {
         let Some((code, why)) = told(trouble) else { return };
         if self.is_new(About::Node(node), code) {
             let node = node.0;
@@ -46,9 +46,9 @@ impl Quiet {
     }
 
     /// Somebody who reached this node was turned away.
-    pub(super) fn tell_heard(&self, from: IpAddr, trouble: &Trouble) {
+    pub(super) fn tell_heard(&self, from: IpAddr, trouble: &HandshakeError) {
         // Whoever only opens and closes connections is no news.
-        let (Trouble::Refused(_) | Trouble::RefusedBy(_)) = trouble else { return };
+        let (HandshakeError::Refused(_) | HandshakeError::RefusedBy(_)) = trouble else { return };
         let Some((code, why)) = told(trouble) else { return };
         if self.is_new(About::Address(from), code) {
             tracing::warn!(code = code.id, %from, why, "a connection did not become a session");
@@ -75,15 +75,15 @@ impl Quiet {
 }
 
 /// The code and the words for it; `None`: it is as it should be.
-fn told(trouble: &Trouble) -> Option<(&'static Code, String)> {
+fn told(trouble: &HandshakeError) -> Option<(&'static Code, String)> {
     match trouble {
-        Trouble::Spare => None,
-        Trouble::Refused(refusal) => Some((refusal.code, refusal.text.clone())),
-        Trouble::RefusedBy(refusal) => {
+        HandshakeError::Spare => None,
+        HandshakeError::Refused(refusal) => Some((refusal.code, refusal.text.clone())),
+        HandshakeError::RefusedBy(refusal) => {
             Some((refusal.code, format!("told by the other side: {}", refusal.text)))
         }
-        Trouble::Broken(error) => Some((&codes::PEER_UNREACHABLE, error.to_string())),
-        Trouble::Late => Some((&codes::PEER_UNREACHABLE, "it did not answer in time".to_owned())),
+        HandshakeError::Broken(error) => Some((&codes::PEER_UNREACHABLE, error.to_string())),
+        HandshakeError::Late => Some((&codes::PEER_UNREACHABLE, "it did not answer in time".to_owned())),
     }
 }
 
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn the_same_trouble_is_told_once_a_minute_and_another_at_once() {
         let clock = Arc::new(SimClock::new(Duration::ZERO));
-        let quiet = Quiet::new(clock.clone());
+        let quiet = LogThrottle::new(clock.clone());
         let about = || About::Node(NodeId(2));
         assert!(quiet.is_new(about(), &codes::PEER_UNREACHABLE));
         assert!(!quiet.is_new(about(), &codes::PEER_UNREACHABLE));

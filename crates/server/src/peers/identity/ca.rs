@@ -58,13 +58,13 @@ pub fn new_key() -> Result<NewKey, Unusable> {
 
 /// See the file's header.
 #[derive(Debug)]
-pub struct Authority {
+pub struct CertificateAuthority {
     cluster: ClusterId,
     issuer: Issuer<'static, KeyPair>,
     certificate: String,
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// A new one, at the wall clock's `now`.
     pub fn found(cluster: ClusterId, now: Duration) -> Result<Self, Unusable> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed("draw a key"))?;
@@ -196,18 +196,18 @@ mod tests {
     #[test]
     fn an_authority_comes_back_from_its_files() {
         let cluster = ClusterId([7; 16]);
-        let authority = Authority::found(cluster, NOW).unwrap();
+        let authority = CertificateAuthority::found(cluster, NOW).unwrap();
         let certificate = authority.certificate_pem().to_owned();
-        let again = Authority::load(cluster, certificate.clone(), &authority.key_pem()).unwrap();
+        let again = CertificateAuthority::load(cluster, certificate.clone(), &authority.key_pem()).unwrap();
         assert_eq!(again.certificate_pem(), certificate);
-        let other = Authority::found(cluster, NOW).unwrap();
-        let mixed = Authority::load(cluster, certificate, &other.key_pem()).unwrap_err();
+        let other = CertificateAuthority::found(cluster, NOW).unwrap();
+        let mixed = CertificateAuthority::load(cluster, certificate, &other.key_pem()).unwrap_err();
         assert!(mixed.to_string().contains("does not belong"), "{mixed}");
     }
 
     #[test]
     fn nobody_gets_a_nodes_name_for_clients_nor_one_that_no_host_has() {
-        let authority = Authority::found(ClusterId([7; 16]), NOW).unwrap();
+        let authority = CertificateAuthority::found(ClusterId([7; 16]), NOW).unwrap();
         let sign = |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
             authority.sign_for_clients(&names, NOW)
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn what_is_no_public_key_is_not_signed() {
-        let authority = Authority::found(ClusterId([7; 16]), NOW).unwrap();
+        let authority = CertificateAuthority::found(ClusterId([7; 16]), NOW).unwrap();
         for key in [&[][..], &[4; 64], &[2; 65], &[4; 66]] {
             assert!(authority.sign(NodeId(2), key, NOW).is_err(), "{} bytes", key.len());
         }

@@ -15,12 +15,12 @@ use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use super::authority::Authority;
-use super::files::{Files, Kept};
-use super::{founding, is_for, tokens};
+use super::ca::CertificateAuthority;
+use super::files::{Files, NodeRecord};
+use super::{bootstrap, is_for, tokens};
 use crate::observe::codes;
 use crate::peers::Refusal;
-use crate::peers::net::greeting::Trouble;
+use crate::peers::net::handshake::HandshakeError;
 use crate::peers::net::tls;
 use crate::peers::net::wire::{GREETING_BYTES_MAX, Incoming, PROTOCOL, PROTOCOL_OLDEST, say};
 
@@ -116,7 +116,7 @@ pub trait Admits: Send + Sync + fmt::Debug {
 #[derive(Debug)]
 pub struct Joins {
     files: Files,
-    kept: Kept,
+    kept: NodeRecord,
     admits: Arc<dyn Admits>,
     clock: Arc<dyn Clock>,
     /// Held while a token is looked at and bound.
@@ -127,7 +127,7 @@ impl Joins {
     /// The authority's key need not be here yet; one that is and cannot be used is an error.
     pub fn new(
         files: Files,
-        kept: Kept,
+        kept: NodeRecord,
         admits: Arc<dyn Admits>,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, Refusal> {
@@ -137,7 +137,7 @@ impl Joins {
     }
 
     /// Read for each who asks: the key may be brought or taken away while the node runs.
-    fn authority(&self) -> Result<Authority, Refusal> {
+    fn authority(&self) -> Result<CertificateAuthority, Refusal> {
         let none = || Refusal::new(&codes::NO_IDENTITY, "this node does not have the authority's key");
         self.files.authority(&self.kept)?.ok_or_else(none)
     }
@@ -149,10 +149,10 @@ impl Joins {
         mut stream: S,
         nodes: BTreeMap<NodeId, String>,
         patience: Duration,
-    ) -> Result<Option<NodeId>, Trouble> {
+    ) -> Result<Option<NodeId>, HandshakeError> {
         let mut incoming = Incoming::new(GREETING_BYTES_MAX);
         let request = timeout(patience, incoming.hear::<Request>(&mut stream)).await;
-        let request = request.map_err(|_| Trouble::Late)?.map_err(tls::trouble)?;
+        let request = request.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
         let is_node = !request.certificate.is_empty();
         let admitted = if is_node { self.renew(&request, &nodes) } else { self.admit(request, nodes).await };
         let answer = match &admitted {
@@ -165,8 +165,8 @@ impl Joins {
             say(&mut stream, &answer).await?;
             stream.shutdown().await
         };
-        timeout(patience, answering).await.map_err(|_| Trouble::Late)?.map_err(tls::trouble)?;
-        admitted.map(|(node, _)| Some(node).filter(|_| !is_node)).map_err(Trouble::Refused)
+        timeout(patience, answering).await.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
+        admitted.map(|(node, _)| Some(node).filter(|_| !is_node)).map_err(HandshakeError::Refused)
     }
 
     /// A new certificate for a node that shows its old one, for the same key: whoever else asks can do nothing with
@@ -196,7 +196,7 @@ impl Joins {
 
     fn answer(
         &self,
-        authority: &Authority,
+        authority: &CertificateAuthority,
         node: NodeId,
         certificate: String,
         mut nodes: BTreeMap<NodeId, String>,
@@ -237,7 +237,7 @@ impl Joins {
         }
         let authority = self.authority()?;
         self.bind(secret, public_key.clone()).await?;
-        founding::check(&name, &address)?;
+        bootstrap::check(&name, &address)?;
         // A key of the time before another authority was taken may be stolen, and is not its old node any more.
         let join = *blake3::Hasher::new()
             .update(authority.certificate_pem().as_bytes())

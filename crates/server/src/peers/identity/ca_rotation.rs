@@ -2,13 +2,13 @@
 //!
 //! It is made once, and a person carries it to each node, which signs its own certificate with it while it is stopped.
 //! Nothing goes over the network, where the old authority would have to vouch for it. Number and data of a node stay;
-//! its key is drawn anew, since it lay beside the one that was stolen. Not here: the same authority signs again (`renewing`).
+//! its key is drawn anew, since it lay beside the one that was stolen. Not here: the same authority signs again (`renewal`).
 
 use std::time::Duration;
 
-use super::authority::{Authority, new_key};
-use super::files::{Files, Kept};
-use super::{Proof, Unusable, certificate, tokens};
+use super::ca::{CertificateAuthority, new_key};
+use super::files::{Files, NodeRecord};
+use super::{NodeCredentials, Unusable, certificate, tokens};
 use crate::observe::codes;
 use crate::peers::Refusal;
 
@@ -25,16 +25,16 @@ pub enum Key {
 
 /// A new authority for the cluster of a node: certificate and key, PEM. Nothing is changed.
 pub fn make(files: &Files, now: Duration) -> Result<String, Refusal> {
-    let authority = Authority::found(files.of_a_node()?.cluster, now).map_err(|why| no_good(&why))?;
+    let authority = CertificateAuthority::found(files.of_a_node()?.cluster, now).map_err(|why| no_good(&why))?;
     Ok(format!("{}{}", authority.certificate_pem(), authority.key_pem()))
 }
 
 /// Makes a stopped node trust what [`make`] made, and no other; its join tokens end. What is no authority of its cluster
 /// is refused before anything is changed. After a crash on the way it can be done again.
-pub fn take(files: &Files, made: &str, key: Key, now: Duration) -> Result<Kept, Refusal> {
+pub fn take(files: &Files, made: &str, key: Key, now: Duration) -> Result<NodeRecord, Refusal> {
     let kept = files.of_a_node()?;
     let (ca, ca_key) = made.split_at(made.find(KEY_BEGINS).unwrap_or(made.len()));
-    let authority = Authority::load(kept.cluster, ca.to_owned(), ca_key).map_err(|why| no_good(&why))?;
+    let authority = CertificateAuthority::load(kept.cluster, ca.to_owned(), ca_key).map_err(|why| no_good(&why))?;
     let own = new_key().map_err(|why| no_good(&why))?;
     let signed = authority.sign(kept.node, &own.public, now).map_err(|why| no_good(&why))?;
     // It signs in the name of this cluster's authority, which the certificate of another's does not have.
@@ -44,7 +44,7 @@ pub fn take(files: &Files, made: &str, key: Key, now: Duration) -> Result<Kept, 
     }
     tokens::end_all(files)?;
     files.forget_authority()?;
-    files.keep(&kept, &Proof { ca: ca.to_owned(), certificate: signed, key: own.pem })?;
+    files.keep(&kept, &NodeCredentials { ca: ca.to_owned(), certificate: signed, key: own.pem })?;
     if key == Key::Kept {
         files.keep_authority(&authority)?;
     }
@@ -62,12 +62,12 @@ mod tests {
 
     use platform::fault::{Restart, SimDisk, SimEntropy};
 
-    use super::super::founding::found;
+    use super::super::bootstrap::found;
     use super::super::validity::is_signed;
     use super::*;
     use crate::peers::net::testing::NOW;
 
-    fn founded(seed: u64) -> (SimDisk, Files, Kept) {
+    fn founded(seed: u64) -> (SimDisk, Files, NodeRecord) {
         let disk = SimDisk::new(seed);
         let files = Files::new(Arc::new(disk.clone()), Path::new("/data"));
         let kept = found(&files, "a", "a:1", NOW, &SimEntropy::new(seed)).unwrap();

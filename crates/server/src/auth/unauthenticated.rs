@@ -1,7 +1,7 @@
 //! Connections on which nothing has been proved yet, by address: one address has only so many.
 //!
 //! Each takes the place of another, so without this anybody could keep all others out. Who has proved who he
-//! is counts no more. Not here: how long they may stay (`ingress::door`, `peers::net`).
+//! is counts no more. Not here: how long they may stay (`ingress::auth`, `peers::net`).
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -9,29 +9,29 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// See the file's header. Invariant: no count is 0.
 #[derive(Debug, Default)]
-pub struct Newcomers(Mutex<BTreeMap<IpAddr, usize>>);
+pub struct UnauthenticatedConnections(Mutex<BTreeMap<IpAddr, usize>>);
 
 /// One that counts until it is dropped.
 #[derive(Debug)]
-pub struct Newcomer {
-    among: Arc<Newcomers>,
+pub struct UnauthenticatedConnection {
+    among: Arc<UnauthenticatedConnections>,
     network: IpAddr,
 }
 
-impl Newcomers {
+impl UnauthenticatedConnections {
     /// One more; `None`: its address has `max`.
-    pub fn admit(self: &Arc<Self>, address: IpAddr, max: usize) -> Option<Newcomer> {
+    pub fn admit(self: &Arc<Self>, address: IpAddr, max: usize) -> Option<UnauthenticatedConnection> {
         let (mut counts, network) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), network(address));
         let count = counts.entry(network).or_default();
         if *count >= max {
             return None;
         }
         *count += 1;
-        Some(Newcomer { among: Arc::clone(self), network })
+        Some(UnauthenticatedConnection { among: Arc::clone(self), network })
     }
 }
 
-impl Drop for Newcomer {
+impl Drop for UnauthenticatedConnection {
     fn drop(&mut self) {
         let mut counts = self.among.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(count) = counts.remove(&self.network).filter(|count| *count > 1) {
@@ -56,10 +56,10 @@ mod tests {
 
     #[test]
     fn an_address_that_has_enough_keeps_no_other_out_and_is_forgotten_with_its_last() {
-        let newcomers = Arc::new(Newcomers::default());
+        let newcomers = Arc::new(UnauthenticatedConnections::default());
         // As a listener for both kinds of addresses sees them.
         let of = |host| IpAddr::V6(Ipv4Addr::new(10, 0, 0, host).to_ipv6_mapped());
-        let held: Vec<Newcomer> = (0..=3).filter_map(|_| newcomers.admit(of(1), 3)).collect();
+        let held: Vec<UnauthenticatedConnection> = (0..=3).filter_map(|_| newcomers.admit(of(1), 3)).collect();
         assert_eq!(held.len(), 3);
         assert!(newcomers.admit(of(2), 3).is_some());
         drop(held);
