@@ -27,7 +27,7 @@ pub fn ledger(number: u64) -> String {
 }
 
 /// Whether orchestrations lock ledgers that they have just sent something to, and messages between partitions are slow at
-/// times. Never where nodes are of an older edition at first (`workloads::errands`).
+/// times. Never where nodes are of an older edition at first (`workloads::auxiliary`).
 pub(crate) fn locks_race(seed: u64) -> bool {
     seed % 11 == 5
 }

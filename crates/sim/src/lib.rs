@@ -13,7 +13,7 @@
 pub mod checkers;
 pub mod cluster;
 pub mod control;
-mod doubt;
+mod forced_recovery;
 pub mod entities;
 pub mod faults;
 mod log_alone;

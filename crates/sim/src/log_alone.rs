@@ -3,7 +3,7 @@
 //! Groups are busy and quiet by turns. Bits flip while the log is written and while it is down, anywhere and in its
 //! last appends. What is damaged is salvaged or destroyed, as on a node of several, and the log goes on.
 //!
-//! Not here: what must be found at each start (`checkers::rot`).
+//! Not here: what must be found at each start (`checkers::corruption`).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use storage::log::{Wal, Roster};
 use storage::testing::model::{Model, Workload};
 use storage::{Error, Record};
 
-use crate::checkers::rot;
+use crate::checkers::corruption;
 use crate::cluster::process::{LOG, log_options};
 use crate::marks::Marks;
 use crate::violation::Violation;
@@ -72,7 +72,7 @@ impl<'a> Alone<'a> {
                 Err(error) => return Err(Violation { invariant: "NodeOpens", detail: error.to_string() }),
             };
         let flipped = std::mem::take(&mut self.flipped);
-        let kept = rot::on_opened(&found, &self.written, self.durable, flipped.len() * rot::FLIPS_MAX);
+        let kept = corruption::on_opened(&found, &self.written, self.durable, flipped.len() * corruption::FLIPS_MAX);
         self.durable =
             kept.map_err(|it| Violation { detail: format!("{flipped:?}: {}", it.detail), ..it })?;
         self.written.truncate(self.durable);
@@ -160,8 +160,8 @@ impl<'a> Alone<'a> {
     fn rot(&mut self) {
         let last = storage::testing::corruption::unvouched(&self.disk, Path::new(LOG));
         let flipped = match last.filter(|_| self.random.chance(700)) {
-            Some((path, place)) => rot::flip_before(&self.disk, self.random, &path, place.end as u64 - 1),
-            None => rot::flip(&self.disk, self.random),
+            Some((path, place)) => corruption::flip_before(&self.disk, self.random, &path, place.end as u64 - 1),
+            None => corruption::flip(&self.disk, self.random),
         };
         self.flipped.extend(flipped);
         self.has_rotted = true;

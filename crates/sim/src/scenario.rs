@@ -18,7 +18,7 @@ use crate::cluster::node::Node;
 use crate::cluster::process::Setup;
 use crate::cluster::queue::{MS, Micros};
 use crate::cluster::{TICK, World};
-use crate::doubt;
+use crate::forced_recovery;
 use crate::faults;
 use crate::log_alone;
 use crate::marks::Marks;
@@ -190,7 +190,7 @@ fn play(world: &mut World) -> Result<(), Violation> {
     lost_leader_is_missed(world)?;
     stalled_leader_gives_way(world)?;
     leader_steps_aside(world)?;
-    doubt::play(world)?;
+    forced_recovery::play(world)?;
     witness::outlast_a_voter(world)?;
     damage(world)?;
     // Once for each seed.
@@ -293,7 +293,7 @@ fn damage(world: &mut World) -> Result<(), Violation> {
     world.run(world.now + MS, |_| false)?;
     if let Some(node) = world.nodes.first_mut() {
         node.bring_up_disk();
-        let salvaged = checkers::rot::try_on(&node.disk, world.setup.seed)?;
+        let salvaged = checkers::corruption::try_on(&node.disk, world.setup.seed)?;
         world.marks.reach_times("damaged log salvaged", salvaged);
     }
     let Some(flipped) = world.flip_bit(0) else { return Ok(()) };

@@ -9,7 +9,7 @@ use platform::fault::{Restart, SimEntropy};
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, Setup};
 use crate::cluster::queue::{MS, Micros};
-use crate::control::serving::{DRIFT_MAX, LEASE};
+use crate::control::node_lease::{DRIFT_MAX, LEASE};
 use crate::faults::damage;
 use crate::faults::whole::{Of, plan, plan_without_catalog};
 use crate::scenario::{PEACE, everything_ends};
@@ -73,7 +73,7 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
         ends_without_catalog(world, index)?;
     }
     world.bring_liar_back()?;
-    crate::doubt::end_after_a_loss(world)?;
+    crate::forced_recovery::end_after_a_loss(world)?;
     everything_ends(world)?;
     settles(world)?;
     if let Some((partition, how)) = damage::of_several(world.setup.seed, world.setup.partitions) {

@@ -14,7 +14,7 @@ use crate::cluster::queue::{Asker, MS, Micros};
 use crate::cluster::{World, group_on};
 use crate::scenario::{positions, replicas_agree};
 use crate::violation::{Violation, require};
-use crate::workloads::bustle::name_in;
+use crate::workloads::background::name_in;
 
 const PARTITION: PartitionId = PartitionId(0);
 /// The node of the witness; the two before it have rows.

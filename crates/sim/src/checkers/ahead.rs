@@ -2,7 +2,7 @@
 //! for it is committed. In a speculative one it may be, and of those that were, some belong to a turn
 //! that the log never kept.
 //!
-//! Not here: that answers and messages wait in both (`cluster::asking`), and what comes of an answer to
+//! Not here: that answers and messages wait in both (`cluster::requests`), and what comes of an answer to
 //! an activity that no log knows (`results`, `histories`: it must count for nothing).
 
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! EverythingIsTold: each committed lifecycle event arrives at the receiver, at least once; in order
 //! for each instance, but for those that the receiver had refused; and it is the same each time.
 //!
-//! Not here: posting (`cluster::couriers`).
+//! Not here: posting (`cluster::webhooks`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

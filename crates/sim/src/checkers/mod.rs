@@ -15,7 +15,7 @@
 //! | WitnessKeepsItsLimit     | `records`      |
 //! | LogReachesCarriedRows    | `records`      |
 //! | TablesSetThePace         | `unstored`     |
-//! | LeaderDozesLast          | `dozing`       |
+//! | LeaderDozesLast          | `idle`       |
 //! | StateIsFunctionOfLog     | `digests`      |
 //! | CatalogIsSound           | `catalog`      |
 //! | ActivitiesAreCommitted   | `ahead`        |
@@ -39,34 +39,34 @@
 //! | SignalsCountOnce         | `workloads::clients` |
 //! | RepliesWereAskedFor      | `workers`      |
 //! | TicksFireOnce            | `cluster::tickers` |
-//! | SingletonsHaveOneHolder  | `workloads::errands::singletons` |
-//! | OnlyTheOldGo             | `workloads::errands::retention` |
-//! | ReportsNeverGoBack       | `workloads::errands::reports` |
-//! | MovesAreToldOnce         | `workloads::errands::news` |
-//! | EntriesAreKnown          | `workloads::errands::upgrade` |
-//! | AnswersAreCommitted      | `cluster::asking`, where answers pass |
+//! | SingletonsHaveOneHolder  | `workloads::auxiliary::singletons` |
+//! | OnlyTheOldGo             | `workloads::auxiliary::retention` |
+//! | ReportsNeverGoBack       | `workloads::auxiliary::reports` |
+//! | MovesAreToldOnce         | `workloads::auxiliary::lease_events` |
+//! | EntriesAreKnown          | `workloads::auxiliary::upgrade` |
+//! | AnswersAreCommitted      | `cluster::requests`, where answers pass |
 //! | NothingIsDisputed        | `cluster::feeding` |
 //! | FullDisksLeadNothing     | `cluster::disks` |
 //! | PayloadsAreNamed         | `scenario`     |
 //! | PayloadsAreWhole         | `cluster::payloads` |
 //! | RowsAreSound             | `engine::partition::invariants`, over all rows |
-//! | RotChangesNoLog          | `rot`          |
-//! | QuarantineHasItsDamage   | `rot`          |
+//! | RotChangesNoLog          | `corruption`          |
+//! | QuarantineHasItsDamage   | `corruption`          |
 //! | DamageIsNeverSilent      | `scenario`     |
 //! | LostLeaderIsMissed       | `scenario`     |
 //! | StalledLeaderGivesWay    | `scenario`     |
 //! | SteppingAsideEnds        | `scenario`     |
-//! | DoubtCanBeEnded          | `doubt`        |
+//! | DoubtCanBeEnded          | `forced_recovery`        |
 //! | WorkNeedsNoCatalog       | `whole`        |
 //! | FullWitnessComesBack     | `witness`      |
 //! | FullWitnessLetsVotersGo  | `witness`      |
-//! | ClusterComesUp           | `control::operating` |
-//! | ChangesCountOnce         | `control::operating` |
-//! | DeedsAreChained          | `control::operating` |
-//! | HistoriesEnd             | `control::histories` |
-//! | MovesAreHeard            | `control::placing` |
-//! | BarredStaysFree          | `control::placing` |
-//! | DisastersWaitForPeople   | `control::placing` |
+//! | ClusterComesUp           | `control::operator` |
+//! | ChangesCountOnce         | `control::operator` |
+//! | DeedsAreChained          | `control::operator` |
+//! | HistoriesEnd             | `control::lineages` |
+//! | MovesAreHeard            | `control::placer` |
+//! | BarredStaysFree          | `control::placer` |
+//! | DisastersWaitForPeople   | `control::placer` |
 //! | ReplicasAreSpread        | `control::settled` |
 //! | SeedsAreSpread           | `control::settled` |
 //! | NoSiteIsNeededOnTheWay   | `control::sites` |
@@ -79,7 +79,7 @@ pub mod catalog;
 pub mod committed;
 pub mod deliveries;
 pub mod digests;
-pub mod dozing;
+pub mod idle;
 pub mod elections;
 pub mod grants;
 pub mod histories;
@@ -88,7 +88,7 @@ pub mod outcomes;
 pub mod owners;
 pub mod records;
 pub mod results;
-pub mod rot;
+pub mod corruption;
 pub mod serving;
 pub mod steps;
 pub(crate) mod unstored;
@@ -107,7 +107,7 @@ pub struct Checkers {
     /// Who takes part in groups.
     pub members: members::Members,
     /// Who has dozed.
-    pub dozing: dozing::Dozing,
+    pub dozing: idle::IdleGroups,
     /// State at each position.
     pub digests: digests::Digests,
     /// The catalog's rows after each entry.

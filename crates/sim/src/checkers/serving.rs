@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::id::NodeId;
 
-use crate::cluster::queue::{Life, Micros};
-use crate::control::serving::LEASE;
+use crate::cluster::queue::{ProcessId, Micros};
+use crate::control::node_lease::LEASE;
 use crate::violation::{Violation, require};
 
 /// Seeds, and the time at which they cease to count: when others take their place, what they had granted stays for a
@@ -19,13 +19,13 @@ type Known = (BTreeSet<NodeId>, Option<Micros>);
 #[derive(Debug, Default)]
 pub struct Serving {
     /// Until when each seed lets a process serve.
-    granted: BTreeMap<(Life, NodeId), Micros>,
-    seeds: BTreeMap<Life, Vec<Known>>,
+    granted: BTreeMap<(ProcessId, NodeId), Micros>,
+    seeds: BTreeMap<ProcessId, Vec<Known>>,
 }
 
 impl Serving {
     /// A process hears who the seeds are.
-    pub fn on_known(&mut self, life: Life, seeds: &BTreeSet<NodeId>, now: Micros) {
+    pub fn on_known(&mut self, life: ProcessId, seeds: &BTreeSet<NodeId>, now: Micros) {
         let known = self.seeds.entry(life).or_default();
         if known.last().is_some_and(|(last, _)| last == seeds) {
             return;
@@ -37,12 +37,12 @@ impl Serving {
     }
 
     /// A seed lets a process serve.
-    pub fn on_granted(&mut self, life: Life, seed: NodeId, until: Micros) {
+    pub fn on_granted(&mut self, life: ProcessId, seed: NodeId, until: Micros) {
         self.granted.insert((life, seed), until);
     }
 
     /// Something leaves a process that can be seen outside.
-    pub fn on_served(&self, life: Life, what: &str, now: Micros) -> Result<(), Violation> {
+    pub fn on_served(&self, life: ProcessId, what: &str, now: Micros) -> Result<(), Violation> {
         let lets = |seed: &&NodeId| self.granted.get(&(life, **seed)).is_some_and(|until| *until > now);
         let is_majority = |(seeds, until): &Known| {
             until.is_none_or(|until| until > now) && seeds.iter().filter(lets).count() > seeds.len() / 2

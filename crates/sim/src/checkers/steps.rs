@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use engine::catalog::Lease;
 
-use crate::models::lease::{Held, Record};
+use crate::models::lease::{OwnedEpoch, Record};
 use crate::violation::{Violation, require};
 
 /// Where more changes than this went by and nobody was told, too much could have happened.
@@ -49,7 +49,7 @@ impl Steps {
 }
 
 fn record(lease: &Lease) -> Record<Party> {
-    let held = |epoch, site: &str, app: &str| Held { epoch, owner: (site.to_owned(), app.to_owned()) };
+    let held = |epoch, site: &str, app: &str| OwnedEpoch { epoch, owner: (site.to_owned(), app.to_owned()) };
     Record {
         granted: held(lease.epoch, &lease.owner, &lease.app),
         moving: lease.moving.as_ref().map(|moving| held(moving.epoch, &moving.to, &moving.app)),

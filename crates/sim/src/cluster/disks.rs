@@ -13,7 +13,7 @@ use storage::{Durability, Tables};
 
 use super::World;
 use super::process::{Job, LogWriter, Process};
-use super::queue::{Happening, Life, MS};
+use super::queue::{SimEvent, ProcessId, MS};
 use crate::violation::{Violation, require};
 
 /// How long an idle log waits before it records how far it is durable; as the server's.
@@ -22,7 +22,7 @@ const IDLE: u64 = 500 * MS;
 const STALL_AFTER: u64 = 80 * MS;
 
 impl World {
-    pub(super) fn write(&mut self, life: Life, partition: PartitionId, outputs: Vec<LogOutput>, flush: bool) {
+    pub(super) fn write(&mut self, life: ProcessId, partition: PartitionId, outputs: Vec<LogOutput>, flush: bool) {
         let soon = self.soon(10, 100);
         let Some(process) = self.process(life) else { return };
         let Some(resident) = process.residents.get_mut(&partition) else { return };
@@ -30,11 +30,11 @@ impl World {
         process.vouched &= process.jobs.is_empty();
         if process.writer == LogWriter::Idle && !process.jobs.is_empty() {
             process.writer = LogWriter::Busy;
-            self.queue.push(soon, Happening::LogWrite(life));
+            self.queue.push(soon, SimEvent::LogWrite(life));
         }
     }
 
-    pub(super) fn log_write(&mut self, life: Life) -> Result<(), Violation> {
+    pub(super) fn log_write(&mut self, life: ProcessId) -> Result<(), Violation> {
         self.fail_log_if_due(life);
         let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
         let delayed_before = machine.disk.counters().sync_delay;
@@ -55,7 +55,7 @@ impl World {
         Ok(())
     }
 
-    fn log_written(&mut self, life: Life, jobs: &[Job], took: u64) {
+    fn log_written(&mut self, life: ProcessId, jobs: &[Job], took: u64) {
         let owners: Vec<_> = jobs.iter().map(|job| (job.partition, job.number)).collect();
         let mut has_voted = false;
         for job in jobs {
@@ -73,23 +73,23 @@ impl World {
             process.refused.clear();
         }
         self.trace.line(format_args!("{} node {} wrote {} of the log", self.now, life.node, jobs.len()));
-        self.queue.push(at, Happening::LogDone(life, owners));
+        self.queue.push(at, SimEvent::LogDone(life, owners));
         if took > STALL_AFTER {
-            self.queue.push(self.now + STALL_AFTER, Happening::Stalled(life, true));
-            self.queue.push(at + super::TICK, Happening::Stalled(life, false));
+            self.queue.push(self.now + STALL_AFTER, SimEvent::Stalled(life, true));
+            self.queue.push(at + super::TICK, SimEvent::Stalled(life, false));
         }
         if has_voted {
             self.voted(life.node);
         }
     }
 
-    pub(super) fn stalled(&mut self, life: Life, is_stalled: bool) -> Result<(), Violation> {
+    pub(super) fn stalled(&mut self, life: ProcessId, is_stalled: bool) -> Result<(), Violation> {
         self.partitions_on(life)
             .into_iter()
             .try_for_each(|it| self.feed(life, it, Event::Stalled(is_stalled)))
     }
 
-    fn log_full(&mut self, life: Life, jobs: Vec<Job>) -> Result<(), Violation> {
+    fn log_full(&mut self, life: ProcessId, jobs: Vec<Job>) -> Result<(), Violation> {
         self.marks.reach("disk full refused a record");
         // Who was told before: several jobs of one partition may be refused at once.
         let told = self.process(life).map(|process| process.refused.clone()).unwrap_or_default();
@@ -107,11 +107,11 @@ impl World {
         let Some(process) = self.process(life) else { return Ok(()) };
         process.writer = LogWriter::Full;
         process.jobs.splice(0..0, jobs);
-        self.queue.push(self.now + 20 * MS, Happening::LogWrite(life));
+        self.queue.push(self.now + 20 * MS, SimEvent::LogWrite(life));
         Ok(())
     }
 
-    fn log_failed(&mut self, life: Life, jobs: &[Job], error: &storage::Error) {
+    fn log_failed(&mut self, life: ProcessId, jobs: &[Job], error: &storage::Error) {
         let why = error.to_string();
         self.trace.line(format_args!("{} node {} log failed: {why}", self.now, life.node));
         self.tell(life, jobs, || Event::Failed { why: why.clone() });
@@ -120,22 +120,22 @@ impl World {
         }
     }
 
-    fn tell(&mut self, life: Life, jobs: &[Job], event: impl Fn() -> Event) {
+    fn tell(&mut self, life: ProcessId, jobs: &[Job], event: impl Fn() -> Event) {
         for job in jobs {
             let at = self.soon(1, 20);
-            self.queue.push(at, Happening::Feed(life, job.partition, Box::new(event())));
+            self.queue.push(at, SimEvent::Feed(life, job.partition, Box::new(event())));
         }
     }
 
-    pub(super) fn log_done(&mut self, life: Life, owners: Vec<(PartitionId, u64)>) -> Result<(), Violation> {
+    pub(super) fn log_done(&mut self, life: ProcessId, owners: Vec<(PartitionId, u64)>) -> Result<(), Violation> {
         let (soon, idle) = (self.soon(10, 50), self.now + IDLE);
         let Some(process) = self.process(life) else { return Ok(()) };
         if process.jobs.is_empty() {
             process.writer = LogWriter::Idle;
             let appends = process.log.usage().appends;
-            self.queue.push(idle, Happening::LogIdle(life, appends));
+            self.queue.push(idle, SimEvent::LogIdle(life, appends));
         } else {
-            self.queue.push(soon, Happening::LogWrite(life));
+            self.queue.push(soon, SimEvent::LogWrite(life));
         }
         for (partition, number) in owners {
             self.feed(life, partition, Event::Persisted { number })?;
@@ -143,7 +143,7 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn log_idle(&mut self, life: Life, appends: u64) -> Result<(), Violation> {
+    pub(super) fn log_idle(&mut self, life: ProcessId, appends: u64) -> Result<(), Violation> {
         let Some(process) = self.process(life) else { return Ok(()) };
         if process.writer != LogWriter::Idle || process.log.usage().appends != appends {
             return Ok(());
@@ -158,7 +158,7 @@ impl World {
 
     pub(super) fn store(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         (tables, store): (Arc<Tables>, StoreOutput),
     ) -> Result<(), Violation> {
@@ -185,7 +185,7 @@ impl World {
             self.trace.line(format_args!("{} node {} stored {partition:?} to {upto}", self.now, life.node));
         }
         let at = self.soon(10, MS);
-        self.queue.push(at, Happening::Feed(life, partition, Box::new(event)));
+        self.queue.push(at, SimEvent::Feed(life, partition, Box::new(event)));
         self.look_at_disk(life.node);
         Ok(())
     }

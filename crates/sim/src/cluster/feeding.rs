@@ -1,6 +1,6 @@
 //! Feeding the cores, and what becomes of what they say.
 //!
-//! Not here: the disks (`disks`), the effects (`performing`). Events of one partition are gathered
+//! Not here: the disks (`disks`), the effects (`effects`). Events of one partition are gathered
 //! for a moment before it settles, as a busy server's thread does.
 
 use std::time::Duration;
@@ -20,7 +20,7 @@ use server::partition::replica::{MembersWanted, Pace};
 use super::World;
 use super::node::{EPOCH_SECONDS, Node};
 use super::process::{CATALOG, Process, StartError};
-use super::queue::{Happening, Life, MS};
+use super::queue::{SimEvent, ProcessId, MS};
 use crate::checkers::unstored;
 use crate::violation::{self, Violation, require};
 
@@ -45,7 +45,7 @@ impl World {
             }
             Err(_) if machine.disk.is_halted() || machine.may_halt() => return self.died_opening(node),
             Err(StartError::Full) => {
-                self.queue.push(now + 20 * MS, Happening::Start(node));
+                self.queue.push(now + 20 * MS, SimEvent::Start(node));
                 return Ok(());
             }
             Err(StartError::Damaged(why) | StartError::Other(why)) => {
@@ -70,7 +70,7 @@ impl World {
             }
         }
         if setup.nodes > 1 {
-            self.queue.push(self.soon(0, 10 * MS), Happening::Tick(life));
+            self.queue.push(self.soon(0, 10 * MS), SimEvent::Tick(life));
         }
         if setup.sites > 0 {
             self.begin_control(life);
@@ -80,13 +80,13 @@ impl World {
     }
 
     /// The partitions of which a process has a replica open.
-    pub(crate) fn partitions_on(&self, life: Life) -> Vec<PartitionId> {
+    pub(crate) fn partitions_on(&self, life: ProcessId) -> Vec<PartitionId> {
         let process = self.nodes.get(life.node).and_then(|machine| machine.process.as_ref());
         process.map_or_else(Vec::new, |process| process.residents.keys().copied().collect())
     }
 
     /// A replica is open.
-    pub(crate) fn opened(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+    pub(crate) fn opened(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
         let (term, stored) = (resident.core.group().term(), resident.core.committed().index);
         let (doubtful, replica) = (resident.core.group().is_doubtful(), resident.replica);
@@ -111,11 +111,11 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn tick(&mut self, life: Life) -> Result<(), Violation> {
+    pub(super) fn tick(&mut self, life: ProcessId) -> Result<(), Violation> {
         let Some(process) = self.process(life) else { return Ok(()) };
         process.ticks += 1;
         let is_slow = process.ticks.is_multiple_of(super::SLOWLY);
-        self.queue.push(self.now + super::TICK, Happening::Tick(life));
+        self.queue.push(self.now + super::TICK, SimEvent::Tick(life));
         let at = self.nodes.get(life.node).map_or(Duration::ZERO, |machine| machine.clock.monotonic());
         self.partitions_on(life).into_iter().try_for_each(|partition| {
             let pace = self.resident(life, partition).map(|resident| resident.core.pace());
@@ -132,7 +132,7 @@ impl World {
 
     /// One clock that is an hour off stamps nothing, unless nobody could tell: too few seeds were heard, or others'
     /// clocks are wrong as well.
-    fn look_at_stamp(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+    fn look_at_stamp(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let now = Timestamp::new(EPOCH_SECONDS, 0).plus(Duration::from_micros(self.now));
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
         let stamp = resident.core.last_stamp();
@@ -154,13 +154,13 @@ impl World {
             let at = self.soon(MS, 10 * MS);
             let partitions = self.partitions_on(life).into_iter();
             for partition in partitions.filter(|partition| only.is_none_or(|only| only == *partition)) {
-                self.queue.push(at, Happening::Feed(life, partition, Box::new(Event::Stirred)));
+                self.queue.push(at, SimEvent::Feed(life, partition, Box::new(Event::Stirred)));
             }
         }
     }
 
     /// Whoever reads a replica that does not lead is told how old its rows are.
-    fn look_at_age(&mut self, life: Life, partition: PartitionId, at: Duration) -> Result<(), Violation> {
+    fn look_at_age(&mut self, life: ProcessId, partition: PartitionId, at: Duration) -> Result<(), Violation> {
         let highest = self.checkers.committed.highest(partition);
         let Some(resident) = self.resident(life, partition).filter(|_| partition != CATALOG) else {
             return Ok(());
@@ -176,7 +176,7 @@ impl World {
     }
 
     /// Says to a replica who should take part, where no catalog does.
-    pub(super) fn tell_wanted(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+    pub(super) fn tell_wanted(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let Some(replicas) = self.wanted.get(&partition).filter(|_| self.setup.sites == 0).cloned() else {
             return Ok(());
         };
@@ -186,14 +186,14 @@ impl World {
 
     pub(crate) fn resident(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
-    ) -> Option<&mut super::process::Resident> {
+    ) -> Option<&mut super::process::HostedReplica> {
         self.process(life)?.residents.get_mut(&partition)
     }
 
     /// Gives a core an event.
-    pub(crate) fn feed(&mut self, life: Life, partition: PartitionId, event: Event) -> Result<(), Violation> {
+    pub(crate) fn feed(&mut self, life: ProcessId, partition: PartitionId, event: Event) -> Result<(), Violation> {
         let now = self.now;
         let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
         machine.catch_up(now);
@@ -230,7 +230,7 @@ impl World {
         }
         if settles {
             let at = self.soon(0, 60);
-            self.queue.push(at, Happening::Settle(life, partition));
+            self.queue.push(at, SimEvent::Settle(life, partition));
         }
         self.look_at_catalog(life, partition)?;
         self.look_at_disk(life.node);
@@ -247,7 +247,7 @@ impl World {
         }
     }
 
-    pub(super) fn settle(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+    pub(super) fn settle(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let now = self.now;
         let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
         machine.catch_up(now);
@@ -282,14 +282,14 @@ impl World {
 
     fn deal_with(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         outputs: Outputs,
         stamp: Timestamp,
     ) -> Result<(), Violation> {
         if let Some(at) = outputs.wake_at {
             let wait = u64::try_from(at.since(stamp).as_micros()).unwrap_or(0).max(1);
-            self.queue.push(self.now + wait, Happening::Feed(life, partition, Box::new(Event::Woke)));
+            self.queue.push(self.now + wait, SimEvent::Feed(life, partition, Box::new(Event::Woke)));
         }
         if let Some(upto) = outputs.replaced {
             self.trace.line(format_args!("{} node {} got {partition:?} to {upto}", self.now, life.node));
@@ -304,7 +304,7 @@ impl World {
         {
             let at =
                 self.soon(50, if unstored::has_slow_checkpoints(self.setup.seed) { 60 * MS } else { 3 * MS });
-            self.queue.push(at, Happening::Store(life, partition, Box::new((tables, store))));
+            self.queue.push(at, SimEvent::Store(life, partition, Box::new((tables, store))));
         }
         self.carry(life, partition, &outputs.behind)?;
         self.send(life, partition, outputs.messages);
@@ -317,7 +317,7 @@ impl World {
             .try_for_each(|(ticket, settled)| self.settled(life, partition, ticket, settled))
     }
 
-    fn send(&mut self, life: Life, partition: PartitionId, messages: Vec<(u64, bytes::Bytes)>) {
+    fn send(&mut self, life: ProcessId, partition: PartitionId, messages: Vec<(u64, bytes::Bytes)>) {
         let nodes = self.nodes.len();
         if partition == CATALOG && self.now < self.catalog_mute_until {
             return;
@@ -330,7 +330,7 @@ impl World {
         for (to, bytes) in ways.collect::<Vec<_>>() {
             for delay in self.network.deliveries(life.node, to.0) {
                 let bytes = bytes.clone();
-                self.queue.push(self.now + delay, Happening::Message { to, partition, from, bytes });
+                self.queue.push(self.now + delay, SimEvent::Message { to, partition, from, bytes });
             }
         }
     }
@@ -397,7 +397,7 @@ impl World {
         node.process.as_ref()?.residents.get(&partition)?.core.whole().ok()
     }
 
-    fn look_at_rows(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+    fn look_at_rows(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
         let rows = match resident.core.whole() {
             Ok(rows) => rows,
@@ -417,7 +417,7 @@ impl World {
         })
     }
 
-    fn look_closely(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+    fn look_closely(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
         let core = &mut resident.core;
         let Some(digest) = core.digest().ok().filter(|_| core.keeps_rows()) else { return Ok(()) };
@@ -427,7 +427,7 @@ impl World {
     }
 
     /// Looks at all rows of the catalog, where a replica is the first to have applied an entry.
-    fn look_at_catalog(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+    fn look_at_catalog(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let machine = self.nodes.get_mut(life.node).filter(|_| partition == CATALOG);
         let resident = machine.and_then(|machine| machine.process(life)?.residents.get(&CATALOG));
         let is_first = |core: &&Partition| core.keeps_rows() && self.checkers.catalog.is_new(core.applied());
@@ -438,7 +438,7 @@ impl World {
     }
 
     /// Looks at a core from outside, as far as checkers care.
-    fn look(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+    fn look(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         if self.resident(life, partition).is_some_and(|it| it.compared != Some(it.core.applied())) {
             self.look_closely(life, partition)?;
             self.look_at_catalog(life, partition)?;

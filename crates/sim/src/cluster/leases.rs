@@ -10,7 +10,7 @@ use server::partition::messages::{Event, Request};
 use server::partition::owner::Owner;
 
 use super::World;
-use super::queue::{Asker, HandOut, Happening, Life, MS};
+use super::queue::{Asker, HandOut, SimEvent, ProcessId, MS};
 use crate::violation::Violation;
 
 /// Sites that may own the hub.
@@ -43,13 +43,13 @@ impl World {
             let request = Box::new(Request::Partition(Command::RaiseEpoch(command.clone())));
             let to = self.leader(partition).unwrap_or(0);
             let late = self.soon(MS, LATE);
-            self.queue.push(late, Happening::Ask { to, partition, request, asker: Asker::Peer });
-            let lives: Vec<Life> = (0..self.nodes.len()).filter_map(|node| self.life(node)).collect();
+            self.queue.push(late, SimEvent::Ask { to, partition, request, asker: Asker::Peer });
+            let lives: Vec<ProcessId> = (0..self.nodes.len()).filter_map(|node| self.life(node)).collect();
             for life in lives {
                 if self.random.chance(300) {
                     let heard = Box::new(Event::OwnedBy(owner.clone()));
                     let at = self.soon(0, LATE);
-                    self.queue.push(at, Happening::Feed(life, partition, heard));
+                    self.queue.push(at, SimEvent::Feed(life, partition, heard));
                 }
             }
         }
@@ -58,7 +58,7 @@ impl World {
     /// A partition says who owns it: turns and batches that are out are void, and handed out again.
     pub(super) fn owned_by(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         owner: &Owner,
     ) -> Result<(), Violation> {
@@ -76,7 +76,7 @@ impl World {
             self.marks.reach("lease moved with turns out");
         }
         for hand_out in again {
-            self.queue.push(at, Happening::HandOut(hand_out));
+            self.queue.push(at, SimEvent::HandOut(hand_out));
         }
         self.checkers.owners.on_owned(partition, term, owner)
     }

@@ -2,26 +2,26 @@
 //! and faults, one happening after the other.
 //!
 //! - [`queue`]: what will happen; [`network`]: links; [`node`], [`process`]: machines
-//! - `feeding`: cores and what they say; `disks`: log and store threads; `performing`: effects
-//! - `breaking`: faults happen; `asking`: requests and answers; [`payloads`]: large texts
-//! - `leases`: the hub gets another owner; `carrying`: rows for replicas that are behind; `losing`: disks
+//! - `feeding`: cores and what they say; `disks`: log and store threads; `effects`: effects
+//! - `fault_injection`: faults happen; `requests`: requests and answers; [`payloads`]: large texts
+//! - `leases`: the hub gets another owner; `snapshots`: rows for replicas that are behind; `node_loss`: disks
 //!   that are lost, or lie
 //!
 //! Not here: which faults and which orchestrations (`faults`, `workloads`), what must hold
 //! (`checkers`).
 
-mod asking;
-mod breaking;
-mod carrying;
-mod couriers;
+mod requests;
+mod fault_injection;
+mod snapshots;
+mod webhooks;
 mod disks;
 mod feeding;
 pub(crate) mod leases;
-mod losing;
+mod node_loss;
 pub mod network;
 pub mod node;
 pub mod payloads;
-mod performing;
+mod effects;
 pub mod process;
 pub mod queue;
 mod tickers;
@@ -37,15 +37,15 @@ pub(crate) use self::feeding::group_on;
 use self::network::Network;
 use self::node::Node;
 use self::process::{Process, Setup};
-use self::queue::{Happening, Life, MS, Micros, Queue};
+use self::queue::{SimEvent, ProcessId, MS, Micros, Queue};
 use crate::checkers::Checkers;
-use crate::control::histories::Ending;
+use crate::control::lineages::Ending;
 use crate::faults::Fault;
 use crate::marks::Marks;
 use crate::trace::Trace;
 use crate::violation::Violation;
 use crate::workers::Workers;
-use crate::workloads::{Clients, Errands};
+use crate::workloads::{Clients, AuxiliaryWorkloads};
 
 /// Time between two ticks of the groups' clock.
 pub(crate) const TICK: Micros = 10 * MS;
@@ -79,7 +79,7 @@ pub struct World {
     /// Those who ask.
     pub clients: Clients,
     /// What else is asked.
-    pub errands: Errands,
+    pub errands: AuxiliaryWorkloads,
     /// Those who work.
     pub workers: Workers,
     /// Who should take part in each partition's group.
@@ -101,7 +101,7 @@ pub struct World {
     /// The machine whose log fails with its next sync.
     pub log_fails: Option<usize>,
     /// The process that has gone on after that, and says so to the others.
-    pub failed: Option<Life>,
+    pub failed: Option<ProcessId>,
     /// What whoever runs the cluster was told last.
     pub operator: Option<Settled>,
     /// The last hand-over that he has asked for.
@@ -138,7 +138,7 @@ impl World {
             nodes,
             network: Network::new(fork(0x100)),
             clients: Clients::new(fork(0x200), &setup),
-            errands: Errands::new(&setup),
+            errands: AuxiliaryWorkloads::new(&setup),
             workers: Workers::new(fork(0x300)),
             wanted: (0..setup.partitions)
                 .map(|partition| (PartitionId(partition), setup.first_voters().collect()))
@@ -165,7 +165,7 @@ impl World {
             setup,
         };
         for node in 0..count {
-            world.queue.push(0, Happening::Start(node));
+            world.queue.push(0, SimEvent::Start(node));
         }
         // A cluster comes up first.
         if world.setup.sites == 0 {
@@ -177,12 +177,12 @@ impl World {
     /// Clients begin, one `pace` after the other, and faults are on their way.
     pub fn begin(&mut self, pace: Micros) {
         for client in 0..self.clients.len() {
-            self.queue.push(self.now + pace * (1 + client as u64), Happening::Client(client));
+            self.queue.push(self.now + pace * (1 + client as u64), SimEvent::Client(client));
         }
         self.begin_bustle();
         self.begin_errands();
         for (number, (at, _)) in self.plan.iter().enumerate() {
-            self.queue.push(self.now + *at, Happening::Fault(number));
+            self.queue.push(self.now + *at, SimEvent::Fault(number));
         }
     }
 
@@ -210,71 +210,71 @@ impl World {
     }
 
     /// When a node that stands still goes on, if this needs it.
-    fn paused_until(&self, happening: &Happening) -> Option<Micros> {
+    fn paused_until(&self, happening: &SimEvent) -> Option<Micros> {
         let node = self.nodes.get(happening.node()?)?;
         (node.paused_until > self.now).then_some(node.paused_until)
     }
 
-    fn happen(&mut self, happening: Happening) -> Result<(), Violation> {
+    fn happen(&mut self, happening: SimEvent) -> Result<(), Violation> {
         match happening {
-            Happening::Start(node) => self.start(node),
-            Happening::Tick(life) => self.tick(life),
-            Happening::Settle(life, partition) => self.settle(life, partition),
-            Happening::Feed(life, partition, event) => self.feed(life, partition, *event),
-            Happening::LogWrite(life) => self.log_write(life),
-            Happening::LogDone(life, owners) => self.log_done(life, owners),
-            Happening::Stalled(life, is_stalled) => self.stalled(life, is_stalled),
-            Happening::LogIdle(life, appends) => self.log_idle(life, appends),
-            Happening::Store(life, partition, store) => self.store(life, partition, *store),
-            Happening::Rows { to, partition, carried } => self.bring_rows(to, partition, &carried),
-            Happening::Message { to, partition, from, bytes } => self.message(to, partition, from, bytes),
-            Happening::Ask { to, partition, request, asker } => self.ask(to, partition, *request, asker),
-            Happening::Question { to, partition, question, committed, asker } => {
+            SimEvent::Start(node) => self.start(node),
+            SimEvent::Tick(life) => self.tick(life),
+            SimEvent::Settle(life, partition) => self.settle(life, partition),
+            SimEvent::Feed(life, partition, event) => self.feed(life, partition, *event),
+            SimEvent::LogWrite(life) => self.log_write(life),
+            SimEvent::LogDone(life, owners) => self.log_done(life, owners),
+            SimEvent::Stalled(life, is_stalled) => self.stalled(life, is_stalled),
+            SimEvent::LogIdle(life, appends) => self.log_idle(life, appends),
+            SimEvent::Store(life, partition, store) => self.store(life, partition, *store),
+            SimEvent::Rows { to, partition, carried } => self.bring_rows(to, partition, &carried),
+            SimEvent::Message { to, partition, from, bytes } => self.message(to, partition, from, bytes),
+            SimEvent::Ask { to, partition, request, asker } => self.ask(to, partition, *request, asker),
+            SimEvent::Question { to, partition, question, committed, asker } => {
                 self.question(to, partition, (*question, committed), asker)
             }
-            Happening::Ticker(life, partition) => self.ticker(life, partition),
-            Happening::Courier(life, partition, since) => self.courier(life, partition, since),
-            Happening::TellWanted(life, partition) => self.tell_wanted(life, partition),
-            Happening::Posted(posted) => {
+            SimEvent::Ticker(life, partition) => self.ticker(life, partition),
+            SimEvent::Courier(life, partition, since) => self.courier(life, partition, since),
+            SimEvent::TellWanted(life, partition) => self.tell_wanted(life, partition),
+            SimEvent::Posted(posted) => {
                 self.posted(posted);
                 Ok(())
             }
-            Happening::Follow(life) => self.follow(life),
-            Happening::LookAtLeases(life) => self.look_at_leases(life),
-            Happening::AskForLease(life) => self.ask_for_lease(life),
-            Happening::LeaseAsked { seed, by, asked, mark } => {
+            SimEvent::Follow(life) => self.follow(life),
+            SimEvent::LookAtLeases(life) => self.look_at_leases(life),
+            SimEvent::AskForLease(life) => self.ask_for_lease(life),
+            SimEvent::LeaseAsked { seed, by, asked, mark } => {
                 self.lease_asked(seed, by, (asked, mark));
                 Ok(())
             }
-            Happening::LeaseGranted { to, seed, asked, grant, wall } => {
+            SimEvent::LeaseGranted { to, seed, asked, grant, wall } => {
                 self.lease_granted(to, seed, (asked, wall), &grant);
                 Ok(())
             }
-            Happening::Told(life, call, settled) => self.told(life, call, *settled),
-            Happening::HandOut(hand_out) => self.hand_out(&hand_out),
-            Happening::Overdue(hand_out) => self.overdue(hand_out),
-            Happening::Client(client) => self.client(client),
-            Happening::Bustle => {
+            SimEvent::Told(life, call, settled) => self.told(life, call, *settled),
+            SimEvent::HandOut(hand_out) => self.hand_out(&hand_out),
+            SimEvent::Overdue(hand_out) => self.overdue(hand_out),
+            SimEvent::Client(client) => self.client(client),
+            SimEvent::Bustle => {
                 self.bustle();
                 Ok(())
             }
-            Happening::Errands => {
+            SimEvent::Errands => {
                 self.errands();
                 Ok(())
             }
-            Happening::Impatient { call, tries } => self.impatient(call, tries),
-            Happening::Fault(number) => self.fault(number),
-            Happening::FaultEnds(number) => self.fault_ends(number),
+            SimEvent::Impatient { call, tries } => self.impatient(call, tries),
+            SimEvent::Fault(number) => self.fault(number),
+            SimEvent::FaultEnds(number) => self.fault_ends(number),
         }
     }
 
     /// The running process of a node.
-    pub fn life(&self, node: usize) -> Option<Life> {
+    pub fn life(&self, node: usize) -> Option<ProcessId> {
         self.nodes.get(node)?.process.as_ref().map(|process| process.life)
     }
 
     /// The process of this life, while it lasts.
-    pub(crate) fn process(&mut self, life: Life) -> Option<&mut Process> {
+    pub(crate) fn process(&mut self, life: ProcessId) -> Option<&mut Process> {
         self.nodes.get_mut(life.node)?.process(life)
     }
 

@@ -13,7 +13,7 @@ use platform::fault::{Restart, SimClock, SimDisk};
 use server::node::layout::Layout;
 
 use super::process::Process;
-use super::queue::{Life, Micros};
+use super::queue::{ProcessId, Micros};
 
 /// Where every world begins, in seconds since 1970.
 pub const EPOCH_SECONDS: i64 = 1_700_000_000;
@@ -93,13 +93,13 @@ impl Node {
     }
 
     /// The number of a new process.
-    pub fn next_life(&mut self, node: usize) -> Life {
+    pub fn next_life(&mut self, node: usize) -> ProcessId {
         self.lives += 1;
-        Life { node, number: self.lives }
+        ProcessId { node, number: self.lives }
     }
 
     /// The process, if it is still this one.
-    pub fn process(&mut self, life: Life) -> Option<&mut Process> {
+    pub fn process(&mut self, life: ProcessId) -> Option<&mut Process> {
         self.process.as_mut().filter(|process| process.life == life)
     }
 

@@ -13,7 +13,7 @@ use server::node::payloads::{Apart, take_out};
 use server::partition::messages::Request;
 
 use super::World;
-use super::queue::{Asker, Happening, MS, Micros};
+use super::queue::{Asker, SimEvent, MS, Micros};
 use crate::violation::{Violation, require};
 
 /// Rows of a partition that are looked at at once: more than any has.
@@ -47,11 +47,11 @@ impl World {
                     continue;
                 }
                 let (request, asker) = (request(part.into()), Asker::Peer);
-                self.queue.push(at, Happening::Ask { to, partition, request, asker });
+                self.queue.push(at, SimEvent::Ask { to, partition, request, asker });
                 at += self.random.below(MS / 4);
             }
         }
-        self.queue.push(at, Happening::Ask { to, partition, request: request(command), asker });
+        self.queue.push(at, SimEvent::Ask { to, partition, request: request(command), asker });
     }
 
     /// How many large texts the leaders have that nothing names, unless some partition has no leader. What is there

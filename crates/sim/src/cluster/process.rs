@@ -1,6 +1,6 @@
 //! One process: the node log, and its replicas with all that a server keeps around their cores.
 //!
-//! Not here: when things happen (`cluster`), and performing effects (`performing`). This is the
+//! Not here: when things happen (`cluster`), and performing effects (`effects`). This is the
 //! part of a server's threads, played without threads.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,9 +30,9 @@ use storage::log::{Wal, Options};
 use storage::tables::snapshot;
 use storage::{GroupKey, GroupLog, Record};
 
-use super::couriers::Played;
+use super::webhooks::ModelledSender;
 use super::payloads;
-use super::queue::{Asker, Life, Micros};
+use super::queue::{Asker, ProcessId, Micros};
 use super::tickers::Ticker;
 use crate::checkers::records::Records;
 use crate::checkers::unstored;
@@ -150,7 +150,7 @@ pub struct Asked {
 
 /// A replica of a partition in its process.
 #[derive(Debug)]
-pub struct Resident {
+pub struct HostedReplica {
     /// Its number in its group.
     pub replica: u64,
     /// Where the replicas of the group are, as far as is known here.
@@ -180,7 +180,7 @@ pub struct Resident {
     /// The entry at which its rows were last compared with those of others.
     pub compared: Option<LogId>,
     /// Delivers lifecycle events while it leads.
-    pub courier: Option<Played>,
+    pub courier: Option<ModelledSender>,
     /// Proposes the ticks of schedules while it leads.
     pub ticker: Option<Ticker>,
     /// How far anybody had committed at each tick since the one that its rows are said to be as old as.
@@ -189,7 +189,7 @@ pub struct Resident {
     pub carried: BTreeMap<u64, Micros>,
 }
 
-impl Resident {
+impl HostedReplica {
     fn new(core: Partition, seated: &ReplicaSpec) -> Self {
         Self {
             replica: seated.replica.0,
@@ -320,7 +320,7 @@ pub enum LogWriter {
 #[derive(Debug)]
 pub struct Process {
     /// Which one.
-    pub life: Life,
+    pub life: ProcessId,
     /// Its log.
     pub log: Wal,
     /// What its log thread does.
@@ -334,7 +334,7 @@ pub struct Process {
     /// Its log is idle and has said how far it is durable.
     pub vouched: bool,
     /// Its replicas.
-    pub residents: BTreeMap<PartitionId, Resident>,
+    pub residents: BTreeMap<PartitionId, HostedReplica>,
     /// What the log held of replicas that are not open.
     recovered: BTreeMap<GroupKey, GroupLog>,
     /// Replicas that are damaged, and not open.
@@ -382,7 +382,7 @@ impl From<Halt> for StartError {
 impl Process {
     /// Opens everything that the disk holds. Only where that `is_harmed` it goes on without what is damaged.
     pub fn start(
-        life: Life,
+        life: ProcessId,
         setup: &Setup,
         disk: &SimDisk,
         clock: Arc<SimClock>,
@@ -448,7 +448,7 @@ impl Process {
     fn catalog_seat(&self) -> Option<ReplicaSpec> {
         let replica = |key: &GroupKey| (place_of(*key) == CATALOG).then_some(key.replica);
         let known = self.recovered.keys().find_map(replica);
-        let founds = (self.life == Life { node: 0, number: 1 }).then_some(1);
+        let founds = (self.life == ProcessId { node: 0, number: 1 }).then_some(1);
         let replica = ReplicaId(known.or(founds)?);
         Some(ReplicaSpec { replica, voters: vec![ReplicaId(1)], others: BTreeMap::new(), may_have_company: false })
     }
@@ -483,7 +483,7 @@ impl Process {
         let tuning = Tuning { serving, agreed: self.edition.clone(), ..tuning(setup) };
         let parts = Parts { machine, group, tables, lineage: LINEAGE, tuning };
         let core = Partition::open(parts)?;
-        self.residents.insert(partition, Resident::new(core, seated));
+        self.residents.insert(partition, HostedReplica::new(core, seated));
         Ok(())
     }
 

@@ -14,8 +14,8 @@ use server::dispatch::Work;
 use server::partition::messages::{Event, Query, Request, Settled, StoreOutput};
 use storage::Tables;
 
-use super::carrying::Carried;
-use super::couriers::Posted;
+use super::snapshots::Carried;
+use super::webhooks::Posted;
 
 /// Microseconds since the world began.
 pub type Micros = u64;
@@ -25,7 +25,7 @@ pub const MS: Micros = 1000;
 
 /// One process of one node: what belongs to an earlier life is dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Life {
+pub struct ProcessId {
     /// Which node.
     pub node: usize,
     /// Its how manieth process.
@@ -38,7 +38,7 @@ pub enum Asker {
     /// A client, by the number of its call.
     Client(u64),
     /// Somebody on an errand, by the number of the call.
-    Errand(u64),
+    AuxiliaryOp(u64),
     /// A worker, by the number of its work item.
     Worker(u64),
     /// The courier of the partition itself.
@@ -48,7 +48,7 @@ pub enum Asker {
     /// Another partition; it hears through its messages.
     Peer,
     /// A node, by its process and the number of its call.
-    Node(Life, u64),
+    Node(ProcessId, u64),
     /// Whoever runs the cluster.
     Operator,
     /// Somebody who only wants to see whether there is an answer.
@@ -59,7 +59,7 @@ pub enum Asker {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HandOut {
     /// Whose leader handed it out.
-    pub life: Life,
+    pub life: ProcessId,
     /// The partition.
     pub partition: PartitionId,
     /// What.
@@ -70,25 +70,25 @@ pub struct HandOut {
 
 /// Everything that can happen.
 #[derive(Debug)]
-pub enum Happening {
+pub enum SimEvent {
     /// A node starts.
     Start(usize),
     /// A tick of the groups' clock.
-    Tick(Life),
+    Tick(ProcessId),
     /// A batch of events ends.
-    Settle(Life, PartitionId),
+    Settle(ProcessId, PartitionId),
     /// A core hears something.
-    Feed(Life, PartitionId, Box<Event>),
+    Feed(ProcessId, PartitionId, Box<Event>),
     /// The log thread writes what has gathered.
-    LogWrite(Life),
+    LogWrite(ProcessId),
     /// The log thread tells what is durable.
-    LogDone(Life, Vec<(PartitionId, u64)>),
+    LogDone(ProcessId, Vec<(PartitionId, u64)>),
     /// The watchdog finds that the log has stalled, or goes on.
-    Stalled(Life, bool),
+    Stalled(ProcessId, bool),
     /// The log thread has been idle, unless more than so many appends were made by now.
-    LogIdle(Life, u64),
+    LogIdle(ProcessId, u64),
     /// The store thread writes a checkpoint, to the file that was the replica's when it was begun.
-    Store(Life, PartitionId, Box<(Arc<Tables>, StoreOutput)>),
+    Store(ProcessId, PartitionId, Box<(Arc<Tables>, StoreOutput)>),
     /// Another replica's rows arrive.
     Rows {
         /// At which node, for which replica.
@@ -134,25 +134,25 @@ pub enum Happening {
         asker: Asker,
     },
     /// The courier of a leader does its next thing, if it is still the one that began then.
-    Courier(Life, PartitionId, Micros),
+    Courier(ProcessId, PartitionId, Micros),
     /// A new leader is told who should take part, where no catalog does that.
-    TellWanted(Life, PartitionId),
+    TellWanted(ProcessId, PartitionId),
     /// A courier hears what became of its post.
     Posted(Posted),
     /// The ticker of a leader looks what is due.
-    Ticker(Life, PartitionId),
+    Ticker(ProcessId, PartitionId),
     /// A node looks what the catalog says.
-    Follow(Life),
+    Follow(ProcessId),
     /// A node looks who owns the hub.
-    LookAtLeases(Life),
+    LookAtLeases(ProcessId),
     /// A node asks the seeds whether it may go on to serve.
-    AskForLease(Life),
+    AskForLease(ProcessId),
     /// One of them is asked.
     LeaseAsked {
         /// Which node.
         seed: usize,
         /// By whom.
-        by: Life,
+        by: ProcessId,
         /// When, by the asker's clock.
         asked: Duration,
         /// Of the lineages that the asker knows.
@@ -161,7 +161,7 @@ pub enum Happening {
     /// It has said yes.
     LeaseGranted {
         /// To whom.
-        to: Life,
+        to: ProcessId,
         /// Which node.
         seed: usize,
         /// See [`Self::LeaseAsked`].
@@ -172,7 +172,7 @@ pub enum Happening {
         wall: Duration,
     },
     /// A node is told what came of its call.
-    Told(Life, u64, Box<Settled>),
+    Told(ProcessId, u64, Box<Settled>),
     /// A worker takes a work item.
     HandOut(HandOut),
     /// Nothing was heard of a work item for a while.
@@ -196,7 +196,7 @@ pub enum Happening {
     FaultEnds(usize),
 }
 
-impl Happening {
+impl SimEvent {
     /// The node whose process has to run for this to happen.
     pub fn node(&self) -> Option<usize> {
         match self {
@@ -234,19 +234,19 @@ impl Happening {
 /// See the file's header.
 #[derive(Debug, Default)]
 pub struct Queue {
-    waiting: BTreeMap<(Micros, u64), Happening>,
+    waiting: BTreeMap<(Micros, u64), SimEvent>,
     next: u64,
 }
 
 impl Queue {
     /// Something will happen at `at`.
-    pub fn push(&mut self, at: Micros, happening: Happening) {
+    pub fn push(&mut self, at: Micros, happening: SimEvent) {
         self.next += 1;
         self.waiting.insert((at, self.next), happening);
     }
 
     /// The next thing to happen.
-    pub fn pop(&mut self) -> Option<(Micros, Happening)> {
+    pub fn pop(&mut self) -> Option<(Micros, SimEvent)> {
         self.waiting.pop_first().map(|((at, _), happening)| (at, happening))
     }
 }

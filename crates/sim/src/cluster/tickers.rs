@@ -14,7 +14,7 @@ use server::schedules::plan::{self, Previous};
 
 use super::World;
 use super::node::EPOCH_SECONDS;
-use super::queue::{Asker, Happening, Life, MS};
+use super::queue::{Asker, SimEvent, ProcessId, MS};
 use crate::violation::{Violation, require};
 
 /// Ticks of a schedule, a second apart.
@@ -70,33 +70,33 @@ fn is_in_time(view: &ScheduleView) -> Result<(), Violation> {
 
 impl World {
     /// Leadership began: the schedule is there, now or since long, and its ticker begins.
-    pub(super) fn begin_ticker(&mut self, life: Life, partition: PartitionId) {
+    pub(super) fn begin_ticker(&mut self, life: ProcessId, partition: PartitionId) {
         let request = Box::new(Request::Partition(put(partition)));
         let at = self.soon(50, MS);
-        self.queue.push(at, Happening::Ask { to: life.node, partition, request, asker: Asker::Peer });
+        self.queue.push(at, SimEvent::Ask { to: life.node, partition, request, asker: Asker::Peer });
         // It looks after the schedule is there, or it would find that nothing is due.
-        self.queue.push(self.now + 5 * MS, Happening::Ticker(life, partition));
+        self.queue.push(self.now + 5 * MS, SimEvent::Ticker(life, partition));
         if let Some(resident) = self.resident(life, partition) {
             resident.ticker = Some(Ticker::Busy);
         }
     }
 
     /// Schedules have moved.
-    pub(super) fn schedule_moved(&mut self, life: Life, partition: PartitionId) {
+    pub(super) fn schedule_moved(&mut self, life: ProcessId, partition: PartitionId) {
         self.wake_ticker(life, partition, MS);
     }
 
-    fn wake_ticker(&mut self, life: Life, partition: PartitionId, spread: u64) {
+    fn wake_ticker(&mut self, life: ProcessId, partition: PartitionId, spread: u64) {
         let at = self.soon(50, spread);
         let ticker = self.resident(life, partition).and_then(|resident| resident.ticker.as_mut());
         if let Some(ticker) = ticker.filter(|ticker| **ticker != Ticker::Busy) {
             *ticker = Ticker::Busy;
-            self.queue.push(at, Happening::Ticker(life, partition));
+            self.queue.push(at, SimEvent::Ticker(life, partition));
         }
     }
 
     /// The ticker asks what is due.
-    pub(super) fn ticker(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+    pub(super) fn ticker(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
         let ticket = resident.ticket(Asker::Ticker);
         self.feed(
@@ -109,7 +109,7 @@ impl World {
     /// What the ticker asked for is there, or is not to be had.
     pub(super) fn ticker_heard(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         settled: Settled,
     ) -> Result<(), Violation> {
@@ -136,7 +136,7 @@ impl World {
 
     fn tick_or_wait(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         view: &ScheduleView,
     ) -> Result<(), Violation> {
@@ -153,7 +153,7 @@ impl World {
             let request = Box::new(Request::Partition(Command::FireSchedule(command.clone())));
             let at = self.soon(50, 400 * MS);
             let to = self.leader(partition).unwrap_or(life.node);
-            self.queue.push(at, Happening::Ask { to, partition, request, asker: Asker::Peer });
+            self.queue.push(at, SimEvent::Ask { to, partition, request, asker: Asker::Peer });
         }
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
         let ticket = Some(resident.ticket(Asker::Ticker));

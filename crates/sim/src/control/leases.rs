@@ -22,7 +22,7 @@ use server::partition::owner::Owner;
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, Setup, node_id};
-use crate::cluster::queue::{Happening, Life, MS, Micros};
+use crate::cluster::queue::{SimEvent, ProcessId, MS, Micros};
 use crate::violation::Violation;
 
 /// How often a node looks who owns the hub.
@@ -51,9 +51,9 @@ pub(crate) fn site(node: usize, setup: &Setup) -> String {
 
 impl World {
     /// A node asks who owns the hub.
-    pub(crate) fn look_at_leases(&mut self, life: Life) -> Result<(), Violation> {
+    pub(crate) fn look_at_leases(&mut self, life: ProcessId) -> Result<(), Violation> {
         let at = self.soon(LOOK_EVERY / 4, LOOK_EVERY);
-        self.queue.push(at, Happening::LookAtLeases(life));
+        self.queue.push(at, SimEvent::LookAtLeases(life));
         let (now, heard) = (self.now, self.heard_by(life.node));
         let clock = self.monotonic(life.node);
         let Some(control) = self.control(life) else { return Ok(()) };
@@ -76,7 +76,7 @@ impl World {
     }
 
     /// The catalog says who owns the hub, and everything follows from it.
-    pub(super) fn leases_told(&mut self, life: Life, leases: Vec<Lease>) -> Result<(), Violation> {
+    pub(super) fn leases_told(&mut self, life: ProcessId, leases: Vec<Lease>) -> Result<(), Violation> {
         let now = self.monotonic(life.node);
         let Some(control) = self.control(life) else { return Ok(()) };
         let tells = control.watch.heard(leases, now);
@@ -93,7 +93,7 @@ impl World {
     }
 
     /// What is led here and should be led elsewhere is handed over.
-    fn follow_owner(&mut self, life: Life, now: Duration) -> Result<(), Violation> {
+    fn follow_owner(&mut self, life: ProcessId, now: Duration) -> Result<(), Violation> {
         let heard = self.heard_by(life.node);
         let groups = (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
         let leaders =
@@ -115,7 +115,7 @@ impl World {
         Ok(())
     }
 
-    fn next_step(&mut self, life: Life, lease: &Lease, now: Duration) -> Result<(), Violation> {
+    fn next_step(&mut self, life: ProcessId, lease: &Lease, now: Duration) -> Result<(), Violation> {
         let (heard, partitions) = (self.heard_by(life.node), self.setup.partitions);
         let leader = |partition| Some((partition, node_id(self.leader(partition)?)));
         let leaders: BTreeMap<PartitionId, NodeId> = (0..partitions)
@@ -154,12 +154,12 @@ impl World {
         Ok(())
     }
 
-    fn change(&mut self, life: Life, command: catalog::Command, call: Call) {
+    fn change(&mut self, life: ProcessId, command: catalog::Command, call: Call) {
         self.trace.line(format_args!("{} node {} asks for {command:?}", self.now, life.node));
         self.ask_group(life, CATALOG, Asked::Request(Request::Catalog(command)), call);
     }
 
-    fn carry_on(&mut self, life: Life, lease: &Lease, moving: &LeaseMove) {
+    fn carry_on(&mut self, life: ProcessId, lease: &Lease, moving: &LeaseMove) {
         let (since, partitions) = (self.now, self.setup.partitions);
         let (lease, moving) = (lease.clone(), moving.clone());
         let command = steps::raise(&lease, &moving);
@@ -174,7 +174,7 @@ impl World {
     }
 
     /// A partition has answered; with the last one, the move is granted, begun anew or tried again.
-    pub(super) fn raised(&mut self, life: Life, partition: PartitionId, answer: Option<&Reply>) {
+    pub(super) fn raised(&mut self, life: ProcessId, partition: PartitionId, answer: Option<&Reply>) {
         let all = self.setup.partitions;
         let Some(control) = self.control(life) else { return };
         let Some(raising) = &mut control.raising else { return };
@@ -202,7 +202,7 @@ impl World {
     }
 
     /// A partition says which epoch it has: the move is begun anew above the highest.
-    pub(super) fn epoch_told(&mut self, life: Life, partition: PartitionId, epoch: LeaseEpoch) {
+    pub(super) fn epoch_told(&mut self, life: ProcessId, partition: PartitionId, epoch: LeaseEpoch) {
         let partitions = self.setup.partitions as usize;
         let Some(control) = self.control(life) else { return };
         let Some(raising) = &mut control.raising else { return };
@@ -217,7 +217,7 @@ impl World {
     }
 
     /// The catalog has answered who says that every partition has an epoch.
-    pub(super) fn granted(&mut self, life: Life, reply: &catalog::Reply) -> Result<(), Violation> {
+    pub(super) fn granted(&mut self, life: ProcessId, reply: &catalog::Reply) -> Result<(), Violation> {
         self.trace.line(format_args!("{} node {} is told {reply:?}", self.now, life.node));
         let catalog::Reply::Lease(lease) = reply else { return Ok(()) };
         self.marks.reach("lease granted");

@@ -1,26 +1,26 @@
 //! What each node does about the catalog: the server's own deciding code, with the calls between nodes
 //! played.
 //!
-//! - `following`: replicas open and leave as the catalog says; `placing`: where they should be
-//! - `leases`: who owns the hub, and what follows from it; [`serving`]: whether a node may act at all
-//! - `histories`: seeds say that one is over
-//! - `mending`: damaged replicas are replaced, or begin blank; `harming`: how they come to be damaged
-//! - `breaking`: faults; `operating`: whoever runs the cluster; `settled`: whether all is as the catalog says
+//! - `reconciler`: replicas open and leave as the catalog says; `placer`: where they should be
+//! - `leases`: who owns the hub, and what follows from it; [`node_lease`]: whether a node may act at all
+//! - `lineages`: seeds say that one is over
+//! - `repair`: damaged replicas are replaced, or begin blank; `corruption`: how they come to be damaged
+//! - `fault_injection`: faults; `operator`: whoever runs the cluster; `settled`: whether all is as the catalog says
 //!
 //! A round that is not answered is begun anew, and answers to an earlier one are dropped; commands that
 //! are on their way arrive all the same. Not here: the deciding (`server::node::cluster`), and how a node
 //! finds out who leads: it knows, as far as it hears anybody.
 
-mod breaking;
-mod following;
-mod harming;
-pub(crate) mod histories;
+mod fault_injection;
+mod reconciler;
+mod corruption;
+pub(crate) mod lineages;
 mod leases;
-mod mending;
-mod operating;
-mod placing;
-mod putting_back;
-pub(crate) mod serving;
+mod repair;
+mod operator;
+mod placer;
+mod rollback;
+pub(crate) mod node_lease;
 mod settled;
 mod sites;
 
@@ -38,10 +38,10 @@ use server::node::layout::Layout;
 use server::partition::messages::{QueryResult, Outcome, Query, Request, Settled};
 
 use self::leases::Raising;
-use self::placing::Placing;
+use self::placer::Placing;
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, node_id};
-use crate::cluster::queue::{Asker, Happening, Life};
+use crate::cluster::queue::{Asker, SimEvent, ProcessId};
 use crate::violation::Violation;
 
 /// What one process knows and has asked.
@@ -118,9 +118,9 @@ fn partition_of((hub, partition): (HubId, PartitionId)) -> PartitionId {
 
 impl World {
     /// A process begins to look after its part of the cluster.
-    pub(crate) fn begin_control(&mut self, life: Life) {
-        self.queue.push(self.now + 1, Happening::Follow(life));
-        self.queue.push(self.now + 1, Happening::LookAtLeases(life));
+    pub(crate) fn begin_control(&mut self, life: ProcessId) {
+        self.queue.push(self.now + 1, SimEvent::Follow(life));
+        self.queue.push(self.now + 1, SimEvent::LookAtLeases(life));
         self.begin_serving(life);
     }
 
@@ -129,12 +129,12 @@ impl World {
         (0..self.setup.partitions).map(PartitionId).chain([CATALOG]).collect()
     }
 
-    fn control(&mut self, life: Life) -> Option<&mut Control> {
+    fn control(&mut self, life: ProcessId) -> Option<&mut Control> {
         self.process(life).map(|process| &mut process.control)
     }
 
     /// Asks one of those who believe to lead a partition.
-    fn ask_group(&mut self, life: Life, partition: PartitionId, asked: Asked, call: Call) {
+    fn ask_group(&mut self, life: ProcessId, partition: PartitionId, asked: Asked, call: Call) {
         let leaders = self.leaders(partition);
         let chosen = usize::try_from(self.random.below(leaders.len().max(1) as u64)).unwrap_or(0);
         let Some((_, to)) = leaders.get(chosen).copied() else { return };
@@ -145,9 +145,9 @@ impl World {
         let committed = self.checkers.committed.highest(partition);
         let Some(delay) = self.network.deliveries(life.node, to).first().copied() else { return };
         let asked = match asked {
-            Asked::Request(request) => Happening::Ask { to, partition, request: Box::new(request), asker },
+            Asked::Request(request) => SimEvent::Ask { to, partition, request: Box::new(request), asker },
             Asked::Question(question) => {
-                Happening::Question { to, partition, question: Box::new(question), committed, asker }
+                SimEvent::Question { to, partition, question: Box::new(question), committed, asker }
             }
         };
         self.queue.push(self.now + delay, asked);
@@ -156,8 +156,8 @@ impl World {
     /// A leader has an answer for another node.
     pub(crate) fn tell_node(
         &mut self,
-        (life, partition): (Life, PartitionId),
-        (asking, call): (Life, u64),
+        (life, partition): (ProcessId, PartitionId),
+        (asking, call): (ProcessId, u64),
         settled: Settled,
     ) -> Result<(), Violation> {
         let leases = match &settled {
@@ -176,13 +176,13 @@ impl World {
             self.checkers.grants.on_raised(partition, meta.epoch.lease);
         }
         if let Some(delay) = self.network.deliveries(life.node, asking.node).first() {
-            self.queue.push(self.now + delay, Happening::Told(asking, call, Box::new(settled)));
+            self.queue.push(self.now + delay, SimEvent::Told(asking, call, Box::new(settled)));
         }
         Ok(())
     }
 
     /// A node is told what came of its call.
-    pub(crate) fn told(&mut self, life: Life, call: u64, settled: Settled) -> Result<(), Violation> {
+    pub(crate) fn told(&mut self, life: ProcessId, call: u64, settled: Settled) -> Result<(), Violation> {
         let call = self.control(life).and_then(|control| control.calls.remove(&call));
         match (call, settled) {
             (Some(Call::Layout), Settled::Answer(Ok(answer))) => self.layout_told(life, answer),
@@ -227,7 +227,7 @@ impl World {
     }
 
     /// Whether this process leads a partition, as far as it knows.
-    fn leads(&mut self, life: Life, partition: PartitionId) -> bool {
+    fn leads(&mut self, life: ProcessId, partition: PartitionId) -> bool {
         self.resident(life, partition).is_some_and(|resident| resident.core.leads().is_some())
     }
 

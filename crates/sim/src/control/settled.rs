@@ -14,7 +14,7 @@ use server::partition::owner::Owner;
 
 use super::group;
 use crate::cluster::World;
-use crate::cluster::process::{CATALOG, HUB, Resident};
+use crate::cluster::process::{CATALOG, HUB, HostedReplica};
 use crate::violation::{Violation, require};
 
 impl World {
@@ -92,9 +92,9 @@ impl World {
             .map(|replica| (replica.node.0 - 1, replica.replica, committed))
             .collect();
         // A witness that is full takes no more until something is written again.
-        let is_whole = |resident: &Resident| resident.core.group().takes_commands();
-        let at = |resident: &Resident| if is_whole(resident) { resident.core.committed() } else { committed };
-        let of = |resident: &Resident| (resident.replica, at(resident));
+        let is_whole = |resident: &HostedReplica| resident.core.group().takes_commands();
+        let at = |resident: &HostedReplica| if is_whole(resident) { resident.core.committed() } else { committed };
+        let of = |resident: &HostedReplica| (resident.replica, at(resident));
         let here = self.nodes.iter().enumerate().filter_map(|(node, machine)| {
             let (replica, committed) = of(machine.process.as_ref()?.residents.get(&partition)?);
             Some((node as u64, replica, committed))

@@ -1,7 +1,7 @@
 //! In a cluster that has settled a node is drained; and while its replicas come back, a site is lost for good.
 //!
 //! NoSiteIsNeededOnTheWay: a group that can lose any site before a drain and after it can at every moment between.
-//! Not here: sites that come back (`breaking`).
+//! Not here: sites that come back (`fault_injection`).
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! What is harmed on the disks of a whole cluster. Most seeds have none of it.
 //!
-//! Not here: harming it (`control::harming`).
+//! Not here: harming it (`control::corruption`).
 
 use engine::id::PartitionId;
 use platform::fault::SimEntropy;

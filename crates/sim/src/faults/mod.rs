@@ -1,6 +1,6 @@
 //! What breaks in a run, and when: data, drawn from the seed before the run begins.
 //!
-//! Not here: breaking it (`cluster::breaking`). Each kind has its share; a run has a few of them,
+//! Not here: breaking it (`cluster::fault_injection`). Each kind has its share; a run has a few of them,
 //! so that a failing one can be understood.
 
 pub mod damage;

@@ -1,6 +1,6 @@
 //! What breaks in a whole cluster: nodes, sites, and whoever leads the catalog while a lease moves.
 //!
-//! Not here: breaking it (`cluster::breaking`).
+//! Not here: breaking it (`cluster::fault_injection`).
 
 use platform::fault::{Restart, SimEntropy};
 

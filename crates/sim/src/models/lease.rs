@@ -5,7 +5,7 @@
 
 /// An epoch, and whose it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Held<P> {
+pub struct OwnedEpoch<P> {
     /// Higher than any before.
     pub epoch: u64,
     /// Who has it.
@@ -16,9 +16,9 @@ pub struct Held<P> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Record<P> {
     /// What every partition has, or had.
-    pub granted: Held<P>,
+    pub granted: OwnedEpoch<P>,
     /// What partitions are told to have.
-    pub moving: Option<Held<P>>,
+    pub moving: Option<OwnedEpoch<P>>,
 }
 
 /// One change of a record.
@@ -36,7 +36,7 @@ pub enum Step<P> {
 
 impl<P: Clone + Eq> Record<P> {
     /// What partitions are to have.
-    pub fn given(&self) -> &Held<P> {
+    pub fn given(&self) -> &OwnedEpoch<P> {
         self.moving.as_ref().unwrap_or(&self.granted)
     }
 
@@ -51,7 +51,7 @@ impl<P: Clone + Eq> Record<P> {
             (Step::Grant, Some(moving)) => return Some(Self { granted: moving.clone(), moving: None }),
             (Step::Send(_) | Step::GiveUp | Step::Renew(_) | Step::Grant, _) => return None,
         };
-        let moving = Held { epoch: given.epoch.max(above) + 1, owner: owner.clone() };
+        let moving = OwnedEpoch { epoch: given.epoch.max(above) + 1, owner: owner.clone() };
         Some(Self { granted: self.granted.clone(), moving: Some(moving) })
     }
 
@@ -75,8 +75,8 @@ impl<P: Clone + Eq> Record<P> {
 mod tests {
     use super::*;
 
-    fn at(epoch: u64, owner: char) -> Held<char> {
-        Held { epoch, owner }
+    fn at(epoch: u64, owner: char) -> OwnedEpoch<char> {
+        OwnedEpoch { epoch, owner }
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use stateright::{Checker as _, Model, Property};
 
-use super::lease::{Held, Record, Step};
+use super::lease::{OwnedEpoch, Record, Step};
 
 type Site = u8;
 
@@ -19,14 +19,14 @@ const OWNERS: [Site; 2] = [WEST, EAST];
 const PARTITIONS: usize = 2;
 /// Higher ones are not looked at.
 const EPOCH_MAX: u64 = 7;
-const FIRST: Record<Site> = Record { granted: Held { epoch: 1, owner: WEST }, moving: None };
+const FIRST: Record<Site> = Record { granted: OwnedEpoch { epoch: 1, owner: WEST }, moving: None };
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct World {
     record: Record<Site>,
-    partitions: [Held<Site>; PARTITIONS],
+    partitions: [OwnedEpoch<Site>; PARTITIONS],
     /// What partitions were ever told to have: each may hear it at any time, and again.
-    told: Vec<Held<Site>>,
+    told: Vec<OwnedEpoch<Site>>,
     /// Whether two sites hear each other: of each, with the next.
     links: [bool; 3],
     is_restored: bool,
@@ -47,7 +47,7 @@ enum Action {
     Renew,
     Grant,
     /// A partition is told what it is to have.
-    Raise(usize, Held<Site>),
+    Raise(usize, OwnedEpoch<Site>),
     /// The catalog is as it was at first.
     Restore,
 }
@@ -76,7 +76,7 @@ impl World {
     fn is_behind(&self) -> bool {
         let given = self.record.given();
         let refuses =
-            |has: &Held<Site>| has.epoch > given.epoch || (has.epoch == given.epoch && has != given);
+            |has: &OwnedEpoch<Site>| has.epoch > given.epoch || (has.epoch == given.epoch && has != given);
         self.partitions.iter().any(refuses)
     }
 
@@ -90,7 +90,7 @@ impl World {
         Some(next)
     }
 
-    fn raise(&self, partition: usize, to: Held<Site>) -> Self {
+    fn raise(&self, partition: usize, to: OwnedEpoch<Site>) -> Self {
         let mut next = self.clone();
         if to.epoch > next.partitions[partition].epoch {
             next.partitions[partition] = to;
@@ -131,7 +131,7 @@ impl Model for Sites {
         actions.extend(OWNERS.map(Action::HandOver));
         actions.extend(OWNERS.map(Action::FailOver));
         actions.extend([Action::FailBack, Action::GiveUp, Action::Renew, Action::Grant, Action::Restore]);
-        let each = |held: &Held<Site>| [0, 1].map(|partition| Action::Raise(partition, *held));
+        let each = |held: &OwnedEpoch<Site>| [0, 1].map(|partition| Action::Raise(partition, *held));
         actions.extend(world.told.iter().flat_map(each));
     }
 
@@ -153,7 +153,7 @@ impl Model for Sites {
             Action::GiveUp => world.step(Step::GiveUp),
             Action::Renew if world.is_behind() => world.step(Step::Renew(world.highest())),
             Action::Grant => {
-                let has = |partition: &&Held<Site>| *partition == given;
+                let has = |partition: &&OwnedEpoch<Site>| *partition == given;
                 let have = world.partitions.iter().filter(has).count();
                 let wanted = if self.waits_for_all { PARTITIONS } else { 1 };
                 if have >= wanted { world.step(Step::Grant) } else { None }
@@ -193,7 +193,7 @@ impl Model for Sites {
                         }
                     }
                     let granted = now.record.granted;
-                    let has = |partition: &Held<Site>| *partition == granted;
+                    let has = |partition: &OwnedEpoch<Site>| *partition == granted;
                     now.record.moving.is_none()
                         && now.partitions.iter().all(has)
                         && now.hears(leader, granted.owner)

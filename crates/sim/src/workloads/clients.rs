@@ -19,10 +19,10 @@ use engine::time::Timestamp;
 use platform::fault::SimEntropy;
 use server::partition::messages::{QueryResult, Outcome, Query, Settled, Unavailable};
 
-use super::scripts::{self, Deed, Script};
+use super::scripts::{self, ClientOp, Script};
 use crate::cluster::World;
 use crate::cluster::process::Setup;
-use crate::cluster::queue::{Asker, Happening, MS};
+use crate::cluster::queue::{Asker, SimEvent, MS};
 use crate::entities::{self, Ledger};
 use crate::program;
 use crate::violation::{Violation, require};
@@ -37,7 +37,7 @@ struct Client {
     partition: PartitionId,
     at: usize,
     /// The call it waits for, and what it is.
-    call: Option<(u64, Deed)>,
+    call: Option<(u64, ClientOp)>,
     tries: u32,
     ended: bool,
 }
@@ -108,7 +108,7 @@ impl Clients {
     /// The orchestrations that were removed with all below them, once everybody has ended.
     pub fn removed(&self) -> impl Iterator<Item = &str> {
         // What one had begun before it was restarted is not its own any more.
-        let keeps_all = |client: &&Client| client.script.deeds.iter().all(|(_, deed)| *deed != Deed::Restart);
+        let keeps_all = |client: &&Client| client.script.deeds.iter().all(|(_, deed)| *deed != ClientOp::Restart);
         let removed = self.clients.iter().step_by(2).filter(|_| self.purging).filter(keeps_all);
         let names = removed.map(|client| client.script.instance.as_str());
         names.filter(|name| !EntityId::is_meant(name))
@@ -139,35 +139,35 @@ impl Clients {
 impl Client {
     /// How many signals it sends.
     fn signals(&self) -> u64 {
-        let signals = self.script.deeds.iter().filter(|(_, deed)| matches!(deed, Deed::Signal(_)));
+        let signals = self.script.deeds.iter().filter(|(_, deed)| matches!(deed, ClientOp::Signal(_)));
         u64::try_from(signals.count()).unwrap_or(0)
     }
 
     /// What it does next: its script, then looking until it has ended.
-    fn deed(&self, purges: bool) -> Deed {
+    fn deed(&self, purges: bool) -> ClientOp {
         match self.script.deeds.get(self.at) {
             Some((_, deed)) => deed.clone(),
-            None if purges => Deed::Purge,
-            None => Deed::Look,
+            None if purges => ClientOp::Purge,
+            None => ClientOp::Look,
         }
     }
 
-    fn request(&self, deed: &Deed) -> Option<RequestId> {
+    fn request(&self, deed: &ClientOp) -> Option<RequestId> {
         if !deed.is_named() {
             return None;
         }
         // As gateways do it: a start is known by its execution, and says only that it comes again.
-        if *deed == Deed::Start && self.script.known_by_execution {
+        if *deed == ClientOp::Start && self.script.known_by_execution {
             return (self.tries > 1).then(|| RequestId::of_start(&execution(&self.script.instance)));
         }
         let counter = u64::try_from(self.at).unwrap_or(0) + 1;
         Some(RequestId { source: self.script.instance.clone(), counter })
     }
 
-    fn command(&self, deed: &Deed) -> Option<Command> {
+    fn command(&self, deed: &ClientOp) -> Option<Command> {
         let (instance, request) = (self.script.instance.clone(), self.request(deed));
         Some(match deed {
-            Deed::Start => Command::StartOrchestration(StartOrchestration {
+            ClientOp::Start => Command::StartOrchestration(StartOrchestration {
                 execution: execution(&self.script.instance),
                 name: "program".to_owned(),
                 input: Some(program::input(&self.script.program)),
@@ -176,19 +176,19 @@ impl Client {
                 request,
                 ..StartOrchestration::default()
             }),
-            Deed::Raise { name, payload } => Command::RaiseEvent(RaiseEvent {
+            ClientOp::Raise { name, payload } => Command::RaiseEvent(RaiseEvent {
                 instance,
                 request,
                 name: name.clone(),
                 input: Some(payload.clone()),
             }),
-            Deed::Suspend => Command::Suspend(Suspend { instance, request, reason: None }),
-            Deed::Resume => Command::Resume(Resume { instance, request, reason: None }),
-            Deed::Terminate => {
+            ClientOp::Suspend => Command::Suspend(Suspend { instance, request, reason: None }),
+            ClientOp::Resume => Command::Resume(Resume { instance, request, reason: None }),
+            ClientOp::Terminate => {
                 Command::Terminate(Terminate { instance, request, output: None, recursive: true })
             }
-            Deed::Purge => Command::Purge(Purge { instance, request: None, recursive: true, only: None }),
-            Deed::Signal(number) => {
+            ClientOp::Purge => Command::Purge(Purge { instance, request: None, recursive: true, only: None }),
+            ClientOp::Signal(number) => {
                 let signaled = EntityOperationSignaled {
                     operation: "add".to_owned(),
                     input: Some(entities::addition("client", *number, &instance)),
@@ -200,13 +200,13 @@ impl Client {
                 Command::SignalEntity(SignalEntity { entity: instance, request, event })
             }
             // A repeat that comes late must not be answered by what was true at the first try.
-            Deed::Rewind => Command::Rewind(Rewind { instance, ..Rewind::default() }),
-            Deed::Restart => Command::Restart(Restart {
+            ClientOp::Rewind => Command::Rewind(Rewind { instance, ..Rewind::default() }),
+            ClientOp::Restart => Command::Restart(Restart {
                 execution: execution(&format!("{instance} anew")),
                 instance,
                 request,
             }),
-            Deed::Look | Deed::AwaitFailure | Deed::AwaitEnd | Deed::Await(_) => return None,
+            ClientOp::Look | ClientOp::AwaitFailure | ClientOp::AwaitEnd | ClientOp::Await(_) => return None,
         })
     }
 }
@@ -243,9 +243,9 @@ impl World {
         if client.call.is_some() {
             return Ok(());
         }
-        if let Deed::Await(other) = client.deed(purging) {
+        if let ClientOp::Await(other) = client.deed(purging) {
             client.at += usize::from(self.checkers.outcomes.has_started(&other));
-            self.queue.push(self.now + 5 * MS, Happening::Client(at));
+            self.queue.push(self.now + 5 * MS, SimEvent::Client(at));
             return Ok(());
         }
         self.clients.next_call += 1;
@@ -262,22 +262,22 @@ impl World {
         client.tries += 1;
         let (tries, partition) = (client.tries, client.partition);
         let (command, instance) = (client.command(deed), client.script.instance.clone());
-        let client_is_frail = client.script.deeds.iter().any(|(_, deed)| *deed == Deed::AwaitFailure);
+        let client_is_frail = client.script.deeds.iter().any(|(_, deed)| *deed == ClientOp::AwaitFailure);
         match deed {
-            Deed::Terminate => self.checkers.outcomes.on_termination(&instance),
-            Deed::Purge => self.checkers.outcomes.on_purge(&instance),
-            Deed::Start if client_is_frail => self.checkers.outcomes.on_frail(&instance),
-            Deed::Restart => self.checkers.outcomes.on_restart(&instance),
-            Deed::Rewind => drop(self.clients.mended.insert(instance.clone())),
-            Deed::Signal(_)
-            | Deed::Start
-            | Deed::Raise { .. }
-            | Deed::Suspend
-            | Deed::Resume
-            | Deed::Look
-            | Deed::AwaitFailure
-            | Deed::AwaitEnd
-            | Deed::Await(_) => {}
+            ClientOp::Terminate => self.checkers.outcomes.on_termination(&instance),
+            ClientOp::Purge => self.checkers.outcomes.on_purge(&instance),
+            ClientOp::Start if client_is_frail => self.checkers.outcomes.on_frail(&instance),
+            ClientOp::Restart => self.checkers.outcomes.on_restart(&instance),
+            ClientOp::Rewind => drop(self.clients.mended.insert(instance.clone())),
+            ClientOp::Signal(_)
+            | ClientOp::Start
+            | ClientOp::Raise { .. }
+            | ClientOp::Suspend
+            | ClientOp::Resume
+            | ClientOp::Look
+            | ClientOp::AwaitFailure
+            | ClientOp::AwaitEnd
+            | ClientOp::Await(_) => {}
         }
         if tries > 1 {
             self.marks.reach("client call repeated");
@@ -292,7 +292,7 @@ impl World {
         let led = leaders.get(chosen).map(|(_, node)| *node);
         let to = led.filter(|_| !self.clients.random.chance(100)).unwrap_or(anybody);
         self.trace.line(format_args!("{} call {call} to {to}: {instance} {deed:?}", self.now));
-        self.queue.push(self.now + PATIENCE, Happening::Impatient { call, tries });
+        self.queue.push(self.now + PATIENCE, SimEvent::Impatient { call, tries });
         let asker = Asker::Client(call);
         match command {
             Some(command) => {
@@ -301,7 +301,7 @@ impl World {
                 if twice {
                     self.marks.reach("client call delivered twice");
                 }
-                if let Deed::Raise { payload, .. } = deed
+                if let ClientOp::Raise { payload, .. } = deed
                     && !deed.is_named()
                 {
                     self.marks.reach("call that cannot be told from its repetition");
@@ -318,7 +318,7 @@ impl World {
                 let question = Box::new(question);
                 let delay = 50 + self.clients.random.below(MS);
                 let committed = self.checkers.committed.highest(partition);
-                let asked = Happening::Question { to, partition, question, committed, asker };
+                let asked = SimEvent::Question { to, partition, question, committed, asker };
                 self.queue.push(self.now + delay, asked);
                 Ok(())
             }
@@ -361,9 +361,9 @@ impl World {
             client.call = None;
             client.tries = 0;
             client.ended = ended && client.at >= client.script.deeds.len();
-            let stays = matches!(deed, Deed::AwaitFailure | Deed::AwaitEnd) && !ended;
+            let stays = matches!(deed, ClientOp::AwaitFailure | ClientOp::AwaitEnd) && !ended;
             client.at = (client.at + usize::from(!stays)).min(client.script.deeds.len());
-            self.queue.push(self.now + pause, Happening::Client(at));
+            self.queue.push(self.now + pause, SimEvent::Client(at));
         }
         Ok(())
     }
@@ -375,7 +375,7 @@ impl World {
     }
 
     /// `Some(ended)` where the answer is certain.
-    fn replied(&mut self, instance: &str, deed: &Deed, reply: &Reply) -> Result<Option<bool>, Violation> {
+    fn replied(&mut self, instance: &str, deed: &ClientOp, reply: &Reply) -> Result<Option<bool>, Violation> {
         self.trace.line(format_args!("{} {instance} {deed:?}: {reply:?}", self.now));
         match (deed, reply) {
             (_, Reply::Refused(Refusal::PayloadMissing)) => {
@@ -383,27 +383,27 @@ impl World {
                 // It is impatient soon enough, and brings everything again.
                 return Ok(None);
             }
-            (Deed::Start, Reply::Started { .. }) => {
+            (ClientOp::Start, Reply::Started { .. }) => {
                 self.checkers.outcomes.on_started(instance);
             }
-            (Deed::Start, other) => {
+            (ClientOp::Start, other) => {
                 require(false, "StartsOnce", || format!("start of {instance}: {other:?}"))?;
             }
-            (Deed::Suspend, Reply::Done) => self.marks.reach("instance suspended and resumed"),
-            (Deed::Terminate, Reply::Done) => self.marks.reach("instance terminated"),
-            (Deed::Rewind, reply) => {
+            (ClientOp::Suspend, Reply::Done) => self.marks.reach("instance suspended and resumed"),
+            (ClientOp::Terminate, Reply::Done) => self.marks.reach("instance terminated"),
+            (ClientOp::Rewind, reply) => {
                 self.checkers.outcomes.on_mended(instance);
                 if *reply == Reply::Done {
                     self.marks.reach("instance rewound");
                 }
             }
-            (Deed::Restart, Reply::Started { .. }) => self.marks.reach("instance restarted"),
-            (Deed::Purge, Reply::Purged { .. }) => {
+            (ClientOp::Restart, Reply::Started { .. }) => self.marks.reach("instance restarted"),
+            (ClientOp::Purge, Reply::Purged { .. }) => {
                 self.marks.reach("instance purged");
                 return Ok(Some(true));
             }
             (_, Reply::Refused(Refusal::InstanceNotFound)) => {
-                let purged = matches!(deed, Deed::Purge);
+                let purged = matches!(deed, ClientOp::Purge);
                 require(purged, "NothingAcknowledgedLost", || format!("{deed:?}: {instance} is gone"))?;
             }
             (_, _) => {}

@@ -2,14 +2,14 @@
 //! repeats until they are answered.
 //!
 //! - `clients`: the state of each client and what it calls next; [`scripts`]: drawn from the seed.
-//! - `bustle`: work beside theirs that does not stop; `errands`: what else is asked, on some seeds.
+//! - `background`: work beside theirs that does not stop; `auxiliary`: what else is asked, on some seeds.
 //!
 //! Not here: delivering calls (`cluster`).
 
-pub(crate) mod bustle;
+pub(crate) mod background;
 pub mod clients;
-mod errands;
+mod auxiliary;
 pub mod scripts;
 
 pub use clients::Clients;
-pub use errands::Errands;
+pub use auxiliary::AuxiliaryWorkloads;

@@ -17,7 +17,7 @@ use crate::{entities, program};
 
 /// One call of a script.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Deed {
+pub enum ClientOp {
     /// Create the instance.
     Start,
     /// Raise an event.
@@ -65,10 +65,10 @@ pub struct Script {
     /// Its start has no request id the first time.
     pub known_by_execution: bool,
     /// Pauses and calls.
-    pub deeds: Vec<(Micros, Deed)>,
+    pub deeds: Vec<(Micros, ClientOp)>,
 }
 
-impl Deed {
+impl ClientOp {
     /// Whether the call says which one it is. Without that, each delivery of it counts.
     pub fn is_named(&self) -> bool {
         !matches!(self, Self::Raise { name, .. } if name == UNNAMED)
@@ -103,7 +103,7 @@ fn ledgers(seed: u64) -> impl Iterator<Item = Script> {
     let random = SimEntropy::new(seed ^ LEDGERS_SEED);
     let script = move |number| {
         let signals = 1 + random.below(8);
-        let deeds = (1..=signals).map(|number| (random.below(30 * MS), Deed::Signal(number))).collect();
+        let deeds = (1..=signals).map(|number| (random.below(30 * MS), ClientOp::Signal(number))).collect();
         let instance = entities::ledger(number);
         Script { instance, deeds, ..Script::default() }
     };
@@ -197,24 +197,24 @@ fn script(
 ) -> Script {
     // Some are quick enough to come in the middle of a turn.
     let pause = || 100 + random.below(if random.chance(400) { 3 * MS } else { 60 * MS });
-    let mut deeds = vec![(random.below(100 * MS), Deed::Start)];
+    let mut deeds = vec![(random.below(100 * MS), ClientOp::Start)];
     for (number, word) in words.iter().enumerate() {
         let Some(name) = word.strip_prefix('e').filter(|name| *name != "z") else { continue };
         let payload = format!("{name} number {number}");
         events.entry(name.to_owned()).or_default().push(payload.clone());
         if let Some((_, target)) = name.split_once(':') {
-            deeds.push((pause(), Deed::Await(target.to_owned())));
+            deeds.push((pause(), ClientOp::Await(target.to_owned())));
         }
-        deeds.push((pause(), Deed::Raise { name: name.to_owned(), payload }));
+        deeds.push((pause(), ClientOp::Raise { name: name.to_owned(), payload }));
     }
     if random.chance(250) {
-        deeds.push((pause(), Deed::Suspend));
-        deeds.push((pause(), Deed::Resume));
+        deeds.push((pause(), ClientOp::Suspend));
+        deeds.push((pause(), ClientOp::Resume));
     }
     if ends_early {
-        deeds.push((pause(), Deed::Terminate));
+        deeds.push((pause(), ClientOp::Terminate));
     }
-    deeds.insert(1 + usize::try_from(random.below(deeds.len() as u64)).unwrap_or(0), (pause(), Deed::Look));
+    deeds.insert(1 + usize::try_from(random.below(deeds.len() as u64)).unwrap_or(0), (pause(), ClientOp::Look));
     let scheduled = random
         .chance(150)
         .then(|| Timestamp::new(EPOCH_SECONDS, 0).plus(Duration::from_micros(random.below(400 * MS))));
@@ -228,7 +228,7 @@ fn script(
 
 /// Some fail and are rewound, some begin anew, and some that are ended have descendants that would
 /// never end alone.
-fn lives(random: &SimEntropy, words: &mut Vec<String>, ends_early: bool, deeds: &mut Vec<(Micros, Deed)>) {
+fn lives(random: &SimEntropy, words: &mut Vec<String>, ends_early: bool, deeds: &mut Vec<(Micros, ClientOp)>) {
     let pause = || 100 + random.below(20 * MS);
     let hears = words.iter().any(|word| word.starts_with(['e', 'n']));
     // What is asked of ledgers a second time counts a second time.
@@ -243,12 +243,12 @@ fn lives(random: &SimEntropy, words: &mut Vec<String>, ends_early: bool, deeds: 
         0..2 if !counts => {
             let frail = if random.chance(500) { "r" } else { program::FRAIL_CHILD };
             words.push(frail.to_owned());
-            deeds.push((pause(), Deed::AwaitFailure));
-            deeds.push((pause(), Deed::Rewind));
+            deeds.push((pause(), ClientOp::AwaitFailure));
+            deeds.push((pause(), ClientOp::Rewind));
         }
         2..4 if !hears && !counts => {
-            deeds.push((pause(), Deed::AwaitEnd));
-            deeds.push((pause(), Deed::Restart));
+            deeds.push((pause(), ClientOp::AwaitEnd));
+            deeds.push((pause(), ClientOp::Restart));
         }
         _ => {}
     }

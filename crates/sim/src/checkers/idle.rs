@@ -12,9 +12,9 @@ use crate::violation::{Violation, require};
 
 /// Who has dozed, and in which term.
 #[derive(Debug, Default)]
-pub struct Dozing(BTreeSet<(PartitionId, u64, ReplicaId)>);
+pub struct IdleGroups(BTreeSet<(PartitionId, u64, ReplicaId)>);
 
-impl Dozing {
+impl IdleGroups {
     /// Something has happened to a replica.
     pub fn on_step(&mut self, partition: PartitionId, group: &Group) -> Result<(), Violation> {
         let term = group.term();

@@ -2,7 +2,7 @@
 //! not know of each other. MovesAreToldOnce: each step of a move is there once at most, and in the order of epochs.
 //!
 //! Not here: which news there are (`engine::catalog::news_of_lease`), and their way out of the feed
-//! (`cluster::couriers`).
+//! (`cluster::webhooks`).
 
 use std::collections::BTreeSet;
 

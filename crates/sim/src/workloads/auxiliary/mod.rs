@@ -2,12 +2,12 @@
 //! again. What they ask comes late, twice, and to whoever believes to lead.
 //!
 //! - `singletons`: programs contend for one; `retention`: ended instances are purged by their age
-//! - `reports`: a watcher says how the cluster is; `news`: the feed is told what became of the hub's lease
+//! - `reports`: a watcher says how the cluster is; `lease_events`: the feed is told what became of the hub's lease
 //! - `upgrade`: nodes are of older editions at first
 //!
 //! Each has few seeds, and draws of its own: all other runs are as without it. What must hold of one is in its file.
 
-mod news;
+mod lease_events;
 mod reports;
 mod retention;
 mod singletons;
@@ -25,7 +25,7 @@ use server::partition::messages::{QueryResult, Outcome, Query, Request, Settled}
 
 use crate::cluster::World;
 use crate::cluster::process::Setup;
-use crate::cluster::queue::{Asker, Happening, MS, Micros};
+use crate::cluster::queue::{Asker, SimEvent, MS, Micros};
 use crate::violation::Violation;
 
 /// One of so many seeds has each of them. In a whole cluster those that leave 1 have none: their catalog is halted.
@@ -39,7 +39,7 @@ const LATE: Micros = 400 * MS;
 
 /// See the file's header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Errand {
+enum AuxiliaryOp {
     Singletons,
     Retention,
     Reports,
@@ -47,7 +47,7 @@ enum Errand {
     Upgrade,
 }
 
-impl Errand {
+impl AuxiliaryOp {
     fn of(setup: &Setup) -> &'static [Self] {
         match (setup.seed % SEEDS, setup.sites) {
             (1, 0) => &[Self::Upgrade],
@@ -82,8 +82,8 @@ enum Call {
 
 /// The errands of a run.
 #[derive(Debug)]
-pub struct Errands {
-    drawn: &'static [Errand],
+pub struct AuxiliaryWorkloads {
+    drawn: &'static [AuxiliaryOp],
     random: SimEntropy,
     /// When there are no more rounds.
     until: Micros,
@@ -96,11 +96,11 @@ pub struct Errands {
     edition: u32,
 }
 
-impl Errands {
+impl AuxiliaryWorkloads {
     /// Those of a seed.
     pub fn new(setup: &Setup) -> Self {
         Self {
-            drawn: Errand::of(setup),
+            drawn: AuxiliaryOp::of(setup),
             random: SimEntropy::new(setup.seed ^ 0x6572_7261_6e64_7300),
             until: 0,
             calls: BTreeMap::new(),
@@ -120,7 +120,7 @@ impl Errands {
     fn asker(&mut self, call: Call) -> Asker {
         let number = self.number();
         self.calls.insert(number, call);
-        Asker::Errand(number)
+        Asker::AuxiliaryOp(number)
     }
 
     fn one_of<T: Copy>(&self, all: &[T]) -> Option<T> {
@@ -133,7 +133,7 @@ impl World {
     pub(crate) fn begin_errands(&mut self) {
         if !self.errands.drawn.is_empty() {
             self.errands.until = self.now + LASTS;
-            self.queue.push(self.now + EVERY / 2, Happening::Errands);
+            self.queue.push(self.now + EVERY / 2, SimEvent::Errands);
         }
     }
 
@@ -144,14 +144,14 @@ impl World {
         }
         for errand in self.errands.drawn {
             match errand {
-                Errand::Singletons => self.contend(),
-                Errand::Retention => self.look_for_old(),
-                Errand::Reports => self.report(),
-                Errand::News => self.look_for_news(),
-                Errand::Upgrade => self.upgrade(),
+                AuxiliaryOp::Singletons => self.contend(),
+                AuxiliaryOp::Retention => self.look_for_old(),
+                AuxiliaryOp::Reports => self.report(),
+                AuxiliaryOp::News => self.look_for_news(),
+                AuxiliaryOp::Upgrade => self.upgrade(),
             }
         }
-        self.queue.push(self.now + 1 + self.errands.random.below(EVERY), Happening::Errands);
+        self.queue.push(self.now + 1 + self.errands.random.below(EVERY), SimEvent::Errands);
     }
 
     /// Lets things happen until the last of them has arrived.
@@ -174,7 +174,7 @@ impl World {
         let Some((at, to)) = self.errand_way(partition, 50) else { return };
         let (question, asker) = (Box::new(question), self.errands.asker(call));
         let committed = self.checkers.committed.highest(partition);
-        self.queue.push(at, Happening::Question { to, partition, question, committed, asker });
+        self.queue.push(at, SimEvent::Question { to, partition, question, committed, asker });
     }
 
     /// A request that may come twice.
@@ -182,7 +182,7 @@ impl World {
         let asker = call.map_or(Asker::Onlooker, |call| self.errands.asker(call));
         for _ in 0..=u8::from(self.errands.random.chance(400)) {
             let Some((at, to)) = self.errand_way(partition, 250) else { return };
-            self.queue.push(at, Happening::Ask { to, partition, request: Box::new(request.clone()), asker });
+            self.queue.push(at, SimEvent::Ask { to, partition, request: Box::new(request.clone()), asker });
         }
     }
 
@@ -226,8 +226,8 @@ impl World {
     /// What they have left in the feeds, as the leaders have them.
     pub(crate) fn look_at_errands(&self) -> Result<(), Violation> {
         let look: fn(&[LifecycleEvent]) -> Result<(), Violation> = match self.errands.drawn {
-            drawn if drawn.contains(&Errand::Retention) => retention::look_at_feed,
-            drawn if drawn.contains(&Errand::News) => news::look_at_feed,
+            drawn if drawn.contains(&AuxiliaryOp::Retention) => retention::look_at_feed,
+            drawn if drawn.contains(&AuxiliaryOp::News) => lease_events::look_at_feed,
             _ => return Ok(()),
         };
         let rows = (0..self.setup.partitions).filter_map(|number| self.rows_at_leader(PartitionId(number)));

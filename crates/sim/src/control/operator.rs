@@ -23,7 +23,7 @@ use super::leases::site;
 use crate::cluster::World;
 use crate::cluster::leases::app;
 use crate::cluster::process::{CATALOG, HUB, Setup, node_id};
-use crate::cluster::queue::{Asker, Happening, MS};
+use crate::cluster::queue::{Asker, SimEvent, MS};
 use crate::violation::{Violation, require};
 
 /// How long a cluster may take to come up.
@@ -79,7 +79,7 @@ impl World {
     fn tell_catalog(&mut self, command: catalog::Command, asker: Asker) {
         let Some(to) = self.leader(CATALOG) else { return };
         let (at, request) = (self.soon(50, MS), Box::new(Request::Catalog(command)));
-        self.queue.push(at, Happening::Ask { to, partition: CATALOG, request, asker });
+        self.queue.push(at, SimEvent::Ask { to, partition: CATALOG, request, asker });
     }
 
     /// What whoever leads the catalog knows.

@@ -7,7 +7,7 @@ use engine::id::PartitionId;
 use server::partition::messages::{Event, Outcome, Query, Request, Settled, Ticket};
 
 use super::World;
-use super::queue::{Asker, Happening, Life, MS};
+use super::queue::{Asker, SimEvent, ProcessId, MS};
 use crate::violation::{Violation, require};
 
 impl World {
@@ -40,7 +40,7 @@ impl World {
         let ticket = match asker {
             Asker::Peer => None,
             Asker::Client(_)
-            | Asker::Errand(_)
+            | Asker::AuxiliaryOp(_)
             | Asker::Worker(_)
             | Asker::Courier
             | Asker::Ticker
@@ -55,7 +55,7 @@ impl World {
         Ok(())
     }
 
-    fn heard(&mut self, life: Life, partition: PartitionId, ticket: Option<Ticket>, committed: u64) {
+    fn heard(&mut self, life: ProcessId, partition: PartitionId, ticket: Option<Ticket>, committed: u64) {
         if let (Some(resident), Some(ticket)) = (self.resident(life, partition), ticket) {
             resident.heard(ticket, committed);
         }
@@ -83,14 +83,14 @@ impl World {
         for (_, to) in self.leaders(partition).into_iter().rev().skip(1) {
             self.marks.reach("leader asked after another was elected");
             let (question, asker) = (Box::new(Query::Counts), Asker::Onlooker);
-            let asked = Happening::Question { to, partition, question, committed, asker };
+            let asked = SimEvent::Question { to, partition, question, committed, asker };
             self.queue.push(self.now + MS / 2, asked);
         }
     }
 
     pub(super) fn settled(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         ticket: Ticket,
         settled: Settled,
@@ -117,7 +117,7 @@ impl World {
                 Ok(())
             }
             (Some(Asker::Client(call)), settled) => self.answered(call, settled),
-            (Some(Asker::Errand(call)), settled) => self.errand_heard(call, settled),
+            (Some(Asker::AuxiliaryOp(call)), settled) => self.errand_heard(call, settled),
             (Some(Asker::Node(asking, call)), settled) => {
                 self.tell_node((life, partition), (asking, call), settled)
             }

@@ -16,7 +16,7 @@ use server::partition::replica::MembersWanted;
 use super::{Asked, Call, group};
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, LogWriter, Process, StartError, node_id};
-use crate::cluster::queue::{Happening, Life, MS};
+use crate::cluster::queue::{SimEvent, ProcessId, MS};
 use crate::violation::{Violation, require};
 
 /// After so long others take a silent node's place.
@@ -28,9 +28,9 @@ const UNHEARD_ROUNDS: u64 = 4;
 
 impl World {
     /// A node asks what the catalog says.
-    pub(crate) fn follow(&mut self, life: Life) -> Result<(), Violation> {
+    pub(crate) fn follow(&mut self, life: ProcessId) -> Result<(), Violation> {
         let at = self.soon(FOLLOW_EVERY / 2, FOLLOW_EVERY);
-        self.queue.push(at, Happening::Follow(life));
+        self.queue.push(at, SimEvent::Follow(life));
         self.scrub(life);
         let hubs = [group(CATALOG).0, HUB].map(|hub| Query::Placements { hub, name: None });
         let questions = [Query::Nodes, Query::Hubs].into_iter().chain(hubs);
@@ -44,7 +44,7 @@ impl World {
     }
 
     /// One more round has begun. Where the catalog stays unheard, a node goes by what it said to an earlier process.
-    fn open_as_kept(&mut self, life: Life) -> Result<(), Violation> {
+    fn open_as_kept(&mut self, life: ProcessId) -> Result<(), Violation> {
         let Some(control) = self.control(life) else { return Ok(()) };
         control.rounds += 1;
         let is_due = control.rounds == UNHEARD_ROUNDS && control.layout.nodes.is_empty();
@@ -70,7 +70,7 @@ impl World {
     }
 
     /// A part of the layout is here; with the last one, it is followed.
-    pub(super) fn layout_told(&mut self, life: Life, answer: QueryResult) -> Result<(), Violation> {
+    pub(super) fn layout_told(&mut self, life: ProcessId, answer: QueryResult) -> Result<(), Violation> {
         let (now, mut heard) = (self.monotonic(life.node), BTreeSet::from_iter(self.heard_by(life.node)));
         if let Some(failed) = self.runs_failed() {
             heard.remove(&node_id(failed));
@@ -100,7 +100,7 @@ impl World {
         self.become_as(life, &layout)
     }
 
-    fn become_as(&mut self, life: Life, layout: &Layout) -> Result<(), Violation> {
+    fn become_as(&mut self, life: ProcessId, layout: &Layout) -> Result<(), Violation> {
         for partition in self.groups() {
             let is_closed = self.process(life).is_some_and(|process| process.closed.contains_key(&partition));
             if is_closed || self.resident(life, partition).is_some() {
@@ -140,7 +140,7 @@ impl World {
 
     pub(super) fn seat(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         seated: &server::node::cluster::reconciler::ReplicaSpec,
     ) -> Result<(), Violation> {
@@ -181,7 +181,7 @@ impl World {
     /// A replica that is to be elsewhere goes, once its group has no part for it any more.
     pub(super) fn leave(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         members: &Membership,
         following: &ReplicationProgress,
@@ -201,7 +201,7 @@ impl World {
     }
 
     /// A replica has no part in its group any more.
-    pub(super) fn remove(&mut self, life: Life, (partition, replica): (PartitionId, u64)) {
+    pub(super) fn remove(&mut self, life: ProcessId, (partition, replica): (PartitionId, u64)) {
         let Some(machine) = self.nodes.get_mut(life.node) else { return };
         let disk = machine.disk.clone();
         // The log thread takes one thing after the other: this waits until it has time.

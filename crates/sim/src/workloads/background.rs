@@ -7,7 +7,7 @@ use engine::id::{InstanceId, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
 
 use crate::cluster::World;
-use crate::cluster::queue::{Asker, Happening, MS, Micros};
+use crate::cluster::queue::{Asker, SimEvent, MS, Micros};
 use crate::program;
 
 /// Less than what is lost waits before it is sent again.
@@ -19,7 +19,7 @@ impl World {
     /// Lets it begin, on some seeds.
     pub(crate) fn begin_bustle(&mut self) {
         if self.setup.seed % SEEDS == 2 {
-            self.queue.push(self.now + EVERY, Happening::Bustle);
+            self.queue.push(self.now + EVERY, SimEvent::Bustle);
         }
     }
 
@@ -36,7 +36,7 @@ impl World {
         if self.healed {
             self.marks.reach("work keeps coming in peace");
         }
-        self.queue.push(now + EVERY, Happening::Bustle);
+        self.queue.push(now + EVERY, SimEvent::Bustle);
     }
 
     /// Whoever leads a partition is asked once to start an orchestration with this program.

@@ -15,8 +15,8 @@ use server::events::sender::{WebhookSender, Outcome, Step, Terms};
 use server::partition::messages::{QueryResult, Event, Query, Request, Settled, Ticket};
 
 use super::World;
-use super::process::Resident;
-use super::queue::{Asker, Happening, Life, MS, Micros};
+use super::process::HostedReplica;
+use super::queue::{Asker, SimEvent, ProcessId, MS, Micros};
 use crate::violation::Violation;
 
 /// The one subscription.
@@ -30,7 +30,7 @@ const RETRY_FOR: Duration = Duration::from_secs(600);
 
 /// A leader's courier.
 #[derive(Debug)]
-pub struct Played {
+pub struct ModelledSender {
     /// `None` until it is known where it goes on.
     courier: Option<WebhookSender>,
     /// A step is on its way, or its answer.
@@ -42,7 +42,7 @@ pub struct Played {
 /// What became of a post, on its way back.
 #[derive(Debug)]
 pub struct Posted {
-    life: Life,
+    life: ProcessId,
     partition: PartitionId,
     since: Micros,
     outcome: Outcome,
@@ -57,24 +57,24 @@ impl Posted {
 
 impl World {
     /// Leadership began: the feed is configured, and its courier begins.
-    pub(super) fn begin_courier(&mut self, life: Life, partition: PartitionId) {
+    pub(super) fn begin_courier(&mut self, life: ProcessId, partition: PartitionId) {
         self.configure_feed(life, partition);
         let since = self.now;
         if let Some(resident) = self.resident(life, partition) {
-            resident.courier = Some(Played { courier: None, is_busy: false, since });
+            resident.courier = Some(ModelledSender { courier: None, is_busy: false, since });
         }
         self.wake_courier(life, partition, 5 * MS);
     }
 
-    fn configure_feed(&mut self, life: Life, partition: PartitionId) {
+    fn configure_feed(&mut self, life: ProcessId, partition: PartitionId) {
         let configure = ConfigureFeed { keep: KEEP, subscriptions: vec![SUBSCRIPTION.to_owned()] };
         let request = Box::new(Request::Partition(Command::ConfigureFeed(configure)));
         let at = self.soon(50, MS);
-        self.queue.push(at, Happening::Ask { to: life.node, partition, request, asker: Asker::Peer });
+        self.queue.push(at, SimEvent::Ask { to: life.node, partition, request, asker: Asker::Peer });
     }
 
     /// The feed has grown.
-    pub(super) fn feed_grew(&mut self, life: Life, partition: PartitionId, by: Growth) {
+    pub(super) fn feed_grew(&mut self, life: ProcessId, partition: PartitionId, by: Growth) {
         let Some(played) = self.resident(life, partition).and_then(|resident| resident.courier.as_mut())
         else {
             return;
@@ -85,20 +85,20 @@ impl World {
         self.wake_courier(life, partition, MS);
     }
 
-    fn wake_courier(&mut self, life: Life, partition: PartitionId, spread: u64) {
+    fn wake_courier(&mut self, life: ProcessId, partition: PartitionId, spread: u64) {
         let at = self.soon(50, spread);
         let played = self.resident(life, partition).and_then(|resident| resident.courier.as_mut());
         if let Some(played) = played.filter(|played| !played.is_busy) {
             played.is_busy = true;
             let since = played.since;
-            self.queue.push(at, Happening::Courier(life, partition, since));
+            self.queue.push(at, SimEvent::Courier(life, partition, since));
         }
     }
 
     /// The courier does its next thing.
     pub(super) fn courier(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         since: Micros,
     ) -> Result<(), Violation> {
@@ -134,7 +134,7 @@ impl World {
 
     fn courier_asks(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         question: Query,
     ) -> Result<(), Violation> {
@@ -144,7 +144,7 @@ impl World {
     }
 
     /// What the courier asked for is there, or is not to be had.
-    pub(super) fn courier_heard(&mut self, life: Life, partition: PartitionId, settled: Settled) {
+    pub(super) fn courier_heard(&mut self, life: ProcessId, partition: PartitionId, settled: Settled) {
         let now = Duration::from_micros(self.now);
         let played = self.resident(life, partition).and_then(|resident| resident.courier.as_mut());
         let Some(played) = played else { return };
@@ -171,7 +171,7 @@ impl World {
     /// and whoever posted may be gone by then.
     fn post(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         events: &[LifecycleEvent],
     ) -> Result<(), Violation> {
@@ -194,7 +194,7 @@ impl World {
         if let Some(played) = played {
             played.is_busy = true;
             let since = played.since;
-            self.queue.push(at, Happening::Posted(Posted { life, partition, since, outcome }));
+            self.queue.push(at, SimEvent::Posted(Posted { life, partition, since, outcome }));
         }
         Ok(())
     }
@@ -231,7 +231,7 @@ impl World {
             let resend = ResendEvents { subscription: SUBSCRIPTION.to_owned(), ..ResendEvents::default() };
             let request = Box::new(Request::Partition(Command::ResendEvents(resend)));
             let at = self.soon(50, MS);
-            self.queue.push(at, Happening::Ask { to, partition, request, asker: Asker::Peer });
+            self.queue.push(at, SimEvent::Ask { to, partition, request, asker: Asker::Peer });
         }
         any
     }
@@ -266,7 +266,7 @@ impl World {
     }
 }
 
-impl Resident {
+impl HostedReplica {
     /// A ticket for the courier, which does nothing else until it has heard.
     fn asked_by_courier(&mut self) -> Ticket {
         if let Some(played) = &mut self.courier {

@@ -12,7 +12,7 @@ use server::partition::messages::{LogOutput, Request};
 use server::peers::edition::Agreed;
 use storage::Record;
 
-use super::Errand;
+use super::AuxiliaryOp;
 use crate::cluster::World;
 use crate::cluster::process::Setup;
 use crate::violation::{Violation, require};
@@ -31,7 +31,7 @@ fn since(command: &Command) -> u32 {
 impl Setup {
     /// What a process that starts takes all nodes to know.
     pub fn first_edition(&self) -> Agreed {
-        if Errand::of(self).contains(&Errand::Upgrade) { Agreed::not_yet() } else { Agreed::default() }
+        if AuxiliaryOp::of(self).contains(&AuxiliaryOp::Upgrade) { Agreed::not_yet() } else { Agreed::default() }
     }
 }
 

@@ -1,14 +1,14 @@
 //! A node is lost with its disk; or its disk lies, and it comes back with less than it had acknowledged.
 //!
 //! Either happens only where the others can do without it. Not here: making a damaged
-//! replica anew where it is (`control::mending`); a node whose disk has lied is lost, and removed.
+//! replica anew where it is (`control::repair`); a node whose disk has lied is lost, and removed.
 
 use engine::id::PartitionId;
 use platform::fault::Restart;
 
 use super::World;
-use super::process::{CATALOG, Resident};
-use super::queue::Happening;
+use super::process::{CATALOG, HostedReplica};
+use super::queue::SimEvent;
 use crate::violation::Violation;
 
 impl World {
@@ -33,7 +33,7 @@ impl World {
     }
 
     /// Whether a group has a majority without one more voter, as far as this replica of it knows.
-    fn can_lose_another(&self, resident: &Resident) -> bool {
+    fn can_lose_another(&self, resident: &HostedReplica) -> bool {
         let members = resident.core.group().settled_members();
         let nodes = members.members().into_iter().filter_map(|member| resident.node_of(member.0));
         let lost = nodes.filter(|node| self.lost.contains(node)).count();
@@ -96,7 +96,7 @@ impl World {
             self.marks.reach("node back whose disk had lied");
             self.checkers.elections.on_lied();
             self.lost.remove(&node);
-            self.queue.push(self.now, Happening::Start(node));
+            self.queue.push(self.now, SimEvent::Start(node));
         }
         Ok(())
     }

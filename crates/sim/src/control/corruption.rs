@@ -2,7 +2,7 @@
 //!
 //! Among other faults one node is harmed, where the others can do without it. Several are harmed only once a cluster has
 //! settled, step by step, since one more accident then would be more than is promised (`FAULTS.md`). Not here: what the
-//! nodes do about it (`mending`).
+//! nodes do about it (`repair`).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use storage::{Wal, Recovered, Roster};
 
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, LOG, log_options, place_of, tables_path};
-use crate::cluster::queue::{Happening, Life, MS, Micros};
+use crate::cluster::queue::{SimEvent, ProcessId, MS, Micros};
 use crate::faults::damage::{One, Rot, Several};
 use crate::violation::Violation;
 
@@ -52,7 +52,7 @@ impl World {
             }
         };
         if !has_rotted {
-            self.queue.push(self.now + AGAIN, Happening::Fault(number));
+            self.queue.push(self.now + AGAIN, SimEvent::Fault(number));
         }
         None
     }
@@ -76,7 +76,7 @@ impl World {
 
     /// A process is about to write to its log. One whose log has failed may remove the rows of replicas that have left,
     /// and cannot note that: it counts as harmed.
-    pub(crate) fn fail_log_if_due(&mut self, life: Life) {
+    pub(crate) fn fail_log_if_due(&mut self, life: ProcessId) {
         let is_due = self.log_fails == Some(life.node) && self.life(life.node) == Some(life);
         let Some(machine) = self.nodes.get(life.node).filter(|_| is_due) else { return };
         machine.disk.fail_syncs(1);

@@ -13,7 +13,7 @@ use server::partition::messages::Event;
 
 use super::World;
 use super::process::{LOG, node_id};
-use super::queue::{Happening, MS, Micros};
+use super::queue::{SimEvent, MS, Micros};
 use crate::faults::{Death, Fault};
 use crate::violation::Violation;
 
@@ -84,7 +84,7 @@ impl World {
                 return Ok(());
             }
         };
-        self.queue.push(self.now + ends_after, Happening::FaultEnds(number));
+        self.queue.push(self.now + ends_after, SimEvent::FaultEnds(number));
         Ok(())
     }
 
@@ -236,7 +236,7 @@ impl World {
         machine.die(how);
         self.trace.line(format_args!("{} node {node} died: {how:?}", self.now));
         let at = self.soon(10 * MS, 150 * MS) + late;
-        self.queue.push(at, Happening::Start(node));
+        self.queue.push(at, SimEvent::Start(node));
         self.notice(node, None);
     }
 
@@ -294,7 +294,7 @@ impl World {
         self.clients.look_again(purging);
         for client in 0..self.clients.len() {
             let at = self.soon(MS, 50 * MS);
-            self.queue.push(at, Happening::Client(client));
+            self.queue.push(at, SimEvent::Client(client));
         }
     }
 

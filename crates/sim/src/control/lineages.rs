@@ -13,7 +13,7 @@ use platform::fault::Restart;
 
 use crate::cluster::World;
 use crate::cluster::process::node_id;
-use crate::cluster::queue::Life;
+use crate::cluster::queue::ProcessId;
 use crate::violation::{Violation, require};
 
 const GROUP: Group = (HubId(2), PartitionId(0));
@@ -41,7 +41,7 @@ impl World {
     }
 
     /// A process is asked whether it is over, at this time of its clock; a seed that did not know keeps it.
-    pub(super) fn ask_whether_over(&mut self, life: Life, now: Duration) {
+    pub(super) fn ask_whether_over(&mut self, life: ProcessId, now: Duration) {
         let Some(ending) = self.ending.as_mut().filter(|it| it.without != life.node) else { return };
         let Some(machine) = self.nodes.get_mut(life.node) else { return };
         let Some(control) = machine.process(life).map(|process| &mut process.control) else { return };
@@ -61,7 +61,7 @@ impl World {
     }
 
     /// See the file's header.
-    pub(super) fn look_at_history(&mut self, life: Life, now: Duration) -> Result<(), Violation> {
+    pub(super) fn look_at_history(&mut self, life: ProcessId, now: Duration) -> Result<(), Violation> {
         let process = self.nodes.get_mut(life.node).and_then(|machine| machine.process(life));
         let (Some(ending), Some(process)) = (&self.ending, process) else { return Ok(()) };
         let lease = &process.control.lease;

@@ -18,7 +18,7 @@ use storage::{Applied, Error, Tables};
 use super::World;
 use super::feeding::group_on;
 use super::process::{tables_options, tables_path};
-use super::queue::{Happening, Life, MS};
+use super::queue::{SimEvent, ProcessId, MS};
 use crate::violation::Violation;
 
 /// How long a leader waits before it sends the rows again.
@@ -39,7 +39,7 @@ impl World {
     /// A leader says who needs its rows.
     pub(super) fn carry(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         behind: &[u64],
     ) -> Result<(), Violation> {
@@ -63,7 +63,7 @@ impl World {
             };
             for delay in self.network.deliveries(life.node, to) {
                 let (at, to) = (now + delay + self.random.below(20 * MS), (to, *replica));
-                self.queue.push(at, Happening::Rows { to, partition, carried: Arc::clone(&carried) });
+                self.queue.push(at, SimEvent::Rows { to, partition, carried: Arc::clone(&carried) });
             }
         }
         Ok(())
@@ -81,7 +81,7 @@ impl World {
         let disk = machine.disk.clone();
         let Some(process) = machine.process(life) else { return Ok(()) };
         // Others lie there already, or have just come to count and not yet taken their place.
-        let is_taken = |resident: &super::process::Resident| {
+        let is_taken = |resident: &super::process::HostedReplica| {
             resident.core.is_replaced() || resident.outputs.replaced.is_some()
         };
         if process
@@ -113,7 +113,7 @@ impl World {
     }
 
     /// The rows count from now on: their file takes the place of this replica's.
-    pub(super) fn replace(&mut self, life: Life, partition: PartitionId) {
+    pub(super) fn replace(&mut self, life: ProcessId, partition: PartitionId) {
         self.marks.reach("rows of another replica took the place of a log");
         let Some(machine) = self.nodes.get(life.node) else { return };
         if snapshot::adopt(&machine.disk, &tables_path(partition)).is_err() {
@@ -126,7 +126,7 @@ impl World {
 }
 
 fn taken(
-    resident: &mut super::process::Resident,
+    resident: &mut super::process::HostedReplica,
     replica: u64,
     begun: impl FnOnce(&replication::Group, u64),
 ) -> Result<Option<Carried>, Halt> {

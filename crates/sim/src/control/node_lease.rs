@@ -14,7 +14,7 @@ use server::node::cluster::node_lease::now;
 
 use crate::cluster::World;
 use crate::cluster::process::node_id;
-use crate::cluster::queue::{Happening, Life, MS, Micros};
+use crate::cluster::queue::{SimEvent, ProcessId, MS, Micros};
 use crate::violation::Violation;
 
 /// How long a node serves without the seeds.
@@ -28,14 +28,14 @@ const MARGIN: Duration = Duration::from_millis(10);
 
 impl World {
     /// A process begins: as a seed it knows nothing of what it granted before.
-    pub(super) fn begin_serving(&mut self, life: Life) {
+    pub(super) fn begin_serving(&mut self, life: ProcessId) {
         let began = self.lease_clock(life.node);
         let kept = self.nodes.get(life.node).map(|machine| machine.lineages.clone()).unwrap_or_default();
         if let Some(control) = self.control(life) {
             let length = Duration::from_micros(LEASE);
             control.seed = Some(Seed::new((length, length), kept, began));
         }
-        self.queue.push(self.now + 1, Happening::AskForLease(life));
+        self.queue.push(self.now + 1, SimEvent::AskForLease(life));
     }
 
     /// The time by which a node counts leases.
@@ -48,7 +48,7 @@ impl World {
     }
 
     /// The catalog says who the seeds are.
-    pub(super) fn know_seeds(&mut self, life: Life, seeds: BTreeSet<NodeId>) {
+    pub(super) fn know_seeds(&mut self, life: ProcessId, seeds: BTreeSet<NodeId>) {
         self.checkers.serving.on_known(life, &seeds, self.now);
         if let Some(control) = self.control(life) {
             control.lease.know(seeds);
@@ -56,20 +56,20 @@ impl World {
     }
 
     /// A node asks every seed.
-    pub(crate) fn ask_for_lease(&mut self, life: Life) -> Result<(), Violation> {
+    pub(crate) fn ask_for_lease(&mut self, life: ProcessId) -> Result<(), Violation> {
         let at = self.soon(RENEW_EVERY / 2, RENEW_EVERY);
         let asked = self.lease_clock(life.node);
         let Some(process) = self.process(life) else { return Ok(()) };
         let lasts = process.serving.lasts();
         let had = std::mem::replace(&mut process.control.served, lasts);
         let (seeds, mark) = (process.control.lease.seeds().clone(), process.control.lease.mark());
-        self.queue.push(at, Happening::AskForLease(life));
+        self.queue.push(at, SimEvent::AskForLease(life));
         if had && !lasts {
             self.marks.reach("node serves nobody for want of seeds");
         }
         for seed in (0..self.nodes.len()).filter(|node| seeds.contains(&node_id(*node))) {
             for delay in self.between(life.node, seed) {
-                self.queue.push(self.now + delay, Happening::LeaseAsked { seed, by: life, asked, mark });
+                self.queue.push(self.now + delay, SimEvent::LeaseAsked { seed, by: life, asked, mark });
             }
         }
         self.ask_whether_over(life, asked);
@@ -78,7 +78,7 @@ impl World {
     }
 
     /// If a node heard of nobody any more, it would serve until its lease ends by its own clock, which shows `now`.
-    fn look_at_lease(&mut self, life: Life, now: Duration) -> Result<(), Violation> {
+    fn look_at_lease(&mut self, life: ProcessId, now: Duration) -> Result<(), Violation> {
         let Some(until) = self.control(life).map(|control| control.lease.until()) else { return Ok(()) };
         let left = u64::try_from(until.saturating_sub(now).as_micros()).unwrap_or(0);
         let Some(machine) = self.nodes.get(life.node).filter(|_| left > 0) else { return Ok(()) };
@@ -90,7 +90,7 @@ impl World {
     }
 
     /// A seed is asked; it says yes if it knows that it is one.
-    pub(crate) fn lease_asked(&mut self, seed: usize, by: Life, (asked, mark): (Duration, u64)) {
+    pub(crate) fn lease_asked(&mut self, seed: usize, by: ProcessId, (asked, mark): (Duration, u64)) {
         let Some(life) = self.life(seed) else { return };
         let Some(control) = self.control(life) else { return };
         let is_seed = control.lease.seeds().contains(&node_id(seed));
@@ -102,14 +102,14 @@ impl World {
         self.checkers.serving.on_granted(by, node_id(seed), self.now + machine.takes(LEASE));
         for delay in self.between(seed, by.node) {
             let grant = grant.clone();
-            self.queue.push(self.now + delay, Happening::LeaseGranted { to: by, seed, asked, grant, wall });
+            self.queue.push(self.now + delay, SimEvent::LeaseGranted { to: by, seed, asked, grant, wall });
         }
     }
 
     /// A node hears that a seed lets it serve.
     pub(crate) fn lease_granted(
         &mut self,
-        to: Life,
+        to: ProcessId,
         seed: usize,
         (asked, wall): (Duration, Duration),
         grant: &Grant,

@@ -1,6 +1,6 @@
 //! One replica is gone and another is in doubt, so nobody leads until a person ends that doubt.
 //!
-//! Not here: tails that have rotted (`cluster::breaking`). With those the person would lose something.
+//! Not here: tails that have rotted (`cluster::fault_injection`). With those the person would lose something.
 
 use std::path::Path;
 use std::sync::Arc;

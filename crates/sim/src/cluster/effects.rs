@@ -10,7 +10,7 @@ use server::partition::messages::{Event, Perform, Request};
 
 use super::World;
 use super::process::CATALOG;
-use super::queue::{Asker, HandOut, Happening, Life, MS};
+use super::queue::{Asker, HandOut, SimEvent, ProcessId, MS};
 use crate::violation::Violation;
 
 /// How long a worker may be silent.
@@ -19,7 +19,7 @@ const PATIENCE: u64 = 400 * MS;
 impl World {
     pub(super) fn perform(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         perform: Perform,
     ) -> Result<(), Violation> {
@@ -63,7 +63,7 @@ impl World {
             }
             Perform::Leading(_) if partition == CATALOG => {}
             Perform::Leading(_) => {
-                self.queue.push(self.now, Happening::TellWanted(life, partition));
+                self.queue.push(self.now, SimEvent::TellWanted(life, partition));
                 self.begin_courier(life, partition);
                 self.begin_ticker(life, partition);
             }
@@ -79,7 +79,7 @@ impl World {
     }
 
     /// Something leaves a partition that can be seen outside.
-    pub(super) fn serves(&mut self, life: Life, partition: PartitionId, what: &str) -> Result<(), Violation> {
+    pub(super) fn serves(&mut self, life: ProcessId, partition: PartitionId, what: &str) -> Result<(), Violation> {
         if self.setup.sites == 0 || partition == CATALOG {
             return Ok(());
         }
@@ -89,17 +89,17 @@ impl World {
         self.checkers.serving.on_served(life, what, self.now)
     }
 
-    fn offer(&mut self, life: Life, partition: PartitionId, work: Work) {
+    fn offer(&mut self, life: ProcessId, partition: PartitionId, work: Work) {
         let at = self.soon(20, MS);
         let Some(resident) = self.resident(life, partition) else { return };
         if resident.out.contains_key(&work) {
             return;
         }
         resident.out.insert(work.clone(), 1);
-        self.queue.push(at, Happening::HandOut(HandOut { life, partition, work, generation: 1 }));
+        self.queue.push(at, SimEvent::HandOut(HandOut { life, partition, work, generation: 1 }));
     }
 
-    fn ended(&mut self, life: Life, partition: PartitionId, work: &Work, ended: Ended) {
+    fn ended(&mut self, life: ProcessId, partition: PartitionId, work: &Work, ended: Ended) {
         let Some(resident) = self.resident(life, partition) else { return };
         match ended {
             Ended::Accepted => drop(resident.out.remove(work)),
@@ -115,7 +115,7 @@ impl World {
         let request = Box::new(Request::Partition(command));
         let is_slow = crate::entities::locks_race(self.setup.seed) && !self.healed && self.random.chance(200);
         let at = self.soon(50, if is_slow { 50 * MS } else { MS });
-        self.queue.push(at, Happening::Ask { to: node, partition: to, request, asker: Asker::Peer });
+        self.queue.push(at, SimEvent::Ask { to: node, partition: to, request, asker: Asker::Peer });
     }
 
     /// A worker has a free slot: builds the work as it stands now and hands it out.
@@ -131,7 +131,7 @@ impl World {
             return Ok(());
         }
         if !resident.core.may_hand_out(work) {
-            self.queue.push(now + 5 * MS, Happening::HandOut(hand_out.clone()));
+            self.queue.push(now + 5 * MS, SimEvent::HandOut(hand_out.clone()));
             return Ok(());
         }
         let item = match resident.core.build(work, stamp) {
@@ -150,7 +150,7 @@ impl World {
                 self.marks.reach("activity ran ahead of its turn");
             }
         }
-        self.queue.push(now + PATIENCE, Happening::Overdue(hand_out.clone()));
+        self.queue.push(now + PATIENCE, SimEvent::Overdue(hand_out.clone()));
         let twice = !self.healed && self.random.chance(40);
         if twice {
             self.marks.reach("work item handed out twice");

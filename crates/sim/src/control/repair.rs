@@ -1,7 +1,7 @@
 //! A node finds damage in its replicas and has them replaced, or lets them begin blank.
 //!
 //! Only a node whose disk was harmed may find any: on others it ends the run. Not here: deciding
-//! (`server::node::cluster`: `mending`, `scrubber`, `suspects`), and doing harm (`harming`).
+//! (`server::node::cluster`: `repair`, `scrubber`, `suspects`), and doing harm (`corruption`).
 
 use bytes::Bytes;
 use engine::catalog;
@@ -19,12 +19,12 @@ use storage::GroupKey;
 use super::{Asked, Call, group};
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, key_of, node_id, tables_path};
-use crate::cluster::queue::Life;
+use crate::cluster::queue::ProcessId;
 use crate::violation::Violation;
 
 impl World {
     /// A replica halts; whether it may, and its process goes on without it.
-    pub(crate) fn goes_on_without(&mut self, life: Life, partition: PartitionId, why: &Halt) -> bool {
+    pub(crate) fn goes_on_without(&mut self, life: ProcessId, partition: PartitionId, why: &Halt) -> bool {
         let is_damaged = why.is_damage() && self.harmed.contains(&life.node);
         if !is_damaged && self.failed != Some(life) {
             return false;
@@ -38,7 +38,7 @@ impl World {
     }
 
     /// A leader's rows are too damaged to be copied: another voter is to lead.
-    pub(crate) fn make_way(&mut self, life: Life, partition: PartitionId) -> Result<(), Violation> {
+    pub(crate) fn make_way(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
         resident.damaged();
         let to = resident.other_voters();
@@ -47,7 +47,7 @@ impl World {
     }
 
     /// The scrubber reads the rows of the next replica; to save time, only where it may find something.
-    pub(super) fn scrub(&mut self, life: Life) {
+    pub(super) fn scrub(&mut self, life: ProcessId) {
         let (all, is_harmed) = (self.partitions_on(life), self.harmed.contains(&life.node));
         let Some(control) = self.control(life).filter(|_| is_harmed) else { return };
         control.scrubbed += 1;
@@ -62,7 +62,7 @@ impl World {
     }
 
     /// Asks the groups of replicas that are to go who takes part.
-    pub(super) fn mend(&mut self, life: Life, layout: &Layout) {
+    pub(super) fn mend(&mut self, life: ProcessId, layout: &Layout) {
         for partition in self.groups() {
             let ailing = self.process(life).and_then(|process| process.ailing(partition));
             if ailing.is_some_and(|(key, harm)| is_to_go(layout, key, harm)) {
@@ -74,7 +74,7 @@ impl World {
     /// One of them has answered.
     pub(super) fn mends(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         members: &Membership,
         following: &ReplicationProgress,
@@ -97,7 +97,7 @@ impl World {
     }
 
     /// The catalog has placed a partition without its replica here.
-    pub(super) fn given_up(&mut self, life: Life, partition: PartitionId) {
+    pub(super) fn given_up(&mut self, life: ProcessId, partition: PartitionId) {
         self.marks.reach("damaged replica given up");
         if let Some(resident) = self.resident(life, partition).filter(|it| it.harm.is_some()) {
             resident.damaged();
@@ -107,7 +107,7 @@ impl World {
     /// A message of one replica for another comes to a node where none of that partition is open.
     pub(crate) fn suspects_hear(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         (from, to): (u64, u64),
         bytes: Bytes,
@@ -121,7 +121,7 @@ impl World {
 
     fn begin_blank(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         key: GroupKey,
         floor: LogId,

@@ -16,7 +16,7 @@ use server::partition::messages::{ReplicationProgress, Query, Request};
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, node_id};
-use crate::cluster::queue::Life;
+use crate::cluster::queue::ProcessId;
 use crate::violation::{Violation, require};
 
 /// Moves that are thought of.
@@ -35,7 +35,7 @@ pub(super) struct Placing {
 
 impl World {
     /// Thinks of the next moves, and asks their groups whether they have settled.
-    pub(super) fn place(&mut self, life: Life, changing: BTreeSet<(HubId, PartitionId)>) {
+    pub(super) fn place(&mut self, life: ProcessId, changing: BTreeSet<(HubId, PartitionId)>) {
         let Some(control) = self.control(life) else { return };
         let moves = moves(&control.layout, &changing);
         let unsure: BTreeSet<_> = moves.iter().map(|step| partition_of((step.hub, step.partition))).collect();
@@ -48,7 +48,7 @@ impl World {
     /// A group says who takes part in it. When all have, the moves are begun, or others thought of.
     pub(super) fn settles(
         &mut self,
-        life: Life,
+        life: ProcessId,
         partition: PartitionId,
         told: Option<(&Membership, &ReplicationProgress)>,
     ) -> Result<(), Violation> {
@@ -104,7 +104,7 @@ impl World {
 
     /// A partition and a node, if a request would bring a replica of the one to the other, and the catalog's leader in
     /// this process knows that the hub is to be kept off it.
-    pub(crate) fn barred_by(&mut self, life: Life, request: &Request) -> Option<(PartitionId, NodeId)> {
+    pub(crate) fn barred_by(&mut self, life: ProcessId, request: &Request) -> Option<(PartitionId, NodeId)> {
         let Request::Catalog(catalog::Command::PlaceReplicas(asked)) = request else { return None };
         let rows = self.resident(life, CATALOG).filter(|_| asked.hub == HUB.0)?.core.whole().ok()?;
         let (hub, partition) = (catalog::list(&rows, None, 1).ok()?.pop()?, PartitionId(asked.partition));
@@ -119,7 +119,7 @@ impl World {
     /// BarredStaysFree: such a request has changed nothing there.
     pub(crate) fn look_at_barred(
         &mut self,
-        life: Life,
+        life: ProcessId,
         (partition, node): (PartitionId, NodeId),
     ) -> Result<(), Violation> {
         let rows = self.resident(life, CATALOG).and_then(|resident| resident.core.whole().ok());

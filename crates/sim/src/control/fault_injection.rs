@@ -1,6 +1,6 @@
 //! Sites are cut off, leaders stop for long, and whoever runs the cluster wants something of it.
 //!
-//! Not here: what breaks in partitions alone (`cluster::breaking`), and when (`faults::whole`).
+//! Not here: what breaks in partitions alone (`cluster::fault_injection`), and when (`faults::whole`).
 
 use engine::catalog::{self, NodeState};
 use engine::id::PartitionId;
@@ -8,7 +8,7 @@ use platform::fault::Restart;
 
 use super::group;
 use crate::cluster::process::CATALOG;
-use crate::cluster::queue::{Happening, MS, Micros};
+use crate::cluster::queue::{SimEvent, MS, Micros};
 use crate::cluster::{World, WrongClock};
 use crate::faults::whole::{Fault, Left};
 use crate::violation::Violation;
@@ -20,7 +20,7 @@ impl World {
     /// Something breaks, the plan's fault of this number, and may end later.
     pub(crate) fn break_whole(&mut self, number: usize, fault: &Fault) -> Result<(), Violation> {
         if let Some(lasts) = self.breaks_for(number, fault) {
-            self.queue.push(self.now + lasts, Happening::FaultEnds(number));
+            self.queue.push(self.now + lasts, SimEvent::FaultEnds(number));
         }
         Ok(())
     }
