@@ -9,9 +9,9 @@ use engine::partition::command::{RequestId, StartOrchestration};
 use engine::partition::view::InstanceView;
 use tokio::runtime::{Builder, Runtime};
 
+pub mod auth;
 pub mod bind;
 mod calls;
-pub mod auth;
 pub mod grpc;
 pub mod http;
 mod membership;

@@ -24,7 +24,7 @@ use server::peers::identity::admission::{Admits, Admitted, Asks, Joins};
 use server::peers::identity::files::{Files, NodeRecord};
 use server::peers::identity::renewal::Renewing;
 use server::peers::links::{Carrier, FrameHandler, Lane, Links, Peer};
-use server::peers::net::{Sessions, Settings, Start, Connector};
+use server::peers::net::{Connector, Sessions, Settings, Start};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 

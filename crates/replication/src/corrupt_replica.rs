@@ -12,7 +12,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use storage::{GroupKey, Remains};
 
-use crate::format::{UnverifiedTail, EntryBytes, StateBytes};
+use crate::format::{EntryBytes, StateBytes, UnverifiedTail};
 use crate::types::{LogId, ReplicaId};
 use crate::wire::{self, Heard};
 

@@ -113,7 +113,12 @@ pub(crate) struct StateBytes {
 }
 
 impl StateBytes {
-    pub(crate) fn of(hard: &HardState, members: &Membership, compacted: LogId, doubt: UnverifiedTail) -> Self {
+    pub(crate) fn of(
+        hard: &HardState,
+        members: &Membership,
+        compacted: LogId,
+        doubt: UnverifiedTail,
+    ) -> Self {
         let conf = members.conf_state();
         Self {
             version: VERSION,
@@ -160,7 +165,10 @@ impl StateBytes {
     }
 
     pub(crate) fn doubt(&self) -> UnverifiedTail {
-        UnverifiedTail { term: self.doubted_term, floor: LogId { term: self.floor_term, index: self.floor_index } }
+        UnverifiedTail {
+            term: self.doubted_term,
+            floor: LogId { term: self.floor_term, index: self.floor_index },
+        }
     }
 
     pub(crate) fn compacted(&self) -> LogId {

@@ -11,11 +11,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 use storage::{GroupKey, GroupLog};
 
+use crate::corrupt_replica::CorruptReplica;
 use crate::driver::Driver;
 use crate::error::{Error, ProposeError};
 use crate::format::StateBytes;
 use crate::membership::Membership;
-use crate::corrupt_replica::CorruptReplica;
 use crate::types::{Config, Input, LogId, Output, ReplicaId, Role};
 
 /// One replica of one replicated log.

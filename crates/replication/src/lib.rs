@@ -11,7 +11,7 @@
 //! Not here: what entries mean, threads, disks and sockets. No type of the consensus library leaves
 //! this crate, and nothing in it reads a clock or draws randomness that the seed does not fix.
 
-mod recovering_replica;
+mod corrupt_replica;
 mod driver;
 mod election;
 pub mod error;
@@ -20,19 +20,19 @@ pub mod group;
 mod log_store;
 pub mod membership;
 pub mod mutants;
-mod corrupt_replica;
+mod recovering_replica;
 pub mod testing;
 pub mod types;
 mod validate;
 mod wire;
 
-pub use recovering_replica::RecoveringReplica;
+pub use corrupt_replica::CorruptReplica;
 pub use error::{Error, ProposeError, Refusal};
 pub use group::Group;
 pub use membership::{MemberChange, Membership};
-pub use corrupt_replica::CorruptReplica;
+pub use recovering_replica::RecoveringReplica;
 pub use types::{
-    CommittedEntry, Config, EntryKind, Event, Input, Limits, LogId, Outgoing, Output, SyncLevel, ReplicaId, Role,
-    Sum,
+    CommittedEntry, Config, EntryKind, Event, Input, Limits, LogId, Outgoing, Output, ReplicaId, Role, Sum,
+    SyncLevel,
 };
 pub use wire::{is_hand_over, may_overtake};

@@ -68,7 +68,8 @@ mod tests {
     }
 
     fn ended(term: u64, floor: LogId, tail: Tail) -> Option<Record> {
-        let log = GroupLog { state: Some(state(UnverifiedTail { term, floor })), tail, ..GroupLog::default() };
+        let log =
+            GroupLog { state: Some(state(UnverifiedTail { term, floor })), tail, ..GroupLog::default() };
         RecoveringReplica::of(GROUP, &log).as_ref().map(RecoveringReplica::end)
     }
 

@@ -13,9 +13,9 @@
 pub mod checkers;
 pub mod cluster;
 pub mod control;
-mod forced_recovery;
 pub mod entities;
 pub mod faults;
+mod forced_recovery;
 mod log_alone;
 pub mod marks;
 pub mod models;

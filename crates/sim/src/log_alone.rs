@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use platform::fault::{Restart, SimDisk, SimEntropy};
-use storage::log::{Wal, Roster};
+use storage::log::{Roster, Wal};
 use storage::testing::model::{Model, Workload};
 use storage::{Error, Record};
 
@@ -65,14 +65,15 @@ impl<'a> Alone<'a> {
 
     /// The log, and the records that end what it has in quarantine. `None`: the node has to be replaced.
     fn start(&mut self) -> Result<Option<(Wal, Vec<Record>)>, Violation> {
-        let (mut log, mut found) =
-            match Wal::open(Arc::new(self.disk.clone()), Path::new(LOG), log_options()) {
-                Ok(opened) => opened,
-                Err(_) if self.has_rotted => return Ok(None),
-                Err(error) => return Err(Violation { invariant: "NodeOpens", detail: error.to_string() }),
-            };
+        let (mut log, mut found) = match Wal::open(Arc::new(self.disk.clone()), Path::new(LOG), log_options())
+        {
+            Ok(opened) => opened,
+            Err(_) if self.has_rotted => return Ok(None),
+            Err(error) => return Err(Violation { invariant: "NodeOpens", detail: error.to_string() }),
+        };
         let flipped = std::mem::take(&mut self.flipped);
-        let kept = corruption::on_opened(&found, &self.written, self.durable, flipped.len() * corruption::FLIPS_MAX);
+        let kept =
+            corruption::on_opened(&found, &self.written, self.durable, flipped.len() * corruption::FLIPS_MAX);
         self.durable =
             kept.map_err(|it| Violation { detail: format!("{flipped:?}: {}", it.detail), ..it })?;
         self.written.truncate(self.durable);
@@ -160,7 +161,9 @@ impl<'a> Alone<'a> {
     fn rot(&mut self) {
         let last = storage::testing::corruption::unvouched(&self.disk, Path::new(LOG));
         let flipped = match last.filter(|_| self.random.chance(700)) {
-            Some((path, place)) => corruption::flip_before(&self.disk, self.random, &path, place.end as u64 - 1),
+            Some((path, place)) => {
+                corruption::flip_before(&self.disk, self.random, &path, place.end as u64 - 1)
+            }
             None => corruption::flip(&self.disk, self.random),
         };
         self.flipped.extend(flipped);

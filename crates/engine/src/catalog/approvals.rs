@@ -71,7 +71,10 @@ fn is_grave(command: &Command) -> bool {
     if let Command::RecordAuditEvent(note) = command {
         return GRAVE.contains(&&*note.verb);
     }
-    matches!(command, Command::RemoveHub(_) | Command::SetClusterSettings(SetClusterSettings { needs_approval: false, .. }))
+    matches!(
+        command,
+        Command::RemoveHub(_) | Command::SetClusterSettings(SetClusterSettings { needs_approval: false, .. })
+    )
 }
 
 impl State<'_> {

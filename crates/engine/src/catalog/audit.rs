@@ -9,7 +9,7 @@ use std::fmt;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use crate::catalog::rows::{self, CatalogRow, AuditEventRow, deed_key, meta_key};
+use crate::catalog::rows::{self, AuditEventRow, CatalogRow, deed_key, meta_key};
 use crate::catalog::{
     BreakLock, Command, CreateCredential, Lock, NodeState, Refusal, Reply, State, is_node_name,
 };

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::approvals::Approve;
-use super::settings::{BreakLock, RaiseEdition, SetClusterSettings};
+use super::audit::{Audited, RecordAuditEvent};
 use super::constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy, SetReplication};
 use super::credentials::{CreateCredential, RemoveCredential};
-use super::audit::{Audited, RecordAuditEvent};
 use super::health::{About, Report};
 use super::plan::ApplyPlan;
+use super::settings::{BreakLock, RaiseEdition, SetClusterSettings};
 use crate::catalog::{
     GrantLease, LeasePolicy, MoveLease, NoteOwner, NoteReturn, RecordUnknownWrites, SetLeasePolicy,
 };

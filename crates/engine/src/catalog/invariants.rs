@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::catalog::replicas::partition_of;
 use crate::catalog::rows::{
-    self, CatalogRow, CredentialRow, AuditEventRow, HubRow, NodeRow, NumberRow, PlacedRow, PlacementRow,
+    self, AuditEventRow, CatalogRow, CredentialRow, HubRow, NodeRow, NumberRow, PlacedRow, PlacementRow,
     ReplicaPart, meta_key, placed_key,
 };
 use crate::catalog::{LEASE_CHANGES_MAX, Lease, LeaseChange, Link, REPLICAS_MAX};

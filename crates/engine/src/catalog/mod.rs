@@ -6,11 +6,10 @@
 //! of hubs, nodes and replicas are never given twice, and a deleted hub is kept until somebody removes it for good.
 
 mod approvals;
-mod settings;
+mod audit;
 mod command;
 mod constraints;
 mod credentials;
-mod audit;
 mod effect;
 pub mod encoding;
 pub mod health;
@@ -23,6 +22,7 @@ mod plan;
 mod replicas;
 mod requests;
 pub(crate) mod rows;
+mod settings;
 
 use crate::catalog::rows::{CatalogRow, HubRow, hub_key, meta_key};
 use crate::id::{HubId, LogId};
@@ -30,9 +30,8 @@ use crate::rows::{Changes, KeyBuilder, Loaded, Needs, Range, Transaction, Value,
 use crate::time::Timestamp;
 
 pub use approvals::{APPROVAL_SECONDS, Approval, Approve, approvals};
-pub use settings::{
-    BreakLock, ClusterSettings, EDITION, EDITION_OLDEST, KEEPS_SITES_SINCE, Lock, REQUESTS_SINCE, RaiseEdition,
-    SetClusterSettings, UNDELETE_DRAINED_SINCE, charter, since,
+pub use audit::{
+    AuditCheckpoint, AuditEventView, AuditPage, Audited, Broken, Link, Outcome, RecordAuditEvent, deeds,
 };
 pub use command::{
     Command, CreateHub, DeleteHub, Entry, Mode, NodeState, PlaceReplicas, Placed, RegisterNode, RemoveHub,
@@ -42,17 +41,20 @@ pub use constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy, SetR
 pub use credentials::{
     CREDENTIALS_MAX, CreateCredential, CredentialView, RemoveCredential, Role, SECRET_HASH_BYTES, credentials,
 };
-pub use audit::{Audited, Broken, AuditCheckpoint, AuditEventView, AuditPage, Link, RecordAuditEvent, Outcome, deeds};
 pub use effect::{Effect, Effects, HubView, NodeView, PlacementView, Refusal, ReplicaView, Reply};
 pub use lease::{
     ActivityPlace, FailBack, Gate, GrantLease, LEASE_CHANGES_MAX, Lease, LeaseCause, LeaseChange, LeaseMove,
-    LeasePolicy, LeaseReturn, LogPosition, MoveLease, NoteOwner, NoteReturn, RecordUnknownWrites, OpenWork,
-    OtherApps, Ownership, Party, PlaceRule, ReturnFacts, SetLeasePolicy, UNSETTLED_MAX, UnknownWrite,
-    Window, WorkerGrant, changes_of_lease, lease, leases, may_return, news_of_lease, returns_of_lease,
+    LeasePolicy, LeaseReturn, LogPosition, MoveLease, NoteOwner, NoteReturn, OpenWork, OtherApps, Ownership,
+    Party, PlaceRule, RecordUnknownWrites, ReturnFacts, SetLeasePolicy, UNSETTLED_MAX, UnknownWrite, Window,
+    WorkerGrant, changes_of_lease, lease, leases, may_return, news_of_lease, returns_of_lease,
 };
 pub use nodes::{are_labels, is_address, is_domain_path, is_node_name, node, nodes};
 pub use plan::ApplyPlan;
 pub use replicas::{placement, placements, placements_by_name};
+pub use settings::{
+    BreakLock, ClusterSettings, EDITION, EDITION_OLDEST, KEEPS_SITES_SINCE, Lock, REQUESTS_SINCE,
+    RaiseEdition, SetClusterSettings, UNDELETE_DRAINED_SINCE, charter, since,
+};
 
 /// The hub of the catalog's own group, which every cluster has.
 pub const CATALOG: HubId = HubId(0);

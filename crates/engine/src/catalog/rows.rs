@@ -8,8 +8,9 @@ use bytes::Bytes;
 
 use crate::catalog::encoding::WireReply;
 use crate::catalog::{
-    ClusterSettings, CredentialView, AuditEventView, HubView, Mode, NodeState, NodeView, Outcome, PlacementPolicy,
-    PlacementView, REPLICAS_MIN, REPLICAS_TARGET, ReplicaView, Role, Survive, WITNESSES_FROM,
+    AuditEventView, ClusterSettings, CredentialView, HubView, Mode, NodeState, NodeView, Outcome,
+    PlacementPolicy, PlacementView, REPLICAS_MIN, REPLICAS_TARGET, ReplicaView, Role, Survive,
+    WITNESSES_FROM,
 };
 use crate::id::{HubId, NodeId, PartitionId};
 use crate::partition::command::{Moment, RequestId};

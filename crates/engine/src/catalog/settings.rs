@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
 use crate::catalog::{
-    Command, CreateHub, AuditCheckpoint, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State,
+    AuditCheckpoint, Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State,
 };
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 

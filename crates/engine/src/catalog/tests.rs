@@ -172,7 +172,10 @@ fn a_change_is_written_down_once_and_its_reply_is_kept_for_a_minute() {
     let mut machine = Machine::new();
     machine.apply(Command::RaiseEdition(RaiseEdition { to: EDITION, nodes: Vec::new() }));
     let note = |counter| {
-        let command = Some(Command::RecordAuditEvent(RecordAuditEvent { verb: "look".to_owned(), ..RecordAuditEvent::default() }));
+        let command = Some(Command::RecordAuditEvent(RecordAuditEvent {
+            verb: "look".to_owned(),
+            ..RecordAuditEvent::default()
+        }));
         let request = Some(RequestId { source: "1.a".to_owned(), counter });
         Command::Audited(Box::new(Audited { by: "ann".to_owned(), command, request }))
     };

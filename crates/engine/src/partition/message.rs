@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use crate::event::{FailureDetails, HistoryEvent, TraceContext};
-use crate::partition::rerun::RewindChild;
 use crate::partition::entities::command::*;
+use crate::partition::rerun::RewindChild;
 
 /// One message between partitions.
 #[derive(Clone, PartialEq, prost::Message)]

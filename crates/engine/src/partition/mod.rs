@@ -4,7 +4,6 @@
 //! derives from rows alone every effect that is not finished; [`view`] answers questions.
 //! Not here: any I/O. The one thing to know: an entry changes all of its rows or none.
 
-mod rerun;
 pub(crate) mod apply;
 pub mod command;
 pub mod effect;
@@ -17,6 +16,7 @@ mod message;
 mod outstanding;
 mod payloads;
 mod request;
+mod rerun;
 pub mod schedules;
 pub mod singletons;
 pub(crate) mod state;

@@ -11,7 +11,7 @@ use engine::partition::feed::command::{
     AcknowledgeFeed, ConfigureFeed, LeaseEvent, LeasePlace, LeaseStands, ResendEvents, TellOfLease,
     Undelivered,
 };
-use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent, FeedStatus};
+use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent};
 
 use crate::words::Words;
 

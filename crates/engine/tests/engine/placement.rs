@@ -7,8 +7,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use engine::catalog::placement::{
-    Absence, Absent, Cluster, Loads, Move, FaultTolerance, Plan, NodeLiveness, Requirements, next_moves, outlook, place,
-    weakened_by,
+    Absence, Absent, Cluster, FaultTolerance, Loads, Move, NodeLiveness, Plan, Requirements, next_moves,
+    outlook, place, weakened_by,
 };
 use engine::catalog::{self, Command, HubView, NodeView, PlaceReplicas, PlacementView, Reply, Survive};
 use engine::id::{HubId, NodeId};

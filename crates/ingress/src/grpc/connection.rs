@@ -66,7 +66,12 @@ pub(super) async fn serve(listener: TcpListener, service: TaskHubService, door: 
 }
 
 /// Lets a connection in, if the door asks for something.
-async fn admit(stream: TcpStream, _permit: OwnedSemaphorePermit, mut service: TaskHubService, door: ListenerAuth) {
+async fn admit(
+    stream: TcpStream,
+    _permit: OwnedSemaphorePermit,
+    mut service: TaskHubService,
+    door: ListenerAuth,
+) {
     match door {
         ListenerAuth::Open => connection(stream, service).await,
         // In a box: an open door has no room to give away.

@@ -9,7 +9,6 @@
 //!
 //! Not here: deciding. A call becomes a command or a question; its answer goes back once durable.
 
-mod rerun;
 mod call;
 mod check;
 mod codec;
@@ -21,12 +20,13 @@ mod entities;
 mod history;
 mod hubs;
 mod instances;
-mod stale_reads;
 mod query;
 mod queued;
+mod rerun;
 mod rpc;
 mod serve;
 mod service;
+mod stale_reads;
 mod status;
 mod unary;
 mod workers;

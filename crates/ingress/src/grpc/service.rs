@@ -27,8 +27,8 @@ use super::codec::Copy;
 use super::rpc::Rpc;
 use super::serve::Shared;
 use super::unary::{self, AnswerBody};
-use super::workers::{Latest, answers, batch, batched, token_recovery, stream};
-use super::{rerun, deadline, entities, history, hubs, instances, stale_reads, query, queued, status};
+use super::workers::{Latest, answers, batch, batched, stream, token_recovery};
+use super::{deadline, entities, history, hubs, instances, query, queued, rerun, stale_reads, status};
 use crate::auth::ClientConnection;
 use crate::unread::Unread;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderValue};
 use server::config::{Kind, Value};
 use server::observe::codes;
-use server::partition::replica::stale_reads::{StaleReads, StaleRead, StaleReadError};
+use server::partition::replica::stale_reads::{StaleRead, StaleReadError, StaleReads};
 use tonic::{Code, Status};
 
 use super::call::Call;

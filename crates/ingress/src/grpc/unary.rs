@@ -23,7 +23,7 @@ use tonic::{Code, Status};
 use super::rpc::Rpc;
 use super::serve::{Options, Shared};
 use super::status;
-use super::workers::{FromWorker, message_limit, invalid_utf8};
+use super::workers::{FromWorker, invalid_utf8, message_limit};
 
 /// Bytes before a message: whether it is compressed, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -158,8 +158,11 @@ struct Gathered {
 impl Gathered {
     /// Takes all of a body in.
     async fn fill(&mut self, body: &mut Incoming, shared: &Shared, rpc: Rpc) -> Result<(), Status> {
-        let mut room =
-            Reservation::of(if rpc.action() == Action::Work { &shared.from_workers } else { &shared.from_clients });
+        let mut room = Reservation::of(if rpc.action() == Action::Work {
+            &shared.from_workers
+        } else {
+            &shared.from_clients
+        });
         while let Some(data) = next(body, &shared.options).await? {
             self.add(data);
             self.check(shared.options.message_bytes_max)?;

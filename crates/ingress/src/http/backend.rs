@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::health::{Finding, Report};
-use engine::catalog::{self, CredentialView, AuditPage, Lease, LeaseChange};
+use engine::catalog::{self, AuditPage, CredentialView, Lease, LeaseChange};
 use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
 use engine::partition::effect::Reply;

@@ -149,8 +149,10 @@ pub(super) async fn read<S: Send + Sync>(request: Request<Body>, state: &S) -> R
     if request.headers().get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
         return Err(Problem::new(&codes::CONTENT_TYPE, "the body is compressed; send it as it is"));
     }
-    let proof =
-        request.extensions().get::<Arc<ClientConnection>>().map(|it| (Arc::clone(it), request.headers().clone()));
+    let proof = request
+        .extensions()
+        .get::<Arc<ClientConnection>>()
+        .map(|it| (Arc::clone(it), request.headers().clone()));
     let read = tokio::time::timeout(BODY_WAIT, Bytes::from_request(request, state)).await;
     if let Some((visitor, headers)) = proof {
         visitor.look(&headers).map_err(super::permits::unproved)?;

@@ -22,7 +22,6 @@ mod functions;
 mod guard;
 mod leases;
 mod listing;
-mod stale_reads;
 mod model;
 mod node;
 #[cfg(test)]
@@ -41,6 +40,7 @@ mod shapes;
 #[expect(unused_qualifications, reason = "in what utoipa's macros write")]
 mod singletons;
 mod specification;
+mod stale_reads;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -74,7 +74,6 @@ pub use leases::{
     HubFailBack, HubLease, HubLeaseMove, HubOtherApps, HubOwnership, HubReturn, HubWorkerGrant, LeaseMoved,
     LeaseReceipt, LeaseReceiptList, MoveMode, MoveProspect, NewLeaseMove, NewLeasePolicy,
 };
-pub use stale_reads::AsOf;
 pub use model::*;
 pub use node::{Addresses, NodeApi};
 pub use openapi::document;
@@ -86,6 +85,7 @@ pub use singletons::{NewHolder, Singleton};
 pub use specification::{
     NewPlan, Planned, PlannedChange, Specification, WantedHub, WantedLease, WantedNode, WantedNodeState,
 };
+pub use stale_reads::AsOf;
 
 use server::auth::access::AuthError;
 use server::auth::{Action, Principal, Resource, authorize};
@@ -94,7 +94,7 @@ use server::node::access::{audited, barred, deed};
 use server::observe::codes;
 use server::observe::metrics::Metrics;
 
-use crate::auth::{ListenerAuth, Authenticator};
+use crate::auth::{Authenticator, ListenerAuth};
 
 /// What every handler has.
 #[derive(Clone)]

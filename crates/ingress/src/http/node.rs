@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use engine::catalog::health::{Finding, Report};
-use engine::catalog::{self, CredentialView, AuditPage, HubView, Lease, LeaseChange, Mode, Party, Survive};
+use engine::catalog::{self, AuditPage, CredentialView, HubView, Lease, LeaseChange, Mode, Party, Survive};
 use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
 use engine::partition::effect::Reply;

@@ -45,7 +45,12 @@ const UNWANTED_WAIT: Duration = Duration::from_secs(1);
 
 /// Serves until `stop`, then until every request in flight is answered. The caller bounds the
 /// second part with its drain timeout.
-pub async fn serve(listener: TcpListener, router: Router, door: ListenerAuth, stop: impl Future<Output = ()>) {
+pub async fn serve(
+    listener: TcpListener,
+    router: Router,
+    door: ListenerAuth,
+    stop: impl Future<Output = ()>,
+) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let room = ResponseBudget::new(SHORT_BYTES_MAX);
     let (closing, closed) = watch::channel(false);

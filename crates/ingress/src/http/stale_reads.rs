@@ -9,7 +9,7 @@ use axum::extract::FromRequestParts;
 use http::request::Parts;
 use serde::Serialize;
 use server::observe::codes;
-use server::partition::replica::stale_reads::{StaleReads, StaleRead, StaleReadError};
+use server::partition::replica::stale_reads::{StaleRead, StaleReadError, StaleReads};
 use utoipa::{IntoParams, ToSchema};
 
 use super::backend::{Answer, Backend};

@@ -4,7 +4,7 @@
 
 use engine::catalog::Party;
 use engine::partition::view::{InstanceView, OpenTasks, Waiting};
-use server::dispatch::{Kind, Stage, ItemStatus};
+use server::dispatch::{ItemStatus, Kind, Stage};
 use server::observe::codes;
 
 use super::model::{WaitingFor, WaitingKind};

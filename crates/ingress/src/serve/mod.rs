@@ -19,10 +19,10 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::auth::tls::{Certificates, Protocol};
+use crate::auth::{Authenticator, HANDSHAKE_MAX, ListenerAuth};
 use crate::bind::{BindError, bind, bind_if_free};
 use crate::calls::CallThreads;
-use crate::auth::tls::{Certificates, Protocol};
-use crate::auth::{ListenerAuth, HANDSHAKE_MAX, Authenticator};
 use crate::grpc::{self, Phase};
 use crate::http::{self, Addresses, NodeApi};
 use crate::membership::Membership;
@@ -321,7 +321,12 @@ const MESSAGE_WAIT: Duration = Duration::from_secs(30);
 /// As much as a node has on its way to partitions.
 const ARRIVING_BYTES_MAX: usize = 256 << 20;
 
-async fn serve_grpc(node: Arc<Node>, listener: TcpListener, phase: watch::Receiver<Phase>, door: ListenerAuth) {
+async fn serve_grpc(
+    node: Arc<Node>,
+    listener: TcpListener,
+    phase: watch::Receiver<Phase>,
+    door: ListenerAuth,
+) {
     let settings = &node.config().grpc;
     let options = grpc::Options {
         message_bytes_max: settings.message_bytes_max,

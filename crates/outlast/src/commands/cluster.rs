@@ -14,7 +14,7 @@ use server::node::Platform;
 use server::observe::codes;
 use server::peers::Refusal;
 use server::peers::identity::files::{Files, NodeRecord};
-use server::peers::identity::{clients, bootstrap, ca_rotation, tokens};
+use server::peers::identity::{bootstrap, ca_rotation, clients, tokens};
 
 use crate::api::{Api, note};
 use crate::cli::Global;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use clap::Args;
 use server::config::{Config, Loader, Profile};
 use server::node::Platform;
-use server::peers::identity::files::{Files, NodeRecord};
 use server::peers::identity::bootstrap::FIRST;
+use server::peers::identity::files::{Files, NodeRecord};
 use server::peers::identity::joining::{self, Wanted};
 use server::peers::identity::tokens::JoinToken;
 

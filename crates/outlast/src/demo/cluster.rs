@@ -14,16 +14,16 @@ use serde_json::{Value, json};
 use server::node::Platform;
 use server::peers::Refusal;
 use server::peers::identity::files::Files;
-use server::peers::identity::{clients, bootstrap, tokens};
+use server::peers::identity::{bootstrap, clients, tokens};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::child::{Child, Launch};
-use outlast::net::Net;
 use super::places::{self, Place};
 use crate::api::Api;
 use crate::commands::cluster::failed;
 use crate::failed::Failed;
+use outlast::net::Net;
 
 /// The ports that nodes offer in the demo's network; where they really listen is for the system to say.
 pub(super) const GRPC: u16 = 4001;

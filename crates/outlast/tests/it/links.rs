@@ -15,9 +15,9 @@ use tokio::runtime::Runtime;
 
 use crate::cluster::{Cluster, ORDERS, Reached, Shop, orders_at};
 use crate::namespaces::host::Host;
-use outlast::net::Net;
 use crate::program::{Program, python};
 use crate::server::Settings;
+use outlast::net::Net;
 
 /// The port at which others reach a node, in the network between them.
 const PEERS: u16 = 4003;

@@ -11,16 +11,16 @@
 //! The one thing to know: what depends on the disk is *held* with the number of the output it
 //! depends on, and an output is built only from what is not held any more.
 
-mod consistency;
 mod collect;
-mod recovery;
+mod consistency;
 mod idle;
-mod sync_queue;
 mod input;
 mod members;
 mod open;
 mod pacing;
 mod reading;
+mod recovery;
+mod sync_queue;
 mod witness;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -29,10 +29,10 @@ use raft::{RawNode, StateRole};
 use storage::Record;
 
 use self::consistency::ConsistencyCheck;
-use self::recovery::Ballot;
 use self::idle::IdleState;
-use self::sync_queue::SyncQueue;
 use self::pacing::Pacing;
+use self::recovery::Ballot;
+use self::sync_queue::SyncQueue;
 use self::witness::Full;
 use crate::election::Timeouts;
 use crate::error::Error;

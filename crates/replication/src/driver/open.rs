@@ -29,14 +29,14 @@ use storage::{GroupLog, Record};
 
 use super::Driver;
 use super::consistency::ConsistencyCheck;
+use super::idle::IdleState;
 use super::recovery::Ballot;
 use super::recovery::listens_ticks;
-use super::idle::IdleState;
 use super::sync_queue::SyncQueue;
 use super::witness::Full;
 use crate::election::Timeouts;
 use crate::error::Error;
-use crate::format::{UnverifiedTail, EntryBytes, StateBytes};
+use crate::format::{EntryBytes, StateBytes, UnverifiedTail};
 use crate::log_store::LogStore;
 use crate::membership::Membership;
 use crate::mutants;

@@ -20,7 +20,7 @@ use super::Driver;
 use crate::error::{Error, Refusal};
 use crate::format::UnverifiedTail;
 use crate::mutants;
-use crate::types::{Config, LogId, SyncLevel, ReplicaId};
+use crate::types::{Config, LogId, ReplicaId, SyncLevel};
 
 /// So many heartbeats in a row are no message that was garbled.
 const HEARTBEATS_BEYOND_MAX: u8 = 3;
@@ -84,7 +84,11 @@ impl Driver {
     /// last term.
     pub(super) fn proof(&self) -> SyncLevel {
         let is_heard = self.is_below_floor() || !self.members().is_only_voter(self.replica());
-        if is_heard && !mutants::active("vote-leaves-unvouched") { SyncLevel::Vouched } else { SyncLevel::Synced }
+        if is_heard && !mutants::active("vote-leaves-unvouched") {
+            SyncLevel::Vouched
+        } else {
+            SyncLevel::Synced
+        }
     }
 
     /// See [`crate::Group::is_doubtful`]. An entry of a term above the doubted one came from a leader

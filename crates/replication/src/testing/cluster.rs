@@ -12,7 +12,9 @@ use storage::{GroupKey, Record};
 
 use super::churn::Carried;
 use super::{Checks, MemoryLog, Random, Violation};
-use crate::{Config, Error, Event, Group, Input, LogId, Outgoing, Output, SyncLevel, ReplicaId, Role, CorruptReplica};
+use crate::{
+    Config, CorruptReplica, Error, Event, Group, Input, LogId, Outgoing, Output, ReplicaId, Role, SyncLevel,
+};
 
 /// How often things go wrong, in a thousand of the steps in which they could.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

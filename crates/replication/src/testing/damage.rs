@@ -3,7 +3,7 @@
 //! Not here: rot of the very last write, which passes for a torn one (`cluster`).
 
 use super::{Cluster, Violation};
-use crate::{Group, LogId, Outgoing, ReplicaId, CorruptReplica};
+use crate::{CorruptReplica, Group, LogId, Outgoing, ReplicaId};
 
 impl Cluster {
     /// A replica stops, and finds its log damaged. `false`: it has no entries, and only stops.

@@ -59,7 +59,8 @@ mod tests {
         let newcomers = Arc::new(UnauthenticatedConnections::default());
         // As a listener for both kinds of addresses sees them.
         let of = |host| IpAddr::V6(Ipv4Addr::new(10, 0, 0, host).to_ipv6_mapped());
-        let held: Vec<UnauthenticatedConnection> = (0..=3).filter_map(|_| newcomers.admit(of(1), 3)).collect();
+        let held: Vec<UnauthenticatedConnection> =
+            (0..=3).filter_map(|_| newcomers.admit(of(1), 3)).collect();
         assert_eq!(held.len(), 3);
         assert!(newcomers.admit(of(2), 3).is_some());
         drop(held);

@@ -11,21 +11,23 @@
 //!
 //! All of it may be lost at any time: partitions offer again (`docs/design/dispatch.md`).
 
-mod matcher;
 mod filter;
 mod lanes;
+mod matcher;
 mod offer;
 mod options;
-mod shell;
 mod other_apps;
+mod shell;
 mod token;
 mod work_item;
 
-pub use matcher::{WorkerCoverage, AbandonedItem, HandOutId, Load, NAME_UNSAID, Needed, NeededKind, Stage, ItemStatus};
 pub use filter::{Filter, Names, Trusted, Whose};
+pub use matcher::{
+    AbandonedItem, HandOutId, ItemStatus, Load, NAME_UNSAID, Needed, NeededKind, Stage, WorkerCoverage,
+};
 pub use offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 pub use options::Options;
-pub use shell::{BACKLOG_BYTES_MAX, Claims, Dispatch, Grant, Measure, Reading, Slots, Worker, WorkerStream};
 pub use other_apps::{OtherAppWorkers, WorkerAdmission};
+pub use shell::{BACKLOG_BYTES_MAX, Claims, Dispatch, Grant, Measure, Reading, Slots, Worker, WorkerStream};
 pub use token::{Invalid, Task, Token, TokenKey};
 pub use work_item::{Counts, CountsView, Item, Past};

@@ -96,7 +96,10 @@ mod tests {
         assert_eq!(all(&leaving), [WorkerAdmission::Works, WorkerAdmission::Works, WorkerAdmission::Refused]);
         let policy = LeasePolicy { other_apps: OtherApps::StandBy.into(), ..LeasePolicy::default() };
         let patient = Lease { policy, ..shop.clone() };
-        assert_eq!(all(&patient), [WorkerAdmission::Works, WorkerAdmission::StandsBy, WorkerAdmission::StandsBy]);
+        assert_eq!(
+            all(&patient),
+            [WorkerAdmission::Works, WorkerAdmission::StandsBy, WorkerAdmission::StandsBy]
+        );
         let policy = LeasePolicy { ownership: Ownership::EverySite.into(), ..LeasePolicy::default() };
         assert_eq!(all(&Lease { policy, ..shop }), [WorkerAdmission::Works; 3]);
     }

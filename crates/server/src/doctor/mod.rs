@@ -4,19 +4,19 @@
 //! would say. Only [`salvage`] and [`end_doubt`] write. Not here: advice on words (`observe::codes`) and printing
 //! (the binary).
 
-mod recovery;
 mod overlay_disk;
+mod recovery;
 mod tables;
 
-pub use self::recovery::{end_doubt, end_doubt_in};
 pub(crate) use self::overlay_disk::OverlayDisk;
+pub use self::recovery::{end_doubt, end_doubt_in};
 
 use std::path::Path;
 use std::sync::Arc;
 
 use engine::catalog::EDITION;
 use platform::disk::Disk;
-use storage::{Error, Wal, Recovered, Roster};
+use storage::{Error, Recovered, Roster, Wal};
 
 use crate::node::cluster::lineages;
 use crate::observe::codes::{self, Code};
@@ -100,7 +100,9 @@ fn of_identity(disk: Arc<dyn Disk>, data: &Path) -> Option<Finding> {
 pub fn salvage(data: &Path) -> Result<bool, Error> {
     let disk: Arc<dyn Disk> = Arc::new(platform::real::RealDisk);
     let open = |disk| open_log(disk, &data.join("log"));
-    if !open(Arc::new(OverlayDisk::new(Arc::clone(&disk)))).is_ok_and(|(_, found)| !found.salvageable.is_empty()) {
+    if !open(Arc::new(OverlayDisk::new(Arc::clone(&disk))))
+        .is_ok_and(|(_, found)| !found.salvageable.is_empty())
+    {
         return Ok(false);
     }
     let (mut log, mut found) = open(disk)?;

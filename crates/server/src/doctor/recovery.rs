@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use platform::disk::Disk;
 use replication::RecoveringReplica;
-use storage::{Error, Wal, Recovered, Roster};
+use storage::{Error, Recovered, Roster, Wal};
 
 use super::{Finding, OverlayDisk, open_log};
 use crate::observe::codes;

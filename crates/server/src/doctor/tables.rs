@@ -142,7 +142,7 @@ mod tests {
     use bytes::Bytes;
     use platform::fault::SimDisk;
     use storage::tables::{Applied, Batch, Durability, Tables};
-    use storage::{GroupKey, Wal, Record};
+    use storage::{GroupKey, Record, Wal};
 
     use super::*;
     use crate::doctor::examine_on;

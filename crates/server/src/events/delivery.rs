@@ -12,14 +12,14 @@ use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::ConfigureFeed;
-use engine::partition::feed::{LifecycleEvent, FeedStatus};
+use engine::partition::feed::{FeedStatus, LifecycleEvent};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-use super::sender::{WebhookSender, Outcome, Step, Terms, pause_after};
 use super::envelope::{self, Origin};
 use super::lease;
 use super::post::{self, Connections, Post};
+use super::sender::{Outcome, Step, Terms, WebhookSender, pause_after};
 use crate::config::Subscription;
 use crate::node::{Hub, Node, for_each_led_partition, for_each_open_hub};
 use crate::observe::codes;

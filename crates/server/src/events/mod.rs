@@ -10,11 +10,11 @@
 //!
 //! Not here: which subscriptions there are (`config`), and the feed as a page (`ingress::http`).
 
-pub mod sender;
 mod delivery;
 pub mod envelope;
 pub mod lease;
 pub(crate) mod post;
+pub mod sender;
 pub mod signature;
 
 pub use delivery::run;

@@ -2,12 +2,12 @@
 //!
 //! Not here: looking at proofs (`ingress::auth`).
 
-use engine::catalog::{self, Approval, Audited, CredentialView, AuditPage, RecordAuditEvent, Refusal};
+use engine::catalog::{self, Approval, AuditPage, Audited, CredentialView, RecordAuditEvent, Refusal};
 
 use super::hub::mismatch;
 use super::{HubError, Node};
 use crate::observe::codes::{self, Code};
-use crate::partition::messages::{QueryResult, Query, Unavailable};
+use crate::partition::messages::{Query, QueryResult, Unavailable};
 
 /// The edition from which on nodes know of a second person.
 const APPROVALS_SINCE: u32 = 2;

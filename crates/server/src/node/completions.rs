@@ -8,8 +8,8 @@ use engine::id::InstanceId;
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 
-use super::request_counts::Counted;
 use super::hub::Hub;
+use super::request_counts::Counted;
 use crate::dispatch::Token;
 use crate::partition::messages::Unavailable;
 use crate::peers::route::Answered;

@@ -3,12 +3,12 @@
 //! Not here: what is in a feed (`engine::partition::feed`) and who is told (`events`).
 
 use engine::id::PartitionId;
-use engine::partition::feed::{DeadLetter, LifecycleEvent, FeedStatus};
+use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
 use tokio::sync::watch;
 
 use super::hub::{Hub, mismatch};
 use crate::events::envelope::Origin;
-use crate::partition::messages::{QueryResult, Query, Unavailable};
+use crate::partition::messages::{Query, QueryResult, Unavailable};
 
 impl Hub {
     /// How far a partition's feed is.

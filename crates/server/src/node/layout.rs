@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::catalog::placement::{self, Absent, Cluster, Level, NotPlaced, Passed, Requirements};
-use engine::catalog::{self, ClusterSettings, HubView, NodeView, Placed, PlacementPolicy, PlacementView, Survive};
+use engine::catalog::{
+    self, ClusterSettings, HubView, NodeView, Placed, PlacementPolicy, PlacementView, Survive,
+};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
 
@@ -15,7 +17,7 @@ use super::Node;
 use super::cluster::leases::steps::BY;
 use super::hub::{Hub, mismatch};
 use super::opening::CATALOG;
-use crate::partition::messages::{QueryResult, Outcome, Query, Request, Unavailable};
+use crate::partition::messages::{Outcome, Query, QueryResult, Request, Unavailable};
 
 /// Hubs whose placements are asked for together: each question waits for a majority, which may be far away.
 const HUBS_AT_ONCE: usize = 256;
@@ -65,7 +67,13 @@ impl ReplicasWanted {
         let count = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         let target = count(self.target.unwrap_or(catalog::REPLICAS_TARGET));
         let min = count(self.min.unwrap_or(catalog::REPLICAS_MIN)).min(target);
-        Requirements { survive: self.survive, target, min, one_domain_is_fine: self.one_domain_is_fine, policy }
+        Requirements {
+            survive: self.survive,
+            target,
+            min,
+            one_domain_is_fine: self.one_domain_is_fine,
+            policy,
+        }
     }
 }
 
@@ -257,7 +265,9 @@ impl Node {
     /// The catalog's last applied entry, and the digest of its rows; `None`: its leader is older, and does not say.
     async fn catalog_position(&self) -> Result<Option<(u64, u64)>, Unavailable> {
         match self.ask_catalog(Query::Meta).await? {
-            QueryResult::Meta(meta) => Ok((meta.applied.index > 0).then_some((meta.applied.index, meta.digest))),
+            QueryResult::Meta(meta) => {
+                Ok((meta.applied.index > 0).then_some((meta.applied.index, meta.digest)))
+            }
             _ => Err(mismatch()),
         }
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use platform::clock::Clock;
 use platform::entropy::Entropy;
-use storage::{GroupKey, Wal, Record, Usage};
+use storage::{GroupKey, Record, Usage, Wal};
 
 use crate::observe::codes;
 use crate::observe::metrics::LogMetrics;
@@ -507,8 +507,8 @@ mod tests {
 
     #[test]
     fn what_cannot_be_written_on_the_spot_is_left_to_the_log_thread() {
-        let (log, _) = Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default())
-            .expect("a new log");
+        let (log, _) =
+            Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default()).expect("a new log");
         let (shared, metrics) = shared(log);
         assert!(!shared.write_now(&entry(1)), "the group was never opened");
         let busy = shared.lock();
@@ -564,8 +564,7 @@ mod tests {
     #[test]
     fn a_compaction_behind_entries_that_wait_for_room_makes_it() {
         let (disk, options) = (SimDisk::new(1), storage::log::Options::small());
-        let (mut log, _) =
-            Wal::open(Arc::new(disk.clone()), Path::new("/log"), options).expect("a new log");
+        let (mut log, _) = Wal::open(Arc::new(disk.clone()), Path::new("/log"), options).expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
         disk.set_capacity(Some(100 << 10));
         let long = |first| Record::Entries { group: GROUP, first, entries: vec![vec![1; 1000].into()] };
@@ -594,8 +593,8 @@ mod tests {
 
     #[test]
     fn records_that_contradict_one_group_s_log_stop_no_other() {
-        let (mut log, _) = Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default())
-            .expect("a new log");
+        let (mut log, _) =
+            Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default()).expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
         let (shared, metrics) = shared(log);
         let (wrong, right) = (RunnerHandle::default(), RunnerHandle::default());

@@ -6,10 +6,9 @@
 //! threads that write. Not here: listeners (`ingress`).
 
 pub mod access;
-mod completions;
 pub mod budget;
 pub mod cluster;
-mod request_counts;
+mod completions;
 mod feeds;
 pub mod hub;
 mod hub_tasks;
@@ -20,6 +19,7 @@ pub mod log_writer;
 mod member;
 mod opening;
 pub mod payloads;
+mod request_counts;
 mod schedules;
 mod start;
 pub mod store_writer;
@@ -38,8 +38,8 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
 use self::budget::{Budget, DiskRoom};
-use self::cluster::snapshots;
 use self::cluster::node_lease::Leasing;
+use self::cluster::snapshots;
 use self::cluster::{PeerHandler, Place, ReplicaRegistry};
 pub use self::hub::Hub;
 pub use self::hub_tasks::follow_late_changes;

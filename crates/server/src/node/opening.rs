@@ -21,8 +21,8 @@ use crate::node::cluster::node_lease::Serving;
 use crate::observe::codes;
 use crate::partition::address::Address;
 use crate::partition::core::{Halt, Partition, Parts, Tuning};
+use crate::partition::executor::{EffectExecutor, HubLinks};
 use crate::partition::machine::Machine;
-use crate::partition::executor::{HubLinks, EffectExecutor};
 use crate::partition::replica::ReplicaHandle;
 use crate::peers::route::Lead;
 
@@ -198,7 +198,12 @@ impl Node {
                 ..self.tuning(machine, mode)
             },
         })?;
-        let seat = ReplicaHandle::new((hub, partition), key, (path, options), (disk, self.gateway().links().clone()));
+        let seat = ReplicaHandle::new(
+            (hub, partition),
+            key,
+            (path, options),
+            (disk, self.gateway().links().clone()),
+        );
         let seat = Arc::new(seat);
         seat.holds(&core.tables());
         seated.others.iter().for_each(|(replica, node)| seat.learn(*replica, *node));

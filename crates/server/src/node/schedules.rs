@@ -9,7 +9,7 @@ use engine::time::Timestamp;
 
 use super::hub::{Hub, mismatch};
 use crate::partition::ScheduleMoves;
-use crate::partition::messages::{QueryResult, Query, Unavailable};
+use crate::partition::messages::{Query, QueryResult, Unavailable};
 
 impl Hub {
     /// One schedule of a partition.

@@ -11,7 +11,7 @@ use platform::clock::Clock;
 use platform::disk::Disk;
 use platform::entropy::Entropy;
 use storage::log::{Options, check_edition};
-use storage::{GroupKey, Wal, Recovered, Roster};
+use storage::{GroupKey, Recovered, Roster, Wal};
 
 use super::HubError;
 use crate::observe::codes::{self, Code};

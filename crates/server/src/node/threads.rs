@@ -8,8 +8,8 @@ use std::thread::JoinHandle;
 
 use storage::log::Wal;
 
-use super::cluster::snapshots::SnapshotTransfers;
 use super::cluster::scrubber::Scrubber;
+use super::cluster::snapshots::SnapshotTransfers;
 use super::{Node, log_writer, store_writer};
 use crate::partition::address::Address;
 use crate::partition::runner::Runner;
@@ -33,7 +33,8 @@ impl Node {
             let (clock, received) =
                 (Arc::clone(&self.platform.clock), self.metrics.partitions.copied_bytes.clone());
             let room = self.hearing.room.clone();
-            let copies = SnapshotTransfers::new(self.copies.clone(), self.seats.clone(), room, clock, received);
+            let copies =
+                SnapshotTransfers::new(self.copies.clone(), self.seats.clone(), room, clock, received);
             let work = move || {
                 platform::real::give_way();
                 copies.run();

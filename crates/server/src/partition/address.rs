@@ -7,9 +7,9 @@
 use tokio::sync::oneshot;
 
 use super::core::Partition;
-use super::mailbox::Admitted;
-use super::messages::{QueryResult, Event, Outcome, Query, Request, Unavailable};
 use super::executor::EffectExecutor;
+use super::mailbox::Admitted;
+use super::messages::{Event, Outcome, Query, QueryResult, Request, Unavailable};
 use super::runner::handle::RunnerHandle;
 use crate::dispatch::{Grant, Work};
 

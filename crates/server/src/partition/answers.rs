@@ -18,8 +18,8 @@ use storage::tables::Tables;
 use super::core::{Halt, Partition};
 use super::loading;
 use super::machine::Machine;
-use super::messages::{QueryResult, ReplicationProgress, Query};
-use crate::dispatch::{WorkerCoverage, Item, Work};
+use super::messages::{Query, QueryResult, ReplicationProgress};
+use crate::dispatch::{Item, Work, WorkerCoverage};
 
 /// Nodes of one catalog that are listed: all that there may be.
 const NODES_MAX: usize = catalog::NODES_MAX as usize;
@@ -62,21 +62,23 @@ impl Partition {
         Ok(match question {
             Query::Here(question) => QueryResult::Here(Box::new(self.answer(question)?), self.as_of()?),
             Query::Within(_, question) => self.answer(question)?,
-            Query::Instance { instance, with_values } => {
-                QueryResult::Instance(self.see(|rows| view::instance(rows, instance, *with_values))?.map(Box::new))
-            }
-            Query::Instances { filter, after, limit } => {
-                QueryResult::Instances(self.see(|rows| view::instances(rows, filter, after.as_ref(), *limit))?)
-            }
+            Query::Instance { instance, with_values } => QueryResult::Instance(
+                self.see(|rows| view::instance(rows, instance, *with_values))?.map(Box::new),
+            ),
+            Query::Instances { filter, after, limit } => QueryResult::Instances(
+                self.see(|rows| view::instances(rows, filter, after.as_ref(), *limit))?,
+            ),
             Query::History { instance, after, limit } => {
                 QueryResult::History(self.see(|rows| view::history(rows, instance, *after, *limit))?)
             }
-            Query::Children { instance, after, limit } => {
-                QueryResult::Children(self.see(|rows| view::children(rows, instance, after.as_ref(), *limit))?)
-            }
+            Query::Children { instance, after, limit } => QueryResult::Children(
+                self.see(|rows| view::children(rows, instance, after.as_ref(), *limit))?,
+            ),
             Query::Finished { span, after, limit } => {
                 let after = after.as_ref().map(|(at, instance)| (*at, instance));
-                QueryResult::Finished(self.see(|rows| view::finished(rows, span.start, span.end, after, *limit))?)
+                QueryResult::Finished(
+                    self.see(|rows| view::finished(rows, span.start, span.end, after, *limit))?,
+                )
             }
             Query::Entity { entity, with_state } => {
                 QueryResult::Entity(self.see(|rows| view::entity(rows, entity, *with_state))?.map(Box::new))
@@ -100,9 +102,9 @@ impl Partition {
             Query::FeedEvents { after, limit } => {
                 QueryResult::FeedEvents(self.see(|rows| feed::events(rows, *after, *limit))?)
             }
-            Query::FeedLetters { subscription, after, limit } => {
-                QueryResult::FeedLetters(self.see(|rows| feed::dead_letters(rows, subscription, *after, *limit))?)
-            }
+            Query::FeedLetters { subscription, after, limit } => QueryResult::FeedLetters(
+                self.see(|rows| feed::dead_letters(rows, subscription, *after, *limit))?,
+            ),
             Query::Members => self.members(),
             Query::Singleton { name } => QueryResult::Singleton(self.singleton(name)?),
             Query::Fitness(asked) => QueryResult::Fitness(self.fitness(asked)?),
@@ -119,7 +121,9 @@ impl Partition {
             Query::Deeds { after, limit } => {
                 QueryResult::Deeds(self.see(|rows| catalog::deeds(rows, *after, *limit))?)
             }
-            Query::Placements { hub, name } => QueryResult::Placements(self.placements(*hub, name.as_deref())?),
+            Query::Placements { hub, name } => {
+                QueryResult::Placements(self.placements(*hub, name.as_deref())?)
+            }
             Query::Leases => QueryResult::Leases(self.see(catalog::leases)?),
             Query::Lease { hub } => QueryResult::Leases(self.lease_of_hub(*hub)?.into_iter().collect()),
             Query::LeaseChanges { hub } => {

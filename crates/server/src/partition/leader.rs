@@ -12,7 +12,7 @@ use engine::partition::command::Command;
 use engine::time::Timestamp;
 use replication::ReplicaId;
 
-use super::messages::{QueryResult, Perform, Settled, Ticket, Unavailable};
+use super::messages::{Perform, QueryResult, Settled, Ticket, Unavailable};
 use super::mutants;
 
 /// Held until an index is committed.

@@ -83,7 +83,8 @@ impl Partition {
             let force = ForceTerminate { instance: instance.clone(), execution };
             self.propose(Request::Partition(Command::ForceTerminate(force)), None, now, outputs)?;
             if let Some(leader) = self.leader.as_mut().filter(|_| self.applied != before) {
-                leader.hold(self.applied.index, AwaitingCommit::Perform(Perform::TerminationForced(instance)));
+                leader
+                    .hold(self.applied.index, AwaitingCommit::Perform(Perform::TerminationForced(instance)));
             }
         }
         Ok(())

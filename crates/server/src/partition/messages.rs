@@ -3,7 +3,7 @@
 //! The order duties are written at the fields of [`Outputs`]. Not here: what a command means
 //! (`engine`), and how the outside world is reached (`executor`).
 
-pub use super::reads::queries::{QueryResult, ReplicationProgress, Query};
+pub use super::reads::queries::{Query, QueryResult, ReplicationProgress};
 
 use std::sync::Arc;
 use std::time::Duration;

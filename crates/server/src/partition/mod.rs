@@ -10,16 +10,16 @@
 
 pub mod address;
 mod answers;
-mod leader_tasks;
 pub mod clock;
 pub mod core;
+pub mod executor;
 mod leader;
+mod leader_tasks;
 mod loading;
 pub mod machine;
 pub mod mailbox;
 pub mod messages;
 pub mod mutants;
-pub mod executor;
 pub mod overlay;
 pub mod owner;
 mod proposing;

@@ -16,7 +16,7 @@ use engine::payload::is_held_apart;
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 
-use super::core::{Halt, Partition, LogSpace};
+use super::core::{Halt, LogSpace, Partition};
 use super::leader::AwaitingCommit;
 use super::machine::{Applied, Entry};
 use super::messages::{Outcome, Outputs, Perform, Request, Settled, Ticket, Unavailable};
@@ -294,7 +294,9 @@ impl Partition {
                 Effect::ScheduleMoved(name, next) => {
                     leader.hold(index, AwaitingCommit::Perform(Perform::ScheduleMoved(name, next)))
                 }
-                Effect::StartDropped(id) => leader.hold(index, AwaitingCommit::Perform(Perform::StartDropped(id))),
+                Effect::StartDropped(id) => {
+                    leader.hold(index, AwaitingCommit::Perform(Perform::StartDropped(id)))
+                }
                 Effect::FeedGrew(by) => leader.hold(index, AwaitingCommit::Perform(Perform::FeedGrew(by))),
                 Effect::WakeAt(at) => leader.wake_at(at),
                 Effect::AwaitTermination { instance, execution } => {

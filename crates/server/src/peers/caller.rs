@@ -8,13 +8,13 @@ use bytes::Bytes;
 use engine::id::NodeId;
 use engine::partition::effect::{Refusal, Reply};
 
+use super::backlog::SendBacklog;
 use super::calls;
 use super::frame::{Call, Kind, Told};
 use super::net::wire::FRAME_BYTES_MAX;
-use super::backlog::SendBacklog;
 use crate::dispatch::{Dispatch, Token};
 use crate::partition::address::Tells;
-use crate::partition::messages::{QueryResult, Outcome, Query, Unavailable};
+use crate::partition::messages::{Outcome, Query, QueryResult, Unavailable};
 
 /// What may be told of one call, with room for what goes around it.
 const TOLD_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);

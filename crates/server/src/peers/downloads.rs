@@ -8,7 +8,7 @@ use engine::limits::PAYLOAD_BYTES_MIN;
 use tokio::sync::Semaphore;
 
 use super::hold;
-use crate::partition::messages::{QueryResult, Query, Unavailable};
+use crate::partition::messages::{Query, QueryResult, Unavailable};
 
 /// Bytes of large answers on their way to one node. A link of 2 MB/s carries them while a call is held, and a leader's
 /// node keeps three times as much for a session before it ends it.

@@ -13,17 +13,17 @@ use platform::entropy::Entropy;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Notify;
 
-use super::pending_calls::{PendingCalls, Called};
+use super::backlog::SendBacklog;
 use super::caller::Caller;
 use super::calls::{self, Malformed};
 use super::downloads::Downloads;
 use super::frame::{Call, Frame, GivenBack, Kind, Leads};
 use super::links::{FrameHandler, Links, Peer};
+use super::pending_calls::{Called, PendingCalls};
 use super::request_ids::RequestIds;
-use super::backlog::SendBacklog;
 use super::route::Route;
 use super::routing::{Key, Rank, Routing};
-use super::work::{WorkerRegistry, Items, given_back, hubs_of};
+use super::work::{Items, WorkerRegistry, given_back, hubs_of};
 use crate::auth::{Action, Principal, Resource, authorize};
 use crate::dispatch::{Dispatch, Token, Worker};
 use crate::node::Hub;
@@ -78,7 +78,12 @@ impl Gateway {
         Self::with(me, site, links, (RequestIds::new(me, entropy), PendingCalls::new(entropy)))
     }
 
-    fn with(me: NodeId, site: &str, links: Links, (numbering, asking): (RequestIds, PendingCalls)) -> Arc<Self> {
+    fn with(
+        me: NodeId,
+        site: &str,
+        links: Links,
+        (numbering, asking): (RequestIds, PendingCalls),
+    ) -> Arc<Self> {
         Arc::new(Self {
             me,
             site: site.to_owned(),

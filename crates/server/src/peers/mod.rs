@@ -11,22 +11,22 @@
 //! A frame may be lost with its session, never doubled or reordered within one: whoever needs an answer
 //! learns from `Hears::lost` that none will come.
 
-mod pending_calls;
+mod backlog;
 pub mod bulk;
 mod caller;
 pub mod calls;
 mod downloads;
 pub mod edition;
 pub mod frame;
-mod limiter;
 pub mod gateway;
 pub mod hold;
 pub mod identity;
+mod limiter;
 pub mod links;
 pub mod net;
-mod request_ids;
-mod backlog;
+mod pending_calls;
 mod refusal;
+mod request_ids;
 pub mod route;
 pub mod routing;
 pub(crate) mod waits;

@@ -12,8 +12,8 @@ use engine::id::NodeId;
 use platform::entropy::Entropy;
 use tokio::sync::oneshot;
 
-use super::frame::{Call, Kind, Told};
 use super::backlog::SendBacklog;
+use super::frame::{Call, Kind, Told};
 
 /// See the file's header. Numbers of calls are never used again within a process.
 #[derive(Debug, Default)]

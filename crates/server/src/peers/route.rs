@@ -25,7 +25,7 @@ use crate::observe::codes;
 use crate::partition::address::{Address, Waiting};
 use crate::partition::core::Halt;
 use crate::partition::mailbox::Admission;
-use crate::partition::messages::{QueryResult, Event, Outcome, Query, Request, Unavailable};
+use crate::partition::messages::{Event, Outcome, Query, QueryResult, Request, Unavailable};
 
 /// A lost leader is missed after two seconds at most, and then another is elected.
 const ELECTION_MAX: Duration = Duration::from_secs(3);

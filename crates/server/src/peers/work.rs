@@ -16,12 +16,12 @@ use engine::id::{HubId, InstanceId, NodeId};
 use prost::Message as _;
 use tokio::task::AbortHandle;
 
+use super::backlog::SendBacklog;
 use super::calls;
 use super::frame::{self, GivenBack, Kind, Work, WorkerGone};
-use super::limiter::{WorkerLimiter, Out};
 use super::gateway::Gateway;
+use super::limiter::{Out, WorkerLimiter};
 use super::net::wire::FRAME_BYTES_MAX;
-use super::backlog::SendBacklog;
 use super::routing::{Key, Leaders, Rank};
 use crate::dispatch::{Dispatch, Past, PerKind, Reading, Slots, Token, Worker, WorkerStream};
 use crate::node::Hub;
@@ -130,7 +130,13 @@ impl WorkerRegistry {
 
     /// Divides the slots of a hub's workers again. The lock is held throughout: what is divided last
     /// is what was last known.
-    pub(super) fn divide(&self, me: NodeId, hub: HubId, leaders: impl FnOnce() -> Leaders, post: &SendBacklog) {
+    pub(super) fn divide(
+        &self,
+        me: NodeId,
+        hub: HubId,
+        leaders: impl FnOnce() -> Leaders,
+        post: &SendBacklog,
+    ) {
         let mut near = self.near();
         let leaders = leaders();
         let of_hub = near.values_mut().filter(|near| near.hub == hub);
@@ -169,7 +175,12 @@ impl WorkerRegistry {
         }
     }
 
-    fn arrived(&self, gate: &Arc<WorkerLimiter>, from: NodeId, (token, item): (Option<&Token>, Bytes)) -> bool {
+    fn arrived(
+        &self,
+        gate: &Arc<WorkerLimiter>,
+        from: NodeId,
+        (token, item): (Option<&Token>, Bytes),
+    ) -> bool {
         if let Some(token) = token {
             self.holders().insert(Out::from(token), Arc::clone(gate));
         }

@@ -20,7 +20,7 @@ use platform::fault::{Restart, SimClock, SimDisk, SimEntropy};
 use prost::Message as _;
 
 use super::sending::settle;
-use super::store::{Attempt, Ended, LIMITS, WriteStatus, Store, Write};
+use super::store::{Attempt, Ended, LIMITS, Store, Write, WriteStatus};
 use crate::partition::messages::Unavailable;
 
 const SEEDS: u64 = 60;

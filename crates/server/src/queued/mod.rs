@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 
 pub use self::sending::run;
 pub(crate) use self::store::FILE;
-pub use self::store::{Ended, WriteStatus, Trouble, Write};
+pub use self::store::{Ended, Trouble, Write, WriteStatus};
 use self::store::{LIMITS, Store};
 use crate::node::Hub;
 use crate::observe::metrics::PartitionMetrics;

@@ -209,7 +209,8 @@ impl Store {
     /// What is undecided now stays so, whatever the clock does: it may catch up with an attempt that was ahead of it.
     pub(super) fn keep_doubts(&mut self) -> Result<(), Trouble> {
         let now = self.now_ms();
-        let is_new = |write: &Write| write.unsure_ms != Some(0) && write.standing(now) == WriteStatus::Undecided;
+        let is_new =
+            |write: &Write| write.unsure_ms != Some(0) && write.standing(now) == WriteStatus::Undecided;
         let new: Vec<u64> =
             self.open_writes().filter(|(_, it)| is_new(it)).map(|(number, _)| number).collect();
         new.into_iter()
@@ -684,7 +685,10 @@ mod tests {
         store.writes.extend((3..).zip(vec![done; ENDED_MAX]));
         assert_eq!(store.end(1, Ended::Refused, String::new()), Ok(true));
         assert_eq!(store.end(2, Ended::Done, String::new()), Ok(true));
-        assert_eq!((standings(&store)[0], store.list().len()), (WriteStatus::Ended(Ended::Refused), ENDED_MAX));
+        assert_eq!(
+            (standings(&store)[0], store.list().len()),
+            (WriteStatus::Ended(Ended::Refused), ENDED_MAX)
+        );
     }
 
     #[test]

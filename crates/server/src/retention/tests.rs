@@ -11,7 +11,7 @@ use crate::config::{Loader, Profile};
 use crate::node::Platform;
 use crate::node::cluster::Place;
 use crate::observe::metrics::Metrics;
-use crate::partition::messages::{QueryResult, Query};
+use crate::partition::messages::{Query, QueryResult};
 use crate::testing::clock::Ahead;
 use crate::testing::cluster::{begin, instance, until};
 

@@ -24,5 +24,8 @@ pub fn assert_fresh(path: &str, expected: &str) {
         std::fs::write(&file, expected).expect("write the page");
     }
     let found = read(path);
-    assert!(found == expected, "{path} is stale: run `UPDATE_DOCS=1 cargo test -p outlast-server -p outlast-ingress fresh`");
+    assert!(
+        found == expected,
+        "{path} is stale: run `UPDATE_DOCS=1 cargo test -p outlast-server -p outlast-ingress fresh`"
+    );
 }

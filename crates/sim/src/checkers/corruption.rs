@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use platform::Disk as _;
 use platform::fault::{SimDisk, SimEntropy};
-use storage::log::{GroupLog, Wal, Recovered, Roster, Tail};
+use storage::log::{GroupLog, Recovered, Roster, Tail, Wal};
 use storage::testing::model::Model;
 
 use crate::cluster::process::{LOG, log_options};

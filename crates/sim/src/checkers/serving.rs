@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::id::NodeId;
 
-use crate::cluster::queue::{ProcessId, Micros};
+use crate::cluster::queue::{Micros, ProcessId};
 use crate::control::node_lease::LEASE;
 use crate::violation::{Violation, require};
 

@@ -13,7 +13,7 @@ use storage::{Durability, Tables};
 
 use super::World;
 use super::process::{Job, LogWriter, Process};
-use super::queue::{SimEvent, ProcessId, MS};
+use super::queue::{MS, ProcessId, SimEvent};
 use crate::violation::{Violation, require};
 
 /// How long an idle log waits before it records how far it is durable; as the server's.
@@ -22,7 +22,13 @@ const IDLE: u64 = 500 * MS;
 const STALL_AFTER: u64 = 80 * MS;
 
 impl World {
-    pub(super) fn write(&mut self, life: ProcessId, partition: PartitionId, outputs: Vec<LogOutput>, flush: bool) {
+    pub(super) fn write(
+        &mut self,
+        life: ProcessId,
+        partition: PartitionId,
+        outputs: Vec<LogOutput>,
+        flush: bool,
+    ) {
         let soon = self.soon(10, 100);
         let Some(process) = self.process(life) else { return };
         let Some(resident) = process.residents.get_mut(&partition) else { return };
@@ -127,7 +133,11 @@ impl World {
         }
     }
 
-    pub(super) fn log_done(&mut self, life: ProcessId, owners: Vec<(PartitionId, u64)>) -> Result<(), Violation> {
+    pub(super) fn log_done(
+        &mut self,
+        life: ProcessId,
+        owners: Vec<(PartitionId, u64)>,
+    ) -> Result<(), Violation> {
         let (soon, idle) = (self.soon(10, 50), self.now + IDLE);
         let Some(process) = self.process(life) else { return Ok(()) };
         if process.jobs.is_empty() {

@@ -10,7 +10,7 @@ use server::partition::messages::{Event, Perform, Request};
 
 use super::World;
 use super::process::CATALOG;
-use super::queue::{Asker, HandOut, SimEvent, ProcessId, MS};
+use super::queue::{Asker, HandOut, MS, ProcessId, SimEvent};
 use crate::violation::Violation;
 
 /// How long a worker may be silent.
@@ -79,7 +79,12 @@ impl World {
     }
 
     /// Something leaves a partition that can be seen outside.
-    pub(super) fn serves(&mut self, life: ProcessId, partition: PartitionId, what: &str) -> Result<(), Violation> {
+    pub(super) fn serves(
+        &mut self,
+        life: ProcessId,
+        partition: PartitionId,
+        what: &str,
+    ) -> Result<(), Violation> {
         if self.setup.sites == 0 || partition == CATALOG {
             return Ok(());
         }

@@ -13,7 +13,7 @@ use server::partition::messages::Event;
 
 use super::World;
 use super::process::{LOG, node_id};
-use super::queue::{SimEvent, MS, Micros};
+use super::queue::{MS, Micros, SimEvent};
 use crate::faults::{Death, Fault};
 use crate::violation::Violation;
 

@@ -20,7 +20,7 @@ use server::partition::replica::{MembersWanted, Pace};
 use super::World;
 use super::node::{EPOCH_SECONDS, Node};
 use super::process::{CATALOG, Process, StartError};
-use super::queue::{SimEvent, ProcessId, MS};
+use super::queue::{MS, ProcessId, SimEvent};
 use crate::checkers::unstored;
 use crate::violation::{self, Violation, require};
 
@@ -160,7 +160,12 @@ impl World {
     }
 
     /// Whoever reads a replica that does not lead is told how old its rows are.
-    fn look_at_age(&mut self, life: ProcessId, partition: PartitionId, at: Duration) -> Result<(), Violation> {
+    fn look_at_age(
+        &mut self,
+        life: ProcessId,
+        partition: PartitionId,
+        at: Duration,
+    ) -> Result<(), Violation> {
         let highest = self.checkers.committed.highest(partition);
         let Some(resident) = self.resident(life, partition).filter(|_| partition != CATALOG) else {
             return Ok(());
@@ -193,7 +198,12 @@ impl World {
     }
 
     /// Gives a core an event.
-    pub(crate) fn feed(&mut self, life: ProcessId, partition: PartitionId, event: Event) -> Result<(), Violation> {
+    pub(crate) fn feed(
+        &mut self,
+        life: ProcessId,
+        partition: PartitionId,
+        event: Event,
+    ) -> Result<(), Violation> {
         let now = self.now;
         let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
         machine.catch_up(now);

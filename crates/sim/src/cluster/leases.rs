@@ -10,7 +10,7 @@ use server::partition::messages::{Event, Request};
 use server::partition::owner::Owner;
 
 use super::World;
-use super::queue::{Asker, HandOut, SimEvent, ProcessId, MS};
+use super::queue::{Asker, HandOut, MS, ProcessId, SimEvent};
 use crate::violation::Violation;
 
 /// Sites that may own the hub.

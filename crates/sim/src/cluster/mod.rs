@@ -10,21 +10,21 @@
 //! Not here: which faults and which orchestrations (`faults`, `workloads`), what must hold
 //! (`checkers`).
 
-mod requests;
-mod fault_injection;
-mod snapshots;
-mod webhooks;
 mod disks;
+mod effects;
+mod fault_injection;
 mod feeding;
 pub(crate) mod leases;
-mod node_loss;
 pub mod network;
 pub mod node;
+mod node_loss;
 pub mod payloads;
-mod effects;
 pub mod process;
 pub mod queue;
+mod requests;
+mod snapshots;
 mod tickers;
+mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ pub(crate) use self::feeding::group_on;
 use self::network::Network;
 use self::node::Node;
 use self::process::{Process, Setup};
-use self::queue::{SimEvent, ProcessId, MS, Micros, Queue};
+use self::queue::{MS, Micros, ProcessId, Queue, SimEvent};
 use crate::checkers::Checkers;
 use crate::control::lineages::Ending;
 use crate::faults::Fault;
@@ -45,7 +45,7 @@ use crate::marks::Marks;
 use crate::trace::Trace;
 use crate::violation::Violation;
 use crate::workers::Workers;
-use crate::workloads::{Clients, AuxiliaryWorkloads};
+use crate::workloads::{AuxiliaryWorkloads, Clients};
 
 /// Time between two ticks of the groups' clock.
 pub(crate) const TICK: Micros = 10 * MS;

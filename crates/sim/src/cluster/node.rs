@@ -13,7 +13,7 @@ use platform::fault::{Restart, SimClock, SimDisk};
 use server::node::layout::Layout;
 
 use super::process::Process;
-use super::queue::{ProcessId, Micros};
+use super::queue::{Micros, ProcessId};
 
 /// Where every world begins, in seconds since 1970.
 pub const EPOCH_SECONDS: i64 = 1_700_000_000;

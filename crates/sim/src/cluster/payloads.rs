@@ -13,7 +13,7 @@ use server::node::payloads::{Apart, take_out};
 use server::partition::messages::Request;
 
 use super::World;
-use super::queue::{Asker, SimEvent, MS, Micros};
+use super::queue::{Asker, MS, Micros, SimEvent};
 use crate::violation::{Violation, require};
 
 /// Rows of a partition that are looked at at once: more than any has.

@@ -12,13 +12,13 @@ use bytes::Bytes;
 use engine::id::{Epoch, HubId, Lineage, LogId, NodeId, PartitionId};
 use engine::partition::effect::Durability;
 use platform::fault::{SimClock, SimDisk};
-use replication::{Config, Group, Limits, SyncLevel, ReplicaId};
+use replication::{Config, Group, Limits, ReplicaId, SyncLevel};
 use server::dispatch::Work;
 use server::node::budget::Budget;
+use server::node::cluster::corrupt_replicas::CorruptReplicas;
+use server::node::cluster::node_lease::Serving;
 use server::node::cluster::reconciler::ReplicaSpec;
 use server::node::cluster::repair::ReplicaFault;
-use server::node::cluster::node_lease::Serving;
-use server::node::cluster::corrupt_replicas::CorruptReplicas;
 use server::node::{meet_damage, take_replaced};
 use server::partition::clock::{AgreedTime, StampClock};
 use server::partition::core::{Halt, Partition, Parts, Tuning};
@@ -26,14 +26,14 @@ use server::partition::machine::Machine;
 use server::partition::messages::{LogOutput, Outputs, Ticket};
 use server::partition::replica::backpressure::Backpressure;
 use server::peers::edition::Agreed;
-use storage::log::{Wal, Options};
+use storage::log::{Options, Wal};
 use storage::tables::snapshot;
 use storage::{GroupKey, GroupLog, Record};
 
-use super::webhooks::ModelledSender;
 use super::payloads;
-use super::queue::{Asker, ProcessId, Micros};
+use super::queue::{Asker, Micros, ProcessId};
 use super::tickers::Ticker;
+use super::webhooks::ModelledSender;
 use crate::checkers::records::Records;
 use crate::checkers::unstored;
 use crate::control::Control;
@@ -450,7 +450,12 @@ impl Process {
         let known = self.recovered.keys().find_map(replica);
         let founds = (self.life == ProcessId { node: 0, number: 1 }).then_some(1);
         let replica = ReplicaId(known.or(founds)?);
-        Some(ReplicaSpec { replica, voters: vec![ReplicaId(1)], others: BTreeMap::new(), may_have_company: false })
+        Some(ReplicaSpec {
+            replica,
+            voters: vec![ReplicaId(1)],
+            others: BTreeMap::new(),
+            may_have_company: false,
+        })
     }
 
     /// Opens a replica with what the disk holds of it.
@@ -495,7 +500,8 @@ impl Process {
     /// The replica of a partition with which something is wrong, and what.
     pub fn ailing(&self, partition: PartitionId) -> Option<(GroupKey, ReplicaFault)> {
         let open = self.residents.get(&partition).and_then(|it| Some((it.replica, it.harm?)));
-        let (replica, harm) = open.or_else(|| Some((*self.closed.get(&partition)?, ReplicaFault::Unopened)))?;
+        let (replica, harm) =
+            open.or_else(|| Some((*self.closed.get(&partition)?, ReplicaFault::Unopened)))?;
         Some((key_of(partition, replica), harm))
     }
 

@@ -7,7 +7,7 @@ use engine::id::PartitionId;
 use server::partition::messages::{Event, Outcome, Query, Request, Settled, Ticket};
 
 use super::World;
-use super::queue::{Asker, SimEvent, ProcessId, MS};
+use super::queue::{Asker, MS, ProcessId, SimEvent};
 use crate::violation::{Violation, require};
 
 impl World {

@@ -18,7 +18,7 @@ use storage::{Applied, Error, Tables};
 use super::World;
 use super::feeding::group_on;
 use super::process::{tables_options, tables_path};
-use super::queue::{SimEvent, ProcessId, MS};
+use super::queue::{MS, ProcessId, SimEvent};
 use crate::violation::Violation;
 
 /// How long a leader waits before it sends the rows again.

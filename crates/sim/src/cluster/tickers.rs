@@ -9,12 +9,12 @@ use engine::partition::schedules::command::{CatchUp, Overlap, PutSchedule, Spec}
 use engine::partition::schedules::{ScheduleView, schedule};
 use engine::partition::view;
 use engine::time::Timestamp;
-use server::partition::messages::{QueryResult, Event, Query, Request, Settled};
+use server::partition::messages::{Event, Query, QueryResult, Request, Settled};
 use server::schedules::plan::{self, Previous};
 
 use super::World;
 use super::node::EPOCH_SECONDS;
-use super::queue::{Asker, SimEvent, ProcessId, MS};
+use super::queue::{Asker, MS, ProcessId, SimEvent};
 use crate::violation::{Violation, require};
 
 /// Ticks of a schedule, a second apart.

@@ -10,13 +10,13 @@ use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::{ConfigureFeed, ResendEvents};
-use engine::partition::feed::{LifecycleEvent, FeedStatus, dead_letters};
-use server::events::sender::{WebhookSender, Outcome, Step, Terms};
-use server::partition::messages::{QueryResult, Event, Query, Request, Settled, Ticket};
+use engine::partition::feed::{FeedStatus, LifecycleEvent, dead_letters};
+use server::events::sender::{Outcome, Step, Terms, WebhookSender};
+use server::partition::messages::{Event, Query, QueryResult, Request, Settled, Ticket};
 
 use super::World;
 use super::process::HostedReplica;
-use super::queue::{Asker, SimEvent, ProcessId, MS, Micros};
+use super::queue::{Asker, MS, Micros, ProcessId, SimEvent};
 use crate::violation::Violation;
 
 /// The one subscription.

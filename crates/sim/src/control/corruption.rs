@@ -15,11 +15,11 @@ use platform::Disk as _;
 use platform::fault::{Restart, SimDisk};
 use replication::CorruptReplica;
 use storage::testing::corruption::unvouched;
-use storage::{Wal, Recovered, Roster};
+use storage::{Recovered, Roster, Wal};
 
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, LOG, log_options, place_of, tables_path};
-use crate::cluster::queue::{SimEvent, ProcessId, MS, Micros};
+use crate::cluster::queue::{MS, Micros, ProcessId, SimEvent};
 use crate::faults::damage::{One, Rot, Several};
 use crate::violation::Violation;
 

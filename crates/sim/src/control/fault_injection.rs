@@ -8,7 +8,7 @@ use platform::fault::Restart;
 
 use super::group;
 use crate::cluster::process::CATALOG;
-use crate::cluster::queue::{SimEvent, MS, Micros};
+use crate::cluster::queue::{MS, Micros, SimEvent};
 use crate::cluster::{World, WrongClock};
 use crate::faults::whole::{Fault, Left};
 use crate::violation::Violation;

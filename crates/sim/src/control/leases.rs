@@ -22,7 +22,7 @@ use server::partition::owner::Owner;
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, Setup, node_id};
-use crate::cluster::queue::{SimEvent, ProcessId, MS, Micros};
+use crate::cluster::queue::{MS, Micros, ProcessId, SimEvent};
 use crate::violation::Violation;
 
 /// How often a node looks who owns the hub.

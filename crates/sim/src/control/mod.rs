@@ -11,16 +11,16 @@
 //! are on their way arrive all the same. Not here: the deciding (`server::node::cluster`), and how a node
 //! finds out who leads: it knows, as far as it hears anybody.
 
-mod fault_injection;
-mod reconciler;
 mod corruption;
-pub(crate) mod lineages;
+mod fault_injection;
 mod leases;
-mod repair;
+pub(crate) mod lineages;
+pub(crate) mod node_lease;
 mod operator;
 mod placer;
+mod reconciler;
+mod repair;
 mod rollback;
-pub(crate) mod node_lease;
 mod settled;
 mod sites;
 
@@ -35,13 +35,13 @@ use engine::serving::lease::Lease;
 use engine::serving::seed::Seed;
 use server::node::cluster::leases::steps::Watch;
 use server::node::layout::Layout;
-use server::partition::messages::{QueryResult, Outcome, Query, Request, Settled};
+use server::partition::messages::{Outcome, Query, QueryResult, Request, Settled};
 
 use self::leases::Raising;
 use self::placer::Placing;
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, node_id};
-use crate::cluster::queue::{Asker, SimEvent, ProcessId};
+use crate::cluster::queue::{Asker, ProcessId, SimEvent};
 use crate::violation::Violation;
 
 /// What one process knows and has asked.
@@ -189,9 +189,10 @@ impl World {
             (Some(Call::Leases), Settled::Answer(Ok(QueryResult::Leases(leases)))) => {
                 self.leases_told(life, leases)
             }
-            (Some(Call::Leaves(partition)), Settled::Answer(Ok(QueryResult::Members(members, following)))) => {
-                self.leave(life, partition, &members, &following)
-            }
+            (
+                Some(Call::Leaves(partition)),
+                Settled::Answer(Ok(QueryResult::Members(members, following))),
+            ) => self.leave(life, partition, &members, &following),
             (Some(Call::Mends(partition)), Settled::Answer(Ok(QueryResult::Members(members, following)))) => {
                 self.mends(life, partition, &members, &following);
                 Ok(())

@@ -14,7 +14,7 @@ use server::node::cluster::node_lease::now;
 
 use crate::cluster::World;
 use crate::cluster::process::node_id;
-use crate::cluster::queue::{SimEvent, ProcessId, MS, Micros};
+use crate::cluster::queue::{MS, Micros, ProcessId, SimEvent};
 use crate::violation::Violation;
 
 /// How long a node serves without the seeds.

@@ -23,7 +23,7 @@ use super::leases::site;
 use crate::cluster::World;
 use crate::cluster::leases::app;
 use crate::cluster::process::{CATALOG, HUB, Setup, node_id};
-use crate::cluster::queue::{Asker, SimEvent, MS};
+use crate::cluster::queue::{Asker, MS, SimEvent};
 use crate::violation::{Violation, require};
 
 /// How long a cluster may take to come up.
@@ -264,7 +264,8 @@ fn create(nodes: &[NodeView], setup: &Setup) -> CreateHub {
     let policy = PlacementPolicy::ANYWHERE;
     // Some grow from one replica, as those of `outlast dev` do, while they are used and things go wrong.
     let first = if setup.seed % 13 == 6 { 1 } else { target };
-    let wish = Requirements { survive: Survive::Host, target: first, min: first, one_domain_is_fine: true, policy };
+    let wish =
+        Requirements { survive: Survive::Host, target: first, min: first, one_domain_is_fine: true, policy };
     let mut loads = Loads::new();
     let mut place = |_| {
         let nodes = placement::place(nodes, &loads, wish, &[]).map(|placed| placed.nodes).unwrap_or_default();

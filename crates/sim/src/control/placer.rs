@@ -11,7 +11,7 @@ use engine::id::{HubId, NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
 use server::node::cluster::placer::{has_settled, leads_nowhere, moves, place, shrinks_to_the_unheard};
 use server::node::layout::Layout;
-use server::partition::messages::{ReplicationProgress, Query, Request};
+use server::partition::messages::{Query, ReplicationProgress, Request};
 
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;

@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use engine::id::PartitionId;
 use replication::Membership;
-use server::node::cluster::reconciler::{has_left, kept_or_placed, others, stays};
 use server::node::cluster::node_lease::seeds;
+use server::node::cluster::reconciler::{has_left, kept_or_placed, others, stays};
 use server::node::layout::Layout;
-use server::partition::messages::{QueryResult, Event, ReplicationProgress, Query};
+use server::partition::messages::{Event, Query, QueryResult, ReplicationProgress};
 use server::partition::replica::MembersWanted;
 
 use super::{Asked, Call, group};
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, LogWriter, Process, StartError, node_id};
-use crate::cluster::queue::{SimEvent, ProcessId, MS};
+use crate::cluster::queue::{MS, ProcessId, SimEvent};
 use crate::violation::{Violation, require};
 
 /// After so long others take a silent node's place.

@@ -7,12 +7,12 @@ use bytes::Bytes;
 use engine::catalog;
 use engine::id::PartitionId;
 use replication::{LogId, Membership};
+use server::node::cluster::corrupt_replicas::{blank_seat, clear};
 use server::node::cluster::repair::{ReplicaFault, Step, is_to_go, next_step};
 use server::node::cluster::scrubber::{Found, scrub};
-use server::node::cluster::corrupt_replicas::{blank_seat, clear};
 use server::node::layout::Layout;
 use server::partition::core::Halt;
-use server::partition::messages::{Event, ReplicationProgress, Query, Request};
+use server::partition::messages::{Event, Query, ReplicationProgress, Request};
 use server::peers::frame::Raft;
 use storage::GroupKey;
 

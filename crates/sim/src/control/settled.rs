@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use engine::catalog::{self, Lease, NodeView};
 use engine::id::PartitionId;
-use server::node::cluster::placer::{has_settled, moves};
 use server::node::cluster::node_lease::seeds;
+use server::node::cluster::placer::{has_settled, moves};
 use server::node::layout::Layout;
 use server::partition::owner::Owner;
 
@@ -93,7 +93,8 @@ impl World {
             .collect();
         // A witness that is full takes no more until something is written again.
         let is_whole = |resident: &HostedReplica| resident.core.group().takes_commands();
-        let at = |resident: &HostedReplica| if is_whole(resident) { resident.core.committed() } else { committed };
+        let at =
+            |resident: &HostedReplica| if is_whole(resident) { resident.core.committed() } else { committed };
         let of = |resident: &HostedReplica| (resident.replica, at(resident));
         let here = self.nodes.iter().enumerate().filter_map(|(node, machine)| {
             let (replica, committed) = of(machine.process.as_ref()?.residents.get(&partition)?);

@@ -7,7 +7,7 @@ use engine::id::{InstanceId, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
 
 use crate::cluster::World;
-use crate::cluster::queue::{Asker, SimEvent, MS, Micros};
+use crate::cluster::queue::{Asker, MS, Micros, SimEvent};
 use crate::program;
 
 /// Less than what is lost waits before it is sent again.

@@ -17,12 +17,12 @@ use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{EntityView, InstanceView};
 use engine::time::Timestamp;
 use platform::fault::SimEntropy;
-use server::partition::messages::{QueryResult, Outcome, Query, Settled, Unavailable};
+use server::partition::messages::{Outcome, Query, QueryResult, Settled, Unavailable};
 
 use super::scripts::{self, ClientOp, Script};
 use crate::cluster::World;
 use crate::cluster::process::Setup;
-use crate::cluster::queue::{Asker, SimEvent, MS};
+use crate::cluster::queue::{Asker, MS, SimEvent};
 use crate::entities::{self, Ledger};
 use crate::program;
 use crate::violation::{Violation, require};
@@ -108,7 +108,8 @@ impl Clients {
     /// The orchestrations that were removed with all below them, once everybody has ended.
     pub fn removed(&self) -> impl Iterator<Item = &str> {
         // What one had begun before it was restarted is not its own any more.
-        let keeps_all = |client: &&Client| client.script.deeds.iter().all(|(_, deed)| *deed != ClientOp::Restart);
+        let keeps_all =
+            |client: &&Client| client.script.deeds.iter().all(|(_, deed)| *deed != ClientOp::Restart);
         let removed = self.clients.iter().step_by(2).filter(|_| self.purging).filter(keeps_all);
         let names = removed.map(|client| client.script.instance.as_str());
         names.filter(|name| !EntityId::is_meant(name))
@@ -351,7 +352,9 @@ impl World {
             Settled::Answer(Ok(QueryResult::Instance(view))) => {
                 self.shown(&instance, view.as_deref(), &expected)?
             }
-            Settled::Answer(Ok(QueryResult::Entity(view))) => self.ledger_shown(&instance, view.as_deref())?,
+            Settled::Answer(Ok(QueryResult::Entity(view))) => {
+                self.ledger_shown(&instance, view.as_deref())?
+            }
             Settled::Reply(Err(why)) | Settled::Answer(Err(why)) => self.unavailable(&instance, &why)?,
             Settled::Reply(Ok(Outcome::Catalog(_))) | Settled::Answer(Ok(_)) => None,
         };

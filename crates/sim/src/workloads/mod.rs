@@ -6,10 +6,10 @@
 //!
 //! Not here: delivering calls (`cluster`).
 
+mod auxiliary;
 pub(crate) mod background;
 pub mod clients;
-mod auxiliary;
 pub mod scripts;
 
-pub use clients::Clients;
 pub use auxiliary::AuxiliaryWorkloads;
+pub use clients::Clients;

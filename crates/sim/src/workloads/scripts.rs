@@ -214,7 +214,10 @@ fn script(
     if ends_early {
         deeds.push((pause(), ClientOp::Terminate));
     }
-    deeds.insert(1 + usize::try_from(random.below(deeds.len() as u64)).unwrap_or(0), (pause(), ClientOp::Look));
+    deeds.insert(
+        1 + usize::try_from(random.below(deeds.len() as u64)).unwrap_or(0),
+        (pause(), ClientOp::Look),
+    );
     let scheduled = random
         .chance(150)
         .then(|| Timestamp::new(EPOCH_SECONDS, 0).plus(Duration::from_micros(random.below(400 * MS))));
@@ -228,7 +231,12 @@ fn script(
 
 /// Some fail and are rewound, some begin anew, and some that are ended have descendants that would
 /// never end alone.
-fn lives(random: &SimEntropy, words: &mut Vec<String>, ends_early: bool, deeds: &mut Vec<(Micros, ClientOp)>) {
+fn lives(
+    random: &SimEntropy,
+    words: &mut Vec<String>,
+    ends_early: bool,
+    deeds: &mut Vec<(Micros, ClientOp)>,
+) {
     let pause = || 100 + random.below(20 * MS);
     let hears = words.iter().any(|word| word.starts_with(['e', 'n']));
     // What is asked of ledgers a second time counts a second time.

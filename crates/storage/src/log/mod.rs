@@ -10,7 +10,6 @@
 //! layout and says what is durable when.
 
 mod index;
-mod wal;
 mod open;
 mod recovery;
 mod recycle;
@@ -20,11 +19,12 @@ mod scan;
 mod segment;
 mod survey;
 pub mod types;
+mod wal;
 
-pub use wal::Wal;
 pub use open::note_edition;
 pub use survey::check_edition;
 pub(crate) use survey::unvouched;
 pub use types::{
     Damage, GroupKey, GroupLog, Options, Record, Recovered, Remains, Roster, Tail, TailReport, Usage,
 };
+pub use wal::Wal;

@@ -14,13 +14,13 @@ use std::sync::Arc;
 
 use platform::{Disk, Lock, LockError, Mode};
 
-use super::wal::Wal;
 use super::recovery::{Row, Step, Verdict};
 use super::replay::{Oldest, Outcome, Replay};
 use super::scan::{APART, Found, scan};
 use super::segment::{self, Segment};
 use super::survey::{self, Pages, Survey};
 use super::types::{Damage, Options, Recovered, Roster, Tail, TailReport, Usage};
+use super::wal::Wal;
 use crate::directory;
 use crate::error::Error;
 use crate::format::v1::Header;

@@ -12,12 +12,12 @@ use platform::Mode;
 use prost::Message as _;
 
 use super::index::{At, Group};
-use super::wal::Wal;
 use super::open::len_u64;
 use super::scan::{Found, scan};
 use super::segment;
 use super::survey::Pages;
 use super::types::{GroupKey, Tail};
+use super::wal::Wal;
 use crate::error::Error;
 use crate::format::v1::{self, Append, Carried, Fact};
 use crate::mutants;

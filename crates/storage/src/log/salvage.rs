@@ -7,9 +7,9 @@
 
 use prost::Message as _;
 
-use super::wal::Wal;
 use super::open::len_u64;
 use super::types::{Damage, GroupKey, GroupLog, Record, Recovered, Tail};
+use super::wal::Wal;
 use crate::error::Error;
 use crate::format::v1::{self, Append, Carried, Fact};
 

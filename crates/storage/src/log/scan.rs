@@ -58,7 +58,7 @@ mod tests {
 
     use super::*;
     use crate::format::v1::{HEADER_LEN, Place};
-    use crate::log::{GroupKey, Wal, Options, Record, Recovered};
+    use crate::log::{GroupKey, Options, Record, Recovered, Wal};
 
     const GROUP: GroupKey = GroupKey { partition: 1, lineage: 1, replica: 1 };
 

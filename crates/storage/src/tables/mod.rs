@@ -4,11 +4,11 @@
 //! visible at once and durable with the next `Checkpoint`; after a crash the log replays the rest.
 
 mod backend;
-pub mod snapshot;
-mod file;
 mod coalescing;
+mod file;
 mod row;
 mod shrink;
+pub mod snapshot;
 
 use bytes::Bytes;
 

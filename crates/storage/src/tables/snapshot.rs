@@ -13,8 +13,8 @@ use bytes::{Bytes, BytesMut};
 use platform::{Disk, File};
 use redb::{Database, OwnedRange, ReadableDatabase as _};
 
-use super::file::{FACTS, ROWS, Tables, Trouble, facts_of, in_order, verified};
 use super::coalescing::{CoalescingFile, LONG_BYTES};
+use super::file::{FACTS, ROWS, Tables, Trouble, facts_of, in_order, verified};
 use super::row::{self, Facts};
 use super::{Applied, Batch, Durability, Options};
 use crate::directory;

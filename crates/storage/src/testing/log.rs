@@ -11,7 +11,7 @@ use platform::Disk;
 
 use super::model::{Workload, group};
 use crate::error::Error;
-use crate::log::{Wal, Options, Record, Recovered};
+use crate::log::{Options, Record, Recovered, Wal};
 
 /// Runs the whole suite.
 pub fn suite(disk: &Arc<dyn Disk>, dir: &Path) {

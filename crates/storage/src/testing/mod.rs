@@ -6,7 +6,7 @@
 //!
 //! Not here: accidents, which only a simulated disk can have; they are tested beside the code.
 
+pub mod corruption;
 pub mod log;
 pub mod model;
-pub mod corruption;
 pub mod tables;

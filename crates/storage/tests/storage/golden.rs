@@ -11,7 +11,7 @@ use bytes::Bytes;
 use platform::fault::SimDisk;
 use platform::real::RealDisk;
 use platform::{Disk, Mode};
-use storage::log::{Wal, Options, Record, Tail};
+use storage::log::{Options, Record, Tail, Wal};
 use storage::testing::model::{Model, group};
 use storage::testing::tables::batch;
 use storage::{Durability, Tables};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};
-use storage::log::{Wal, Options};
+use storage::log::{Options, Wal};
 use storage::testing::model::{Model, Workload};
 
 const DIR: &str = "/data/log";

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};
 use storage::Error;
-use storage::log::{Wal, Options, Record, Recovered};
+use storage::log::{Options, Record, Recovered, Wal};
 use storage::testing::model::{Workload, group};
 
 const DIR: &str = "/data/log";

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use platform::fault::SimDisk;
 use platform::{Disk, Mode};
 use storage::Error;
-use storage::log::{Wal, Options, Recovered};
+use storage::log::{Options, Recovered, Wal};
 use storage::testing::model::Workload;
 
 const DIR: &str = "/data/log";

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};
 use storage::Error;
-use storage::log::{GroupKey, GroupLog, Wal, Options, Record, Recovered, Remains, Roster, Tail};
+use storage::log::{GroupKey, GroupLog, Options, Record, Recovered, Remains, Roster, Tail, Wal};
 use storage::testing::model::{Model, Workload, group};
 
 const DIR: &str = "/data/log";

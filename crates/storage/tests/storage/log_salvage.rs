@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform::fault::{Restart, SimDisk, SimEntropy};
 use platform::{Disk, Mode};
-use storage::log::{GroupLog, Wal, Options, Record, Recovered, Roster, Tail};
+use storage::log::{GroupLog, Options, Record, Recovered, Roster, Tail, Wal};
 use storage::testing::model::{Workload, group};
 
 const DIR: &str = "/data/log";

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform::fault::{Restart, SimDisk};
 use storage::Error;
-use storage::log::{Wal, Options, Record, Recovered, Tail};
+use storage::log::{Options, Record, Recovered, Tail, Wal};
 use storage::testing::model::group;
 
 const DIR: &str = "/data/log";

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use platform::Disk as _;
 use platform::fault::{Restart, SimDisk};
 use storage::tables::Options;
-use storage::tables::snapshot::{self, SnapshotWriter, Rows};
+use storage::tables::snapshot::{self, Rows, SnapshotWriter};
 use storage::{Applied, Batch, Durability, Error, Tables};
 
 const PATH: &str = "/tables/one.redb";
@@ -122,7 +122,8 @@ fn a_copy_that_the_log_does_not_know_is_thrown_away() {
 fn a_half_made_copy_never_takes_a_place() {
     let disk = SimDisk::new(1);
     let mut rows = Rows::of(&filled(&disk)).expect("it is readable");
-    let mut copy = SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
+    let mut copy =
+        SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
     copy.put(rows.page(2000).expect("it is readable")).expect("there is room");
     drop(copy);
     disk.halt();
@@ -136,7 +137,8 @@ fn a_half_made_copy_never_takes_a_place() {
 #[test]
 fn a_large_copy_is_durable_in_parts_and_none_of_them_counts_alone() {
     let disk = SimDisk::new(1);
-    let mut copy = SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
+    let mut copy =
+        SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
     for key in 0..6u8 {
         copy.put(vec![(Bytes::from(vec![key]), Bytes::from(vec![key; 1 << 20]))]).expect("there is room");
     }
@@ -162,7 +164,8 @@ fn part(number: u8) -> Vec<(Bytes, Bytes)> {
 #[test]
 fn a_part_of_hundreds_of_pages_takes_one_sync_and_few_writes() {
     let disk = SimDisk::new(1);
-    let mut copy = SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
+    let mut copy =
+        SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
     (0..9).for_each(|number| copy.put(part(number)).expect("there is room"));
     let before = disk.counters();
     copy.put(part(9)).expect("there is room");
@@ -200,7 +203,8 @@ fn wherever_the_power_fails_a_copy_is_whole_or_in_nobodys_way() {
 #[test]
 fn a_file_that_the_log_relies_on_is_missed_by_name() {
     let disk = SimDisk::new(1);
-    let open = |compacted| snapshot::open(Arc::new(disk.clone()), Path::new(PATH), compacted, Options::default());
+    let open =
+        |compacted| snapshot::open(Arc::new(disk.clone()), Path::new(PATH), compacted, Options::default());
     let missed = open(10).expect_err("the log begins after 10");
     assert!(matches!(&missed, Error::Missing { .. }) && missed.to_string().contains(PATH), "{missed}");
     assert!(!disk.exists(Path::new(PATH)).expect("a disk that answers"), "nothing is made in its place");

@@ -100,7 +100,10 @@ mod tests {
         assert_eq!(check_reasons(&repository("| `redb` | state | sled |")), [""; 0]);
         assert_eq!(
             check_reasons(&repository("| `sled` | state | redb |")),
-            ["redb: no line in docs/contributing/dependencies.md", "sled: in docs/contributing/dependencies.md, but nobody names it"]
+            [
+                "redb: no line in docs/contributing/dependencies.md",
+                "sled: in docs/contributing/dependencies.md, but nobody names it"
+            ]
         );
     }
 

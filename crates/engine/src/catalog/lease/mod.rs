@@ -15,9 +15,9 @@
 //! (`partition::apply`). A hub without a record is at the site of node 1, as all were before there were leases.
 
 mod command;
+mod events;
 mod fail_back;
 mod moves;
-mod events;
 mod policy;
 mod record;
 mod unknown_writes;
@@ -33,9 +33,9 @@ use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, dec
 use crate::time::Timestamp;
 
 pub use command::{GrantLease, LogPosition, MoveLease, NoteOwner, NoteReturn, OpenWork, SetLeasePolicy};
+pub use events::news_of_lease;
 pub use fail_back::{FailBack, Gate, ReturnFacts, Window, may_return, returns_of_lease};
 pub(super) use moves::is_app;
-pub use events::news_of_lease;
 pub use record::{
     ActivityPlace, Lease, LeaseCause, LeaseChange, LeaseMove, LeasePolicy, LeaseReturn, OtherApps, Ownership,
     Party, PlaceRule, WorkerGrant,

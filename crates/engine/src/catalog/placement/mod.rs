@@ -12,11 +12,11 @@
 
 mod choose;
 mod domains;
-mod leaders;
-mod moves;
 mod fault_tolerance;
-mod refused;
+mod leaders;
 mod liveness;
+mod moves;
+mod refused;
 
 use std::collections::BTreeMap;
 
@@ -26,14 +26,14 @@ use crate::mutants;
 
 use choose::{Field, Sought};
 pub use domains::{Level, all_in_one, only_named};
+pub use fault_tolerance::{DomainLoss, FaultTolerance, GroupTolerance, LevelTolerance, outlook};
 pub use leaders::{HandOver, Leadership};
+pub use liveness::{Absence, Absent, NodeLiveness};
 pub use moves::{
     Blocked, Cluster, Move, Plan, Why, blocked_by, instead_of, is_short, next_moves, obstacle_to,
     shortfall_of, weakened_by,
 };
-pub use fault_tolerance::{DomainLoss, GroupTolerance, LevelTolerance, FaultTolerance, outlook};
 pub use refused::{NotPlaced, Passed, Warning, barred, warnings};
-pub use liveness::{Absence, Absent, NodeLiveness};
 
 /// Voters of the catalog at most: more make its commits slower and its majority no safer.
 const SEEDS_MAX: usize = 9;
@@ -109,7 +109,12 @@ pub struct Placed {
 
 /// Chooses the nodes for one partition whose replicas are on `now`, or says why it cannot be placed.
 /// `loads` are those without this partition.
-pub fn place(nodes: &[NodeView], loads: &Loads, wish: Requirements, now: &[NodeId]) -> Result<Placed, NotPlaced> {
+pub fn place(
+    nodes: &[NodeView],
+    loads: &Loads,
+    wish: Requirements,
+    now: &[NodeId],
+) -> Result<Placed, NotPlaced> {
     let field = Field::new(nodes, loads, Sought::of(wish), now);
     let passed = field.passed(nodes, &Absent::default());
     if !field.is_enough() {
@@ -129,7 +134,11 @@ pub fn place(nodes: &[NodeView], loads: &Loads, wish: Requirements, now: &[NodeI
 
 /// Where the partitions of a new hub begin while there is no third node: beside the catalog, without which nothing
 /// goes on, so that the loss of the other node stops none of them. `None`: where [`place`] says.
-pub fn place_beside_catalog(nodes: &[NodeView], placements: &[PlacementView], wish: Requirements) -> Option<NodeId> {
+pub fn place_beside_catalog(
+    nodes: &[NodeView],
+    placements: &[PlacementView],
+    wish: Requirements,
+) -> Option<NodeId> {
     home(nodes, placements).filter(|_| wish.target >= THIRD && nodes.len() < THIRD)
 }
 

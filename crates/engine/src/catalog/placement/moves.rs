@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use crate::catalog::placement::choose::{Field, Sought, without};
 use crate::catalog::placement::refused::{NotPlaced, Warning, barred, warnings};
 use crate::catalog::placement::{
-    Absence, Absent, CATALOG, Group, Loads, THIRD, Requirements, home, loads, place, seeds_field,
+    Absence, Absent, CATALOG, Group, Loads, Requirements, THIRD, home, loads, place, seeds_field,
 };
 use crate::catalog::{HubView, NodeState, NodeView, PlacementView, Survive};
 use crate::id::{HubId, NodeId, PartitionId};
@@ -198,7 +198,8 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
             Err(why) => return Some(format!("partition {partition}: {why}")),
         };
         // One that does not survive what it is to may still survive the loss of a node.
-        let of_hosts = |nodes| warnings(cluster.nodes, nodes, Requirements { survive: Survive::Host, ..wish });
+        let of_hosts =
+            |nodes| warnings(cluster.nodes, nodes, Requirements { survive: Survive::Host, ..wish });
         let fatal = newly_fatal(&warnings(cluster.nodes, &now, before), after.warnings);
         if let Some(warning) = fatal.or_else(|| newly_fatal(&of_hosts(&now), of_hosts(&after.nodes))) {
             let than = if wish.survive == before.survive { "" } else { " than that" };
@@ -261,8 +262,11 @@ fn field<'a>(cluster: Cluster<'a>, loads: &Loads, placement: &PlacementView) -> 
         return Some(seeds_field(cluster.nodes, loads, &now, cluster.absent));
     }
     let wish = Requirements::of(cluster.hubs.iter().find(|hub| hub.id == placement.hub)?);
-    let wish =
-        if lacks_third(cluster, loads, wish, &now) { Requirements { target: 1, min: 1, ..wish } } else { wish };
+    let wish = if lacks_third(cluster, loads, wish, &now) {
+        Requirements { target: 1, min: 1, ..wish }
+    } else {
+        wish
+    };
     let mut loads = Cow::Borrowed(loads);
     // A replica that was given up to be made anew has left its room free, however full its node is.
     let left =

@@ -10,7 +10,7 @@ use crate::mutants;
 use crate::partition::command::Command;
 use crate::partition::effect::{Effect, Growth, Refusal, Reply};
 use crate::partition::feed::command::{AcknowledgeFeed, ConfigureFeed, ResendEvents, Undelivered};
-use crate::partition::feed::rows::{self, CURSOR, CursorRow, EVENT, EventRow, FeedHead, DeadLetterRow};
+use crate::partition::feed::rows::{self, CURSOR, CursorRow, DeadLetterRow, EVENT, EventRow, FeedHead};
 use crate::partition::state::State;
 use crate::rows::{Key, KeyBuilder, Loaded, Range, decode};
 

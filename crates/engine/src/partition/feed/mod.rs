@@ -17,7 +17,7 @@ pub(crate) mod rows;
 mod state;
 mod view;
 
-pub use view::{DeadLetter, LifecycleEvent, FeedStatus, Subscription, dead_letters, events, standing};
+pub use view::{DeadLetter, FeedStatus, LifecycleEvent, Subscription, dead_letters, events, standing};
 
 /// What became of an instance, or of the hub's lease. Numbers are stored and never used again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::partition::feed::Lifecycle;
 use crate::partition::feed::command::{LeaseEvent, LeasePlace};
-use crate::partition::feed::rows::{self, CURSOR, CursorRow, EventRow, DeadLetterRow};
+use crate::partition::feed::rows::{self, CURSOR, CursorRow, DeadLetterRow, EventRow};
 use crate::partition::state::keys;
 use crate::partition::state::meta::MetaRow;
 use crate::rows::{Cached, Key, KeyBuilder, Needs, Range, Transaction, WorkingSet, decode};

@@ -30,7 +30,7 @@ use crate::id::{LogId, PartitionId};
 use crate::partition::effect::{Effect, Effects};
 use crate::partition::state::keys::TaskKey;
 use crate::partition::state::meta::MetaRow;
-use crate::rows::{Changes, Cached, Loaded, Transaction, Value, WorkingSet};
+use crate::rows::{Cached, Changes, Loaded, Transaction, Value, WorkingSet};
 use crate::time::Timestamp;
 
 /// One entry at work.

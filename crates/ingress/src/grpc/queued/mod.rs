@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue};
 use server::observe::codes;
-use server::queued::{Trouble, QueueRequest};
+use server::queued::{QueueRequest, Trouble};
 use tonic::{Code, Status};
 
 use super::call::Call;

@@ -21,8 +21,8 @@ mod dialects;
 mod gateways;
 mod go;
 mod limits;
-mod payloads;
 mod other_apps;
+mod payloads;
 mod whole;
 
 use server::config::{Loader, Profile};

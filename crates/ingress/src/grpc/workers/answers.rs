@@ -18,7 +18,7 @@ use tonic::Status;
 use super::parts::{Joined, PartOf, Parts};
 use super::tokenless::{self, go, java};
 use super::wire::{ActivityAnswer, TurnAnswer};
-use super::{unregistered, turn};
+use super::{turn, unregistered};
 use crate::grpc::call::Call;
 use crate::grpc::status;
 

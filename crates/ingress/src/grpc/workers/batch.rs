@@ -25,7 +25,7 @@ use server::observe::codes;
 use tonic::Status;
 
 use super::answers::{SAID_CHARS_MAX, abandon as give_back, answer_with, give_up, token};
-use super::{unregistered, turn};
+use super::{turn, unregistered};
 use crate::grpc::call::Call;
 use crate::grpc::serve::Shared;
 use crate::grpc::{check, convert, status};

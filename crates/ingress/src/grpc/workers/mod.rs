@@ -14,17 +14,17 @@
 pub(super) mod answers;
 pub(super) mod batch;
 pub(super) mod batched;
-pub(super) mod message_limit;
 pub(super) mod dotnet;
 pub(super) mod invalid_utf8;
-mod unregistered;
+pub(super) mod message_limit;
 mod older_form;
-pub(super) mod parts;
-pub(super) mod token_recovery;
 mod other_apps;
+pub(super) mod parts;
 pub(super) mod stream;
+pub(super) mod token_recovery;
 mod tokenless;
 mod turn;
+mod unregistered;
 mod wire;
 
 pub(super) use tokenless::go::Latest;

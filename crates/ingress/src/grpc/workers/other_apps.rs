@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use engine::catalog::{Lease, Party};
 use platform::Clock;
-use server::dispatch::{WorkerAdmission, Worker};
+use server::dispatch::{Worker, WorkerAdmission};
 use server::events::lease::tell_of_refused;
 use server::node::Hub;
 use server::observe::codes;
@@ -52,7 +52,10 @@ impl AdmittedWorker {
     /// Whether it may be here no more. What it has would be done again elsewhere, so it stays until that is nothing.
     pub(super) fn is_refused(&self) -> bool {
         let lease = self.hub.lease();
-        lease.borrow().as_ref().is_some_and(|lease| WorkerAdmission::of(lease, &self.worker.app) == WorkerAdmission::Refused)
+        lease
+            .borrow()
+            .as_ref()
+            .is_some_and(|lease| WorkerAdmission::of(lease, &self.worker.app) == WorkerAdmission::Refused)
     }
 
     /// Lets it in once more, or says why not.

@@ -37,7 +37,12 @@ pub(in crate::grpc) async fn settle(call: Call, refused: Box<Refused>) -> Result
     answers::told(&call, &hub, settled).map(|told: CompleteTaskResponse| unary::framed(&told))
 }
 
-async fn settle_skimmed(call: &Call, hub: &Hub, skimmed: RecoveredToken, refusal: Status) -> Result<(), Status> {
+async fn settle_skimmed(
+    call: &Call,
+    hub: &Hub,
+    skimmed: RecoveredToken,
+    refusal: Status,
+) -> Result<(), Status> {
     let (RecoveredToken { instance, token: completion_token, .. }, why) = (skimmed, refusal.message());
     let Ok(token) = answers::token(hub, &completion_token) else {
         let instance = InstanceId::parse(&instance).ok();

@@ -4,7 +4,7 @@
 
 pub(super) mod routes;
 
-use engine::catalog::{self, Broken, CredentialView, AuditEventView, Link, Outcome, Role};
+use engine::catalog::{self, AuditEventView, Broken, CredentialView, Link, Outcome, Role};
 use engine::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use server::auth::{ROLES, role_name};

@@ -5,7 +5,7 @@
 
 use axum::Json as JsonBody;
 use axum::extract::State;
-use engine::catalog::placement::{Warning, Requirements, barred, loads, warnings};
+use engine::catalog::placement::{Requirements, Warning, barred, loads, warnings};
 use engine::catalog::{Command, HubView, NodeState, NodeView, PlaceReplicas, PlacementView, Reply};
 use engine::id::{NodeId, PartitionId};
 use serde::Deserialize;

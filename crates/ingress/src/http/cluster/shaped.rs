@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::catalog::placement::{
-    Blocked, GroupTolerance, LevelTolerance, Loads, Move, FaultTolerance, Why, Requirements, next_moves, warnings,
+    Blocked, FaultTolerance, GroupTolerance, LevelTolerance, Loads, Move, Requirements, Why, next_moves,
+    warnings,
 };
 use engine::catalog::{NodeState, NodeView, PlacementView, Refusal, Reply};
 use engine::id::{HubId, NodeId};

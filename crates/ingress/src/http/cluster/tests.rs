@@ -8,7 +8,8 @@ use axum::body::Body;
 use bytes::Bytes;
 use engine::catalog::placement::{Absence, Absent};
 use engine::catalog::{
-    ClusterSettings, Command, HubView, Mode, NodeState, NodeView, PlacementView, Refusal, ReplicaView, Reply, Survive,
+    ClusterSettings, Command, HubView, Mode, NodeState, NodeView, PlacementView, Refusal, ReplicaView, Reply,
+    Survive,
 };
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
@@ -473,7 +474,8 @@ async fn a_node_is_not_drained_by_a_look_that_another_change_has_overtaken() {
     for (version, query, status) in [(1, "", 200), (OUTDATED, "", 409), (OUTDATED, "?force=true", 200)] {
         let mut fake = Fake::default();
         fake.layout.placements[1].replicas.truncate(2);
-        fake.layout.charter = ClusterSettings { agreed: engine::catalog::EDITION, version, ..ClusterSettings::default() };
+        fake.layout.charter =
+            ClusterSettings { agreed: engine::catalog::EDITION, version, ..ClusterSettings::default() };
         let reached = Api::new(fake).plain("POST", &format!("/api/v1/nodes/n3/drain{query}")).await;
         assert_eq!(reached.status.as_u16(), status, "{}", reached.text);
     }

@@ -10,7 +10,7 @@ use engine::limits::CASCADE_ROWS_MAX;
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::partition::feed::command::ResendEvents;
-use engine::partition::feed::{LifecycleEvent, FeedStatus};
+use engine::partition::feed::{FeedStatus, LifecycleEvent};
 use engine::time::Timestamp;
 use serde_json::Value;
 use server::events::envelope::cloud_event;

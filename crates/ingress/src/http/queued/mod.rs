@@ -13,7 +13,7 @@ use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 use server::auth::{Action, Resource};
 use server::observe::{codes, rfc3339};
-use server::queued::{Ended, Queued, Receipt, WriteStatus, Trouble, QueueRequest, Write};
+use server::queued::{Ended, QueueRequest, Queued, Receipt, Trouble, Write, WriteStatus};
 use utoipa::{IntoParams, ToSchema};
 
 use super::extract::NumberPath;

@@ -14,9 +14,9 @@ use utoipa::IntoParams;
 
 use super::super::App;
 use super::super::extract::{HubPath, Json, Params};
-use super::super::stale_reads::{AgeMax, Looks};
 use super::super::model::{Hub, HubList, NewHub, SCHEMA};
 use super::super::problem::Problem;
+use super::super::stale_reads::{AgeMax, Looks};
 
 /// All task hubs.
 #[utoipa::path(get, path = "/api/v1/hubs", tag = "hubs", operation_id = "listHubs", responses((status = 200, body = HubList)))]

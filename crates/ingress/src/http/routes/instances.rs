@@ -19,10 +19,10 @@ use super::super::extract::{
     HubPath, InstancePath, Json, Params, Repeat, parse_id, parse_name, parse_new_id, parse_span, parse_tags,
     parse_time, parse_value,
 };
-use super::super::stale_reads::{AgeMax, Looks};
 use super::super::model::{History, Instance, InstanceList, NewInstance, SCHEMA, StartedInstance, Status};
 use super::super::problem::Problem;
 use super::super::queued::{WhenUnreachable, WriteQueued};
+use super::super::stale_reads::{AgeMax, Looks};
 use super::super::{App, cursor};
 use super::actions::{Idempotency, refused};
 use crate::request_id;

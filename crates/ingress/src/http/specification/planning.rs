@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use engine::catalog::placement::shortfall_of;
 use engine::catalog::{
     ClusterSettings, Command, DeleteHub, HubView, Lease, LeasePolicy, Lock, Mode, NodeState, NodeView,
-    PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, Refusal, SetClusterSettings, SetNodeCapacity, SetNodeState,
-    SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
+    PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, Refusal, SetClusterSettings, SetNodeCapacity,
+    SetNodeState, SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
 };
 use engine::time::Timestamp;
 use server::node::access::deed;

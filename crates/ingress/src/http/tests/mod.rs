@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::body::Body;
-use engine::catalog::{self, CredentialView, AuditPage, Lease, LeaseChange};
+use engine::catalog::{self, AuditPage, CredentialView, Lease, LeaseChange};
 use engine::id::{EntityId, HubId, InstanceId, LogId, NodeId, PartitionId};
 use engine::partition::command::Command;
 use engine::partition::effect::{Refusal, Reply};

@@ -101,8 +101,11 @@ async fn a_connection_ends_when_the_authority_of_its_certificate_is_taken_away()
         "/tls/clients.pem",
         &[guarded.authority.certificate_pem(), next.certificate_pem()].concat(),
     );
-    let doors =
-        Authenticators::new(guarded.server.node.config(), guarded.server.node.platform(), guarded.server.api.access());
+    let doors = Authenticators::new(
+        guarded.server.node.config(),
+        guarded.server.node.platform(),
+        guarded.server.api.access(),
+    );
     let [porter, _] = doors.expect("they fit").guarded.expect("there is a certificate");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let comes = async |authority: &CertificateAuthority| {

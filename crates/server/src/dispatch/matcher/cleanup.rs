@@ -5,7 +5,7 @@
 
 use engine::id::{Epoch, PartitionId};
 
-use super::{Matcher, HandOutId, ItemId, StreamId, Work};
+use super::{HandOutId, ItemId, Matcher, StreamId, Work};
 
 impl Matcher {
     /// The partition does not lead any more: everything of it is forgotten, slots excepted.

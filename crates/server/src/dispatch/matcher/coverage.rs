@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use engine::catalog::{LogPosition, OpenWork, Party};
 use engine::id::PartitionId;
 
-use super::{Matcher, Kind, LaneKey, State, Whose};
+use super::{Kind, LaneKey, Matcher, State, Whose};
 
 /// A question to a partition's leader, and with the gaps filled its answer.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -7,7 +7,7 @@
 
 use engine::id::PartitionId;
 
-use super::{Action, Matcher, LaneId};
+use super::{Action, LaneId, Matcher};
 
 impl Matcher {
     /// Whether there is room for one more item of a lane, and makes some if another lane is longer.

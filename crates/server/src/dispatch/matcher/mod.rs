@@ -11,17 +11,17 @@
 //! Out --(abandoned)--> Delayed      Answered --(unanswered)--> Delayed     Delayed --(tick)--> Waiting
 //! ```
 
-mod coverage;
-mod sticky;
 mod cleanup;
+mod coverage;
+mod eviction;
 mod ownership;
 mod reassignment;
-mod eviction;
 mod status;
+mod sticky;
 
-pub use coverage::{WorkerCoverage, Needed, NeededKind};
+pub use coverage::{Needed, NeededKind, WorkerCoverage};
 pub use reassignment::NAME_UNSAID;
-pub use status::{AbandonedItem, Load, Stage, ItemStatus};
+pub use status::{AbandonedItem, ItemStatus, Load, Stage};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

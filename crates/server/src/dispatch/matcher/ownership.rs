@@ -9,7 +9,7 @@ use std::sync::Arc;
 use engine::catalog::{LeasePolicy, Party, PlaceRule};
 use engine::id::{Epoch, LeaseEpoch, PartitionId};
 
-use super::{Matcher, End, Item, ItemId, Kind, LaneKey, Owner, State, Trusted, Whose};
+use super::{End, Item, ItemId, Kind, LaneKey, Matcher, Owner, State, Trusted, Whose};
 
 impl Matcher {
     /// Whose workers may have this work of a partition.

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use engine::id::Epoch;
 
-use super::{Matcher, End, HandOutId, ItemId, PerKind, State, StreamId, Work};
+use super::{End, HandOutId, ItemId, Matcher, PerKind, State, StreamId, Work};
 use crate::dispatch::lanes::LaneKey;
 
 /// So many names are remembered of a worker, for each kind. What is beyond them it may be handed again.

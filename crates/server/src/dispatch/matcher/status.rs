@@ -9,7 +9,7 @@ use std::time::Duration;
 use engine::id::InstanceId;
 use engine::partition::command::ActivityKey;
 
-use super::{Matcher, Item, State};
+use super::{Item, Matcher, State};
 use crate::dispatch::filter::Whose;
 use crate::dispatch::lanes::LaneKey;
 use crate::dispatch::offer::{Kind, PerKind, Work};

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use engine::id::PartitionId;
 
-use super::{Matcher, End, HandOutId, ItemId, Kind, LaneId, State, StreamId};
+use super::{End, HandOutId, ItemId, Kind, LaneId, Matcher, State, StreamId};
 use crate::dispatch::offer::Work;
 
 /// How long a worker is counted on.

@@ -22,9 +22,9 @@ use tokio::sync::{Notify, mpsc};
 
 use self::delivery::SharedBacklog;
 use self::delivery::narrowing::Narrowing;
-use super::matcher::{Action, Matcher, WorkerCoverage, AbandonedItem, Load, ItemStatus};
 use super::filter::{Filter, Taker, Whose};
 use super::lanes::StreamId;
+use super::matcher::{AbandonedItem, Action, ItemStatus, Load, Matcher, WorkerCoverage};
 use super::offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 use super::options::Options;
 use super::token::{Invalid, Task, Token, TokenKey};

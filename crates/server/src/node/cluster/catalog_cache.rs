@@ -162,8 +162,10 @@ impl Node {
     /// Keeps who may come in, as `on_disk` has it. Of secrets that is only hashes. A node alone has its catalog.
     pub(crate) fn keep_credentials(&self, on_disk: &mut OnDisk, credentials: &[CredentialView]) {
         if self.is_one_of_several() {
-            let now =
-                CacheFile::of_answers([QueryResult::Credentials(credentials.to_vec())], self.platform.clock.wall());
+            let now = CacheFile::of_answers(
+                [QueryResult::Credentials(credentials.to_vec())],
+                self.platform.clock.wall(),
+            );
             let (disk, path) = (&*self.platform.disk, self.credentials_path());
             on_disk.keep(disk, &path, now);
             if on_disk.written.is_none() {
@@ -178,7 +180,8 @@ impl Node {
     /// Who might come in when the catalog was heard last, once this node has given up waiting for it.
     pub(crate) async fn credentials_as_kept(&self) -> Option<Vec<CredentialView>> {
         drop(self.known().wait_for(|layout| layout.is_kept).await.ok()?);
-        let kept = tokio::task::block_in_place(|| CacheFile::read(&*self.platform.disk, &self.credentials_path()));
+        let kept =
+            tokio::task::block_in_place(|| CacheFile::read(&*self.platform.disk, &self.credentials_path()));
         match calls::read_answer(kept.ok()??.answers.pop()?).ok()?.ok()? {
             QueryResult::Credentials(credentials) => Some(credentials),
             _ => None,

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use engine::id::{HubId, NodeId, PartitionId};
 use platform::Disk;
-use replication::{LogId, ReplicaId, CorruptReplica};
+use replication::{CorruptReplica, LogId, ReplicaId};
 use storage::tables::snapshot;
 use storage::{GroupKey, Remains};
 use tokio::sync::Notify;
@@ -46,7 +46,8 @@ impl CorruptReplicas {
 
     /// The node log has found so much of its damaged groups.
     pub fn found(&self, remains: &BTreeMap<GroupKey, Remains>) {
-        let all = remains.iter().filter_map(|(key, remains)| Some((*key, CorruptReplica::of(*key, remains)?)));
+        let all =
+            remains.iter().filter_map(|(key, remains)| Some((*key, CorruptReplica::of(*key, remains)?)));
         self.lock().all = all.collect();
     }
 
@@ -122,7 +123,12 @@ impl Node {
 
 /// How a suspect on this node (`here`) begins blank once it is covered. `None`: it does not, because a `leader` can replace
 /// it, or the catalog has not said yet what it is a replica of.
-pub fn blank_seat(layout: &Layout, key: GroupKey, here: NodeId, leader: Option<NodeId>) -> Option<ReplicaSpec> {
+pub fn blank_seat(
+    layout: &Layout,
+    key: GroupKey,
+    here: NodeId,
+    leader: Option<NodeId>,
+) -> Option<ReplicaSpec> {
     match place_of(key) {
         _ if leader.is_some() => None,
         (CATALOG, _) => Some(ReplicaSpec { replica: ReplicaId(key.replica), ..ReplicaSpec::first() }),

@@ -12,8 +12,8 @@ use std::time::Duration;
 use engine::catalog::placement::{Move, instead_of};
 use storage::GroupKey;
 
-use super::reconciler::stays;
 use super::placer::{has_no_vote, leads_nowhere};
+use super::reconciler::stays;
 use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::place_of;

@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::node::hub::mismatch;
 use crate::observe::codes::{self, Weight};
 use crate::observe::health::{self, Condition};
-use crate::partition::messages::{QueryResult, Query, Unavailable};
+use crate::partition::messages::{Query, QueryResult, Unavailable};
 use crate::queued::Trouble;
 
 /// The edition from which on the catalog keeps reports.

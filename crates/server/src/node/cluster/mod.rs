@@ -11,34 +11,34 @@
 //!
 //! Not here: sessions (`peers`), consensus (`replication`).
 
-mod rollback;
-pub mod snapshots;
+mod catalog_cache;
+pub mod corrupt_replicas;
+mod disk_space;
+mod duplicates;
 mod editions;
-pub mod reconciler;
-mod peer_handler;
-pub(crate) mod lineages;
+mod health_reports;
 pub mod leader_balance;
 pub mod leases;
-mod shutdown;
-pub mod repair;
-pub mod placer;
-mod catalog_cache;
-mod health_reports;
-mod disk_space;
-pub mod scrubber;
-mod registry;
+pub(crate) mod lineages;
 pub mod node_lease;
-pub mod corrupt_replicas;
+mod peer_handler;
+pub mod placer;
+pub mod reconciler;
+mod registry;
+pub mod repair;
+mod rollback;
+pub mod scrubber;
+mod shutdown;
+pub mod snapshots;
 #[cfg(test)]
 mod tests;
-mod duplicates;
 pub mod watchdog;
 
 use std::sync::Arc;
 
-pub(crate) use self::peer_handler::{Broken, PeerHandler};
 pub(crate) use self::catalog_cache::OnDisk;
 pub(crate) use self::disk_space::SpaceShortages;
+pub(crate) use self::peer_handler::{Broken, PeerHandler};
 pub(crate) use self::registry::ReplicaRegistry;
 use crate::peers::gateway::Gateway;
 

@@ -16,10 +16,10 @@ use storage::GroupKey;
 use tokio::sync::Notify;
 
 use super::catalog_cache::OnDisk;
-use super::node_lease::Leasing;
 use super::corrupt_replicas::CorruptReplicas;
 use super::duplicates::DuplicateNodes;
-use super::{SpaceShortages, ReplicaRegistry, snapshots};
+use super::node_lease::Leasing;
+use super::{ReplicaRegistry, SpaceShortages, snapshots};
 use crate::node::Node;
 use crate::observe::codes;
 use crate::observe::pulse::Pulse;

@@ -23,7 +23,7 @@ use crate::node::{HubError, Node, StartError};
 use crate::observe::codes;
 use crate::partition::address::Address;
 use crate::partition::machine::Machine;
-use crate::partition::messages::{QueryResult, Event, ReplicationProgress, Query, Unavailable};
+use crate::partition::messages::{Event, Query, QueryResult, ReplicationProgress, Unavailable};
 use crate::partition::mutants;
 use crate::partition::replica::MembersWanted;
 
@@ -290,7 +290,10 @@ impl Node {
     }
 
     /// [`Self::members_following`], where there is a leader that answers at once: nobody here waits for an election.
-    pub(super) async fn members_soon(&self, group: (HubId, PartitionId)) -> Option<(Membership, ReplicationProgress)> {
+    pub(super) async fn members_soon(
+        &self,
+        group: (HubId, PartitionId),
+    ) -> Option<(Membership, ReplicationProgress)> {
         self.leader_of(group)?;
         tokio::time::timeout(MEMBERS_WAIT, self.members_following(group)).await.ok()?.ok()
     }

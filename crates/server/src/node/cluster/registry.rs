@@ -61,7 +61,12 @@ impl ReplicaRegistry {
     }
 
     /// Takes what another node says to a replica of this one. Gives back what is for somebody else.
-    pub(crate) fn heard(&self, from: NodeId, frame: Frame, copies: &Mailbox<snapshots::Job>) -> Option<Frame> {
+    pub(crate) fn heard(
+        &self,
+        from: NodeId,
+        frame: Frame,
+        copies: &Mailbox<snapshots::Job>,
+    ) -> Option<Frame> {
         match frame.kind {
             Some(Kind::Raft(message)) => match self.get(HubId(message.hub), PartitionId(message.partition)) {
                 Some((seat, address)) => deliver((&seat, &address), from, message),

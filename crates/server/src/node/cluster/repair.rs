@@ -18,8 +18,8 @@ use storage::GroupKey;
 use storage::tables::snapshot;
 
 use super::Broken;
-use super::reconciler::{MEMBERS_WAIT, has_left, stays};
 use super::placer::can_go;
+use super::reconciler::{MEMBERS_WAIT, has_left, stays};
 use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::place_of;
@@ -67,7 +67,9 @@ impl Node {
         });
         for (key, harm, (members, following)) in join_all(asked).await.into_iter().flatten() {
             // One may have begun blank while it was asked.
-            if matches!(harm, ReplicaFault::Unopened | ReplicaFault::Failed) && !self.unopened().contains(&(key, harm)) {
+            if matches!(harm, ReplicaFault::Unopened | ReplicaFault::Failed)
+                && !self.unopened().contains(&(key, harm))
+            {
                 continue;
             }
             match next_step(layout, key, harm, &members, &following) {
@@ -79,7 +81,9 @@ impl Node {
     }
 
     fn unopened(&self) -> Vec<(GroupKey, ReplicaFault)> {
-        let harm = |key, why| if why == Broken::Damaged(key) { ReplicaFault::Unopened } else { ReplicaFault::Failed };
+        let harm = |key, why| {
+            if why == Broken::Damaged(key) { ReplicaFault::Unopened } else { ReplicaFault::Failed }
+        };
         self.hearing.unopened().into_iter().map(|(key, why)| (key, harm(key, why))).collect()
     }
 
@@ -142,7 +146,8 @@ impl Node {
     /// its rows cannot be put aside it stays halted, until the next look.
     pub(super) fn put_aside(&self, place: (HubId, PartitionId), key: GroupKey) {
         let path = self.tables_path(place.0, place.1);
-        if let Err(error) = snapshot::put_aside(&*self.platform.disk, &path, &path.with_extension("damaged")) {
+        if let Err(error) = snapshot::put_aside(&*self.platform.disk, &path, &path.with_extension("damaged"))
+        {
             tracing::warn!(code = error.code(), %error, "the rows of a damaged replica do not go");
             return self.hearing.broke(place, Broken::Damaged(key));
         }
@@ -188,8 +193,11 @@ pub fn next_step(
             let step = without(layout.placement(hub, partition)?, key.replica)?;
             can_go(layout, place, members, key.replica).then_some(Step::GiveUp(step))
         }
-        (ReplicaFault::Unopened | ReplicaFault::Failed, false) => has_left(members, key.replica).then_some(Step::PutAside),
-        (ReplicaFault::Rot | ReplicaFault::Damaged | ReplicaFault::Halted, false) | (ReplicaFault::Failed, true) => None,
+        (ReplicaFault::Unopened | ReplicaFault::Failed, false) => {
+            has_left(members, key.replica).then_some(Step::PutAside)
+        }
+        (ReplicaFault::Rot | ReplicaFault::Damaged | ReplicaFault::Halted, false)
+        | (ReplicaFault::Failed, true) => None,
     }
 }
 
@@ -268,10 +276,13 @@ mod tests {
         let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
         let members = Membership::of_voters([1, 2, 3].map(ReplicaId));
         let goes = |harm, unheard: u64| {
-            let following = ReplicationProgress { unheard: [unheard].into(), ..ReplicationProgress::default() };
+            let following =
+                ReplicationProgress { unheard: [unheard].into(), ..ReplicationProgress::default() };
             next_step(&layout, key, harm, &members, &following).is_some()
         };
         assert!(!goes(ReplicaFault::Rot, 2) && !goes(ReplicaFault::Damaged, 2), "the second may have halted");
-        assert!(goes(ReplicaFault::Rot, 1) && goes(ReplicaFault::Halted, 2) && goes(ReplicaFault::Unopened, 2));
+        assert!(
+            goes(ReplicaFault::Rot, 1) && goes(ReplicaFault::Halted, 2) && goes(ReplicaFault::Unopened, 2)
+        );
     }
 }

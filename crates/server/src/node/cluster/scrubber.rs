@@ -36,7 +36,12 @@ pub(in crate::node) struct Scrubber {
 
 impl Scrubber {
     /// One that waits `interval` between two passes; zero: it makes none.
-    pub(in crate::node) fn new(seats: ReplicaRegistry, metrics: LogMetrics, interval: Duration, now: Duration) -> Self {
+    pub(in crate::node) fn new(
+        seats: ReplicaRegistry,
+        metrics: LogMetrics,
+        interval: Duration,
+        now: Duration,
+    ) -> Self {
         let due_at = if interval.is_zero() { Duration::MAX } else { now + interval.min(FIRST_AFTER_MAX) };
         Self { seats, metrics, interval, left: Vec::new(), from: Vec::new(), due_at }
     }
@@ -137,7 +142,11 @@ mod tests {
     use crate::peers::links::Links;
 
     /// A replica among `seats` with one row and no pages in memory; these bytes of its file cannot be read.
-    fn seated(seats: &ReplicaRegistry, partition: u32, bad: std::ops::Range<u64>) -> (Arc<ReplicaHandle>, Arc<Tables>) {
+    fn seated(
+        seats: &ReplicaRegistry,
+        partition: u32,
+        bad: std::ops::Range<u64>,
+    ) -> (Arc<ReplicaHandle>, Arc<Tables>) {
         let (disk, path) = (Arc::new(SimDisk::new(1)), Path::new("/data/p.redb"));
         let options = Options { cache_bytes: 0, ..Options::default() };
         let tables = Arc::new(Tables::open(disk.clone(), path, options.clone()).expect("a new file"));
@@ -146,7 +155,8 @@ mod tests {
         assert!(disk.fail_reads(path, bad));
         let key = GroupKey { partition: (1 << 32) + u64::from(partition), lineage: 1, replica: 1 };
         let (place, disk): (_, Arc<dyn platform::Disk>) = ((HubId(1), PartitionId(partition)), disk);
-        let seat = Arc::new(ReplicaHandle::new(place, key, (path.to_owned(), options), (disk, Links::none())));
+        let seat =
+            Arc::new(ReplicaHandle::new(place, key, (path.to_owned(), options), (disk, Links::none())));
         seat.holds(&tables);
         seats.put(Arc::clone(&seat), Address::new(RunnerHandle::default(), 1));
         (seat, tables)

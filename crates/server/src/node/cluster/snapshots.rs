@@ -14,7 +14,7 @@ use platform::clock::Clock;
 use prometheus_client::metrics::counter::Counter;
 use replication::Membership;
 use storage::Applied;
-use storage::tables::snapshot::{SnapshotWriter, Rows, Totals};
+use storage::tables::snapshot::{Rows, SnapshotWriter, Totals};
 
 use super::disk_space::SpaceShortages;
 use super::registry::ReplicaRegistry;
@@ -24,7 +24,7 @@ use crate::partition::core::Halt;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
 use crate::partition::replica::ReplicaHandle;
-use crate::peers::frame::{self, SnapshotBegin, SnapshotEnd, Kind, Row, RowsTaken};
+use crate::peers::frame::{self, Kind, Row, RowsTaken, SnapshotBegin, SnapshotEnd};
 use crate::peers::links::Lane;
 
 /// Bytes of rows in one part, about; one row may be larger.

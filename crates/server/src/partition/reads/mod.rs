@@ -8,9 +8,9 @@
 pub(super) mod moves;
 pub(super) mod queries;
 
-use super::core::{Halt, Partition, LogSpace};
+use super::core::{Halt, LogSpace, Partition};
 use super::leader::AwaitingCommit;
-use super::messages::{QueryResult, Outputs, Query, Settled, Ticket, Unavailable};
+use super::messages::{Outputs, Query, QueryResult, Settled, Ticket, Unavailable};
 use super::mutants;
 
 impl Partition {

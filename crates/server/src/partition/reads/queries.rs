@@ -8,7 +8,7 @@ use std::ops::Range;
 use engine::catalog;
 use engine::id::{EntityId, HubId, InstanceId};
 use engine::partition::command::Parent;
-use engine::partition::feed::{DeadLetter, LifecycleEvent, FeedStatus};
+use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{

@@ -230,14 +230,22 @@ mod tests {
     fn seat() -> ReplicaHandle {
         let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
         let (disk, links): (Arc<dyn Disk>, _) = (Arc::new(SimDisk::new(1)), Links::none());
-        ReplicaHandle::new((HubId(1), PartitionId(0)), key, ("/data/p.redb".into(), Options::default()), (disk, links))
+        ReplicaHandle::new(
+            (HubId(1), PartitionId(0)),
+            key,
+            ("/data/p.redb".into(), Options::default()),
+            (disk, links),
+        )
     }
 
     #[test]
     fn a_copy_that_is_given_up_leaves_no_file_and_none_is_begun_for_a_replica_that_has_halted() {
         let seat = seat();
         assert!(seat.begin_bringing());
-        drop(snapshot::SnapshotWriter::begin(Arc::clone(&seat.disk), &seat.path, Default::default()).expect("room"));
+        drop(
+            snapshot::SnapshotWriter::begin(Arc::clone(&seat.disk), &seat.path, Default::default())
+                .expect("room"),
+        );
         seat.discard_brought();
         assert_eq!(seat.disk.list("/data".as_ref()).expect("a directory").len(), 0);
         seat.halted();

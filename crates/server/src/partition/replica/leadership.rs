@@ -19,10 +19,10 @@ use replication::Role;
 
 use super::freshness::Whole;
 use crate::dispatch::Work;
-use crate::partition::core::{Halt, Partition, LogSpace};
+use crate::partition::core::{Halt, LogSpace, Partition};
 use crate::partition::leader::Leader;
 use crate::partition::machine::Machine;
-use crate::partition::messages::{QueryResult, Event, Outputs, Perform, Request, Settled, Unavailable};
+use crate::partition::messages::{Event, Outputs, Perform, QueryResult, Request, Settled, Unavailable};
 use crate::partition::mutants;
 use crate::partition::owner::Owner;
 

@@ -3,19 +3,19 @@
 //!
 //! Not here: the consensus itself (`replication`), and sessions between nodes (`peers`).
 
+pub mod backpressure;
+pub(super) mod committing;
 mod consistency;
 #[cfg(test)]
 mod consistency_tests;
-pub mod backpressure;
-pub(super) mod committing;
 pub mod freshness;
-pub mod stale_reads;
-mod members;
-mod leadership;
 mod handle;
+mod leadership;
+mod members;
+pub mod stale_reads;
 pub(super) mod timeline;
 pub(super) mod tuning;
 
-pub use self::members::{MembersWanted, Pace};
 pub use self::handle::ReplicaHandle;
+pub use self::members::{MembersWanted, Pace};
 pub use leadership::ASIDE_TICKS;

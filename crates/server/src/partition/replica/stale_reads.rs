@@ -14,7 +14,7 @@ use platform::Clock;
 use super::freshness::{AsOf, Whole};
 use crate::partition::address::{Address, Waiting};
 use crate::partition::mailbox::Admission;
-use crate::partition::messages::{QueryResult, Query, Unavailable};
+use crate::partition::messages::{Query, QueryResult, Unavailable};
 
 /// Between two attempts, while the replica here loses or takes leadership.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -87,7 +87,10 @@ impl StaleReads {
 
     /// Does something whose questions are answered by this node's replicas; the oldest that was seen, if any
     /// was. Where something could not be shown, that counts and not what came of the rest.
-    pub async fn around<T>(self, does: impl Future<Output = T>) -> Result<(T, Option<StaleRead>), StaleReadError> {
+    pub async fn around<T>(
+        self,
+        does: impl Future<Output = T>,
+    ) -> Result<(T, Option<StaleRead>), StaleReadError> {
         let looking = Arc::new(self);
         let done = LOOKING.scope(Arc::clone(&looking), does).await;
         let inside = std::mem::take(&mut *looking.lock());

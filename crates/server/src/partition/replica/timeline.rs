@@ -8,7 +8,7 @@ use bytes::Bytes;
 use engine::id::LogId;
 use prost::Message;
 
-use crate::partition::core::{Partition, LogSpace};
+use crate::partition::core::{LogSpace, Partition};
 
 /// Epochs with commands that are kept. Of a replica that has missed more nothing is known.
 const SPANS_MAX: usize = 32;

@@ -8,8 +8,8 @@ use engine::time::Timestamp;
 
 use crate::partition::address::Waiting;
 use crate::partition::core::Partition;
-use crate::partition::messages::{QueryResult, Event, Outcome, Outputs, Settled, Ticket, Unavailable};
 use crate::partition::executor::{EffectExecutor, Trouble};
+use crate::partition::messages::{Event, Outcome, Outputs, QueryResult, Settled, Ticket, Unavailable};
 use crate::partition::replica::Pace;
 
 /// Room for outputs that is kept between batches; a larger batch's is given back.

@@ -4,9 +4,9 @@
 //! Nothing is decided here. A runner holds several partitions, in slots; they share nothing but whoever
 //! does its work: one thread at a time (`handle`). Not here: one partition and who waits for it (`hosted_replica`).
 
+pub mod handle;
 mod hosted_replica;
 mod slices;
-pub mod handle;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

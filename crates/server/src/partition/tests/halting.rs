@@ -3,8 +3,8 @@
 //! Not here: why it halts (`storage`), and who leads then (`consistency_tests`).
 
 use super::*;
-use crate::node::cluster::snapshots::{SnapshotTransfers, Job};
-use crate::node::cluster::{SpaceShortages, ReplicaRegistry};
+use crate::node::cluster::snapshots::{Job, SnapshotTransfers};
+use crate::node::cluster::{ReplicaRegistry, SpaceShortages};
 
 /// Who is told what when this meets a history that has rotted.
 fn told(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
@@ -44,7 +44,14 @@ fn a_leader_whose_rows_are_too_damaged_to_begin_a_copy_makes_way() {
     outside.carry(&mut solo.partition, [2].into_iter());
     outside.copies.send(Job::Stop);
     let (clock, received) = (SimClock::new(Duration::ZERO), outside.metrics.partitions.copied_bytes.clone());
-    SnapshotTransfers::new(outside.copies.clone(), seats, SpaceShortages::default(), Arc::new(clock), received).run();
+    SnapshotTransfers::new(
+        outside.copies.clone(),
+        seats,
+        SpaceShortages::default(),
+        Arc::new(clock),
+        received,
+    )
+    .run();
     assert!(outside.seat.is_damaged(), "it can be replaced");
     let mut heard = Vec::new();
     tray.mail().receive(&mut heard, || None);

@@ -24,18 +24,18 @@ use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 use platform::fault::{SimClock, SimDisk};
 use replication::{Group, ReplicaId};
-use storage::{Durability, GroupKey, Wal, Tables};
+use storage::{Durability, GroupKey, Tables, Wal};
 
 use super::address::{Address, Delivery};
 use super::core::{Partition, Parts, Tuning};
+use super::executor::EffectExecutor;
 use super::machine::Machine;
 use super::mailbox::Mailbox;
 use super::messages::{
-    QueryResult, Event, Outcome, Outputs, Perform, Query, Request, Settled, Ticket, Unavailable,
+    Event, Outcome, Outputs, Perform, Query, QueryResult, Request, Settled, Ticket, Unavailable,
 };
 #[cfg(feature = "mutants")]
 use super::mutants;
-use super::executor::EffectExecutor;
 use super::owner::Owner;
 use super::replica::ReplicaHandle;
 use super::runner::handle::RunnerHandle;
@@ -414,7 +414,12 @@ fn outside(tray: &RunnerHandle) -> EffectExecutor {
     let address = Address::new(tray.clone(), 1);
     EffectExecutor {
         partition: PartitionId(0),
-        seat: Arc::new(ReplicaHandle::new(place, KEY, (TABLES.into(), Default::default()), (disk, Links::none()))),
+        seat: Arc::new(ReplicaHandle::new(
+            place,
+            KEY,
+            (TABLES.into(), Default::default()),
+            (disk, Links::none()),
+        )),
         copies: Mailbox::default(),
         lead: Lead::new(place, address.clone(), Gateway::alone("")),
         address,

@@ -3,7 +3,7 @@
 //! Not here: hubs, nodes and placements (`engine::catalog::encoding`).
 
 use bytes::Bytes;
-use engine::catalog::{CredentialView, AuditEventView, AuditPage, Link, Outcome, Role};
+use engine::catalog::{AuditEventView, AuditPage, CredentialView, Link, Outcome, Role};
 use engine::partition::command::Moment;
 
 use super::{Malformed, Read, all, moment, time};

@@ -4,7 +4,7 @@
 
 use engine::partition::command::Moment;
 use engine::partition::feed::command::{LeaseEvent, LeasePlace};
-use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent, FeedStatus, Subscription};
+use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent, Subscription};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
 

@@ -4,13 +4,13 @@
 //! validated, and what does not make sense is [`Malformed`]. Not here: the frames around it (`frame`).
 
 mod access;
-mod query_results;
 mod entities;
 mod feeds;
 mod filter;
 mod instances;
 mod outcomes;
 mod queries;
+mod query_results;
 
 use bytes::Bytes;
 use engine::id::{EntityId, InstanceId};
@@ -20,10 +20,10 @@ use engine::{catalog as catalog_machine, partition};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-pub use self::query_results::{answer, read_answer};
 pub use self::filter::{filter, read_filter};
 pub use self::outcomes::{outcome, read_outcome};
 pub use self::queries::{question, read_question};
+pub use self::query_results::{answer, read_answer};
 use crate::partition::messages::Request;
 
 /// What another node sent makes no sense here: a later version, or a fault.

@@ -230,9 +230,7 @@ fn wire(question: &Query) -> Kind {
             ..page(after.as_ref().map(|(_, name)| name.as_str()), *limit)
         }),
         Query::Feed => Kind::Feed(()),
-        Query::FeedEvents { after, limit } => {
-            Kind::FeedEvents(Page { beyond: *after, ..page(None, *limit) })
-        }
+        Query::FeedEvents { after, limit } => Kind::FeedEvents(Page { beyond: *after, ..page(None, *limit) }),
         Query::FeedLetters { subscription, after, limit } => {
             Kind::FeedLetters(Page { of: subscription.clone(), beyond: *after, ..page(None, *limit) })
         }
@@ -274,9 +272,7 @@ fn asked(wire: WireQuery) -> Read<Query> {
             Query::Children { instance: instance_id(&page.of)?, after, limit: page.limit()? }
         }
         Kind::Finished(asked) => finished(&asked)?,
-        Kind::Entity(One { name, whole }) => {
-            Query::Entity { entity: entity_id(&name)?, with_state: whole }
-        }
+        Kind::Entity(One { name, whole }) => Query::Entity { entity: entity_id(&name)?, with_state: whole },
         Kind::Entities(asked) => entities(asked)?,
         Kind::Locks(page) => {
             Query::Locks { after: page.after.as_deref().map(entity_id).transpose()?, limit: page.limit()? }

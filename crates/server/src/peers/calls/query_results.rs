@@ -14,9 +14,9 @@ use engine::partition::singletons::Singleton;
 use engine::partition::view::{Child, HistoryPage, Meta};
 use prost::Message;
 
-use super::access::{WireCredential, WireAuditPage};
+use super::access::{WireAuditPage, WireCredential};
 use super::entities::{WireEntities, WireEntity, WireLocked};
-use super::feeds::{WireDeadLetter, WireLifecycle, WireSchedule, WireFeedStatus};
+use super::feeds::{WireDeadLetter, WireFeedStatus, WireLifecycle, WireSchedule};
 use super::instances::{WireCounts, WireFinished, WireHistory, WireInstance, WireInstances, WireMeta};
 use super::outcomes::WireUnavailable;
 use super::{Malformed, Read, all};
@@ -178,7 +178,11 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Deeds(page)) => Kind::Deeds(page.into()),
     };
     let ReplicationProgress { lags, unheard, position: storage::Applied { index, term, meta } } =
-        if let Ok(QueryResult::Members(_, following)) = answer { following.clone() } else { ReplicationProgress::default() };
+        if let Ok(QueryResult::Members(_, following)) = answer {
+            following.clone()
+        } else {
+            ReplicationProgress::default()
+        };
     let unheard = unheard.into_iter().collect();
     WireQueryResult { kind: Some(kind), lags, unheard, index, term, meta }.encode_to_vec().into()
 }
@@ -195,12 +199,16 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::History(page) => QueryResult::History(page.found.map(HistoryPage::from)),
         Kind::Children(page) => QueryResult::Children(page.items),
         Kind::Finished(page) => QueryResult::Finished(all(page.items, WireFinished::read)?),
-        Kind::Entity(view) => QueryResult::Entity(view.found.map(WireEntity::read).transpose()?.map(Box::new)),
+        Kind::Entity(view) => {
+            QueryResult::Entity(view.found.map(WireEntity::read).transpose()?.map(Box::new))
+        }
         Kind::Entities(page) => QueryResult::Entities(page.read()?),
         Kind::Locks(page) => QueryResult::Locks(all(page.items, WireLocked::read)?),
         Kind::Counts(counts) => QueryResult::Counts(counts.read()?),
         Kind::Schedule(view) => QueryResult::Schedule(view.found.map(|view| Box::new(view.into()))),
-        Kind::Schedules(page) => QueryResult::Schedules(page.items.into_iter().map(ScheduleView::from).collect()),
+        Kind::Schedules(page) => {
+            QueryResult::Schedules(page.items.into_iter().map(ScheduleView::from).collect())
+        }
         Kind::Feed(standing) => QueryResult::Feed(FeedStatus::from(standing)),
         Kind::FeedEvents(page) => QueryResult::FeedEvents(all(page.items, WireLifecycle::read)?),
         Kind::FeedLetters(page) => QueryResult::FeedLetters(all(page.items, WireDeadLetter::read)?),
@@ -209,7 +217,9 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Nodes(nodes) => {
             QueryResult::Nodes(nodes.charter, all(nodes.items, |node| node.read().map_err(Malformed))?)
         }
-        Kind::Placements(of) => QueryResult::Placements(of.items.into_iter().map(PlacementView::from).collect()),
+        Kind::Placements(of) => {
+            QueryResult::Placements(of.items.into_iter().map(PlacementView::from).collect())
+        }
         Kind::Leases(leases) => QueryResult::Leases(leases.items),
         Kind::LeaseChanges(changes) => QueryResult::LeaseChanges(changes.items),
         Kind::Fitness(fitness) => QueryResult::Fitness(fitness),
@@ -221,8 +231,11 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Members(members) => {
             let members = replication::Membership::decode(members);
             let position = storage::Applied { index: wire.index, term: wire.term, meta: wire.meta };
-            let following =
-                ReplicationProgress { lags: wire.lags, unheard: wire.unheard.into_iter().collect(), position };
+            let following = ReplicationProgress {
+                lags: wire.lags,
+                unheard: wire.unheard.into_iter().collect(),
+                position,
+            };
             QueryResult::Members(members.ok_or(Malformed("members that may not be"))?, following)
         }
     }))

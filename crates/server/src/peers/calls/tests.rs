@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use engine::catalog::{
-    Approval, ClusterSettings, CredentialView, AuditEventView, AuditPage, HubView, Lease, LeaseChange, LeaseMove,
-    LeasePolicy, Link, Mode, NodeState, NodeView, PlacementView, ReplicaView, Role, Survive,
+    Approval, AuditEventView, AuditPage, ClusterSettings, CredentialView, HubView, Lease, LeaseChange,
+    LeaseMove, LeasePolicy, Link, Mode, NodeState, NodeView, PlacementView, ReplicaView, Role, Survive,
 };
 use engine::event::FailureDetails;
 use engine::id::{Epoch, HubId, LeaseEpoch, Lineage, LogId, NodeId, PartitionId};
@@ -14,7 +14,7 @@ use engine::partition::StatusName;
 use engine::partition::command::{Command, Parent, Purge, RaiseEvent, Section};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::feed::command::{LeaseEvent, LeasePlace};
-use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent, FeedStatus, Subscription};
+use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent, Subscription};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
 use engine::partition::singletons::Singleton;
@@ -25,8 +25,8 @@ use engine::partition::view::{
 };
 
 use super::*;
-use crate::dispatch::{Filter, WorkerCoverage, Needed};
-use crate::partition::messages::{QueryResult, ReplicationProgress, Outcome, Query, Unavailable};
+use crate::dispatch::{Filter, Needed, WorkerCoverage};
+use crate::partition::messages::{Outcome, Query, QueryResult, ReplicationProgress, Unavailable};
 
 fn at(seconds: i64) -> Timestamp {
     Timestamp::new(seconds, 7)

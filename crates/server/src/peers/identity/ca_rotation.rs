@@ -25,7 +25,8 @@ pub enum Key {
 
 /// A new authority for the cluster of a node: certificate and key, PEM. Nothing is changed.
 pub fn make(files: &Files, now: Duration) -> Result<String, Refusal> {
-    let authority = CertificateAuthority::found(files.of_a_node()?.cluster, now).map_err(|why| no_good(&why))?;
+    let authority =
+        CertificateAuthority::found(files.of_a_node()?.cluster, now).map_err(|why| no_good(&why))?;
     Ok(format!("{}{}", authority.certificate_pem(), authority.key_pem()))
 }
 
@@ -34,7 +35,8 @@ pub fn make(files: &Files, now: Duration) -> Result<String, Refusal> {
 pub fn take(files: &Files, made: &str, key: Key, now: Duration) -> Result<NodeRecord, Refusal> {
     let kept = files.of_a_node()?;
     let (ca, ca_key) = made.split_at(made.find(KEY_BEGINS).unwrap_or(made.len()));
-    let authority = CertificateAuthority::load(kept.cluster, ca.to_owned(), ca_key).map_err(|why| no_good(&why))?;
+    let authority =
+        CertificateAuthority::load(kept.cluster, ca.to_owned(), ca_key).map_err(|why| no_good(&why))?;
     let own = new_key().map_err(|why| no_good(&why))?;
     let signed = authority.sign(kept.node, &own.public, now).map_err(|why| no_good(&why))?;
     // It signs in the name of this cluster's authority, which the certificate of another's does not have.

@@ -94,7 +94,12 @@ pub async fn join(
 }
 
 /// Keeps where a node is reached from now on, if that has changed. The others hear of it when it starts.
-pub fn move_to(files: &Files, token: &JoinToken, kept: NodeRecord, address: &str) -> Result<NodeRecord, Refusal> {
+pub fn move_to(
+    files: &Files,
+    token: &JoinToken,
+    kept: NodeRecord,
+    address: &str,
+) -> Result<NodeRecord, Refusal> {
     if kept.address == address {
         return Ok(kept);
     }

@@ -10,15 +10,15 @@ use platform::{Disk, Mode};
 use tokio::net::TcpListener;
 
 use super::admission::{Admits, Admitted, Asks, Joins};
-use super::files::{Files, NodeRecord};
 use super::bootstrap::found;
+use super::files::{Files, NodeRecord};
 use super::joining::{Wanted, join, move_to};
 use super::tokens::{JoinToken, make};
 use crate::observe::codes::{self, Code};
 use crate::peers::Refusal;
 use crate::peers::edition::Agreed;
 use crate::peers::net::testing::{Heard, NOW, SILENCE_MAX, clock};
-use crate::peers::net::{Sessions, Settings, Start, Connector};
+use crate::peers::net::{Connector, Sessions, Settings, Start};
 
 const DATA: &str = "/data";
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -102,7 +102,8 @@ pub(super) fn wanted(name: &str) -> Wanted {
 }
 
 async fn check_refused(files: &Files, token: &JoinToken, name: &str, code: &Code) -> Refusal {
-    let refusal = join(files, token, wanted(name), &Connector::default(), clock()).await.expect_err("refused");
+    let refusal =
+        join(files, token, wanted(name), &Connector::default(), clock()).await.expect_err("refused");
     assert_eq!(refusal.code.id, code.id, "{refusal}");
     refusal
 }
@@ -115,8 +116,9 @@ async fn a_node_joins_with_a_token_and_has_a_session_at_once() {
     let (disk, files) = empty(2);
     let text = token(&first, 7).encode();
     let wanted = Wanted { address: address.clone(), site: "s1".to_owned(), ..wanted("b") };
-    let kept =
-        join(&files, &JoinToken::parse(&text).unwrap(), wanted, &Connector::default(), clock()).await.unwrap();
+    let kept = join(&files, &JoinToken::parse(&text).unwrap(), wanted, &Connector::default(), clock())
+        .await
+        .unwrap();
     assert_eq!((kept.cluster, kept.node), (first.kept.cluster, NodeId(2)));
     assert_eq!(kept.nodes, [(NodeId(1), first.kept.address.clone())].into());
     assert_eq!(first.catalog.0.lock().unwrap()[0].site, "s1");
@@ -143,7 +145,10 @@ async fn a_token_is_for_one_node_which_may_ask_again() {
     // The answer was lost: the key is there, the identity is not.
     let identity = Path::new(DATA).join("cluster/identity.json");
     disk.remove(&identity).unwrap();
-    assert_eq!(join(&files, &token, wanted("b"), &Connector::default(), clock()).await.unwrap().node, kept.node);
+    assert_eq!(
+        join(&files, &token, wanted("b"), &Connector::default(), clock()).await.unwrap().node,
+        kept.node
+    );
     let (_, other) = empty(3);
     let refusal = check_refused(&other, &token, "c", &codes::JOIN_TOKEN_INVALID).await;
     assert!(refusal.text.contains("another node"), "{refusal}");
@@ -212,8 +217,9 @@ async fn a_token_that_leads_to_another_cluster_is_refused_by_the_fingerprint() {
     check_refused(&files, &nobody, "b", &codes::PEER_UNREACHABLE).await;
     for (name, address) in [("no name", "h:1"), ("b", "no address"), ("b", "h:0"), ("b", "0.0.0.0:1")] {
         let wanted = Wanted { address: address.to_owned(), ..wanted(name) };
-        let refusal =
-            join(&files, &token(&there, 9), wanted, &Connector::default(), clock()).await.expect_err("refused");
+        let refusal = join(&files, &token(&there, 9), wanted, &Connector::default(), clock())
+            .await
+            .expect_err("refused");
         assert_eq!(refusal.code, &codes::PARAMETER_INVALID);
     }
 }

@@ -8,13 +8,13 @@
 //! certificate is shown on (`net`).
 
 pub mod admission;
+pub mod bootstrap;
 pub mod ca;
+pub mod ca_rotation;
 pub mod clients;
 pub mod files;
-pub mod bootstrap;
 pub mod joining;
 pub mod renewal;
-pub mod ca_rotation;
 pub mod tokens;
 pub mod validity;
 
@@ -134,7 +134,12 @@ pub struct Identity {
 impl Identity {
     /// Reads the proof and checks that the certificate is this node's. Whether it is good now is up
     /// to those it is shown to.
-    pub fn new(cluster: ClusterId, node: NodeId, name: String, proof: &NodeCredentials) -> Result<Self, Unusable> {
+    pub fn new(
+        cluster: ClusterId,
+        node: NodeId,
+        name: String,
+        proof: &NodeCredentials,
+    ) -> Result<Self, Unusable> {
         let ca = certificate("the authority's certificate", &proof.ca)?;
         let own = certificate("the node's certificate", &proof.certificate)?;
         let key = PrivateKeyDer::from_pem_slice(proof.key.as_bytes())

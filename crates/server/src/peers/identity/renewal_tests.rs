@@ -9,8 +9,8 @@ use platform::fault::{SimClock, SimDisk, SimEntropy};
 use tokio::net::TcpListener;
 
 use super::admission::Joins;
-use super::files::{Files, NodeRecord};
 use super::bootstrap::found;
+use super::files::{Files, NodeRecord};
 use super::joining::join;
 use super::joining_tests::{Catalog, wanted};
 use super::renewal::Renewing;
@@ -20,7 +20,7 @@ use super::{Identity, is_for};
 use crate::observe::codes;
 use crate::peers::edition::Agreed;
 use crate::peers::net::testing::{Heard, NOW, SILENCE_MAX};
-use crate::peers::net::{Sessions, Settings, Start, Connector};
+use crate::peers::net::{Connector, Sessions, Settings, Start};
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 

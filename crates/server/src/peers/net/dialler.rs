@@ -17,8 +17,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
-use super::relay;
 use super::handshake::{Dialled, Greeted, HandshakeError};
+use super::relay;
 use super::session;
 use super::sessions::{Addresses, Shared};
 use super::tls;
@@ -64,10 +64,12 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
             Err(trouble) => {
                 pause = longer(pause);
                 shared.quiet.tell_dialled(node, address, &trouble);
-                if matches!(&trouble, HandshakeError::RefusedBy(refusal) if refusal.code == &codes::PEER_REMOVED) {
+                if matches!(&trouble, HandshakeError::RefusedBy(refusal) if refusal.code == &codes::PEER_REMOVED)
+                {
                     shared.hears.removed();
                 }
-                let is_cut_off = matches!(trouble, HandshakeError::Broken(_) | HandshakeError::Late) && before.is_none();
+                let is_cut_off =
+                    matches!(trouble, HandshakeError::Broken(_) | HandshakeError::Late) && before.is_none();
                 if is_cut_off && let Some(greeted) = take_detour(&shared, node, &nodes).await {
                     let shared = Arc::clone(&shared);
                     detours.spawn(async move { run_session(&shared, greeted).await });

@@ -242,7 +242,9 @@ async fn take(table: &Arc<Table>, peer: &Peer, is_detour: bool) -> Result<Place,
                 table.cut(peer.node);
                 gone.wait().await;
             }
-            Err(Occupied::Other(incarnation)) => return Err(HandshakeError::Refused(twice(peer, incarnation))),
+            Err(Occupied::Other(incarnation)) => {
+                return Err(HandshakeError::Refused(twice(peer, incarnation)));
+            }
         }
     }
 }

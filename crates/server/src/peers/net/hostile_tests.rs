@@ -13,7 +13,7 @@ use super::handshake::{Dialled, Greeted, Own};
 use super::table::Table;
 use super::testing::{Node, Said, World, clock};
 use super::tls;
-use super::wire::{Relay, FRAME_BYTES_MAX, GREETING_BYTES_MAX, Incoming, Verdict, say};
+use super::wire::{FRAME_BYTES_MAX, GREETING_BYTES_MAX, Incoming, Relay, Verdict, say};
 use crate::peers::edition::Agreed;
 
 async fn dial(world: &World, own: u64, to: &Node) -> TlsStream<TcpStream> {

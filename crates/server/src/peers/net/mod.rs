@@ -19,17 +19,17 @@
 //! lower number alone: it says so on that connection, and refuses others while the session lives.
 //! Not here: what frames mean (`frame`), and who may join (`identity`), for which connections come here too.
 
-mod relay;
+pub mod connector;
 mod dialler;
 mod fair;
 pub(super) mod handshake;
 mod lanes;
 mod log_throttle;
+mod relay;
 mod session;
 pub mod sessions;
 mod table;
 pub(super) mod tls;
-pub mod connector;
 pub(super) mod wire;
 
 #[cfg(test)]
@@ -41,6 +41,6 @@ mod sessions_tests;
 #[cfg(test)]
 pub(super) mod testing;
 
+pub use self::connector::Connector;
 pub use self::sessions::{Sessions, Settings, Start};
 pub use self::tls::Wall;
-pub use self::connector::Connector;

@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
-use super::handshake::{Dialled, Own, HandshakeError};
+use super::handshake::{Dialled, HandshakeError, Own};
 use super::table::{Place, Table};
 use super::testing::{NOW, World, clock};
 use super::tls;

@@ -16,7 +16,7 @@ use tokio_rustls::{client, server};
 use super::handshake::HandshakeError;
 use super::sessions::{Addresses, Shared};
 use super::tls;
-use super::wire::{Relay, GREETING_BYTES_MAX, Incoming, Verdict, say};
+use super::wire::{GREETING_BYTES_MAX, Incoming, Relay, Verdict, say};
 use crate::observe::codes;
 use crate::peers::Refusal;
 use crate::peers::identity::is_for;
@@ -49,7 +49,11 @@ pub(super) async fn find(
     None
 }
 
-async fn ask(shared: &Shared, address: &str, node: NodeId) -> Result<client::TlsStream<TcpStream>, HandshakeError> {
+async fn ask(
+    shared: &Shared,
+    address: &str,
+    node: NodeId,
+) -> Result<client::TlsStream<TcpStream>, HandshakeError> {
     let stream = shared.way.connect(address).await.map_err(HandshakeError::Broken)?;
     let connector = tokio_rustls::TlsConnector::from(shared.detours.clone());
     let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
@@ -83,7 +87,8 @@ pub(super) async fn carry(
         let Some(address) = address else { return Ok(Err(format!("node {node} is not heard here either"))) };
         io::Result::Ok(shared.way.connect(address).await.map_err(|error| error.to_string()))
     };
-    let connected = timeout(patience, connecting).await.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
+    let connected =
+        timeout(patience, connecting).await.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
     let verdict = match &connected {
         Ok(_) => Verdict::default(),
         Err(text) => {

@@ -17,13 +17,13 @@ use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
-use super::relay;
+use super::connector::Connector;
 use super::dialler;
-use super::handshake::{Greeted, Own, HandshakeError};
+use super::handshake::{Greeted, HandshakeError, Own};
 use super::log_throttle::LogThrottle;
+use super::relay;
 use super::table::Table;
 use super::tls;
-use super::connector::Connector;
 use crate::accept::{Callers, accept};
 use crate::auth::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};
 use crate::observe::codes;
@@ -314,7 +314,10 @@ async fn meet(shared: &Shared, stream: TcpStream) -> Result<Met, HandshakeError>
     let (_, connection) = stream.get_ref();
     if connection.alpn_protocol() == Some(tls::JOIN) {
         let joins = shared.joins.clone().ok_or_else(|| {
-            HandshakeError::Refused(Refusal::new(&codes::NO_IDENTITY, "this node does not have the authority's key"))
+            HandshakeError::Refused(Refusal::new(
+                &codes::NO_IDENTITY,
+                "this node does not have the authority's key",
+            ))
         });
         return Ok(Met::Joiner(stream, joins?));
     }

@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use super::{Sessions, Settings, Start, Connector};
+use super::{Connector, Sessions, Settings, Start};
 use crate::peers::edition::Agreed;
 use crate::peers::frame::{Frame, Kind, Row, Rows};
 use crate::peers::identity::ca::{CertificateAuthority, new_key};
@@ -92,13 +92,18 @@ pub(super) struct World {
 impl World {
     pub(super) fn new() -> Self {
         let cluster = ClusterId([9; 16]);
-        Self { cluster, authority: CertificateAuthority::found(cluster, NOW).unwrap(), silence_max: SILENCE_MAX }
+        Self {
+            cluster,
+            authority: CertificateAuthority::found(cluster, NOW).unwrap(),
+            silence_max: SILENCE_MAX,
+        }
     }
 
     pub(super) fn identity(&self, node: u64) -> Identity {
         let key = new_key().unwrap();
         let certificate = self.authority.sign(NodeId(node), &key.public, NOW).unwrap();
-        let proof = NodeCredentials { ca: self.authority.certificate_pem().to_owned(), certificate, key: key.pem };
+        let proof =
+            NodeCredentials { ca: self.authority.certificate_pem().to_owned(), certificate, key: key.pem };
         Identity::new(self.cluster, NodeId(node), format!("n{node}"), &proof).unwrap()
     }
 

@@ -21,11 +21,11 @@ use engine::partition::effect::Reply;
 use engine::partition::feed::command::LeasePlace;
 use engine::partition::feed::{self, LifecycleEvent};
 use platform::fault::SimEntropy;
-use server::partition::messages::{QueryResult, Outcome, Query, Request, Settled};
+use server::partition::messages::{Outcome, Query, QueryResult, Request, Settled};
 
 use crate::cluster::World;
 use crate::cluster::process::Setup;
-use crate::cluster::queue::{Asker, SimEvent, MS, Micros};
+use crate::cluster::queue::{Asker, MS, Micros, SimEvent};
 use crate::violation::Violation;
 
 /// One of so many seeds has each of them. In a whole cluster those that leave 1 have none: their catalog is halted.
@@ -211,7 +211,9 @@ impl World {
             (Call::Reports(noted), Settled::Answer(Ok(QueryResult::Reports(shown)))) => {
                 return reports::look_at(&shown, noted);
             }
-            (Call::Feed, Settled::Answer(Ok(QueryResult::Feed(standing)))) => self.ask_for_news(standing.lease),
+            (Call::Feed, Settled::Answer(Ok(QueryResult::Feed(standing)))) => {
+                self.ask_for_news(standing.lease)
+            }
             (Call::Lease(after), Settled::Answer(Ok(QueryResult::Leases(leases)))) => {
                 self.ask_for_receipts(after, leases);
             }

@@ -31,7 +31,11 @@ fn since(command: &Command) -> u32 {
 impl Setup {
     /// What a process that starts takes all nodes to know.
     pub fn first_edition(&self) -> Agreed {
-        if AuxiliaryOp::of(self).contains(&AuxiliaryOp::Upgrade) { Agreed::not_yet() } else { Agreed::default() }
+        if AuxiliaryOp::of(self).contains(&AuxiliaryOp::Upgrade) {
+            Agreed::not_yet()
+        } else {
+            Agreed::default()
+        }
     }
 }
 

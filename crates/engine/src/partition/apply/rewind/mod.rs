@@ -7,7 +7,7 @@
 mod retries;
 pub(super) mod unfail;
 
-use self::unfail::{History, RewoundHistory, Passed, unfail};
+use self::unfail::{History, Passed, RewoundHistory, unfail};
 use crate::event::{EventKind, ExecutionRewound, HistoryEvent, SubOrchestrationInstanceCreated};
 use crate::id::InstanceId;
 use crate::limits;
@@ -63,7 +63,8 @@ fn rewind(
     let children = state.children(&instance)?;
     let rows: Vec<ChildRow> = children.iter().map(|(_, row)| row.clone()).collect();
     let passed = if state.edition >= CAUTIOUS_SINCE { passed } else { Passed::IfSuspected };
-    let RewoundHistory { mut history, awaited } = match unfail(state.whole_history(&instance)?, &rows, passed) {
+    let RewoundHistory { mut history, awaited } = match unfail(state.whole_history(&instance)?, &rows, passed)
+    {
         Ok(kept) => kept,
         Err(refusal) => return Ok(Err(refusal)),
     };

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::unfail::{History, Name, Reading, Role, StepStatus, Step, role};
+use super::unfail::{History, Name, Reading, Role, Step, StepStatus, role};
 use crate::event::EventKind;
 
 /// What the attempts of one step have in common: the number, where the SDK keeps that, the name and the input.
@@ -56,8 +56,9 @@ pub(super) fn find(history: &History, reading: &Reading) -> Retries {
     let mut found = Retries::default();
     for attempts in attempts(history, reading).values() {
         let mut pairs = attempts.iter().zip(attempts.iter().skip(1));
-        let is_one_step = pairs
-            .all(|(before, next)| matches!(before.standing, StepStatus::Failed { at, .. } if at < next.asked));
+        let is_one_step = pairs.all(
+            |(before, next)| matches!(before.standing, StepStatus::Failed { at, .. } if at < next.asked),
+        );
         for (number, attempt) in (1..).zip(attempts) {
             let StepStatus::Failed { at, turn: failed_in } = attempt.standing else { continue };
             let turn = turns.entry(failed_in).or_default();

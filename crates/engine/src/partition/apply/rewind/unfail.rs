@@ -201,7 +201,11 @@ fn child_of(event: &HistoryEvent, children: &[ChildRow], next: &mut usize) -> Op
 }
 
 /// See the file's header. `Err`: it cannot be rewound.
-pub(super) fn unfail(history: History, children: &[ChildRow], passed: Passed) -> Result<RewoundHistory, Refusal> {
+pub(super) fn unfail(
+    history: History,
+    children: &[ChildRow],
+    passed: Passed,
+) -> Result<RewoundHistory, Refusal> {
     let mut reading = read(&history, children);
     if passed != Passed::IfSuspected {
         reading.retries = retries::find(&history, &reading);

@@ -4,8 +4,8 @@
 use engine::id::{InstanceId, LeaseEpoch, Lineage};
 use engine::partition::command::ActivityKey;
 
-mod ownership;
 mod eviction;
+mod ownership;
 mod workers;
 
 use super::super::filter::{Filter, Names};

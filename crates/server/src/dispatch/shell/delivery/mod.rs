@@ -15,8 +15,8 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 
 use self::backlog::{Backlog, Reading};
 use super::{Dispatch, Route};
-use crate::dispatch::matcher::Assignment;
 use crate::dispatch::lanes::StreamId;
+use crate::dispatch::matcher::Assignment;
 use crate::dispatch::offer::{Kind, PerKind, Work};
 use crate::dispatch::work_item::{self, Encoded, Item, Past};
 use crate::observe::codes::{self, Code};

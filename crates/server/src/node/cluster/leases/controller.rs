@@ -20,13 +20,13 @@ use tokio::task::JoinSet;
 use super::pause::{Pause, Pauses};
 use super::sites::SiteView;
 use super::steps::{self, Known, Raised, Step, Watch};
-use crate::dispatch::{WorkerCoverage, Whose};
+use crate::dispatch::{Whose, WorkerCoverage};
 use crate::node::access::audited;
 use crate::node::layout::Layout;
 use crate::node::{Hub, Node};
 use crate::observe::codes;
 use crate::partition::clock::timestamp;
-use crate::partition::messages::{QueryResult, Query, Unavailable};
+use crate::partition::messages::{Query, QueryResult, Unavailable};
 
 /// After so long without an answer of every partition it is looked again whether the move is still wanted.
 const RAISE_WAIT: Duration = Duration::from_secs(2);
@@ -191,8 +191,7 @@ impl Node {
     /// The highest lease epoch that a partition of a hub has.
     async fn highest_epoch(&self, hub: &Hub) -> Result<u64, Unavailable> {
         let mut highest = 0;
-        let asked =
-            (0..hub.partitions()).map(|partition| hub.question(PartitionId(partition), Query::Meta));
+        let asked = (0..hub.partitions()).map(|partition| hub.question(PartitionId(partition), Query::Meta));
         for answer in join_all(asked).await {
             if let QueryResult::Meta(meta) = answer? {
                 highest = highest.max(meta.epoch.lease.0);
@@ -210,7 +209,8 @@ async fn open_work(hub: &Hub) -> Option<(OpenWork, Vec<LogPosition>)> {
     let asked = asked.map(|partition| hub.question(partition, Query::Fitness(counts())));
     let (mut open, mut positions) = (OpenWork::default(), Vec::new());
     for told in join_all(asked).await {
-        let Ok(QueryResult::Fitness(WorkerCoverage { open: Some(found), committed: Some(at), .. })) = told else {
+        let Ok(QueryResult::Fitness(WorkerCoverage { open: Some(found), committed: Some(at), .. })) = told
+        else {
             return None;
         };
         open.activities += found.activities;

@@ -7,13 +7,13 @@
 //! and nothing waits. Not here: what the catalog allows (`engine::catalog`), and what a partition does with a
 //! new owner (`partition::owner`).
 
-mod metrics;
 mod controller;
+pub(super) mod failback;
+mod metrics;
 mod pause;
 pub mod preflight;
-pub(super) mod failback;
-pub mod status;
 pub mod sites;
+pub mod status;
 pub mod steps;
 pub mod unknown_writes;
 
@@ -31,7 +31,7 @@ use self::steps::Watch;
 use crate::node::Node;
 use crate::node::hub::mismatch;
 use crate::node::layout::Layout;
-use crate::partition::messages::{QueryResult, Event, Query, Unavailable};
+use crate::partition::messages::{Event, Query, QueryResult, Unavailable};
 use crate::partition::owner::Owner;
 use crate::partition::runner::handle::BatchGuard;
 

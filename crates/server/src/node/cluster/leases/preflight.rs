@@ -14,10 +14,10 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::task::JoinSet;
 
-use crate::dispatch::{WorkerCoverage, Needed, NeededKind};
+use crate::dispatch::{Needed, NeededKind, WorkerCoverage};
 use crate::node::layout::Layout;
 use crate::node::{Hub, Node};
-use crate::partition::messages::{QueryResult, Query, Unavailable};
+use crate::partition::messages::{Query, QueryResult, Unavailable};
 
 /// How long a partition may take to answer one question. It is asked many, each of them some round trips.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
@@ -98,7 +98,8 @@ impl Node {
         let mut asked = FuturesUnordered::new();
         for partition in leaders.into_values() {
             for site in sites {
-                let fitness = WorkerCoverage { site: site.clone(), app: app.to_owned(), ..WorkerCoverage::default() };
+                let fitness =
+                    WorkerCoverage { site: site.clone(), app: app.to_owned(), ..WorkerCoverage::default() };
                 self.metrics.leases.messages.inc();
                 asked.push(hub.question(partition, Query::Fitness(fitness)));
             }
@@ -145,7 +146,8 @@ async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
 /// Whether another owner's workers take all work of these partitions, however many instances are open.
 pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to: Party<'_>) -> bool {
     for partition in partitions {
-        let fitness = WorkerCoverage { site: to.site.to_owned(), app: to.app.to_owned(), ..WorkerCoverage::default() };
+        let fitness =
+            WorkerCoverage { site: to.site.to_owned(), app: to.app.to_owned(), ..WorkerCoverage::default() };
         let answer = tokio::time::timeout(ALL_WAIT, ask(hub, *partition, fitness, usize::MAX)).await;
         if !matches!(answer, Ok(Some((fitness, _))) if fitness.needed.is_empty()) {
             return false;
@@ -184,7 +186,8 @@ async fn ask(
         }
     }
     fitness.needed = open.into_iter().collect();
-    let QueryResult::Fitness(fitness) = in_time(hub.question(partition, Query::Fitness(fitness))).await? else {
+    let QueryResult::Fitness(fitness) = in_time(hub.question(partition, Query::Fitness(fitness))).await?
+    else {
         return None;
     };
     Some((fitness, after.is_some()))

@@ -10,7 +10,7 @@ use engine::id::{HubId, NodeId};
 use crate::node::Node;
 use crate::node::hub::mismatch;
 use crate::node::layout::{Layout, drained};
-use crate::partition::messages::{QueryResult, Query, Unavailable};
+use crate::partition::messages::{Query, QueryResult, Unavailable};
 
 /// A hub's lease and what can be seen of its surroundings from one node.
 #[derive(Debug, Clone)]
@@ -68,6 +68,12 @@ impl Node {
         let lease = leases.into_iter().find(|lease| Some(lease.hub) == id);
         let mut up = self.hearing.connected();
         up.insert(self.gateway().me());
-        Ok(lease.map(|lease| LeaseStatus { lease, layout, up, here: self.config.location.site.clone(), drained }))
+        Ok(lease.map(|lease| LeaseStatus {
+            lease,
+            layout,
+            up,
+            here: self.config.location.site.clone(),
+            drained,
+        }))
     }
 }

@@ -14,7 +14,7 @@ use engine::partition::effect::{Refusal, Reply};
 use engine::time::Timestamp;
 
 use super::super::leader_balance::Leaders;
-use super::sites::{SiteView, SiteLiveness};
+use super::sites::{SiteLiveness, SiteView};
 use crate::node::layout::Layout;
 use crate::partition::mutants;
 
@@ -373,7 +373,8 @@ mod tests {
         };
         let mut watch = Watch::default();
         watch.heard(vec![lease("west", None)], Duration::ZERO);
-        watch.look(&SiteView::new(&nodes, nodes.iter().map(|node| node.id), &BTreeSet::new()), Duration::ZERO);
+        watch
+            .look(&SiteView::new(&nodes, nodes.iter().map(|node| node.id), &BTreeSet::new()), Duration::ZERO);
         watch.look(&seen, second(1));
         let noted = Lease { unowned_since: Some(Timestamp::ZERO.into()), ..lease("west", None) };
         let mut next =

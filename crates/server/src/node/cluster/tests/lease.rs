@@ -12,7 +12,7 @@ use super::*;
 use crate::dispatch::{Filter, Names, PerKind, Worker};
 use crate::node::cluster::leases::preflight::takes_all;
 use crate::node::opening::CATALOG;
-use crate::partition::messages::{QueryResult, Event, Query};
+use crate::partition::messages::{Event, Query, QueryResult};
 
 impl Member {
     /// Waits until the hub's lease is at rest at a site.

@@ -1,15 +1,15 @@
 //! Several nodes in one process, over lines that can be cut: a cluster grows from one node, and goes on
 //! when a node is gone.
 
-mod rollback;
+mod disk_space;
 mod edition;
 mod leader_balance;
 mod lease;
+mod liveness;
+mod node_lease;
 mod repair;
 mod restoring;
-mod disk_space;
-mod node_lease;
-mod liveness;
+mod rollback;
 mod work;
 
 use std::collections::BTreeSet;

@@ -5,7 +5,7 @@ use std::path::Path;
 use engine::id::HubId;
 use engine::partition::command::Terminate;
 use platform::Disk as _;
-use storage::{GroupKey, Wal, Recovered, Roster};
+use storage::{GroupKey, Recovered, Roster, Wal};
 
 use super::leader_balance::{end, three};
 use super::*;
@@ -106,8 +106,7 @@ async fn replicas_whose_log_has_rotted_are_replaced_by_the_others() {
 /// would rot with it.
 fn end_apart(disk: &platform::fault::SimDisk, group: GroupKey) {
     let options = storage::log::Options { segment_bytes: 1 << 20, ..Default::default() };
-    let (mut log, _) =
-        Wal::open(Arc::new(disk.clone()), Path::new("/data/log"), options).expect("it opens");
+    let (mut log, _) = Wal::open(Arc::new(disk.clone()), Path::new("/data/log"), options).expect("it opens");
     log.append(&[storage::Record::Opened { group }]).expect("it has ended");
     // More bytes than `rot_log` steps over.
     let last = storage::Record::State { group, state: vec![7_u8; 100].into() };
@@ -170,8 +169,7 @@ async fn a_replica_whose_end_has_rotted_with_the_beginning_of_its_successor_is_e
 async fn a_node_with_replicas_and_no_catalog_that_has_lost_its_identity_founds_none() {
     let disk = platform::fault::SimDisk::new(1);
     let options = storage::log::Options::default;
-    let (mut log, _) =
-        Wal::open(Arc::new(disk.clone()), Path::new("/data/log"), options()).expect("room");
+    let (mut log, _) = Wal::open(Arc::new(disk.clone()), Path::new("/data/log"), options()).expect("room");
     let group = GroupKey { partition: 1 << 32, lineage: 1, replica: 7 };
     log.append(&[storage::Record::Opened { group }]).and_then(|()| log.close()).expect("room");
     let net = Net::new();
