@@ -7,7 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 /// A point in time: seconds and nanoseconds since 1970-01-01T00:00:00Z, both kept exactly, because
-/// orchestrations derive ids and deadlines from them (`docs/design/engine.md`).
+/// orchestrations derive ids and deadlines from them (`docs/internals/engine.md`).
 ///
 /// Invariant: `nanos < 1_000_000_000`, so that ordering by fields is ordering in time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -9,7 +9,7 @@
 //! - `token`: what a worker sends back
 //! - `work_item`: the bytes a worker gets
 //!
-//! All of it may be lost at any time: partitions offer again (`docs/design/dispatch.md`).
+//! All of it may be lost at any time: partitions offer again (`docs/internals/dispatch.md`).
 
 mod filter;
 mod lanes;

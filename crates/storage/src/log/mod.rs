@@ -6,7 +6,7 @@
 //!   records are there. `salvage`: groups that have lost nothing that they need.
 //! - `segment`: files. `recycle`: giving them back.
 //!
-//! Not here: who decides when to sync (the server's log thread). `docs/design/storage.md` draws the
+//! Not here: who decides when to sync (the server's log thread). `docs/internals/storage.md` draws the
 //! layout and says what is durable when.
 
 mod index;

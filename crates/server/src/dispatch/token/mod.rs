@@ -2,7 +2,7 @@
 //!
 //! It carries all that the log does not know about a hand-out, so that nothing has to be logged
 //! when work is handed out. The MAC makes what it says as trustworthy as our own memory; it is not
-//! secret. Layout, golden vector and reasons: `docs/design/tokens.md`. Not here: whether the work
+//! secret. Layout, golden vector and reasons: `docs/internals/worker-protocol.md`. Not here: whether the work
 //! item is still current; only the partition's log can say that.
 
 use base64::Engine as _;
