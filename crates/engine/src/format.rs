@@ -97,7 +97,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::APPROVAL => is::<crate::catalog::Approval>(value),
         catalog::REQUEST => reply(value),
         catalog::REQUEST_AGE => is::<catalog::RequestAgeRow>(value),
-        tag => Err(format!("no room has the tag {tag:#04x}")),
+        tag => Err(format!("unknown table tag {tag:#04x}")),
     }
 }
 

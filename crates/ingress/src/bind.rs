@@ -41,7 +41,7 @@ pub async fn bind_if_free(address: SocketAddr, setting: &'static str) -> Option<
         Ok(listener) => Some(listener),
         Err(error) => {
             let code = codes::PORT_SKIPPED.id;
-            tracing::warn!(code, %address, setting, why = error.why, "goes on without an address that is taken");
+            tracing::warn!(code, %address, setting, why = error.why, "address in use; continuing without this listener");
             None
         }
     }

@@ -164,7 +164,7 @@ impl Membership {
         };
         // Those who ask it for a new certificate have to believe it. What does not work now is tried again.
         if let Err(why) = renewing.sign_here() {
-            tracing::warn!(code = why.code.id, %why, "the node's certificate is not signed anew");
+            tracing::warn!(code = why.code.id, %why, "failed to renew the node certificate");
         }
         let sessions = Sessions::start(Start {
             identity,
@@ -256,7 +256,7 @@ async fn know(node: Arc<Node>, sessions: Arc<Sessions>, (files, mut kept): (File
             let written = tokio::task::spawn_blocking(move || files.remember(&kept)).await;
             if let Ok(Err(why)) = written {
                 // The next start asks the nodes that it knew before.
-                tracing::warn!(code = why.code.id, %why, "the addresses of the other nodes are not kept");
+                tracing::warn!(code = why.code.id, %why, "failed to persist peer addresses");
             }
         }
     }
@@ -272,14 +272,17 @@ impl Admits for Admitting {
             let refused = |why: String| Refusal::new(&codes::JOIN_REFUSED, why);
             let oldest = self.0.gateway().agreed().oldest();
             if asks.edition.max(EDITION_OLDEST) < oldest {
-                let text = format!("it speaks version {}, the cluster {oldest} at least", asks.edition);
+                let text = format!(
+                    "it uses protocol version {}, but the cluster requires at least {oldest}",
+                    asks.edition
+                );
                 return Err(Refusal::new(&codes::PEER_VERSION, text));
             }
             // The first number is for the node that the cluster began with.
             let mut known = self.0.known();
             let first = known.wait_for(|layout| !layout.nodes.is_empty());
             if !matches!(tokio::time::timeout(FIRST_WAIT, first).await, Ok(Ok(_))) {
-                return Err(refused("the catalog does not answer yet; nothing was changed".to_owned()));
+                return Err(refused("the catalog is not available yet; nothing was changed".to_owned()));
             }
             let node = RegisterNode {
                 name: asks.name,
@@ -297,7 +300,9 @@ impl Admits for Admitting {
                     Ok(node.id)
                 }
                 Ok(Reply::Refused(why)) => Err(refused(why.to_string())),
-                Ok(other) => Err(Refusal::new(&codes::INTERNAL, format!("the catalog answered {other:?}"))),
+                Ok(other) => {
+                    Err(Refusal::new(&codes::INTERNAL, format!("unexpected catalog reply {other:?}")))
+                }
                 Err(why) => Err(refused(why.to_string())),
             }
         })

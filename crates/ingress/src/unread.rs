@@ -133,7 +133,7 @@ impl Unread {
             biased;
             () = connection => {}
             () = self.until_in_the_way() => {
-                tracing::warn!(code = codes::ANSWERS_UNREAD.id, "a connection that does not read its answers is closed");
+                tracing::warn!(code = codes::ANSWERS_UNREAD.id, "closing a connection that is not reading its responses");
             }
         }
     }

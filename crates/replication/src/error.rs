@@ -55,19 +55,19 @@ pub enum Refusal {
     #[error("field {0} is out of range")]
     Field(&'static str),
     /// A leader counts on entries that this replica does not have.
-    #[error("the leader counts on entries beyond this log")]
+    #[error("the leader expects entries beyond the end of this log")]
     BeyondTheLog,
     /// A leader's log contradicts what its follower has as committed: a majority has lost what it acknowledged.
-    #[error("the leader's log contradicts what is committed")]
+    #[error("the leader's log conflicts with committed entries")]
     Forked,
     /// Only a leader that is established can do this.
-    #[error("this replica does not lead")]
+    #[error("this replica is not the leader")]
     NotEstablished,
     /// Another change of members, or of the whole state, is under way.
-    #[error("another change is under way")]
+    #[error("another change is in progress")]
     Changing,
     /// Such a membership may not be, or not yet.
-    #[error("these members may not be: {0}")]
+    #[error("invalid membership: {0}")]
     Members(&'static str),
     /// The log has this position already, or it is from a time that is over.
     #[error("the log is at this position already")]
@@ -79,7 +79,7 @@ pub enum Refusal {
     #[error("no leader is known")]
     NoLeader,
     /// A number that was never given out.
-    #[error("output {0} was never given out")]
+    #[error("output {0} was never issued")]
     UnknownOutput(u64),
 }
 
@@ -87,7 +87,7 @@ pub enum Refusal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This replica does not lead, or not yet, or is handing leadership over: ask the leader.
-    #[error("this replica does not lead")]
+    #[error("this replica is not the leader")]
     NotEstablished,
     /// The proposal is larger than an entry may be.
     #[error("proposal of {size} bytes is over the limit of {limit}")]

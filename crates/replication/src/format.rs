@@ -145,7 +145,7 @@ impl StateBytes {
     pub(crate) fn decoded(bytes: &Bytes) -> Result<Self, String> {
         let state = Self::decode(bytes.clone()).map_err(|error| format!("state record: {error}"))?;
         if state.version != VERSION {
-            return Err(format!("state record has version {}, known is {VERSION}", state.version));
+            return Err(format!("state record has version {}, expected {VERSION}", state.version));
         }
         Ok(state)
     }

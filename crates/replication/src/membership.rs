@@ -135,7 +135,7 @@ impl Membership {
         let mut next = self.clone();
         if change.0.is_empty() {
             if !self.is_joint() {
-                return Err(Refusal::Members("there is no change to end"));
+                return Err(Refusal::Members("no joint configuration to leave"));
             }
             next.learners.append(&mut next.learners_next);
             next.outgoing.clear();
@@ -146,7 +146,7 @@ impl Membership {
         }
         change.0.iter().for_each(|change| next.take(*change, &self.voters));
         if next.voters.is_empty() {
-            return Err(Refusal::Members("nobody would be left to vote"));
+            return Err(Refusal::Members("no voters would remain"));
         }
         if next == *self {
             return Err(Refusal::NothingNew);

@@ -41,7 +41,7 @@ impl Callers {
             return Ok(stream);
         }
         Err(io::Error::other(format!(
-            "the last {left} of {max} descriptors are kept for the node's own needs"
+            "the last {left} of {max} file descriptors are reserved for internal use"
         )))
     }
 }
@@ -65,7 +65,7 @@ pub async fn accept(
             Err(error) if is_of_one_connection(&error) => {}
             Err(error) => {
                 let code = crate::observe::codes::ACCEPT_FAILED.id;
-                tracing::warn!(code, %error, "cannot accept connections for now");
+                tracing::warn!(code, %error, "temporarily cannot accept connections");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

@@ -46,7 +46,7 @@ pub enum Error {
         bytes: u64,
     },
     /// The data was written in another format. Use the version that wrote it.
-    #[error("{} has format {found}, this program knows {known}", path.display())]
+    #[error("{} has format {found}, but this version supports {known}", path.display())]
     Format {
         /// The file that says so.
         path: PathBuf,
@@ -78,7 +78,7 @@ pub enum Error {
         group: GroupKey,
     },
     /// The records contradict the group's log: a bug of the caller. Nothing was written.
-    #[error("group {group} refuses the records: {why}")]
+    #[error("records for group {group} were rejected: {why}")]
     Refused {
         /// The group.
         group: GroupKey,

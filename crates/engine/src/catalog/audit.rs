@@ -134,7 +134,7 @@ pub struct Broken {
 
 impl fmt::Display for Broken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "deed {} does not follow the one before", self.number)
+        write!(f, "audit event {} does not chain to the previous event", self.number)
     }
 }
 

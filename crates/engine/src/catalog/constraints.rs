@@ -45,7 +45,8 @@ impl PlacementPolicy {
     /// chooses nodes: `apply` goes on accepting what earlier versions have chosen.
     pub fn keeps_off(&self, fault_domain: &str) -> Option<&'static str> {
         let may_be_invalid = fault_domain.is_empty() && !self.invalid.is_empty();
-        self.bars(fault_domain).or(may_be_invalid.then_some("in no domain, so perhaps in an invalid one"))
+        self.bars(fault_domain)
+            .or(may_be_invalid.then_some("without a fault domain, so possibly in an invalid one"))
     }
 
     /// Whether leaders are wanted on this node.
@@ -60,11 +61,11 @@ impl PlacementPolicy {
             return Some(format!("it names more than {DOMAINS_MAX} domains"));
         }
         if let Some(domain) = self.domains().find(|domain| domain.is_empty() || !is_domain_path(domain)) {
-            return Some(format!("{domain:?} is no path like /region/zone/rack"));
+            return Some(format!("{domain:?} is not a path like /region/zone/rack"));
         }
         let is_invalid = |wanted: &&String| self.invalid.iter().any(|domain| is_within(wanted, domain));
         let wanted = self.required.iter().chain(&self.preferred_leader).find(is_invalid)?;
-        Some(format!("{wanted} is wanted, and within an invalid domain"))
+        Some(format!("{wanted} is required or preferred, but lies within an invalid domain"))
     }
 
     /// A domain that it names and in which none of these nodes is: it may be mistyped.

@@ -119,43 +119,46 @@ pub enum Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NotFound => "there is no such hub or partition",
-            Self::Exists => "a hub of this name exists",
-            Self::Deleted => "a deleted hub has this name",
-            Self::NotDeleted => "only a deleted hub can be removed",
-            Self::Invalid => "a name, a number of partitions or replicas, or a key is not allowed",
-            Self::NodeNotFound => "no node has this number",
-            Self::NodeRemoved => "the node was removed for good",
+            Self::NotFound => "task hub or partition not found",
+            Self::Exists => "a task hub with this name already exists",
+            Self::Deleted => "a deleted task hub still has this name",
+            Self::NotDeleted => "only a deleted task hub can be removed",
+            Self::Invalid => "invalid name, partition count, replica count or key",
+            Self::NodeNotFound => "node not found",
+            Self::NodeRemoved => "the node was permanently removed",
             Self::NodeExists => "another node has this name",
-            Self::NodesFull => "the cluster has as many nodes as it may have",
-            Self::NodeInUse => "replicas are placed on the node",
-            Self::NodeInvalid => "a name, address, site, upgrade domain, label or state is not allowed",
+            Self::NodesFull => "the cluster has reached its node limit",
+            Self::NodeInUse => "the node still holds replicas",
+            Self::NodeInvalid => "invalid name, address, site, upgrade domain, label or state",
             Self::WitnessInvalid => {
-                "a node is a witness from when it joins until it is removed, and the first node is none"
+                "the witness role is fixed when a node joins, and the first node cannot be a witness"
             }
-            Self::DomainInvalid => "a fault domain is a path like /region/zone/rack",
-            Self::PlacementMoved => "the placement was changed since it was looked at",
+            Self::DomainInvalid => "a fault domain must be a path like /region/zone/rack",
+            Self::PlacementMoved => "the placement has changed since it was read",
             Self::PlacementInvalid => {
-                "a partition has one to nine replicas, each on a node of its own where its task hub may be, and at most one is a witness"
+                "a partition needs 1 to 9 replicas on distinct nodes that its placement policy allows, with \
+                 at most one witness"
             }
-            Self::LeaseChanged => "the lease was changed since it was looked at",
-            Self::LeaseMoving => "the lease is on its way to a site",
-            Self::LeaseThere => "the lease is at that site already, or on its way there",
-            Self::LeaseInvalid => "a text, a name, a cause or a number is not allowed",
-            Self::SiteUnknown => "no node that could lead is at this site",
-            Self::SiteDrained => "the site is drained: it is not to have the hub until it is resumed",
-            Self::ReturnNotProposed => "there is no way back to approve, or not any more",
-            Self::Locked => "the cluster is locked: task hubs and nodes are changed only by plans",
-            Self::PlanOutdated => "something has changed since the plan was made",
-            Self::NeedsApproval => "a second person has to approve this, and is asked now",
-            Self::ApprovedBySelf => "who wants to do something cannot approve it: another has to",
+            Self::LeaseChanged => "the lease has changed since it was read",
+            Self::LeaseMoving => "a lease move is in progress",
+            Self::LeaseThere => "the lease is already at that site or moving there",
+            Self::LeaseInvalid => "invalid text, name, cause or number",
+            Self::SiteUnknown => "this site has no node that can be a leader",
+            Self::SiteDrained => "the site is drained and cannot own the task hub until it is resumed",
+            Self::ReturnNotProposed => "no failback is awaiting approval",
+            Self::Locked => {
+                "the cluster is locked: task hubs and nodes can be changed only by applying a plan"
+            }
+            Self::PlanOutdated => "the cluster has changed since the plan was made",
+            Self::NeedsApproval => "a second person must approve this operation; approval has been requested",
+            Self::ApprovedBySelf => "the requester cannot approve their own operation",
             Self::ReportInvalid => {
-                "source and property are 1 to 64 letters, digits, '-', '_' or '.', a description is one line of at \
-                 most 1,024 bytes, and a report holds for 1 second to 30 days"
+                "source and property must be 1 to 64 letters, digits, '-', '_' or '.', the description one \
+                 line of at most 1,024 bytes, and the time to live 1 second to 30 days"
             }
-            Self::ReportOutdated => "a report with a higher sequence number has come before",
-            Self::ReportsFull => "the cluster keeps 1,000 reports, and has so many",
-            Self::NodesOlder => "some nodes run a version that does not know this yet",
+            Self::ReportOutdated => "a report with a higher sequence number was already received",
+            Self::ReportsFull => "the cluster has reached its limit of 1,000 health reports",
+            Self::NodesOlder => "some nodes run a version that does not support this operation",
         })
     }
 }

@@ -141,7 +141,7 @@ impl From<&Reply> for WireReply {
 impl WireReply {
     /// What it says, or why that makes no sense.
     pub fn read(self) -> Result<Reply, &'static str> {
-        match self.kind.ok_or("a reply of the catalog of an unknown kind")? {
+        match self.kind.ok_or("unknown catalog reply kind")? {
             Kind::Done(hub) => Ok(Reply::Done(hub.read()?)),
             Kind::Unchanged(hub) => Ok(Reply::Unchanged(hub.read()?)),
             Kind::Removed(hub) => Ok(Reply::Removed(HubId(hub))),
@@ -150,7 +150,7 @@ impl WireReply {
             Kind::Lease(lease) => Ok(Reply::Lease(lease)),
             Kind::Noted(()) => Ok(Reply::Noted),
             Kind::Refused(refusal) => {
-                Refusal::try_from(refusal).map(Reply::Refused).map_err(|_| "a refusal of an unknown kind")
+                Refusal::try_from(refusal).map(Reply::Refused).map_err(|_| "unknown refusal kind")
             }
         }
     }
@@ -178,7 +178,7 @@ impl WireHub {
     /// What it says, or why that makes no sense.
     pub fn read(self) -> Result<HubView, &'static str> {
         if !(1..=PARTITIONS_MAX).contains(&self.partitions) {
-            return Err("a hub with a number of partitions that none has");
+            return Err("invalid partition count");
         }
         Ok(HubView {
             id: HubId(self.id),
@@ -187,9 +187,8 @@ impl WireHub {
             key: self.key,
             created: self.created.into(),
             deleted: self.deleted.map(Into::into),
-            mode: Mode::try_from(self.mode).map_err(|_| "a hub of an unknown mode")?,
-            survive: Survive::try_from(self.survive)
-                .map_err(|_| "a hub that is to survive something unknown")?,
+            mode: Mode::try_from(self.mode).map_err(|_| "unknown task hub mode")?,
+            survive: Survive::try_from(self.survive).map_err(|_| "unknown survival goal")?,
             replicas_target: self.replicas_target,
             replicas_min: self.replicas_min,
             placement: self.placement,
@@ -228,7 +227,7 @@ impl WireNode {
             upgrade_domain: self.upgrade_domain,
             site: self.site,
             labels: self.labels,
-            state: NodeState::try_from(self.state).map_err(|_| "a node in an unknown state")?,
+            state: NodeState::try_from(self.state).map_err(|_| "unknown node state")?,
             joined: self.joined.into(),
             witness: self.witness,
             capacity: self.capacity,

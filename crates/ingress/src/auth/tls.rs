@@ -111,7 +111,7 @@ impl Certificates {
             Ok(offered) => {
                 now.offered = offered;
                 self.trust.send_replace(now.offered.trust.clone());
-                tracing::info!(files = ?self.files, "the certificate for clients and workers is a new one");
+                tracing::info!(files = ?self.files, "reloaded the TLS certificate for clients and workers");
             }
             Err(why) => not_reloaded(&why),
         }
@@ -142,7 +142,7 @@ fn not_reloaded(why: &str) {
     tracing::error!(
         code = codes::TLS_NOT_RELOADED.id,
         why,
-        "the new certificate cannot be used; the old one goes on"
+        "the new TLS certificate is unusable; keeping the old one"
     );
 }
 
@@ -159,7 +159,7 @@ fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     let file = disk.open(path, Mode::Read)?;
     let length = file.len()?;
     if length > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("it has {length} bytes")));
+        return Err(io::Error::other(format!("the file is too large ({length} bytes)")));
     }
     let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
     file.read_at(&mut bytes, 0)?;

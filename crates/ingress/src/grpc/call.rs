@@ -192,7 +192,7 @@ impl Call {
     fn label(&self, key: &str) -> Result<Option<&str>, Status> {
         let Some(label) = self.metadata.get(key) else { return Ok(None) };
         let name = label.to_str().ok().filter(|name| catalog::is_node_name(name));
-        let told = || format!("{key:?} is 1 to 64 letters, digits, `-`, `_` or `.`");
+        let told = || format!("{key:?} must be 1 to 64 letters, digits, `-`, `_` or `.`");
         name.map(Some).ok_or_else(|| status::invalid(&codes::METADATA_INVALID, told()))
     }
 
@@ -206,7 +206,7 @@ impl Call {
         match self.text("idempotency-key") {
             None => Ok(None),
             Some(key) if key.is_empty() || key == UNREADABLE || key.len() > KEY_BYTES_MAX => {
-                let told = format!("an idempotency key has 1 to {KEY_BYTES_MAX} bytes of ASCII");
+                let told = format!("an idempotency key must be 1 to {KEY_BYTES_MAX} bytes of ASCII");
                 Err(status::invalid(&codes::IDEMPOTENCY_KEY_INVALID, told))
             }
             Some(key) => Ok(Some(key)),

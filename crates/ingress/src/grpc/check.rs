@@ -18,32 +18,28 @@ use super::status::invalid;
 /// An instance id. Ids of the form `@name@key` belong to entities.
 pub(super) fn instance_id(text: &str) -> Result<InstanceId, Status> {
     if EntityId::is_meant(text) {
-        let told = format!("{text:?} is an entity's id, not an orchestration's");
+        let told = format!("{text:?} is an entity id, not an orchestration id");
         return Err(invalid(&codes::ID_INVALID, told));
     }
     InstanceId::parse(text)
-        .map_err(|problem| invalid(&codes::ID_INVALID, format!("{problem}, but this is {}", shown(text))))
+        .map_err(|problem| invalid(&codes::ID_INVALID, format!("{problem}; got {}", shown(text))))
 }
 
 /// An entity's id.
 pub(super) fn entity_id(text: &str) -> Result<EntityId, Status> {
     EntityId::parse(text)
-        .map_err(|problem| invalid(&codes::ID_INVALID, format!("{problem}, but this is {}", shown(text))))
+        .map_err(|problem| invalid(&codes::ID_INVALID, format!("{problem}; got {}", shown(text))))
 }
 
 fn shown(text: &str) -> String {
     let count = text.chars().count();
-    if count <= limits::INSTANCE_ID_CHARS_MAX {
-        format!("{text:?}")
-    } else {
-        format!("one of {count} characters")
-    }
+    if count <= limits::INSTANCE_ID_CHARS_MAX { format!("{text:?}") } else { format!("{count} characters") }
 }
 
 /// A name that must be there.
 pub(super) fn name(what: &str, text: String) -> Result<String, Status> {
     if text.is_empty() || text.len() > limits::NAME_BYTES_MAX {
-        let told = format!("{what} has 1 to {} bytes, not {}", limits::NAME_BYTES_MAX, text.len());
+        let told = format!("{what} must have 1 to {} bytes, not {}", limits::NAME_BYTES_MAX, text.len());
         return Err(invalid(&codes::NAME_INVALID, told));
     }
     if has_mark(&text) {
@@ -82,7 +78,7 @@ fn bounded(what: &str, text: Option<String>, max: usize) -> Result<Option<String
     match &text {
         Some(text) if text.len() > max => {
             let bytes = text.len();
-            let told = format!("{what} has {bytes} bytes, more than the {max} a value may have");
+            let told = format!("{what} has {bytes} bytes, exceeding the limit of {max}");
             Err(invalid(&codes::PAYLOAD_TOO_LARGE, told))
         }
         Some(_) | None => Ok(text),
@@ -92,7 +88,7 @@ fn bounded(what: &str, text: Option<String>, max: usize) -> Result<Option<String
 /// An instance's labels, in order.
 pub(super) fn tags(tags: HashMap<String, String>) -> Result<BTreeMap<String, String>, Status> {
     if tags.len() > limits::TAGS_MAX {
-        let told = format!("{} tags, more than {}", tags.len(), limits::TAGS_MAX);
+        let told = format!("{} tags exceed the limit of {}", tags.len(), limits::TAGS_MAX);
         return Err(invalid(&codes::TAGS_INVALID, told));
     }
     let tags: BTreeMap<String, String> = tags.into_iter().collect();
@@ -101,7 +97,7 @@ pub(super) fn tags(tags: HashMap<String, String>) -> Result<BTreeMap<String, Str
         Some((key, _)) => {
             let key = key.chars().take(100).collect::<String>();
             let told = format!(
-                "tag {key:?}: key and value have at most {} bytes each, and no U+10FFFF",
+                "tag {key:?}: key and value must each have at most {} bytes and must not contain U+10FFFF",
                 limits::NAME_BYTES_MAX
             );
             Err(invalid(&codes::TAGS_INVALID, told))

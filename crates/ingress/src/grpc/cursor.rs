@@ -87,7 +87,7 @@ fn decode(text: &str) -> Option<Stored> {
 }
 
 fn invalid() -> Status {
-    let told = "the continuation token is none of this server's; begin without one";
+    let told = "invalid continuation token; restart the query without one";
     status::invalid(&codes::CURSOR_INVALID, told)
 }
 

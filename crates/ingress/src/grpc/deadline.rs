@@ -32,7 +32,7 @@ pub(super) async fn keep<T>(
 ) -> Result<T, Status> {
     let Some(deadline) = deadline else { return answer.await };
     let late = || {
-        let told = "the call's own deadline has passed; whether it had an effect is open";
+        let told = "the call's deadline has passed; its outcome is unknown";
         status::coded(&codes::OUTCOME_UNKNOWN, Code::DeadlineExceeded, told)
     };
     tokio::time::timeout(deadline, hold::within(deadline, answer)).await.unwrap_or_else(|_| Err(late()))

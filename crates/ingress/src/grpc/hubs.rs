@@ -51,7 +51,7 @@ pub(super) async fn create(
             node.remove_hub(name, by).await.map_err(|error| half_done(name, "deleted", &error))?;
             match node.create_hub(name, divided, by).await {
                 created @ (Ok(_) | Err(HubError::Exists(_))) => created,
-                Err(error) => return Err(half_done(name, "removed for good", &error)),
+                Err(error) => return Err(half_done(name, "permanently removed", &error)),
             }
         }
         created => created,
@@ -86,7 +86,7 @@ async fn ask_second_person(node: &Arc<Node>, name: &str, by: &str) -> Result<(),
 fn half_done(name: &str, gone: &str, error: &HubError) -> Status {
     let done = format!("the old task hub {name:?} was {gone}");
     if matches!(error, HubError::Unavailable(_)) {
-        let told = format!("{done}, and the new one may not be there yet; ask again");
+        let told = format!("{done}, but the new one may not exist yet; retry the call");
         return status::coded(&codes::OUTCOME_UNKNOWN, Code::Unavailable, told);
     }
     let step = status::hub(error);

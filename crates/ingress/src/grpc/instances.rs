@@ -292,7 +292,7 @@ pub(super) async fn skip_graceful_terminations(
 ) -> Result<proto::SkipGracefulOrchestrationTerminationsResponse, Failure> {
     let ids = request.instance_batch.unwrap_or_default().instance_ids;
     if ids.len() > BATCH_MAX {
-        let told = format!("{} instances, more than {BATCH_MAX} at once", ids.len());
+        let told = format!("{} instances exceed the batch limit of {BATCH_MAX}", ids.len());
         return Err(status::invalid(&codes::METADATA_INVALID, told));
     }
     // It becomes the output, which is JSON.

@@ -204,18 +204,19 @@ pub(super) async fn purge(
         Some(Request::PurgeInstanceFilter(_)) | None => false,
     };
     if !is_one && QueueRequest::now().is_some() {
-        let told = "only the purge of one instance can be queued: nothing was purged or queued";
+        let told = "only a single-instance purge can be queued: nothing was purged or queued";
         return Err(status::invalid(&codes::METADATA_INVALID, told));
     }
     let (count, is_complete) = match request.request {
         None => {
-            let told = "no instance, batch or filter to purge is given";
+            let told = "specify an instance, a batch or a filter to purge";
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
         Some(Request::InstanceId(id)) if !is_meant(&id) => (0, true),
         Some(Request::InstanceId(id)) => (purge_all(&call, &hub, &[id], &like).await?, true),
         Some(Request::InstanceBatch(batch)) if batch.instance_ids.len() > BATCH_MAX => {
-            let told = format!("{} instances, more than {BATCH_MAX} at once", batch.instance_ids.len());
+            let told =
+                format!("{} instances exceed the batch limit of {BATCH_MAX}", batch.instance_ids.len());
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
         Some(Request::InstanceBatch(mut batch)) => {
@@ -231,7 +232,7 @@ pub(super) async fn purge(
             note(&call, "purge", format!("begun: {filter:?}{with}")).await?;
             match purge_filtered(&call, &hub, filter, recursive).await {
                 Ok(purged) => {
-                    note(&call, "purged", format!("{} instances are gone", purged.0))
+                    note(&call, "purged", format!("{} instances were purged", purged.0))
                         .await
                         .map_err(status::in_part)?;
                     purged

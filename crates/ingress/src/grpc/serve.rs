@@ -102,13 +102,13 @@ impl Shared {
             biased;
             () = self.reached(phase) => Self::stopping(),
             () = self.sends_away.notified() => {
-                status::coded(&codes::NOT_SERVING, Code::Unavailable, "this node hears too few others; connect again")
+                status::coded(&codes::NOT_SERVING, Code::Unavailable, "this node cannot reach a quorum of seed nodes; reconnect")
             }
         }
     }
 
     pub(super) fn stopping() -> Status {
-        status::coded(&codes::STOPPING, Code::Unavailable, "the server is stopping; connect again")
+        status::coded(&codes::STOPPING, Code::Unavailable, "the server is stopping; reconnect")
     }
 }
 

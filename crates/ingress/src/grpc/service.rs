@@ -67,10 +67,14 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
         }
         match path.strip_prefix(PREFIX).map(Rpc::parse) {
             Some(Some(rpc)) => route(self.caller(rpc, request)),
-            Some(None) => refuse(&codes::UNSUPPORTED, Code::Unimplemented, "there is no such call"),
+            Some(None) => refuse(&codes::UNSUPPORTED, Code::Unimplemented, "unknown method"),
             None if path.starts_with(HEALTH) => Box::pin(self.clone().health(request)),
             None if self.visitor.is_none() => Box::pin(self.clone().other(request.map(Body::new))),
-            None => refuse(&codes::DENIED, Code::PermissionDenied, "ask at a loopback address"),
+            None => refuse(
+                &codes::DENIED,
+                Code::PermissionDenied,
+                "this call is served only on a loopback address",
+            ),
         }
     }
 }
@@ -95,7 +99,7 @@ impl TaskHubService {
                 self.other(HttpRequest::from_parts(head, Body::new(Full::new(whole.to_bytes())))).await
             }
             Ok(Err(_)) => {
-                let told = "that is no name of a service";
+                let told = "invalid service name";
                 Ok(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, told).into_http())
             }
             Err(late) => Ok(late.into_http()),

@@ -32,7 +32,7 @@ impl Call {
             text => match Value::parse(Kind::Duration { min: 0, max: AGE_READABLE_MS }, text) {
                 Ok(Value::Duration(age)) => Some(age),
                 Ok(_) | Err(_) => {
-                    let told = format!("{AGE_MAX:?} is `any` or a time such as `30s`, not {text:?}");
+                    let told = format!("{AGE_MAX:?} must be `any` or a duration such as `30s`, not {text:?}");
                     return Err(status::invalid(&codes::METADATA_INVALID, told));
                 }
             },

@@ -61,7 +61,9 @@ pub(super) fn in_part(failure: Status) -> Status {
         return failure;
     }
     let why = Unavailable::cause_in(failure.message());
-    let told = format!("it broke off, and may be done in part; the same call does the rest: {why}");
+    let told = format!(
+        "the operation was interrupted and may be partly applied; repeat the call to finish it: {why}"
+    );
     coded(&codes::OUTCOME_UNKNOWN, Code::Unavailable, told)
 }
 
@@ -97,27 +99,31 @@ pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
             coded(&codes::INSTANCE_EXISTS, Code::AlreadyExists, told)
         }
         Refusal::InboxFull => {
-            let told = format!("the inbox of instance {instance:?} is full; the event was not kept");
+            let told = format!("the inbox of instance {instance:?} is full; the event was rejected");
             coded(&codes::INBOX_FULL, Code::ResourceExhausted, told)
         }
         Refusal::MailboxFull => {
-            let told = format!("the mailbox of entity {instance:?} is full; the signal was not kept");
+            let told = format!("the mailbox of entity {instance:?} is full; the signal was rejected");
             coded(&codes::MAILBOX_FULL, Code::ResourceExhausted, told)
         }
         Refusal::TooManySchedules => {
             coded(&codes::SCHEDULES_FULL, Code::ResourceExhausted, "there are too many schedules")
         }
         Refusal::ScheduleChanged => {
-            coded(&codes::SCHEDULE_CHANGED, Code::Aborted, "it was changed meanwhile")
+            coded(&codes::SCHEDULE_CHANGED, Code::Aborted, "it was modified concurrently")
         }
         Refusal::KeyReused => {
-            let told = format!("this key was used for another name or input at {instance:?}");
+            let told = format!(
+                "this idempotency key was already used with a different name or input for {instance:?}"
+            );
             coded(&codes::IDEMPOTENCY_KEY_REUSED, Code::InvalidArgument, told)
         }
         Refusal::StaleWorkItem => stale(),
-        Refusal::EpochOver => {
-            coded(&codes::UNAVAILABLE, Code::Unavailable, "the partition has changed hands; try again")
-        }
+        Refusal::EpochOver => coded(
+            &codes::UNAVAILABLE,
+            Code::Unavailable,
+            "the partition's leader or owner has changed; try again",
+        ),
         Refusal::NotEnded => {
             not_allowed(&codes::INSTANCE_RUNNING, instance, "is still running", "restart under its own id")
         }
@@ -138,8 +144,8 @@ pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
 
 /// Why a command is refused that names a large text nobody has brought.
 pub(super) fn text_reserved() -> String {
-    "a name, a reason, a status or a failure holds U+10FFFF and 72 digits, which name a large value; nothing \
-     was changed"
+    "a name, reason, status or failure contains U+10FFFF followed by 72 digits, which is reserved for large \
+     payload references; nothing was changed"
         .to_owned()
 }
 
@@ -159,7 +165,7 @@ pub(super) fn stale() -> Status {
     coded(
         &codes::STALE_WORK_ITEM,
         Code::NotFound,
-        "the work item is not this worker's any more: it was finished, handed out again or removed",
+        "this worker no longer holds the work item: it was completed, redelivered or removed",
     )
 }
 
@@ -176,7 +182,7 @@ pub(super) fn token(invalid: Invalid) -> Status {
 /// An answer of a kind that does not fit its question: a defect of ours.
 pub(super) fn unexpected(what: &impl std::fmt::Debug) -> Status {
     debug_assert!(false, "unexpected answer: {what:?}");
-    defect(format!("a defect in the server: unexpected answer {what:?}"))
+    defect(format!("internal server error: unexpected reply {what:?}"))
 }
 
 /// What was believed impossible.

@@ -96,7 +96,7 @@ pub(super) async fn next(body: &mut Incoming, options: &Options) -> Result<Optio
 
 fn data_of(frame: Option<hyper::Result<Frame<Bytes>>>) -> Result<Option<Bytes>, Status> {
     let frame = frame.transpose().map_err(|error| {
-        status::coded(&codes::UNAVAILABLE, Code::Unavailable, format!("the request broke off: {error}"))
+        status::coded(&codes::UNAVAILABLE, Code::Unavailable, format!("the request was interrupted: {error}"))
     })?;
     Ok(frame.and_then(|frame| frame.into_data().ok()))
 }
@@ -137,8 +137,13 @@ pub(super) fn in_time<T>(
     awaited: impl Future<Output = T>,
     options: &Options,
 ) -> impl Future<Output = Result<T, Status>> {
-    let late =
-        |_| status::coded(&codes::MESSAGE_MISSING, Code::DeadlineExceeded, "the call's message did not come");
+    let late = |_| {
+        status::coded(
+            &codes::MESSAGE_MISSING,
+            Code::DeadlineExceeded,
+            "timed out waiting for the request message",
+        )
+    };
     tokio::time::timeout(options.message_wait, awaited).map_err(late)
 }
 
@@ -203,16 +208,15 @@ impl Gathered {
         let Some(announced) = announced(self.bytes()) else { return Ok(()) };
         if self.bytes()[0] != 0 {
             // What the protocol says for this; INTERNAL would be tried again.
-            let told = "the message is compressed, and no compression was agreed on";
+            let told = "the message is compressed, but no compression was negotiated";
             return Err(status::coded(&codes::CONTENT_TYPE, Code::Unimplemented, told));
         }
         if announced > bytes_max {
-            let told =
-                format!("the message has {announced} bytes, more than the {bytes_max} that are accepted");
+            let told = format!("the message has {announced} bytes, exceeding the limit of {bytes_max}");
             return Err(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, told));
         }
         if self.bytes().len() > PREFIX_BYTES + announced {
-            return Err(unreadable("the request has more than its one message"));
+            return Err(unreadable("the unary request has more than one message"));
         }
         Ok(())
     }
@@ -222,7 +226,7 @@ impl Gathered {
         let announced = announced(self.bytes()).ok_or_else(|| unreadable("the request has no message"))?;
         let bytes = &self.bytes()[PREFIX_BYTES..];
         if bytes.len() < announced {
-            return Err(unreadable("the request ended within its message"));
+            return Err(unreadable("the request message is truncated"));
         }
         Ok(bytes)
     }

@@ -190,7 +190,7 @@ impl Server {
         if tokio::time::timeout(patience, drained).await.is_err() {
             tracing::warn!(
                 code = codes::DRAIN_TIMED_OUT.id,
-                "some calls were still open when the time to drain was over"
+                "drain timeout expired with calls still in flight"
             );
         }
         self.node.hand_over().await;
@@ -336,7 +336,7 @@ async fn serve_grpc(
         reflection: settings.reflection,
     };
     if let Err(error) = grpc::serve(node, listener, options, phase, door).await {
-        tracing::error!(code = codes::LISTENER_ENDED.id, %error, "a gRPC listener has ended");
+        tracing::error!(code = codes::LISTENER_ENDED.id, %error, "a gRPC listener has stopped");
     }
 }
 
@@ -344,7 +344,7 @@ fn warn_open(addresses: &str) {
     tracing::warn!(
         code = codes::INSECURE.id,
         addresses,
-        "others can reach this node without encryption or proof"
+        "this node is reachable from other machines without TLS or authentication"
     );
 }
 

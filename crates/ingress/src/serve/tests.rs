@@ -541,7 +541,7 @@ async fn a_damaged_table_file_closes_its_partition_alone() {
     let purged = client.purge_instances(proto::PurgeInstancesRequest { request, ..Default::default() }).await;
     for broke_off in [ended, purged.map(drop)] {
         let told = broke_off.expect_err("one has no rows").message().to_owned();
-        assert!(told.contains("in part") && !told.contains("nothing was changed"), "{told}");
+        assert!(told.contains("partly applied") && !told.contains("nothing was changed"), "{told}");
     }
     drop(hub);
     server.stop().await.expect("it stops");

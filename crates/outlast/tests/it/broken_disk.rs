@@ -76,7 +76,7 @@ fn a_node_whose_log_was_removed_acknowledges_nothing_more_and_says_why() {
     assert!(!start().ended().success());
     until_it_is(|| server.get("/readyz"), |said| said.contains(" 503 ") && said.contains("OL-S001"));
     let said = start().failed_with(UNAVAILABLE);
-    assert!(said.contains("OL-4005") && said.contains("removed the file"), "{said}");
+    assert!(said.contains("OL-4005") && said.contains("WAL segment was moved"), "{said}");
     assert!(server.outlast(&["status"]).failed_with(UNAVAILABLE).contains("NOT READY"));
 }
 
@@ -91,7 +91,7 @@ fn a_node_whose_directory_is_swapped_for_a_copy_acknowledges_nothing_that_the_co
     Program::start(std::process::Command::new("cp").arg("-a").args([&aside, &data])).succeeded();
     server.signal("CONT");
     assert!(!server.outlast(&["instance", "start", "order"]).ended().success());
-    until_it_is(|| server.log(), |log| log.contains("moved, replaced or removed the file"));
+    until_it_is(|| server.log(), |log| log.contains("was moved, replaced or removed"));
     server.kill_and_restart();
     server.ask(&["instance", "show", "before"]);
 }
@@ -108,7 +108,7 @@ fn a_table_file_that_is_replaced_under_a_node_stops_its_partition_and_loses_noth
     let file = data.join("tables").join("hub-1-partition-0.redb");
     std::fs::copy(&file, &copy).and_then(|_| std::fs::rename(&copy, &file)).expect("as rsync does");
     server.ask(&["instance", "start", "order", "--id", "after"]);
-    until_it_is(|| server.log(), |log| log.contains("removed or replaced it while it was in use"));
+    until_it_is(|| server.log(), |log| log.contains("removed or replaced while in use"));
     server.outlast(&["instance", "start", "order"]).failed_with(UNAVAILABLE);
     server.kill_and_restart();
     server.ask(&["instance", "show", "after"]);
@@ -138,7 +138,7 @@ fn a_node_alone_goes_on_when_told_to_salvage_a_log_that_has_lost_nothing_it_need
     Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(1);
     let doctor = |more: &[&str]| Program::start(outlast().args(["doctor", "--data"]).arg(&data).args(more));
     let advice = doctor(&[]).failed_with(NOT_PASSED);
-    assert!(advice.contains("needs none of them"), "{advice}");
+    assert!(advice.contains("all of them obsolete"), "{advice}");
     let said = doctor(&["--salvage"]).succeeded();
     assert!(said.contains("OL-S012"), "{said}");
     let server = Server::start(&data);
@@ -193,7 +193,7 @@ fn two_nodes_go_on_without_the_third_once_a_person_has_ended_the_doubt_of_one() 
     assert!(risk.contains("although they were acknowledged") && risk.contains("--yes"), "{risk}");
     assert!(doctor(&[]).succeeded().contains("OL-5005"));
     let receipt = doctor(&["--end-doubt", "--yes"]).succeeded();
-    assert!(receipt.contains("its doubt is ended"), "{receipt}");
+    assert!(receipt.contains("recovery ended by force"), "{receipt}");
     assert!(!doctor(&[]).succeeded().contains("OL-5005"));
 
     cluster.start_again(1);

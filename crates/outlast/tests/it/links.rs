@@ -109,7 +109,9 @@ fn a_node_that_is_cut_off_sends_its_workers_back_to_their_balancer() {
     net.isolate(&[0], true);
     health.wait_for_lines(1, "refuses");
     choose(2);
-    shop.worker.wait_for("it is sent away", |line| line.contains("hears too few others").then_some(()));
+    shop.worker.wait_for("it is sent away", |line| {
+        line.contains("cannot reach a quorum of seed nodes").then_some(())
+    });
     shop.close();
 }
 

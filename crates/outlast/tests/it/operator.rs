@@ -417,10 +417,13 @@ fn more_connections_than_descriptors_stop_neither_the_log_nor_the_operator() {
     let mut server = Server::ready(&data, Program::start(&mut limited));
     let mut too_many = server.outlast(&["hub", "create", "default", "--partitions", "128"]);
     assert!(!too_many.ended().success());
-    contains(&too_many.so_far(), &["OL-2063", "would hold 129 replicas, and has descriptors for 128"]);
+    contains(
+        &too_many.so_far(),
+        &["OL-2063", "would hold 129 replicas, but its file descriptor limit allows 128"],
+    );
     server.ask(&["hub", "create", "default"]);
     let _crowd: Vec<_> = (0..256).map(|_| TcpStream::connect(server.grpc()).expect("it listens")).collect();
-    until_it_is(|| server.log(), |log| log.contains("of 256 descriptors"));
+    until_it_is(|| server.log(), |log| log.contains("of 256 file descriptors"));
     // Enough for the log to need new files.
     let input = format!("{:?}", "x".repeat(60_000));
     for _ in 0..40 {

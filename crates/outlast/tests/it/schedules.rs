@@ -110,7 +110,7 @@ fn a_schedule_that_cannot_be_is_refused_with_the_field_that_is_wrong() {
     for (when, wrong) in [
         (["--cron", "0 24 * * *"], "cron: field 2, hour: \"24\""),
         (["--cron", "0 0 * *"], "cron: \"0 0 * *\" has 4 fields"),
-        (["--cron", "0 0 31 2 *"], "cron: \"0 0 31 2 *\" names no day"),
+        (["--cron", "0 0 31 2 *"], "cron: \"0 0 31 2 *\" matches no calendar date"),
         (["--every=2s", "--grace=900ms"], "grace: with less than 1s"),
         (["--every", "1ms"], "every: \"1ms\""),
     ] {

@@ -179,7 +179,9 @@ impl Driver {
         // Until it has everything nothing is proposed.
         let may_lead = self.members().voters.contains(&replica) && !replica.is_witness();
         if !may_lead || !self.has_caught_up(replica) {
-            return Err(Refusal::Members("the heir has to be a voter that has caught up, and no witness"));
+            return Err(Refusal::Members(
+                "the transfer target must be an up-to-date voter and not a witness",
+            ));
         }
         self.node.transfer_leader(replica.0);
         Ok(())

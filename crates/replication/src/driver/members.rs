@@ -47,13 +47,13 @@ impl Driver {
             return Err(Refusal::Changing);
         }
         if changes.is_empty() {
-            return Err(Refusal::Members("no change is asked for"));
+            return Err(Refusal::Members("the change is empty"));
         }
         let change = Change(changes);
         let members = self.members();
         let next = members.after(&change)?;
         if !next.voters.contains(&self.replica()) {
-            return Err(Refusal::Members("the leader has to hand over before it goes"));
+            return Err(Refusal::Members("the leader must transfer leadership before it is removed"));
         }
         let may_vote = |voter: &ReplicaId| {
             self.has_caught_up(*voter)
@@ -61,7 +61,7 @@ impl Driver {
                 && self.has_room_to_vote(*voter)
         };
         if !next.voters.difference(&members.voters).all(may_vote) {
-            return Err(Refusal::Members("a voter has to be a learner that has caught up"));
+            return Err(Refusal::Members("only an up-to-date learner can be promoted to voter"));
         }
         // Who has just caught up was heard, of course.
         let is_heard = |voter: &&ReplicaId| {
@@ -69,7 +69,7 @@ impl Driver {
         };
         let heard = next.voters.iter().filter(is_heard);
         if next.voters != members.voters && heard.count() * 2 <= next.voters.len() {
-            return Err(Refusal::Members("most of those who are to vote are not heard"));
+            return Err(Refusal::Members("a quorum of the new voters is not reachable"));
         }
         self.propose_change(&change, next.is_joint())
     }
@@ -218,7 +218,7 @@ impl Driver {
             return Err(Refusal::Field("id"));
         }
         if !membership.contains(self.replica()) {
-            return Err(Refusal::Members("this replica is none of them"));
+            return Err(Refusal::Members("this replica is not a member"));
         }
         if raft.state != StateRole::Follower || raft.leader_id == 0 {
             return Err(Refusal::NoLeader);

@@ -50,7 +50,7 @@ impl Driver {
         let opened = match log {
             Some(log) => recovered(&config, log, applied)?,
             None if applied.index > 0 => {
-                return Err(corrupt(&config, format!("applied {applied:?} and no log")));
+                return Err(corrupt(&config, format!("applied {applied:?}, but the log is missing")));
             }
             None => created(&config, vec![Record::Opened { group: config.group }], UnverifiedTail::default()),
         };
@@ -145,7 +145,7 @@ fn check_config(config: &Config) -> Result<(), Error> {
         || distinct.len() != config.voters.len()
         || config.voters.iter().any(|voter| voter.0 == 0)
     {
-        return invalid(format!("voters {:?} are not some, distinct and above 0", config.voters));
+        return invalid(format!("voters {:?} must be non-empty, distinct and above 0", config.voters));
     }
     if config.heartbeat_ticks == 0 || config.election_ticks <= config.heartbeat_ticks {
         return invalid(format!(
@@ -184,14 +184,17 @@ fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, E
     }
     let Some(state) = &log.state else {
         if log.compacted > 0 || !log.entries.is_empty() || applied.index > 0 {
-            return Err(corrupt(config, "there are entries and no state record"));
+            return Err(corrupt(config, "the log has entries but no state record"));
         }
         return Ok(created(config, Vec::new(), UnverifiedTail::default()));
     };
     let state = StateBytes::decoded(state).map_err(|why| corrupt(config, why))?;
     let compacted = state.compacted();
     if compacted.index < log.compacted {
-        return Err(corrupt(config, format!("compacted to {}, known is {compacted:?}", log.compacted)));
+        return Err(corrupt(
+            config,
+            format!("compacted to {}, but the state has {compacted:?}", log.compacted),
+        ));
     }
     let entries = live_entries(config, log.first, log.entries, compacted)?;
     let last = entries.back().map_or(compacted, |entry| LogId { term: entry.term, index: entry.index });
@@ -225,7 +228,7 @@ fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, E
 fn replay_changes(config: &Config, store: &mut LogStore, applied: u64) -> Result<(), Error> {
     for (index, change) in store.changes_upto(applied) {
         let (change, _) =
-            change.ok_or_else(|| corrupt(config, format!("entry {index}: no change of members")))?;
+            change.ok_or_else(|| corrupt(config, format!("entry {index}: not a valid membership change")))?;
         let members = store.members().after(&change);
         let members = members.map_err(|why| corrupt(config, format!("entry {index}: {why}")))?;
         store.change(index, members);
@@ -260,7 +263,7 @@ fn live_entries(
         let entry = EntryBytes::decode(bytes).map_err(|error| at(&error.to_string()))?;
         let entry = entry.entry(index).map_err(at)?;
         if entry.term < before.term {
-            return Err(at("its term falls"));
+            return Err(at("its term is lower than the previous entry's"));
         }
         before = LogId { term: entry.term, index };
         entries.push_back(entry);
@@ -271,13 +274,13 @@ fn live_entries(
 fn hard_state(config: &Config, state: &StateBytes, last: LogId, applied: u64) -> Result<HardState, Error> {
     if applied < state.compacted_index {
         let compacted = state.compacted_index;
-        return Err(corrupt(config, format!("applied {applied}, and {compacted} is compacted already")));
+        return Err(corrupt(config, format!("applied {applied}, but the log is compacted to {compacted}")));
     }
     let mut hard = state.hard_state();
     hard.commit = hard.commit.max(applied);
     if hard.commit > last.index {
         let commit = hard.commit;
-        return Err(corrupt(config, format!("{commit} is committed and the log ends at {}", last.index)));
+        return Err(corrupt(config, format!("{commit} is committed, but the log ends at {}", last.index)));
     }
     if last.term > hard.term {
         hard.term = last.term;

@@ -133,8 +133,8 @@ impl Driver {
             return Error::Refused(refusal);
         }
         let why = format!(
-            "its log ends at {}, and it had acknowledged more or other entries: the disk has lost what it had called \
-             durable, or the data directory is an older copy",
+            "its log ends at {} and lacks entries that it acknowledged: the disk lost synced writes, or the \
+             data directory is an older copy",
             self.last().index
         );
         Error::Stopped { group: self.config.group, why }

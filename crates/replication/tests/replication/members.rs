@@ -194,7 +194,7 @@ fn a_learner_may_lack_much_that_is_new_and_not_much_that_is_old() {
         let changed = change(&mut cluster, leader, vec![MemberChange::Voter(ReplicaId(4))]);
         match changed {
             Err(Error::Refused(Refusal::Members(why))) => {
-                assert!(!may_vote && why.contains("caught up"), "{why}")
+                assert!(!may_vote && why.contains("up-to-date"), "{why}")
             }
             _ => assert!(may_vote && changed.is_ok(), "{changed:?}"),
         }

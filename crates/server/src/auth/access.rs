@@ -36,16 +36,16 @@ const PLACE_BYTES: usize = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
     /// The catalog has not been heard yet: nobody can be known.
-    #[error("this node does not know yet who may come in")]
+    #[error("this node has not loaded the cluster's credentials yet")]
     NotReady,
     /// There was none.
-    #[error("the call has no proof of who makes it")]
+    #[error("the request has no credentials")]
     Missing,
     /// No credential has it.
-    #[error("the token or certificate is none that this cluster knows; it may have been revoked")]
+    #[error("unknown token or certificate; it may have been revoked")]
     Unknown,
     /// Its time is over.
-    #[error("the time of the credential is over")]
+    #[error("the credential has expired")]
     Expired,
 }
 
@@ -151,7 +151,7 @@ impl Access {
             loop {
                 let before = *doubts.borrow_and_update();
                 if let Err(why) = self.ask(node).await {
-                    tracing::debug!(%why, "the catalog does not say who may come in");
+                    tracing::debug!(%why, "failed to read credentials from the catalog");
                 }
                 self.settled.send_replace(before);
                 let doubted = async {

@@ -117,7 +117,7 @@ impl fmt::Display for Denied {
         let Self { name, action, on } = self;
         let roles = ROLES.iter().filter(|role| grants(**role).contains(action)).map(|role| role_name(*role));
         let roles = roles.collect::<Vec<_>>().join(" or ");
-        write!(f, "{name:?} may not do this on {on}; who may has the role {roles} there")
+        write!(f, "{name:?} is not permitted to do this on {on}; it requires the role {roles}")
     }
 }
 

@@ -54,7 +54,7 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
         return vec![finding_of(&error, &log)];
     }
     if !disk.exists(&log).unwrap_or(false) {
-        let detail = "there is no node log: no server has ever started here".to_owned();
+        let detail = "no WAL found: no server has ever started in this directory".to_owned();
         let code = Some(&codes::DATA_DIR_UNUSABLE);
         return vec![Finding { place: data.display().to_string(), detail, code }];
     }
@@ -129,7 +129,7 @@ fn findings_of(recovered: &Recovered, dir: &Path) -> Vec<Finding> {
     findings.extend(recovered.quarantined.iter().map(|(group, damage)| {
         let lost = format!("lost records from {} position {} on", damage.file.display(), damage.offset);
         let detail = match recovered.salvageable.contains_key(group) {
-            true => format!("{lost}, and needs none of them: with `--salvage` it goes on"),
+            true => format!("{lost}, all of them obsolete: run with `--salvage` to recover it"),
             false => lost,
         };
         Finding { place: format!("group {group}"), detail, code: Some(&codes::LOG_CORRUPT) }
@@ -137,7 +137,7 @@ fn findings_of(recovered: &Recovered, dir: &Path) -> Vec<Finding> {
     if recovered.roster == Roster::GroupsMayBeMissing {
         findings.push(Finding {
             place: dir.display().to_string(),
-            detail: "a damaged place may have held the only records of a group that is not listed".to_owned(),
+            detail: "a corrupt region may have held the only records of an unlisted group".to_owned(),
             code: Some(&codes::LOG_CORRUPT),
         });
     }
@@ -146,17 +146,17 @@ fn findings_of(recovered: &Recovered, dir: &Path) -> Vec<Finding> {
         findings.push(Finding {
             place: format!("{} position {}", tail.file.display(), tail.offset),
             detail: format!(
-                "{} bytes of a write that is not known to have ended; a start cuts them off",
+                "{} bytes of a possibly incomplete write; the next start truncates them",
                 tail.torn_bytes
             ),
             code: Some(&codes::TAIL_TORN),
         });
     }
-    let end = if recovered.was_clean { "closed in order" } else { "not closed in order, which is no harm" };
+    let end = if recovered.was_clean { "closed cleanly" } else { "not closed cleanly, which is harmless" };
     let groups = recovered.groups.len();
     findings.push(Finding {
         place: dir.display().to_string(),
-        detail: format!("{groups} groups can go on, {} frames, {end}", tail.sequence),
+        detail: format!("{groups} usable groups, {} frames, {end}", tail.sequence),
         code: None,
     });
     findings
@@ -209,7 +209,7 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let findings = examine_on(&disk, &data(&disk));
         assert!(findings.iter().all(|finding| finding.code.is_none()), "{findings:?}");
-        assert!(findings[0].detail.contains("1 groups can go on"), "{findings:?}");
+        assert!(findings[0].detail.contains("1 usable groups"), "{findings:?}");
     }
 
     #[test]

@@ -21,7 +21,7 @@ fn doubted(found: &Recovered) -> Vec<RecoveringReplica> {
 pub(super) fn findings(found: &Recovered) -> Vec<Finding> {
     let finding = |replica: &RecoveringReplica| Finding {
         place: format!("group {}", replica.group()),
-        detail: format!("cannot tell whether it had acknowledged entries after {}", replica.last().index),
+        detail: format!("recovering: it may have lost acknowledged entries after {}", replica.last().index),
         code: Some(&codes::REPLICA_IN_DOUBT),
     };
     doubted(found).iter().map(finding).collect()
@@ -48,7 +48,7 @@ pub fn end_doubt_in(mut log: Wal, found: &Recovered) -> Result<Vec<Finding>, Err
     }
     let finding = |replica: &RecoveringReplica| Finding {
         place: format!("group {}", replica.group()),
-        detail: format!("its doubt is ended: entry {} counts as its last", replica.last().index),
+        detail: format!("recovery ended by force: entry {} is now its last", replica.last().index),
         code: None,
     };
     Ok(replicas.iter().map(finding).collect())

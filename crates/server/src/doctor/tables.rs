@@ -119,7 +119,7 @@ fn examine_one(glass: &Arc<dyn Disk>, path: &Path, left: Entries) -> Vec<Finding
     };
     let damaged = findings.last_mut().filter(|finding| finding.code == Some(&codes::TABLES_CORRUPT));
     if let Some(damaged) = damaged.filter(|_| left.are_all()) {
-        damaged.detail += "; the log has all of it: move the file away, and the next start makes it anew";
+        damaged.detail += "; the WAL holds all its data: move the file away, and the next start rebuilds it";
     }
     findings
 }
@@ -127,11 +127,11 @@ fn examine_one(glass: &Arc<dyn Disk>, path: &Path, left: Entries) -> Vec<Finding
 /// What neither the log has nor a table file with the changes of all entries up to `applied`.
 fn missing(is_there: bool, applied: u64, Entries { after, last }: Entries) -> Option<String> {
     if applied < after && !is_there {
-        Some(format!("the file is missing, and the log has only what came after entry {after}"))
+        Some(format!("the file is missing, and the log begins after entry {after}"))
     } else if applied < after {
-        Some(format!("the file ends at entry {applied}, and the log has only what came after entry {after}"))
+        Some(format!("the file ends at entry {applied}, but the log begins after entry {after}"))
     } else if applied > last {
-        Some(format!("the file has all up to entry {applied}, and the log ends at entry {last}"))
+        Some(format!("the file has applied entry {applied}, but the log ends at entry {last}"))
     } else {
         None
     }

@@ -109,7 +109,7 @@ impl Serving {
                 Ok(standing) => return standing,
                 Err(why) => {
                     let hub = self.hub.name();
-                    tracing::warn!(code = codes::EVENTS_WAIT.id, hub, partition = partition.0, %why, "a feed is not configured yet");
+                    tracing::warn!(code = codes::EVENTS_WAIT.id, hub, partition = partition.0, %why, "event feed is not configured yet");
                     failures += 1;
                     tokio::time::sleep(pause_after(failures)).await;
                 }
@@ -126,7 +126,7 @@ impl Serving {
         let mut keep = self.keep;
         if !unknown.is_empty() {
             let (code, hub) = (codes::SUBSCRIPTION_UNKNOWN.id, self.hub.name());
-            tracing::warn!(code, hub, partition = partition.0, subscriptions = ?unknown, "events wait for a node that knows their receiver");
+            tracing::warn!(code, hub, partition = partition.0, subscriptions = ?unknown, "events are waiting for a node that has their subscription configured");
             keep = keep.max(standing.keep);
         }
         // This node may be the last that has not been told to keep more for a receiver that is down.
@@ -224,7 +224,7 @@ impl Run {
                 hub,
                 subscription,
                 missed,
-                "events were forgotten before they were posted"
+                "events were dropped before delivery"
             );
         }
         courier.on_read(events);
@@ -275,12 +275,12 @@ impl Run {
             }
             Outcome::Refused(why) => {
                 metrics.events_refused.inc_by(count);
-                tracing::warn!(code = codes::EVENT_REFUSED.id, hub, subscription, %why, "a receiver refuses an event; it is kept as a letter");
+                tracing::warn!(code = codes::EVENT_REFUSED.id, hub, subscription, %why, "webhook rejected an event; stored as a dead letter");
             }
             Outcome::Failed(why) => {
                 metrics.posts_failed.inc();
                 if before != Some(why) {
-                    tracing::warn!(code = codes::POST_FAILED.id, hub, subscription, %why, "a post has failed; it is made again");
+                    tracing::warn!(code = codes::POST_FAILED.id, hub, subscription, %why, "webhook delivery failed; retrying");
                 }
                 return Some(why.clone());
             }

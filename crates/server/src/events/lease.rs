@@ -35,7 +35,7 @@ pub(super) async fn tell(node: &Node, hub: &Hub, mut told: Option<LeasePlace>) {
             }
             Ok(now) => told = now,
             Err(why) => {
-                tracing::debug!(hub = hub.name(), %why, "events of a lease wait");
+                tracing::debug!(hub = hub.name(), %why, "lease events are delayed");
                 failures += 1;
                 tokio::time::sleep(pause_after(failures)).await;
             }

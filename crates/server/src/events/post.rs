@@ -61,7 +61,7 @@ fn system_authorities() -> RootCertStore {
     let (usable, _) = authorities.add_parsable_certificates(found.certs);
     if usable == 0 {
         let why = found.errors.first().map(|error| with_causes(error));
-        tracing::error!(code = codes::NO_AUTHORITIES.id, why, "no receiver can be reached by https");
+        tracing::error!(code = codes::NO_AUTHORITIES.id, why, "HTTPS webhooks are unavailable");
     }
     authorities
 }
@@ -84,7 +84,7 @@ pub(crate) async fn send(connections: &Connections, post: Post, timeout: Duratio
     }
     let request = request.header(header::USER_AGENT, format!("outlast/{}", outlast_proto::VERSION));
     let Ok(request) = request.body(Full::new(Bytes::from(post.body))) else {
-        return Outcome::Refused("the event cannot be put into a request".to_owned());
+        return Outcome::Refused("cannot build an HTTP request for the event".to_owned());
     };
     match tokio::time::timeout(timeout, connections.request(request)).await {
         Ok(Ok(response)) => {
@@ -98,7 +98,7 @@ pub(crate) async fn send(connections: &Connections, post: Post, timeout: Duratio
             judged(head.status)
         }
         Ok(Err(error)) => Outcome::Failed(with_causes(&error)),
-        Err(_) => Outcome::Failed(format!("no answer within {timeout:?}")),
+        Err(_) => Outcome::Failed(format!("no response within {timeout:?}")),
     }
 }
 

@@ -177,9 +177,9 @@ impl DiskRoom {
         match (was_short, is_short) {
             (false, true) => {
                 let code = codes::DISK_FULL.id;
-                tracing::error!(code, free, needed, %dir, "the disk is almost full; no new work is accepted, and old instances can be purged");
+                tracing::error!(code, free, needed, %dir, "disk almost full; rejecting new work (old instances can still be purged)");
             }
-            (true, false) => tracing::info!(free, %dir, "the disk has room again; new work is accepted"),
+            (true, false) => tracing::info!(free, %dir, "disk space recovered; accepting new work"),
             (true, true) | (false, false) => {}
         }
         !is_short

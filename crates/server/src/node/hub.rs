@@ -150,7 +150,7 @@ impl Hub {
                 tracing::warn!(
                     code,
                     hub = self.name,
-                    "nothing keeps workers of different sites and apps apart"
+                    "workers of different sites and apps are not isolated from each other"
                 );
             }
             *known = Some(lease.clone());
@@ -441,6 +441,6 @@ impl Hub {
 
 /// A question is answered in kind; anything else is a bug of the core.
 pub(super) fn mismatch() -> Unavailable {
-    debug_assert!(false, "an answer of another kind than its question");
-    Unavailable::Halted("an answer of another kind than its question".to_owned())
+    debug_assert!(false, "the result kind does not match the query");
+    Unavailable::Halted("the result kind does not match the query".to_owned())
 }

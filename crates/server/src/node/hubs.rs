@@ -46,19 +46,19 @@ pub enum HubError {
     #[error("task hub {0:?} does not exist")]
     NotFound(String),
     /// Deleted, and still there to be brought back.
-    #[error("task hub {0:?} is deleted; it can be brought back until it is removed")]
+    #[error("task hub {0:?} is deleted; it can be undeleted until it is removed")]
     Deleted(String),
     /// Exists already.
-    #[error("task hub {0:?} exists already")]
+    #[error("task hub {0:?} already exists")]
     Exists(String),
     /// Not deleted, but should be.
-    #[error("task hub {0:?} is not deleted; delete it before removing it for good")]
+    #[error("task hub {0:?} is not deleted; delete it before removing it permanently")]
     NotDeleted(String),
     /// Not a name.
-    #[error("{0:?} is no name for a task hub: 1 to 64 letters, digits, '-' or '_', beginning with a letter")]
+    #[error("invalid task hub name {0:?}: use 1 to 64 letters, digits, '-' or '_', beginning with a letter")]
     InvalidName(String),
     /// A number of partitions that is not 1 to 1,024.
-    #[error("{0} partitions: a task hub has 1 to 1,024")]
+    #[error("invalid partition count {0}: must be 1 to 1,024")]
     InvalidPartitions(u32),
     /// Its replicas cannot be where they were to be.
     #[error("the replicas of task hub {0:?} cannot be placed: {1}")]
@@ -67,7 +67,7 @@ pub enum HubError {
     #[error("task hub {0:?} cannot be placed: {1}")]
     Unplaceable(String, NotPlaced),
     /// This node could not open a file for each of its replicas.
-    #[error("this node would hold {0} replicas, and has descriptors for {1}")]
+    #[error("this node would hold {0} replicas, but its file descriptor limit allows {1}")]
     Descriptors(u64, u64),
     /// It has nothing to do with the hub.
     #[error("{0}")]
@@ -90,7 +90,7 @@ impl HubError {
 /// The same where it is met after the catalog was changed: "nothing was changed" would be wrong.
 fn after_change(error: HubError) -> HubError {
     if let HubError::Open(_, why) = &error {
-        tracing::error!(code = code_of(why), %error, "a task hub is there, and does not open");
+        tracing::error!(code = code_of(why), %error, "failed to open a task hub");
     }
     if matches!(error, HubError::Unavailable(_) | HubError::Open(..)) {
         Unavailable::Unknown.into()
@@ -450,7 +450,7 @@ impl Node {
             match self.open_hub(view).await {
                 // Room is made by purging in the others. This one opens when there is some.
                 Err(error) if error.lacks_room() => {
-                    tracing::error!(code = codes::DISK_FULL.id, hub = view.name, %error, "a task hub waits for room");
+                    tracing::error!(code = codes::DISK_FULL.id, hub = view.name, %error, "not enough resources to open a task hub; waiting");
                     self.hubs_in_doubt.notify_one();
                 }
                 opened => drop(opened?),

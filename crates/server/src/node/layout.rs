@@ -556,7 +556,7 @@ pub(super) mod tests {
     fn nodes_that_all_name_one_fault_domain_get_a_hub_only_where_somebody_says_so() {
         let layout = Layout { nodes: [3, 6, 9].map(node).into(), ..Layout::default() };
         let refused = layout.first_placements(1, &ReplicasWanted::default()).unwrap_err().to_string();
-        assert!(refused.starts_with("of 3 nodes 3 are in one zone, /eu/0,"), "{refused}");
+        assert!(refused.starts_with("3 of 3 nodes are in one zone, /eu/0,"), "{refused}");
         let said = ReplicasWanted { one_domain_is_fine: true, ..ReplicasWanted::default() };
         assert_eq!(layout.first_placements(1, &said).unwrap()[0].nodes, [3, 6, 9]);
     }

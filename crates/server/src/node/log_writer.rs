@@ -159,11 +159,7 @@ impl OpenLog {
         self.limp.answered(self.sync_took);
         if self.sync_took > SLOW {
             let milliseconds = u64::try_from(self.sync_took.as_millis()).unwrap_or(u64::MAX);
-            tracing::warn!(
-                code = codes::SYNC_SLOW.id,
-                milliseconds,
-                "the disk is slow to make the log durable"
-            );
+            tracing::warn!(code = codes::SYNC_SLOW.id, milliseconds, "slow WAL sync");
         }
         self.metrics.commits.inc_by(entries);
         Ok(())
@@ -178,11 +174,7 @@ impl OpenLog {
         metrics.segments.set(i64::try_from(usage.segments).unwrap_or(i64::MAX));
         if let Some(segment) = usage.unreadable.filter(|_| usage.unreadable != counted.unreadable) {
             let code = codes::LOG_PINNED.id;
-            tracing::error!(
-                code,
-                segment,
-                "a record that is still needed is damaged; the log gives no file back"
-            );
+            tracing::error!(code, segment, "a live WAL record is corrupt; segments cannot be reclaimed");
         }
         *counted = usage;
     }
@@ -219,10 +211,10 @@ pub fn run(shared: &SharedLog, calm: fn()) {
     }
     let closed = shared.lock().take().map_or(Ok(()), |open| open.log.close());
     if let Err(error) = &closed {
-        tracing::warn!(code = error.code(), %error, "the log was not closed cleanly; the next start reads it as after a crash");
+        tracing::warn!(code = error.code(), %error, "WAL not closed cleanly; the next start will run crash recovery");
     }
     if writer.close.is_some_and(|done| done.send(closed).is_err()) {
-        tracing::debug!("nobody waits for the log to close");
+        tracing::debug!("no caller is waiting for the WAL to close");
     }
 }
 
@@ -301,7 +293,7 @@ impl Writer<'_> {
             // Only a stop gives up on a full disk. What was not written was never acknowledged, and
             // the log is as good as before.
             Err(error @ storage::Error::Full { .. }) => {
-                tracing::warn!(code = error.code(), %error, "stopped while the disk is full; what was not acknowledged is not kept");
+                tracing::warn!(code = error.code(), %error, "stopped with a full disk; unacknowledged writes were discarded");
             }
             Err(error) => failed(open, &batch.owners, &error),
         }
@@ -323,7 +315,7 @@ impl Writer<'_> {
             let Err(error) = open.log.append(&portion) else { continue };
             // The log is as it was: what contradicts one group's records is that group's trouble alone.
             if let storage::Error::Refused { group, .. } | storage::Error::Quarantined { group } = error {
-                tracing::error!(code = error.code(), %error, "the log takes nothing more of a partition, which halts");
+                tracing::error!(code = error.code(), %error, "the WAL rejected a partition's records; halting the partition");
                 portion.retain(|record| record.group() != group);
                 faults.insert(group, error.to_string());
                 rest.push_front(portion);
@@ -343,7 +335,7 @@ impl Writer<'_> {
             self.wait_if_full(open, &batch.owners, error)?;
         }
         if !self.refused.is_empty() {
-            tracing::info!("the disk has room again; work is accepted");
+            tracing::info!("disk space recovered; accepting work");
             open.metrics.disk_full.set(0);
             self.refused.drain(..).for_each(|owner| owner.send(Event::DiskFull(false)));
         }
@@ -363,7 +355,7 @@ impl Writer<'_> {
         }
         open.metrics.disk_full.set(1);
         if self.refused.is_empty() {
-            tracing::error!(code = error.code(), %error, "the disk is full; no new work is accepted");
+            tracing::error!(code = error.code(), %error, "the disk is full; rejecting new work");
             owners.iter().for_each(|(owner, _)| self.refuse(owner));
         }
         if self.close.is_some() {
@@ -398,7 +390,7 @@ impl Writer<'_> {
 fn failed(open: &OpenLog, owners: &[(Address, u64)], error: &storage::Error) {
     owners.iter().for_each(|(owner, _)| owner.send(Event::Failed { why: error.to_string() }));
     open.metrics.poisoned.set(1);
-    tracing::error!(code = error.code(), %error, "the node log has failed; its partitions halt");
+    tracing::error!(code = error.code(), %error, "the WAL has failed; halting this node's partitions");
 }
 
 fn entries(records: &[Record]) -> u64 {

@@ -50,7 +50,7 @@ impl Member {
         let (done, released) = oneshot::channel();
         address.release(done);
         if released.await.is_err() {
-            tracing::debug!("a runner ended before it released a partition");
+            tracing::debug!("a runner exited before releasing a partition");
         }
     }
 }

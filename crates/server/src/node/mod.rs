@@ -244,7 +244,7 @@ impl Node {
         let (seats, copies) = (ReplicaRegistry::default(), Mailbox::default());
         let (me, links) = (place.gateway.me(), place.gateway.links().clone());
         let kept = cluster::lineages::read(&*platform.disk, &directory);
-        let kept = kept.map_err(system("read which histories are over"))?;
+        let kept = kept.map_err(system("read the lineage file"))?;
         let leasing = Leasing::new(config.serving, (me, links), Arc::clone(&platform.clock), kept);
         place.gateway.serves_while(leasing.serving.clone(), metrics.log.disk_full.clone());
         let (on, short) = ((Arc::clone(&platform.disk), directory.clone()), metrics.log.disk_full.clone());

@@ -91,7 +91,7 @@ impl Node {
             stays_closed(
                 hub,
                 partition,
-                &Halt::Damaged(format!("records are damaged: {at}: {}", damage.why)),
+                &Halt::Damaged(format!("corrupt WAL records: {at}: {}", damage.why)),
             );
         }
     }
@@ -137,11 +137,13 @@ impl Node {
         let partition = machine.partition();
         if self.hearing.is_broken(hub, partition) {
             return Err(Halt::Storage(
-                "it did not open before; see the log, and start the node again".to_owned(),
+                "it failed to open earlier; check the server log and restart the node".to_owned(),
             ));
         }
         if !self.hearing.leasing.goes_on((hub, partition), FIRST_LINEAGE) {
-            return Err(Halt::Storage("its history is over, and others go on with a new one".to_owned()));
+            return Err(Halt::Storage(
+                "its lineage has ended, and other replicas continue in a new one".to_owned(),
+            ));
         }
         self.try_open(hub, machine, seated, with).inspect_err(|halt| {
             if halt.is_shortage() {
@@ -165,8 +167,10 @@ impl Node {
         // Others may place more here than this node would have agreed to. With all of them open it could not be reached.
         let (held, descriptors) = (self.seats.count() as u64, platform::real::descriptors_max());
         if held >= descriptors / 4 * 3 && !matches!(machine, Machine::Catalog) {
-            let why =
-                format!("this node holds {held} replicas with {descriptors} descriptors: raise `ulimit -Hn`");
+            let why = format!(
+                "this node holds {held} replicas with a limit of {descriptors} file descriptors: raise \
+                     `ulimit -Hn`"
+            );
             return Err(Halt::Storage(why));
         }
         let key = group_key(hub, partition, seated.replica);
@@ -342,13 +346,13 @@ pub(super) fn code_of(why: &Halt) -> &'static str {
 
 /// Says why a replica is not there.
 pub(super) fn stays_closed(hub: HubId, partition: PartitionId, why: &Halt) {
-    let until = if why.is_shortage() { "there is room" } else { "the next start" };
+    let until = if why.is_shortage() { "resources are available" } else { "the next start" };
     tracing::error!(
         code = code_of(why),
         hub = hub.0,
         partition = partition.0,
         %why,
-        "a replica does not open; it stays closed until {until}, or until others replace it"
+        "failed to open a replica; it stays closed until {until}, or until it is replaced"
     );
 }
 

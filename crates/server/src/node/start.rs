@@ -66,7 +66,7 @@ pub fn check_log_is_there(disk: &dyn Disk, data_dir: &Path) -> Result<(), storag
     if disk.exists(&path).unwrap_or(true) || !disk.list(&tables).is_ok_and(|files| !files.is_empty()) {
         return Ok(());
     }
-    Err(storage::Error::Missing { path, why: "the tables beside it were made from one".to_owned() })
+    Err(storage::Error::Missing { path, why: "table files exist, so a WAL is expected".to_owned() })
 }
 
 /// Earlier versions let every account of the machine look into these folders. The data directory itself may hold what
@@ -78,7 +78,7 @@ pub(super) fn close_to_others(disk: &dyn Disk, data_dir: &Path) {
             && error.kind() != std::io::ErrorKind::NotFound
         {
             let code = codes::DATA_OPEN.id;
-            tracing::warn!(code, dir = %dir.display(), %error, "other accounts of this machine can read the data");
+            tracing::warn!(code, dir = %dir.display(), %error, "the data directory is readable by other users of this machine");
         }
     }
 }
@@ -92,14 +92,11 @@ pub fn meet_damage(log: &mut Wal, found: &mut Recovered, has_others: bool) -> Re
         return Err(StartError::Damaged { group: format!("group {group}"), damage: damage.clone() });
     }
     if let Some(damage) = found.damage.last().filter(|_| !is_complete) {
-        return Err(StartError::Damaged {
-            group: "a group that is not listed".to_owned(),
-            damage: damage.clone(),
-        });
+        return Err(StartError::Damaged { group: "an unlisted group".to_owned(), damage: damage.clone() });
     }
     for (group, damage) in log.salvage(found)? {
         let code = codes::DAMAGE_HARMLESS.id;
-        tracing::warn!(code, %group, %damage, "the log is damaged where this replica needs it no more; it goes on");
+        tracing::warn!(code, %group, %damage, "WAL corruption affects only obsolete records; the replica continues");
     }
     Ok(())
 }
@@ -127,7 +124,7 @@ pub enum StartError {
     Storage(#[from] storage::Error),
     /// Acknowledged records of a group are damaged.
     #[error(
-        "the node log is damaged: {} at {}: {}; records of {group} may be lost; nothing was changed",
+        "the WAL is corrupt: {} at {}: {}; records of {group} may be lost; nothing was changed",
         damage.file.display(), damage.offset, damage.why
     )]
     Damaged {
@@ -159,8 +156,8 @@ pub enum StartError {
     },
     /// The node log is that of a cluster's node, and nothing says of which.
     #[error(
-        "the node log has replicas of a cluster's task hubs, and `cluster/identity.json` is missing or another node's; \
-         nothing was changed"
+        "the WAL holds replicas of a cluster, but `cluster/identity.json` is missing or belongs to another \
+         node; nothing was changed"
     )]
     IdentityGone,
     /// The catalog did not answer.

@@ -72,11 +72,11 @@ pub(super) fn run(
                             Event::Stored { upto }
                         }
                         Err(error @ storage::Error::Full { .. }) => {
-                            tracing::warn!(code = error.code(), %error, "a checkpoint waits for room on the disk");
+                            tracing::warn!(code = error.code(), %error, "checkpoint is waiting for disk space");
                             Event::StoreDeferred
                         }
                         Err(error) => {
-                            tracing::error!(code = error.code(), %error, "a checkpoint failed");
+                            tracing::error!(code = error.code(), %error, "checkpoint failed");
                             Event::from(&Halt::Tables(error))
                         }
                     };
@@ -94,7 +94,7 @@ pub(super) fn run(
 fn rests(tables: &Tables, is_short: bool) -> bool {
     let rested = if is_short { tables.shrink().and_then(|()| tables.rest()) } else { tables.rest() };
     if let Err(error) = &rested {
-        tracing::error!(code = error.code(), %error, "a table file could not be closed or made smaller");
+        tracing::error!(code = error.code(), %error, "failed to close or shrink a table file");
     }
     rested.is_ok()
 }

@@ -152,7 +152,7 @@ impl StampClock {
             tracing::warn!(
                 code = crate::observe::codes::CLOCK_JUMPED.id,
                 ahead_ms,
-                "the wall clock jumped forward; it is not followed"
+                "the wall clock jumped forward; ignoring the jump"
             );
         }
     }

@@ -147,7 +147,7 @@ pub enum Halt {
         why: String,
     },
     /// The rows are not those of the other replicas.
-    #[error("its rows differ from those of most replicas, by entry {upto} at the latest")]
+    #[error("state mismatch: its rows differ from those of most replicas at or before entry {upto}")]
     Differs {
         /// Where it was noticed.
         upto: u64,

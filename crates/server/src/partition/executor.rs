@@ -223,7 +223,7 @@ impl EffectExecutor {
             return self.address.send(Event::Failed { why: error.to_string() });
         }
         let partition = self.partition.0;
-        tracing::info!(partition, index, "another replica's rows have taken the place of this one's");
+        tracing::info!(partition, index, "installed a snapshot from another replica");
         self.seat.end_bringing();
     }
 
@@ -375,7 +375,7 @@ impl EffectExecutor {
         };
         self.replicas_with(trouble).inc_by(if stands { 1 } else { -1 });
         if !stands {
-            tracing::info!(over = code.id, hub, partition, "a replica's trouble is over");
+            tracing::info!(over = code.id, hub, partition, "replica recovered");
         } else if code.weight == codes::Weight::Error {
             tracing::error!(code = code.id, hub, partition, "{}", code.title);
         } else {

@@ -101,13 +101,13 @@ impl Request {
 pub enum Unavailable {
     /// Nothing was changed: this replica does not lead, has not begun to, or waits for a voter. A caller hears it
     /// only when that was so of all who were asked.
-    #[error("the partition has no leader that takes requests now; nothing was changed")]
+    #[error("the partition has no active leader; nothing was changed")]
     NotLeading,
     /// Nothing was changed: this node hears too few seeds to serve anybody.
-    #[error("this node hears no majority of the seeds, and does not serve; nothing was changed")]
+    #[error("this node stopped serving: it cannot reach a quorum of seed nodes; nothing was changed")]
     NotServing,
     /// Nothing was changed: too much is waiting already.
-    #[error("too many requests are waiting; nothing was changed")]
+    #[error("too many pending requests; nothing was changed")]
     Overloaded,
     /// Nothing was changed: the partition has stopped for a reason that a person must look at.
     #[error("the partition has halted: {0}; nothing was changed")]
@@ -117,7 +117,7 @@ pub enum Unavailable {
     DiskFull,
     /// Nothing was changed: the request is larger than a log entry may be.
     #[error(
-        "the request has {bytes} bytes, more than the {bytes_max} a log entry may have; nothing was changed"
+        "the request has {bytes} bytes, exceeding the log entry limit of {bytes_max}; nothing was changed"
     )]
     TooLarge {
         /// Its size.
@@ -127,7 +127,8 @@ pub enum Unavailable {
     },
     /// It may have happened or not: the wait was over, leadership ended, or the disk filled up.
     #[error(
-        "time ran out, leadership ended or the disk filled up before the outcome was known; it may have happened or not"
+        "outcome unknown after a timeout, leader change or full disk; the request may or may not have been \
+         applied"
     )]
     Unknown,
 }

@@ -134,7 +134,7 @@ impl Partition {
     /// The log begins behind the rows that were brought: from now on they are the ones that count.
     pub(super) fn on_installed(&mut self, id: LogId, outputs: &mut Outputs) -> Result<(), Halt> {
         let Some(tables) = self.brought.take() else {
-            return Err(Halt::Storage(format!("the log begins after {id}, and no rows were brought")));
+            return Err(Halt::Storage(format!("the log begins after {id}, but no snapshot was received")));
         };
         self.timeline = Timeline::of(&tables.applied()?);
         self.tables = tables;

@@ -103,11 +103,11 @@ impl SendBacklog {
         let bytes = kind.encoded_len();
         if bytes > FRAME_BYTES_MAX {
             // It would never find room, nor what comes after it.
-            tracing::error!(code = codes::INTERNAL.id, %to, bytes, "a frame is longer than any may be");
+            tracing::error!(code = codes::INTERNAL.id, %to, bytes, "frame exceeds the size limit");
             return;
         }
         if !queue.push(kind, bytes) {
-            tracing::warn!(code = codes::OVERLOADED.id, %to, "another node is far behind; its session is ended");
+            tracing::warn!(code = codes::OVERLOADED.id, %to, "a peer's send backlog is full; closing its session");
             kept.remove(&to);
             return self.links.cut(to);
         }

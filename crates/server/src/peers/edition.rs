@@ -92,7 +92,7 @@ impl Directory {
         let noted = storage::log::note_edition(&*self.disk, &self.path, edition);
         if let (Err(error), None) = (&noted, self.failed_at) {
             let code = codes::EDITION_NOT_NOTED.id;
-            tracing::error!(code, edition, %error, "the cluster's edition cannot be noted");
+            tracing::error!(code, edition, %error, "failed to persist the cluster version");
         }
         self.failed_at = noted.is_err().then(|| self.clock.monotonic());
         noted.is_ok()

@@ -361,8 +361,8 @@ impl Gateway {
         (address, target): (&Address, &Target),
     ) -> Result<(), Unavailable> {
         let senseless = |why: Malformed| {
-            tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %from, %why, "another node asks for something that makes no sense here");
-            Unavailable::Halted(format!("its node does not understand what was asked: {why}"))
+            tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %from, %why, "received a malformed request from a peer");
+            Unavailable::Halted(format!("its node could not decode the request: {why}"))
         };
         let enter = || target.admission.enter().ok_or(Unavailable::Overloaded);
         if call.request.is_empty() {

@@ -410,7 +410,7 @@ impl Route {
         *unknown = true;
         let told = self.unless_replaced(node, called.told()).await.flatten().ok_or(A::LOST)?;
         A::read(told).unwrap_or_else(|malformed| {
-            tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %node, %malformed, "another node's answer makes no sense");
+            tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %node, %malformed, "received a malformed response from a peer");
             Err(A::LOST)
         })
     }

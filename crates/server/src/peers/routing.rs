@@ -244,7 +244,7 @@ impl Routing {
                 hub,
                 partition,
                 second = from.0,
-                "two nodes lead a partition: one is an older copy"
+                "two nodes claim to lead a partition: one was restored from an older copy"
             );
         }
         moved

@@ -266,7 +266,7 @@ fn connect_far(
     let filter = match filter {
         Ok(filter) => filter,
         Err(why) => {
-            return tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %from, %why, "a worker's filter");
+            return tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %from, %why, "invalid worker filter");
         }
     };
     if hub.dispatch().workers() >= WORKERS_MAX {

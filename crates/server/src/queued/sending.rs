@@ -35,7 +35,7 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
             let sent = join_all(places.into_iter().map(|place| send(&node, place))).await;
             pause = if sent.contains(&Ok(true)) { Duration::ZERO } else { EVERY };
             if let Some(trouble) = sent.into_iter().find_map(Result::err) {
-                tracing::error!(code = codes::QUEUE_BROKEN.id, %trouble, "queued writes are not sent");
+                tracing::error!(code = codes::QUEUE_BROKEN.id, %trouble, "failed to send queued writes");
                 pause = EVERY_BROKEN;
             }
         }
@@ -143,10 +143,10 @@ pub(super) fn settle(
 /// Why a partition refuses what can be queued.
 fn why(refusal: Refusal) -> &'static str {
     match refusal {
-        Refusal::InstanceNotFound => "there is no such instance",
-        Refusal::InstanceExists => "there is an instance of this id already",
-        Refusal::InboxFull | Refusal::MailboxFull => "it takes no more for now",
-        Refusal::PayloadMissing => "a text in it is reserved for large values",
+        Refusal::InstanceNotFound => "the instance does not exist",
+        Refusal::InstanceExists => "an instance with this id already exists",
+        Refusal::InboxFull | Refusal::MailboxFull => "the inbox or mailbox is full",
+        Refusal::PayloadMissing => "it contains text that is reserved for large payload references",
         Refusal::KeyReused => "its idempotency key was used for another request",
         Refusal::StaleWorkItem
         | Refusal::ScheduleChanged
@@ -155,6 +155,6 @@ fn why(refusal: Refusal) -> &'static str {
         | Refusal::NotFailed
         | Refusal::UsedEntities
         | Refusal::HistoryTooLarge
-        | Refusal::TooManySchedules => "its partition does not take it",
+        | Refusal::TooManySchedules => "its partition rejected it",
     }
 }

@@ -119,7 +119,7 @@ impl Write {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Trouble {
     /// As much waits as may.
-    #[error("{writes} writes with {bytes} bytes are queued on this node, and it takes no more")]
+    #[error("this node's write queue is full ({writes} writes, {bytes} bytes)")]
     Full {
         /// How many.
         writes: usize,
@@ -127,7 +127,7 @@ pub enum Trouble {
         bytes: u64,
     },
     /// The file cannot be read or written.
-    #[error("the queued writes of this node cannot be read or written: {0}")]
+    #[error("cannot access this node's write queue: {0}")]
     File(String),
     /// No other node speaks with this one any more.
     #[error("this node was removed from the cluster and would never send the write: it is not queued")]
@@ -198,7 +198,7 @@ impl Store {
             let number = key[1..].try_into().map(u64::from_be_bytes);
             let write = Write::decode(value);
             let (Ok(number), Ok(write)) = (number, write) else {
-                return Err(Trouble::File("a row is not a write".to_owned()));
+                return Err(Trouble::File("a row is not a valid queued write".to_owned()));
             };
             self.writes.insert(number, write);
         }
@@ -378,7 +378,15 @@ impl Store {
                 // Only so many are kept, and their callers have gone away content.
                 let (code, hub, Write { instance, verb, .. }) =
                     (codes::QUEUED_REFUSED.id, &write.hub_name, &*write);
-                tracing::warn!(code, number, hub, instance, verb, why = refused, "a queued write is refused");
+                tracing::warn!(
+                    code,
+                    number,
+                    hub,
+                    instance,
+                    verb,
+                    why = refused,
+                    "a queued write was rejected"
+                );
             }
             write.set_ended(ended);
             write.refused = refused;
@@ -421,7 +429,7 @@ impl Store {
         if self.tables.is_none() {
             self.read()?;
         }
-        let lost = || Trouble::File("it is not open".to_owned());
+        let lost = || Trouble::File("the queue is not open".to_owned());
         let tables = self.tables.as_ref().ok_or_else(lost)?;
         if number > self.last {
             // No start would find a new write. Those that wait are still sent, for as long as this process lives.

@@ -63,7 +63,7 @@ impl Purger {
         loop {
             if let Err(why) = self.look().await {
                 let (hub, partition) = (self.hub.name(), self.partition.0);
-                tracing::debug!(hub, partition, %why, "old instances are purged later");
+                tracing::debug!(hub, partition, %why, "retention purge postponed");
             }
             tokio::time::sleep(REST).await;
         }
@@ -86,7 +86,7 @@ impl Purger {
             hub,
             partition,
             named,
-            "nothing is purged by `*` while `hubs.retention` names a hub that does not exist"
+            "the `*` retention rule is suspended while `hubs.retention` names a task hub that does not exist"
         );
         Ok(true)
     }

@@ -55,7 +55,7 @@ impl Cron {
             weekdays: (weekday_bits | weekday_bits >> 7) & EVERY_WEEKDAY,
         };
         let ever = cron.next_after(Timestamp::UNIX_EPOCH, &TimeZone::UTC);
-        ever.map(|_| cron).ok_or_else(|| format!("{text:?} names no day that there is"))
+        ever.map(|_| cron).ok_or_else(|| format!("{text:?} matches no calendar date"))
     }
 
     /// Refuses a step that is longer than its field, as `*/90` of minutes: it would tick each time that the field begins.
@@ -167,7 +167,7 @@ fn bit(bits: u64, value: i8) -> bool {
 }
 
 fn field(name: &str, text: &str, min: u32, max: u32, names: &[&str]) -> Result<u64, String> {
-    let wrong = || format!("{name}: {text:?} is not made of {min} to {max}");
+    let wrong = || format!("{name}: {text:?} must consist of values from {min} to {max}");
     let number = |text: &str| {
         let named = names.iter().position(|known| text.eq_ignore_ascii_case(known));
         // Months are counted from 1, days of the week from 0, as their lists are.
@@ -262,7 +262,7 @@ mod tests {
             ("* * * foo *", "field 4, month"),
             ("* * * * 8", "field 5, day of the week"),
             ("*/0 * * * *", "field 1, minute"),
-            ("0 0 31 2 *", "no day"),
+            ("0 0 31 2 *", "no calendar date"),
         ] {
             let error = Cron::parse(text).expect_err("it cannot be");
             assert!(error.contains(field), "{text}: {error}");

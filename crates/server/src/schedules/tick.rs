@@ -114,7 +114,7 @@ impl Ticks {
         let Some(tick) = view.next else { return Ok(Attempt::Settled) };
         if !plan::is_readable(&view.spec) {
             let (code, hub) = (codes::SCHEDULE_UNREADABLE.id, self.hub.name());
-            tracing::error!(code, hub, schedule = name, "a schedule is left to a leader that can read it");
+            tracing::error!(code, hub, schedule = name, "skipping a schedule that this node cannot parse");
             // Its task is ended when it is changed.
             return std::future::pending().await;
         }
@@ -145,7 +145,7 @@ impl Ticks {
         if plan::gives_up(&view.spec, &command) {
             let (hub, schedule, ticks) = (self.hub.name(), &view.name, command.skipped);
             let code = codes::TICKS_GIVEN_UP.id;
-            tracing::warn!(code, hub, schedule, ticks, "missed ticks are not made up for");
+            tracing::warn!(code, hub, schedule, ticks, "skipping missed schedule ticks");
         }
         let ask = || self.hub.ask_partition(partition, Command::FireSchedule(command));
         Ok(if self.in_turn(partition, ask).await? == Reply::Done {

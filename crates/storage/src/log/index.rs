@@ -225,7 +225,7 @@ impl Head {
         };
         head.number += 1;
         match record {
-            Record::Opened { .. } => return Err("the group exists already".to_owned()),
+            Record::Opened { .. } => return Err("the group already exists".to_owned()),
             Record::Destroyed { .. } => return Ok(None),
             Record::Entries { first, entries, .. } => {
                 if head.sealed {
@@ -233,7 +233,7 @@ impl Head {
                 }
                 if *first <= head.compacted || *first > head.last + 1 {
                     let (from, to) = (head.compacted + 1, head.last + 1);
-                    return Err(format!("entries start at {first}, possible is {from} to {to}"));
+                    return Err(format!("entries start at {first}, expected {from} to {to}"));
                 }
                 head.last = first - 1 + len_u64(entries.len());
             }

@@ -86,7 +86,9 @@ fn untouched(dir: &Path, found: &Survey, outcome: Outcome, damage: Vec<Damage>) 
 fn check_one_log(dir: &Path, found: &Survey) -> Result<(), Error> {
     match found.strays.first().zip(found.ordinals.first()) {
         Some((stray, first)) if first - stray > u64::from(u32::MAX) => {
-            let why = format!("it is of another log than segment {first}; take those of one of the two away");
+            let why = format!(
+                "it belongs to a different WAL than segment {first}; move the segments of one WAL away"
+            );
             Err(Error::CorruptLog { file: segment::path(dir, *stray), offset: 0, why })
         }
         Some(_) | None => Ok(()),
@@ -101,8 +103,7 @@ fn check_length(disk: &dyn Disk, dir: &Path, found: &Survey, said: u64) -> Resul
     if size >= made {
         return Ok(());
     }
-    let why =
-        format!("the file ends here, and had {made} bytes at least: it was cut short, or copied in part");
+    let why = format!("the file ends here but had at least {made} bytes: it was truncated or partly copied");
     Err(Error::CorruptLog { file, offset: size, why })
 }
 
@@ -118,7 +119,7 @@ fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn Lock>, Error> {
 /// there is nothing in them.
 fn check_presence(dir: &Path, found: &Survey, known: bool) -> Result<(), Error> {
     if known && found.ordinals.is_empty() {
-        let why = "the format file says that there is a log".to_owned();
+        let why = "the format file exists, so a WAL is expected".to_owned();
         return Err(Error::Missing { path: dir.join("*.log"), why });
     }
     let used = found.ordinals.len() > 1 || found.frames.len() > 1 || found.closed.sequence > 0;
@@ -269,7 +270,7 @@ fn check_same(found: &Survey, segment: &Segment, bytes: &[u8]) -> Result<(), Err
     {
         return Ok(());
     }
-    let why = "the segment reads differently twice".to_owned();
+    let why = "two reads of the segment returned different data".to_owned();
     Err(Error::CorruptLog { file: segment.path.clone(), offset: 0, why })
 }
 

@@ -90,11 +90,11 @@ impl Row {
 
     pub(super) fn why(self) -> &'static str {
         match self {
-            Self::CleanEnd => "nothing follows",
-            Self::TornTail => "a frame that was not known to be durable is damaged or unfinished",
+            Self::CleanEnd => "end of log",
+            Self::TornTail => "a frame not marked durable is corrupt or incomplete",
             Self::UnfinishedAppend => "the last frames of an append are missing",
-            Self::CoveredByLaterFrame => "a later frame says that the damaged one was durable",
-            Self::CoveredByClosing => "the closing record says that the damaged frame was durable",
+            Self::CoveredByLaterFrame => "a later frame marks the corrupt frame as durable",
+            Self::CoveredByClosing => "the closing record marks the corrupt frame as durable",
         }
     }
 }

@@ -309,7 +309,7 @@ impl Content {
     fn into_log(self, group: &Group) -> Result<GroupLog, String> {
         let head = group.head;
         if group.facts_at == 0 {
-            return Err("the segment with its beginning is gone".to_owned());
+            return Err("the segment with its first records is missing".to_owned());
         }
         let first = head.compacted + 1;
         let gap = (first..).zip(self.entries.keys()).find(|(expected, index)| expected != *index);
@@ -318,7 +318,7 @@ impl Content {
             return Err(format!("entry {expected} is missing"));
         }
         if head.compacted + count != head.last {
-            return Err(format!("entries end at {}, {} was known", head.compacted + count, head.last));
+            return Err(format!("entries end at {}, expected {}", head.compacted + count, head.last));
         }
         let entries = self.entries.into_values().collect();
         let (compacted, sealed, tail) = (head.compacted, head.sealed, group.tail);
@@ -348,6 +348,6 @@ fn unproven(key: GroupKey) -> Damage {
         file: "*.log".into(),
         offset: 0,
         sequence: 0,
-        why: format!("records of group {key} are missing, and nothing says where they were"),
+        why: format!("records of group {key} are missing from an unknown position"),
     }
 }

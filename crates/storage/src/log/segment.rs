@@ -72,7 +72,7 @@ pub(super) fn read(segment: &Segment) -> Result<Vec<u8>, Error> {
     let size = usize::try_from(segment.size).map_err(|_| Error::CorruptLog {
         file: segment.path.clone(),
         offset: 0,
-        why: format!("a size of {} bytes is not possible", segment.size),
+        why: format!("invalid size of {} bytes", segment.size),
     })?;
     let mut bytes = vec![0; size];
     // Most of a young segment is zero: what is not copied takes no memory.

@@ -42,7 +42,8 @@ pub(super) fn closed_path(dir: &Path) -> PathBuf {
 pub fn check_edition(disk: &dyn Disk, dir: &Path, known: u32) -> Result<u32, Error> {
     let edition = check_format(disk, dir)?.unwrap_or(0);
     if edition > known {
-        let (found, known) = (format!("edition {edition}"), format!("editions up to {known}"));
+        let (found, known) =
+            (format!("cluster version {edition}"), format!("cluster versions up to {known}"));
         return Err(Error::Format { path: format_path(dir), found, known });
     }
     Ok(edition)
@@ -57,7 +58,7 @@ pub(super) fn check_format(disk: &dyn Disk, dir: &Path) -> Result<Option<u32>, E
     }
     let found = String::from_utf8_lossy(&bytes[..bytes.len().min(40)]).trim().to_owned();
     if !is_of_a_later_version(&bytes) {
-        let why = format!("it says {found:?}; {}", mended_format());
+        let why = format!("it contains {found:?}; {}", mended_format());
         return Err(Error::CorruptLog { file: path, offset: 0, why });
     }
     Err(Error::Format { path, found: format!("{found:?}"), known: format!("{:?}", VERSION.trim()) })
@@ -66,7 +67,8 @@ pub(super) fn check_format(disk: &dyn Disk, dir: &Path) -> Result<Option<u32>, E
 /// What to do about a format file that is damaged or gone. The edition is noted again by the next start.
 pub(super) fn mended_format() -> String {
     format!(
-        "unless a later version has run here, nothing is lost: write the one line {:?} into it",
+        "unless a newer version has used this directory, no data is lost: write the single line {:?} to the \
+         file",
         VERSION.trim()
     )
 }
@@ -189,7 +191,8 @@ impl<'a> Pages<'a> {
         for frame in frames {
             let (segment, bytes) = self.of(frame.ordinal)?;
             let found = Header::parse(&bytes[frame.offset..]).filter(|header| *header == frame.header);
-            let header = found.ok_or_else(|| damaged(segment, frame.offset, "reads differently twice"))?;
+            let header =
+                found.ok_or_else(|| damaged(segment, frame.offset, "two reads returned different data"))?;
             let start = frame.offset + HEADER_LEN;
             payload.extend_from_slice(&bytes[start..start + header.length]);
         }
@@ -198,7 +201,7 @@ impl<'a> Pages<'a> {
             Ok(append) => Ok(append),
             Err(error) => {
                 let (segment, _) = self.of(ordinal)?;
-                Err(damaged(segment, offset, &format!("good checksum, unknown content: {error}")))
+                Err(damaged(segment, offset, &format!("valid checksum but unknown content: {error}")))
             }
         }
     }

@@ -104,7 +104,10 @@ impl Wal {
         let needed = self.framed_len(append.encoded_len());
         if needed > len_u64(self.options.append_bytes_max) {
             let max = self.options.append_bytes_max;
-            return Err(Error::Refused { group, why: format!("{needed} bytes at once, possible are {max}") });
+            return Err(Error::Refused {
+                group,
+                why: format!("an append of {needed} bytes exceeds the limit of {max}"),
+            });
         }
         if !self.fits(needed)? {
             // Numbers and the list of what was touched last change with the roll.
@@ -131,7 +134,7 @@ impl Wal {
             }
             outcome.map_err(|error| self.poison("sync", &error))?;
             if !file.is_at(&self.segment()?.path) && !mutants::active("moved-log-acknowledged") {
-                let why = "somebody has moved, replaced or removed the file that the log is written to";
+                let why = "the active WAL segment was moved, replaced or removed";
                 return Err(self.poison("sync", &why));
             }
         }
@@ -291,7 +294,7 @@ impl Wal {
 
     fn prepare_spare(&mut self) -> Result<(), Error> {
         let made = segment::spare(&*self.disk, &self.dir, self.options.segment_bytes);
-        self.spare = Some(self.fatal("make a spare segment", made)?);
+        self.spare = Some(self.fatal("create a spare segment", made)?);
         Ok(())
     }
 
@@ -355,7 +358,7 @@ impl Wal {
         }
         self.fatal("grow a segment", grown)?;
         let made = spare.become_segment(&*self.disk, &self.dir, ordinal);
-        let segment = made.map_err(|error| self.poison("name a segment", &error))?;
+        let segment = made.map_err(|error| self.poison("rename a segment", &error))?;
         self.current = Some(segment);
         self.put(&self.opening())
     }

@@ -62,7 +62,7 @@ impl Backend {
     fn in_use(&self) -> io::Result<RwLockReadGuard<'_, u64>> {
         let given_up = self.given_up.read().unwrap_or_else(PoisonError::into_inner);
         let is_over = *given_up != self.made_at;
-        if is_over { Err(io::Error::other("the file was opened anew")) } else { Ok(given_up) }
+        if is_over { Err(io::Error::other("the file was reopened")) } else { Ok(given_up) }
     }
 }
 

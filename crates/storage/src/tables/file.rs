@@ -26,7 +26,7 @@ use crate::scrub::ScrubReport;
 
 pub(super) const ROWS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("rows");
 pub(super) const FACTS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("facts");
-const PANICKED: &str = "redb panicked on what it read";
+const PANICKED: &str = "redb panicked while reading the file";
 
 /// One open table file. Reads may run while another thread stores.
 pub struct Tables {
@@ -82,7 +82,7 @@ impl Tables {
             return Err(Error::Format { path: path.to_owned(), found, known });
         }
         if !facts.name.is_empty() && facts.name != name_of(path) {
-            let why = format!("it has the rows of {}, and was put in another's place", facts.name);
+            let why = format!("the file is misplaced: it holds the rows of {}", facts.name);
             return Err(Error::CorruptTable { file: path.to_owned(), key: None, why });
         }
         Ok(tables)
@@ -120,7 +120,7 @@ impl Tables {
                 in_order(found.last().map(|(last, _)| &last[..]), key)?;
                 let (_, value) = verified(key, stored.value())?;
                 if key < from {
-                    return Err(Trouble::Rot(Some(key.to_vec()), "the key is out of its place".to_owned()));
+                    return Err(Trouble::Rot(Some(key.to_vec()), "the key is misplaced".to_owned()));
                 }
                 if key >= to {
                     break;
@@ -171,7 +171,7 @@ impl Tables {
         if file.is_at(&self.path) || file.is_at(&super::snapshot::beside(&self.path)) {
             return Ok(());
         }
-        let why = "somebody has moved, removed or replaced it while it was in use".to_owned();
+        let why = "the file was moved, removed or replaced while in use".to_owned();
         Err(Error::Missing { path: self.path.clone(), why })
     }
 
@@ -273,7 +273,10 @@ impl Tables {
             }
             let facts = facts_of(&transaction.open_table(FACTS)?)?;
             if report.damage.is_empty() && (facts.rows, facts.digest) != (seen.rows, seen.digest) {
-                let why = format!("{} rows should be there, {} are, or others", facts.rows, seen.rows);
+                let why = format!(
+                    "row count or checksum mismatch: expected {} rows, found {}",
+                    facts.rows, seen.rows
+                );
                 report.damage.push(self.error(Trouble::Rot(None, why)).to_string());
             }
             Ok(report)
@@ -348,7 +351,7 @@ impl Tables {
         // Twice: a page is written anew for each change in it, and the allocator's notes as well.
         let bytes = len_u64(row_bytes).saturating_mul(2).saturating_add(self.options.free_bytes_min);
         let dir = self.path.parent().unwrap_or(Path::new(""));
-        let free = self.disk.free_bytes(dir).map_err(Error::io("ask for free space of", dir))?;
+        let free = self.disk.free_bytes(dir).map_err(Error::io("query free space of", dir))?;
         // What the file has free is asked last: that is not for every store.
         let fits = free >= bytes
             || free >= self.options.free_bytes_min && free.saturating_add(self.free_inside()?) >= bytes;
@@ -362,7 +365,9 @@ impl Tables {
 
     pub(super) fn guarded<T>(&self, work: impl FnOnce() -> Result<T, Trouble>) -> Result<T, Error> {
         match &*self.poison.lock().unwrap_or_else(PoisonError::into_inner) {
-            Some((why, true)) => return Err(self.error(Trouble::Rot(None, format!("found before: {why}")))),
+            Some((why, true)) => {
+                return Err(self.error(Trouble::Rot(None, format!("detected earlier: {why}"))));
+            }
             Some((why, false)) => return Err(Error::Poisoned { why: why.clone() }),
             None => {}
         }
@@ -380,7 +385,7 @@ impl Tables {
         match (trouble, self.backend.bad_sector.get()) {
             // redb tells only the first who meets it why it has stopped, and the replica may halt for the second.
             (Trouble::Redb(redb::Error::PreviousIo), Some(why)) => {
-                error(&self.path, Trouble::Rot(None, format!("found before: {why}")))
+                error(&self.path, Trouble::Rot(None, format!("detected earlier: {why}")))
             }
             (trouble, _) => error(&self.path, trouble),
         }
@@ -401,7 +406,7 @@ fn error(path: &Path, trouble: Trouble) -> Error {
     match trouble {
         Trouble::Rot(key, why) => Error::CorruptTable { file, key: key.as_deref().map(hex), why },
         Trouble::Redb(redb::Error::UpgradeRequired(found)) => {
-            let why = format!("its header names redb's format {found}, which no version has written");
+            let why = format!("its header names redb format {found}, which no Outlast version writes");
             Error::CorruptTable { file, key: None, why }
         }
         Trouble::Redb(redb::Error::Io(source)) => match source.kind() {
@@ -472,7 +477,7 @@ pub(super) fn facts_of(
 ) -> Result<Facts, Trouble> {
     let rot = |why| Trouble::Rot(Some(row::FACTS_KEY.to_vec()), why);
     let Some(stored) = table.get(row::FACTS_KEY)? else {
-        return Err(rot("the table does not say what it is".to_owned()));
+        return Err(rot("the table's metadata is missing".to_owned()));
     };
     Facts::parse(stored.value()).map_err(rot)
 }
@@ -521,7 +526,7 @@ fn check_from(
         let (key, stored) = row?;
         let (key, stored) = (key.value(), stored.value());
         if key < next.as_slice() {
-            return Err(Trouble::Rot(Some(key.to_vec()), "the key is out of its place".to_owned()));
+            return Err(Trouble::Rot(Some(key.to_vec()), "the key is misplaced".to_owned()));
         }
         verified(key, stored)?;
         bytes += key.len() + stored.len();

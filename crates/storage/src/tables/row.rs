@@ -103,6 +103,6 @@ pub(super) fn unwrap<'a>(key: &[u8], stored: &'a [u8]) -> Result<(u32, &'a [u8])
     if written == found {
         Ok((written, value))
     } else {
-        Err(format!("checksum is {written:08x}, bytes give {found:08x}"))
+        Err(format!("stored checksum is {written:08x}, computed {found:08x}"))
     }
 }

@@ -116,8 +116,10 @@ impl Rows {
             }
             // The receiver would find that too, but could only ask for the same again.
             if page.is_empty() && (self.read.rows, self.read.digest) != (self.facts.rows, self.facts.digest) {
-                let why =
-                    format!("{} rows should be there, {} are, or others", self.facts.rows, self.read.rows);
+                let why = format!(
+                    "row count or checksum mismatch: expected {} rows, found {}",
+                    self.facts.rows, self.read.rows
+                );
                 return Err(Trouble::Rot(None, why));
             }
             Ok(page)
@@ -168,7 +170,7 @@ impl SnapshotWriter {
         if !self.gathered.is_empty() || self.tables.facts()?.digest == sent {
             return Ok(());
         }
-        let why = "a part of the copy is not what was sent".to_owned();
+        let why = "checksum mismatch in a snapshot chunk".to_owned();
         Err(Error::CorruptTable { file: self.tables.path.clone(), key: None, why })
     }
 
@@ -185,7 +187,7 @@ impl SnapshotWriter {
         let facts = self.tables.facts()?;
         let found = Totals { rows: facts.rows, digest: facts.digest };
         if found != totals {
-            let why = format!("the copy has {found:?}, sent were {totals:?}");
+            let why = format!("the snapshot has {found:?}, but the sender reported {totals:?}");
             return Err(Error::CorruptTable { file: self.tables.path.clone(), key: None, why });
         }
         self.tables.store(Batch { writes: Vec::new(), applied }, Durability::Checkpoint)?;
@@ -267,7 +269,7 @@ pub fn open(disk: Arc<dyn Disk>, path: &Path, compacted: u64, options: Options) 
     let is_there = |path: &Path| disk.exists(path).map_err(Error::io("look for", path));
     let has_copy = is_there(&beside)?;
     if compacted > 0 && !has_copy && !is_there(path)? {
-        let why = format!("the log has let go of everything up to {compacted}, which was in it");
+        let why = format!("the log is compacted up to {compacted} and cannot rebuild it");
         return Err(Error::Missing { path: path.to_owned(), why });
     }
     let damage = match Tables::open(Arc::clone(&disk), path, options.clone()) {
@@ -283,7 +285,7 @@ pub fn open(disk: Arc<dyn Disk>, path: &Path, compacted: u64, options: Options) 
     };
     let found = Tables::open(Arc::clone(&disk), &beside, options.clone())?.applied()?.index;
     if found != compacted {
-        let why = format!("its log begins after {compacted}, and the copy beside it is at {found}");
+        let why = format!("its log begins after {compacted}, but the pending snapshot is at {found}");
         return Err(damage.unwrap_or_else(|| Error::CorruptTable { file: path.to_owned(), key: None, why }));
     }
     adopt(&*disk, path)?;

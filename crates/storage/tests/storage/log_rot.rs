@@ -283,7 +283,7 @@ fn a_flip_in_the_closing_record_or_the_format_is_harmless_or_refused() {
             assert!(disk.flip_bit(&path, offset, 5));
             match open(&disk) {
                 Ok((_log, found)) => assert_eq!(check(&model, &found, name), BTreeSet::new()),
-                Err(error) => assert!(error.to_string().contains("write the one line"), "{error}"),
+                Err(error) => assert!(error.to_string().contains("write the single line"), "{error}"),
             }
         }
     }

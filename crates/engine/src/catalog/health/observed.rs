@@ -15,8 +15,13 @@ pub fn observed(
     led: &BTreeSet<(HubId, PartitionId)>,
 ) -> BTreeMap<Subject, Vec<Finding>> {
     let is_alone = cluster.nodes.len() <= 1;
-    let alone =
-        || Finding::own("nodes", Health::Warning, "one node: while it is down, nothing goes on".to_owned());
+    let alone = || {
+        Finding::own(
+            "nodes",
+            Health::Warning,
+            "single node: the service is unavailable while it is down".to_owned(),
+        )
+    };
     let mut found = BTreeMap::from([(Kind::Cluster.into(), Vec::from_iter(is_alone.then(alone)))]);
     let loads = loads(cluster.placements);
     for node in cluster.nodes {
@@ -33,7 +38,7 @@ pub fn observed(
         found.extend(hub.map(|hub| (Kind::Hub(hub.id).into(), Vec::new())));
         let mut findings = if is_alone { Vec::new() } else { of_replicas(cluster, hub, placement) };
         if !led.contains(&(placement.hub, placement.partition)) {
-            findings.push(Finding::own("leader", Health::Error, "nobody leads it".to_owned()));
+            findings.push(Finding::own("leader", Health::Error, "no leader".to_owned()));
         }
         found.insert(Kind::Partition(placement.hub, placement.partition).into(), findings);
     }
@@ -44,8 +49,11 @@ fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
     let mut findings = Vec::new();
     if cluster.absent.is_silent(node.id) {
         let has_failed = cluster.absent.failed.contains(&node.id);
-        let told =
-            if has_failed { "its log has failed (OL-S001) or stalled (OL-S016)" } else { "no node hears it" };
+        let told = if has_failed {
+            "its WAL has failed (OL-S001) or stalled (OL-S016)"
+        } else {
+            "unreachable from all other nodes"
+        };
         findings.push(Finding::own("silence", Health::Error, told.to_owned()));
     }
     if cluster.absent.slow.contains(&node.id) {
@@ -55,7 +63,7 @@ fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
         findings.push(Finding::own("links", Health::Warning, "its links are slow (OL-5004)".to_owned()));
     }
     if node.is_over_capacity(held) {
-        let told = format!("it holds {held} replicas, more than it may");
+        let told = format!("it holds {held} replicas, which exceeds its capacity");
         findings.push(Finding::own("capacity", Health::Warning, told));
     }
     findings
@@ -74,13 +82,13 @@ fn of_replicas(cluster: Cluster<'_>, hub: Option<&HubView>, placement: &Placemen
         lacks.map(|it| Finding::own("placement", Health::Warning, it.to_string())).collect();
     if heard < all {
         let (health, means) = if heard <= all / 2 {
-            (Health::Error, ": no majority")
+            (Health::Error, ": no quorum")
         } else if wish.is_some_and(|wish| heard < wish.min) {
-            (Health::Error, ": fewer than its minimum")
+            (Health::Error, ": below the minimum")
         } else {
             (Health::Warning, "")
         };
-        findings.push(Finding::own("replicas", health, format!("{heard} of {all} are heard{means}")));
+        findings.push(Finding::own("replicas", health, format!("{heard} of {all} are reachable{means}")));
     }
     findings
 }

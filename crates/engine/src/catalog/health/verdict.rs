@@ -51,7 +51,7 @@ impl Finding {
     fn of(report: Report, now: Timestamp) -> Self {
         let (expires, health) = (report.expires(), report.health_at(now));
         let description = match expires <= now {
-            true => format!("not reported again within {} s", report.ttl_seconds),
+            true => format!("report not renewed within {} s", report.ttl_seconds),
             false => report.description,
         };
         let (source, property) = (report.about.source, report.about.property);

@@ -100,15 +100,15 @@ pub enum Gate {
 impl fmt::Display for Gate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Policy => "it is not to go back by itself",
-            Self::Stable => "the preferred site has not been there for long enough",
-            Self::Window => "it is not the time of day",
-            Self::Budget => "it has gone back often enough today",
-            Self::Behind => "replicas there are behind",
-            Self::Workers => "no worker there takes some of its work",
+            Self::Policy => "automatic failback is off",
+            Self::Stable => "the preferred site has not been up for long enough",
+            Self::Window => "the current time is outside the failback window",
+            Self::Budget => "the daily failback limit has been reached",
+            Self::Behind => "replicas at the preferred site are lagging",
+            Self::Workers => "the preferred site lacks workers for some of the work",
             Self::Drained => "the preferred site is drained",
-            Self::Health => "whoever is asked does not say that the preferred site is fine",
-            Self::Approval => "nobody has approved it",
+            Self::Health => "the health probe does not report the preferred site as healthy",
+            Self::Approval => "the failback is awaiting approval",
         })
     }
 }

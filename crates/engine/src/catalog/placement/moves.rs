@@ -202,8 +202,8 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
             |nodes| warnings(cluster.nodes, nodes, Requirements { survive: Survive::Host, ..wish });
         let fatal = newly_fatal(&warnings(cluster.nodes, &now, before), after.warnings);
         if let Some(warning) = fatal.or_else(|| newly_fatal(&of_hosts(&now), of_hosts(&after.nodes))) {
-            let than = if wish.survive == before.survive { "" } else { " than that" };
-            return Some(format!("partition {partition} would survive less{than}: {warning}"));
+            let than = if wish.survive == before.survive { "" } else { " than requested" };
+            return Some(format!("partition {partition} would tolerate fewer failures{than}: {warning}"));
         }
         note(&mut loads, placement, &after.nodes);
     }

@@ -52,14 +52,17 @@ impl fmt::Display for NotPlaced {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TooFew { needed, of, left, passed } => {
-                write!(f, "{needed} replicas need as many nodes, and {left} of {of} are left")?;
+                write!(
+                    f,
+                    "{needed} replicas need one node each, but only {left} of {of} nodes are eligible"
+                )?;
                 write_passed(f, passed)
             }
             Self::OneDomain { level, domain, like, of, passed } => {
                 let others = of - passed.len();
-                write!(f, "of {of} nodes {others} are in one {level}, ")?;
+                write!(f, "{others} of {of} nodes are in one {level}, ")?;
                 let named = if domain.is_empty() { "which has no name" } else { domain.as_str() };
-                write!(f, "{named}, as {like:?} is: its loss would be that of everything")?;
+                write!(f, "{named}, including {like:?}: losing it would lose every replica")?;
                 write_passed(f, passed)
             }
         }
@@ -116,12 +119,15 @@ impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::FewReplicas { placed, target } => {
-                write!(f, "{placed} replicas where there should be {target}")
+                write!(f, "{placed} replicas, below the target of {target}")
             }
             Self::Misplaced(Passed { node, is }) => write!(f, "a replica is on {node:?}, which is {is}"),
             Self::DomainIsFatal { level, domain, replicas, of } => {
                 let domain = if domain.is_empty() { "without a name" } else { domain.as_str() };
-                write!(f, "the loss of the {level} {domain} takes {replicas} of {of} replicas: no majority")
+                write!(
+                    f,
+                    "losing the {level} {domain} would lose {replicas} of {of} replicas, leaving no quorum"
+                )
             }
         }
     }

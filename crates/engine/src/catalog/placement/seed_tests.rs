@@ -194,7 +194,7 @@ fn health_warns_of_seeds_that_do_not_survive_what_a_hub_is_to() {
         found[&Kind::Catalog.into()].iter().map(|finding| finding.description.clone()).collect()
     };
     let (all, mut hubs) = ([1, 2, 3, 4, 5], [hub(1, Survive::Host, 3), hub(2, Survive::Region, 3)]);
-    assert_eq!(told(&all, &hubs), ["the loss of the region /a takes 3 of 5 replicas: no majority"]);
+    assert_eq!(told(&all, &hubs), ["losing the region /a would lose 3 of 5 replicas, leaving no quorum"]);
     assert!(told(&[1, 4, 5], &hubs).is_empty());
     hubs[1].deleted = Some(Timestamp::ZERO);
     assert!(told(&all, &hubs).is_empty());

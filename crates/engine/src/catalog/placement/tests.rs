@@ -197,19 +197,22 @@ fn what_cannot_be_placed_is_explained_by_elimination() {
     nodes[2].state = NodeState::Draining;
     let told = |wish| place(&nodes, &Loads::new(), wish, &[]).map_err(|why| why.to_string());
     let few = told(Requirements { min: 3, ..wish(Survive::Host, 3) });
-    assert_eq!(few.unwrap_err(), "3 replicas need as many nodes, and 2 of 3 are left: \"n3\" is draining");
+    assert_eq!(
+        few.unwrap_err(),
+        "3 replicas need one node each, but only 2 of 3 nodes are eligible: \"n3\" is draining"
+    );
     let one = told(Requirements { one_domain_is_fine: false, ..wish(Survive::Zone, 2) });
     assert_eq!(
         one.unwrap_err(),
-        "of 3 nodes 2 are in one zone, /eu/1, as \"n1\" is: its loss would be that of everything: \"n3\" is draining"
+        "2 of 3 nodes are in one zone, /eu/1, including \"n1\": losing it would lose every replica: \"n3\" is draining"
     );
     let placed = told(wish(Survive::Zone, 3)).unwrap();
     let warnings: Vec<String> = placed.warnings.iter().map(ToString::to_string).collect();
     assert_eq!(
         warnings,
         [
-            "2 replicas where there should be 3",
-            "the loss of the zone /eu/1 takes 2 of 2 replicas: no majority"
+            "2 replicas, below the target of 3",
+            "losing the zone /eu/1 would lose 2 of 2 replicas, leaving no quorum"
         ]
     );
 }
@@ -538,9 +541,9 @@ fn a_policy_is_objected_to_that_packs_one_zone_or_counts_on_a_silent_node() {
             .unwrap_or_default()
     };
     let mut absent = Absent::default();
-    assert!(told(&absent).contains("the loss of the zone /eu/a takes 3 of 3"));
+    assert!(told(&absent).contains("losing the zone /eu/a would lose 3 of 3"));
     absent.nodes.insert(NodeId(5), Absence { since: absent.at, replaced_at: None });
-    assert!(told(&absent).contains("3 replicas need as many nodes"));
+    assert!(told(&absent).contains("3 replicas need one node each"));
 }
 
 #[test]

@@ -58,7 +58,7 @@ pub(super) async fn signal(
 
 fn check_request(id: String) -> Result<String, Status> {
     if id.len() > NAME_BYTES_MAX {
-        let told = format!("a request id has at most {NAME_BYTES_MAX} bytes");
+        let told = format!("a request id must have at most {NAME_BYTES_MAX} bytes");
         return Err(status::invalid(&codes::METADATA_INVALID, told));
     }
     Ok(id)

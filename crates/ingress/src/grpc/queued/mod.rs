@@ -36,7 +36,7 @@ impl Call {
                 Ok(Some(QueueRequest::new(Arc::clone(self.shared.node.queued()), self.fresh_id())))
             }
             Some(_) => {
-                let told = "\"outlast-when-unreachable\" is `queue` or left out";
+                let told = "\"outlast-when-unreachable\" must be `queue` or omitted";
                 Err(status::invalid(&codes::METADATA_INVALID, told))
             }
         }

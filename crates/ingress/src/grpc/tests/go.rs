@@ -127,7 +127,11 @@ async fn an_answer_that_repeats_nothing_never_counts_and_what_it_says_is_told() 
     let nothing = proto::OrchestratorRequest { instance_id: turn.instance_id, ..Default::default() };
     let refused = Bench::refusal(go.client.complete_orchestrator_task(answer(&nothing, vec![failed]))).await;
     assert_eq!(refused.code(), Code::InvalidArgument);
-    assert!(refused.message().ends_with("It said: a previous execution called"), "{}", refused.message());
+    assert!(
+        refused.message().ends_with("The worker reported: a previous execution called"),
+        "{}",
+        refused.message()
+    );
     let (turn, _) = go.turn().await;
     go.client.complete_orchestrator_task(answer(&turn, vec![done("1")])).await.expect("taken");
     bench.wait("a").await;

@@ -43,7 +43,7 @@ async fn a_worker_of_another_app_is_refused_and_both_are_named() {
 
     let refused = come(&bench, "laptop").await.err().expect("the hub is another app's");
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    let told = r#"task hub "default" is owned by shop, and this worker is of laptop"#;
+    let told = r#"task hub "default" is owned by shop, but this worker belongs to laptop"#;
     assert_eq!(refused.message(), told);
     let code = refused.metadata().get("outlast-code").expect("a code");
     assert_eq!(code, codes::WORKER_OF_ANOTHER_APP.id);
@@ -60,7 +60,7 @@ async fn a_worker_of_another_app_is_refused_and_both_are_named() {
     let ended = tokio::time::timeout(Duration::from_secs(60), unnamed.items.message()).await.expect("soon");
     let told = ended.expect_err("it may be here no more");
     assert_eq!(told.code(), Code::FailedPrecondition);
-    assert_eq!(told.message(), r#"task hub "default" is owned by shop, and this worker names no app"#);
+    assert_eq!(told.message(), r#"task hub "default" is owned by shop, but this worker names no app"#);
     assert_eq!(bench.wait("a").await.output.as_deref(), Some("\"out\""));
 
     let policy = LeasePolicy { other_apps: OtherApps::StandBy.into(), ..lease.policy };

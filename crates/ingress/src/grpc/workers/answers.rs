@@ -58,7 +58,7 @@ fn check_activity(hub: &Hub, answer: ActivityAnswer, site: String) -> Checked {
     let token = token(hub, &answer.completion_token)?;
     same_instance(&token, &answer.instance)?;
     let Task::Activity { scheduled_by, ordinal, task } = token.task else {
-        return Err(invalid("the completion token is not an activity's"));
+        return Err(invalid("the completion token is not for an activity"));
     };
     if let Some(name) = unregistered::activity(&answer) {
         unregistered::pass_on(hub, &token, name);
@@ -91,9 +91,8 @@ fn outcome(answer: ActivityAnswer) -> (Option<String>, Option<FailureDetails>) {
             (None, Some(failure))
         }
         None if bytes > VALUE_BYTES_MAX => {
-            let message = format!(
-                "the activity's result has {bytes} bytes, more than the {VALUE_BYTES_MAX} a value may have"
-            );
+            let message =
+                format!("the activity's result has {bytes} bytes, exceeding the limit of {VALUE_BYTES_MAX}");
             (None, Some(turn::too_large(message)))
         }
         None => (answer.result, None),
@@ -141,7 +140,7 @@ fn check_turn(parts: &Parts, hub: &Hub, answer: TurnAnswer) -> Checked {
     let token = token(hub, &answer.completion_token)?;
     same_instance(&token, &answer.instance)?;
     let Task::Turn { turn: number, delivered, started_at } = token.task else {
-        return Err(invalid("the completion token is not a turn's"));
+        return Err(invalid("the completion token is not for an orchestration turn"));
     };
     if answer.requires_history {
         // The worker was counted on to have the past, and has not: hand it all out again.
@@ -178,7 +177,7 @@ fn unnamed(hub: &Hub, answer: &TurnAnswer) -> Status {
     }
     let mut told = Invalid::Missing.to_string();
     if let Some(failure) = answer.actions.iter().find_map(turn::failure) {
-        told.push_str(". It said: ");
+        told.push_str(". The worker reported: ");
         told.extend(failure.error_message.chars().take(SAID_CHARS_MAX));
     }
     tracing::warn!(code = codes::TOKEN_INVALID.id, hub = hub.name(), instance = %answer.instance, "{told}");
@@ -210,9 +209,9 @@ fn whole(
 
 /// An answer that cannot be used: the work goes to another worker, or to this one again.
 pub(super) fn give_up(hub: &Hub, token: &Token, why: &str) -> Status {
-    tracing::warn!(code = codes::TURN_INVALID.id, hub = hub.name(), instance = %token.instance, why, "a worker's answer cannot be used");
+    tracing::warn!(code = codes::TURN_INVALID.id, hub = hub.name(), instance = %token.instance, why, "invalid worker response");
     hub.spoilt(token);
-    status::invalid(&codes::TURN_INVALID, format!("the answer cannot be used: {why}"))
+    status::invalid(&codes::TURN_INVALID, format!("invalid response: {why}"))
 }
 
 /// Takes an activity back.
@@ -248,7 +247,7 @@ pub(super) fn give_back(hub: &Hub, text: &str) {
 pub(super) fn token(hub: &Hub, text: &str) -> Result<Token, Status> {
     let token = hub.dispatch().token(text).map_err(status::token)?;
     if token.instance.partition(hub.partitions()) != token.partition {
-        return Err(invalid("the completion token names another partition than its instance's"));
+        return Err(invalid("the completion token's partition does not match its instance"));
     }
     Ok(token)
 }
@@ -258,7 +257,7 @@ fn same_instance(token: &Token, named: &str) -> Result<(), Status> {
     if named.is_empty() || named == token.instance.as_str() {
         return Ok(());
     }
-    Err(invalid("the completion token is of another instance than the answer"))
+    Err(invalid("the completion token and the response name different instances"))
 }
 
 fn invalid(told: &str) -> Status {

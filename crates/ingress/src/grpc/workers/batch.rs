@@ -55,7 +55,7 @@ pub(super) async fn settle(
         // Nothing was done: another worker may do better, or this one later.
         if let Some(failure) = &answer.failure_details {
             let why = &failure.error_message;
-            tracing::warn!(code = "OL-3008", hub = hub.name(), entity = %token.instance, why, "a worker could not run an entity's batch");
+            tracing::warn!(code = "OL-3008", hub = hub.name(), entity = %token.instance, why, "a worker failed to run an entity batch");
         }
         hub.abandoned(&token);
         return Ok(());
@@ -77,11 +77,11 @@ pub(super) async fn fail(hub: &Hub, token: &Token, mut failure: FailureDetails) 
         return Err(give_up(
             hub,
             token,
-            &format!("{why}; its {count} operations come again, fewer at a time"),
+            &format!("{why}; its {count} operations will be redelivered in smaller batches"),
         ));
     }
     // Of a signal's failure nobody else hears.
-    tracing::warn!(code = codes::TURN_INVALID.id, hub = hub.name(), entity = %token.instance, why, "an entity's operation fails");
+    tracing::warn!(code = codes::TURN_INVALID.id, hub = hub.name(), entity = %token.instance, why, "entity operation failed");
     // It may quote what was too long.
     turn::fit(&mut failure);
     let results = vec![OperationResult { output: None, failure: Some(failure) }];
@@ -105,7 +105,10 @@ async fn bring(hub: &Hub, token: &Token, outcome: CompleteEntityBatch) -> Result
 /// The number of a token's batch, and how many operations it had.
 fn handed_out(token: &Token) -> Result<(u64, u32), Status> {
     let Task::Batch { turn, delivered } = token.task else {
-        return Err(status::invalid(&codes::TOKEN_INVALID, "the completion token is not an entity batch's"));
+        return Err(status::invalid(
+            &codes::TOKEN_INVALID,
+            "the completion token is not for an entity batch",
+        ));
     };
     Ok((turn, delivered))
 }
@@ -141,8 +144,8 @@ fn actions(
     if bytes > TURN_BYTES_MAX || answer.actions.len() > TURN_ACTIONS_MAX {
         let count = answer.actions.len();
         return Err(turn::too_large(format!(
-            "the batch's answer has {bytes} bytes and {count} actions, more than {TURN_BYTES_MAX} bytes or \
-             {TURN_ACTIONS_MAX} actions"
+            "the batch response has {bytes} bytes and {count} actions; the limits are {TURN_BYTES_MAX} \
+             bytes and {TURN_ACTIONS_MAX} actions"
         )));
     }
     turn::value("the entity's state", answer.entity_state.as_deref())?;
@@ -158,7 +161,7 @@ fn action(
     reuse: IdReusePolicy,
 ) -> Result<OperationAction, FailureDetails> {
     let kind = match &action.operation_action_type {
-        None => return Err(invalid("an action of a kind that this version does not know".to_owned())),
+        None => return Err(invalid("unsupported action kind".to_owned())),
         Some(OperationActionType::SendSignal(signal)) => {
             OperationActionKind::Signal(send_signal(signal, id)?)
         }
@@ -197,7 +200,7 @@ fn start_detached(
         InstanceId::parse(&start.instance_id).map_err(|problem| invalid(problem.to_string()))?;
     }
     if EntityId::is_meant(&start.instance_id) {
-        return Err(invalid(format!("{:?} is an entity's id, not an orchestration's", start.instance_id)));
+        return Err(invalid(format!("{:?} is an entity id, not an orchestration id", start.instance_id)));
     }
     turn::name("an orchestration's name", &start.name)?;
     turn::value("an orchestration's input", start.input.as_deref())?;

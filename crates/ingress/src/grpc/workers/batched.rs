@@ -50,7 +50,7 @@ pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Said, St
     let first = unary::in_time(incoming.try_next(), &call.shared.options).await??;
     call.is_still_known()?;
     let Some((opening, keeps)) = first.and_then(|first| Some((first.opening?, first.keeps))) else {
-        return Err(status::invalid(&codes::METADATA_INVALID, "a worker's first message is its opening"));
+        return Err(status::invalid(&codes::METADATA_INVALID, "a worker's first message must set `opening`"));
     };
     let hub = call.hub().await?;
     let site = call.site()?.to_owned();
@@ -158,7 +158,7 @@ impl Work {
     fn take(&mut self, message: FromWorker) -> Result<(), Status> {
         let FromWorker { opening, turns, activities, returned, number, batches, keeps: _, ends } = message;
         if opening.is_some() {
-            let told = "only a worker's first message is an opening";
+            let told = "only a worker's first message may set `opening`";
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
         if ends {
@@ -166,11 +166,12 @@ impl Work {
         }
         let answers = turns.len() + activities.len() + batches.len();
         if answers > ANSWERING_MAX {
-            let told = format!("{answers} answers in one message, more than {ANSWERING_MAX}");
+            let told = format!("{answers} responses in one message exceed the limit of {ANSWERING_MAX}");
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
         if answers > 0 && number <= self.unsettled.last {
-            let told = format!("message {number} comes after {}: numbers rise", self.unsettled.last);
+            let told =
+                format!("message {number} follows {}: message numbers must increase", self.unsettled.last);
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
         self.unsettled.opened(number, answers);

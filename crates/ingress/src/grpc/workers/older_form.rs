@@ -43,7 +43,7 @@ pub(super) fn is_asked_for(call: &Call) -> Result<bool, Status> {
         None => Ok(false),
         Some(value) if value == "v1" => Ok(true),
         Some(_) => {
-            let told = "\"outlast-entity-request\" is `v1` or left out";
+            let told = "\"outlast-entity-request\" must be `v1` or omitted";
             Err(status::invalid(&codes::METADATA_INVALID, told))
         }
     }

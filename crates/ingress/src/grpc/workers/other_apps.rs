@@ -27,7 +27,7 @@ pub(super) fn receive(hub: &Arc<Hub>, worker: &Worker, now: Duration) -> Result<
     }
     let (code, told) = (codes::WORKER_OF_ANOTHER_APP.id, named(hub.name(), &lease, worker));
     if welcome == WorkerAdmission::StandsBy {
-        tracing::info!(code, "a worker stands by: {told}");
+        tracing::info!(code, "a worker is on standby: {told}");
         return Ok(());
     }
     hub.metrics().workers_refused.inc();
@@ -67,10 +67,10 @@ impl AdmittedWorker {
 fn named(hub: &str, lease: &Lease, worker: &Worker) -> String {
     let owner = lease.party();
     match worker.app.as_str() {
-        "" => format!("task hub {hub:?} is owned by {owner}, and this worker names no app"),
+        "" => format!("task hub {hub:?} is owned by {owner}, but this worker names no app"),
         app => {
             let party = Party { site: &worker.site, app };
-            format!("task hub {hub:?} is owned by {owner}, and this worker is of {party}")
+            format!("task hub {hub:?} is owned by {owner}, but this worker belongs to {party}")
         }
     }
 }

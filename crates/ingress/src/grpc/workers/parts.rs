@@ -84,7 +84,7 @@ impl Parts {
             Some(pending) if pending.hand_out == hand_out => pending,
             Some(later) if later.hand_out > hand_out => {
                 inside.put(key, later);
-                return Joined::Broken("the turn has been handed out again".to_owned());
+                return Joined::Broken("the turn has been redelivered".to_owned());
             }
             Some(_) | None => Pending::new(hand_out),
         };
@@ -94,7 +94,7 @@ impl Parts {
             return Joined::Waiting;
         }
         if index != pending.next {
-            return Joined::Broken(format!("part {index} came where part {} was expected", pending.next));
+            return Joined::Broken(format!("received part {index}, expected part {}", pending.next));
         }
         let is_partial = part.is_partial;
         pending.add(part, bytes);

@@ -74,11 +74,13 @@ pub(super) async fn open(
     other_apps::receive(&hub, &worker, clock.monotonic())?;
     let too_many = |told| status::coded(&codes::TOO_MANY_WORKERS, Code::ResourceExhausted, told);
     if hub.dispatch().workers() >= WORKERS_MAX {
-        return Err(too_many(format!("{WORKERS_MAX} workers are connected to this task hub already")));
+        return Err(too_many(format!(
+            "this task hub has reached its limit of {WORKERS_MAX} connected workers"
+        )));
     }
     let room = hub.room_for_filter(bytes_of(&worker.filter));
     let room =
-        room.ok_or_else(|| too_many("the filters of this task hub's workers take all their room".into()))?;
+        room.ok_or_else(|| too_many("this task hub has reached its size limit for worker filters".into()))?;
     let (shared, over) = (Arc::clone(&call.shared), call.until_over());
     let mut look = tokio::time::interval(LOOK_EVERY);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -138,11 +140,11 @@ fn names(filters: impl Iterator<Item = (String, Vec<String>)>) -> Result<Names, 
     for (name, versions) in filters {
         entries += 1 + versions.len();
         if entries > FILTER_ENTRIES_MAX {
-            let told = format!("a filter has at most {FILTER_ENTRIES_MAX} names and versions");
+            let told = format!("a filter must have at most {FILTER_ENTRIES_MAX} names and versions");
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
         if versions.iter().chain([&name]).any(|text| text.len() > NAME_BYTES_MAX) {
-            let told = format!("a name or version in a filter has at most {NAME_BYTES_MAX} bytes");
+            let told = format!("a name or version in a filter must have at most {NAME_BYTES_MAX} bytes");
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
         let versions: BTreeSet<String> = versions.into_iter().collect();

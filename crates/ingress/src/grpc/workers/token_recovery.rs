@@ -52,7 +52,7 @@ async fn settle_skimmed(
             hub = hub.name(),
             instance = named,
             why,
-            "a worker's answer is lost"
+            "discarded a worker response"
         );
         if let (Some(instance), Rpc::CompleteOrchestratorTask) = (instance, call.rpc) {
             hub.unnamed(&instance);
@@ -60,7 +60,7 @@ async fn settle_skimmed(
         return Err(refusal);
     };
     // Doing it again would not make it smaller.
-    let failure = turn::too_large(format!("the worker's answer is too large: {why}"));
+    let failure = turn::too_large(format!("the worker's response is too large: {why}"));
     match (refusal.code(), call.rpc) {
         (Code::OutOfRange, Rpc::CompleteActivityTask) => {
             let answer = ActivityAnswer { instance, result: None, failure: Some(failure), completion_token };

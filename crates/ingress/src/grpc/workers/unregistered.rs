@@ -82,7 +82,7 @@ pub(super) fn entity(answer: &proto::EntityBatchResult) -> Option<&str> {
 /// Hands the work to another worker.
 pub(super) fn pass_on(hub: &Hub, token: &Token, name: &str) {
     let (code, instance) = (codes::NO_WORKER.id, &token.instance);
-    tracing::info!(code, hub = hub.name(), %instance, name, "a worker has not registered what it was handed");
+    tracing::info!(code, hub = hub.name(), %instance, name, "a worker received a task that it has not registered");
     hub.lacked(token, name);
 }
 

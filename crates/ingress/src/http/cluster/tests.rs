@@ -159,7 +159,7 @@ async fn a_node_is_drained_only_where_all_that_it_holds_can_leave() {
     assert_eq!(
         problem["detail"],
         "1 replicas could not leave n3, such as partition 0 of hub orders: \
-         3 replicas need as many nodes, and 2 of 3 are left: \"n3\" is draining"
+         3 replicas need one node each, but only 2 of 3 nodes are eligible: \"n3\" is draining"
     );
     let (status, node) = ask("POST", "/api/v1/nodes/n3/drain?force=true").await;
     assert_eq!((status, &node["state"]), (200, &json!("draining")));
@@ -350,9 +350,9 @@ async fn found_of(layout: Layout, subject: &str) -> Vec<String> {
 #[tokio::test]
 async fn health_tells_a_node_whose_log_has_failed_from_one_that_is_not_heard() {
     let mut layout = with_voters(&[vec![1, 2, 3]], Some(3));
-    assert_eq!(found_of(layout.clone(), "node/n3").await, ["no node hears it"]);
+    assert_eq!(found_of(layout.clone(), "node/n3").await, ["unreachable from all other nodes"]);
     layout.absent.failed.insert(NodeId(3));
-    assert_eq!(found_of(layout, "node/n3").await, ["its log has failed (OL-S001) or stalled (OL-S016)"]);
+    assert_eq!(found_of(layout, "node/n3").await, ["its WAL has failed (OL-S001) or stalled (OL-S016)"]);
 }
 
 #[tokio::test]
@@ -420,9 +420,9 @@ async fn the_plan_says_what_is_survived_and_how_near_the_end_is() {
         json!([
             "the catalog: who votes is changing or not known, so a loss that counts as survived may stop it",
             "hub orders: who votes is changing or not known, so a loss that counts as survived may stop it",
-            "hub orders: 1 replicas where there should be 3",
-            "hub orders: the loss of the zone /eu/a takes 1 of 1 replicas: no majority",
-            "hub orders: the loss of the zone /eu/b takes 2 of 3 replicas: no majority"
+            "hub orders: 1 replicas, below the target of 3",
+            "hub orders: losing the zone /eu/a would lose 1 of 1 replicas, leaving no quorum",
+            "hub orders: losing the zone /eu/b would lose 2 of 3 replicas, leaving no quorum"
         ])
     );
 }

@@ -36,7 +36,7 @@ fn any_node_tells_of_watchdogs_lost_nodes_and_a_lost_majority() {
     tell("health report node/n3 error gone --source smart --property disk");
     until(|| is_named_by(0).then_some(()).ok_or_else(|| "the status does not name n3".to_owned()));
     tell("health report node/n3 ok --source smart --property disk --ttl 1s");
-    becomes(&cluster, "node/n3", "error", "not reported again");
+    becomes(&cluster, "node/n3", "error", "report not renewed");
     until(|| is_named_by(0).then_some(()).ok_or_else(|| "the status misses the silent watchdog".to_owned()));
     tell("health withdraw node/n3 --source smart --property disk");
     becomes(&cluster, "cluster", "ok", "");
@@ -44,10 +44,10 @@ fn any_node_tells_of_watchdogs_lost_nodes_and_a_lost_majority() {
     assert!(forged.contains("OL-2089"), "{forged}");
 
     cluster.kill(2);
-    becomes(&cluster, "node/n3", "error", "no node hears it");
-    becomes(&cluster, "hub/default/0", "warning", "2 of 3 are heard");
+    becomes(&cluster, "node/n3", "error", "unreachable from all other nodes");
+    becomes(&cluster, "hub/default/0", "warning", "2 of 3 are reachable");
     cluster.kill(1);
-    becomes(&cluster, "hub/default/0", "error", "no majority");
+    becomes(&cluster, "hub/default/0", "error", "no quorum");
     becomes(&cluster, "catalog", "error", "what is reported is not known");
     cluster.ask_in_vain(0, &words("health show --unhealthy-nodes 100 --unhealthy-hubs 100"), NOT_PASSED);
 }

@@ -86,7 +86,7 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
     assert!(grown["replicas"] == 3 && grown["survive"] == "zone", "{grown}");
     is_on(&cluster, [1, 2, 3], 2);
 
-    assert!(why_not("hub replicate default --replicas 1", 1).contains("would survive less"));
+    assert!(why_not("hub replicate default --replicas 1", 1).contains("would tolerate fewer failures"));
     assert!(why_not("hub replicate default --survive region", 1).contains("/eu takes 3 of 3"));
     assert!(why_not("hub replicate default --replicas 5 --replicas-min 4", 1).contains("4 replicas need"));
     assert!(why_not("hub replicate default --replicas-min 4", 2).contains("1 to its 3 replicas"));

@@ -43,11 +43,11 @@ fn a_laptop_is_refused_and_everybody_can_see_why() {
     let receipt = server.ask(&[&handover[..], &["--force"]].concat());
     assert_eq!((&receipt["to_app"], &receipt["epoch"]), (&"shop".into(), &2.into()), "{receipt}");
     unnamed.wait_for("the log of who was there before says it too", |line| {
-        line.contains("is owned by shop, and this worker names no app").then_some(())
+        line.contains("is owned by shop, but this worker names no app").then_some(())
     });
     let mut laptop = worker(&server, &["laptop"]);
     laptop.wait_for("its log says whose the hub is", |line| {
-        line.contains("is owned by shop, and this worker is of laptop").then_some(())
+        line.contains("is owned by shop, but this worker belongs to laptop").then_some(())
     });
     told.wait_for("somebody was refused", |event| {
         event["type"] == "outlast.lease.refused_worker" && event["data"]["from_app"] == "laptop"

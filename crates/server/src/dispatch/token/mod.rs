@@ -96,8 +96,7 @@ pub enum Task {
 pub enum Invalid {
     /// There is none.
     #[error(
-        "the completion token is missing, so that nobody can tell which work item this answers; the answer was \
-         not taken"
+        "the completion token is missing, so the work item cannot be identified; the response was rejected"
     )]
     Missing,
     /// Not in a form that any hub makes.
@@ -107,10 +106,10 @@ pub enum Invalid {
     #[error("the completion token was signed with key {0}, which this task hub does not have")]
     WrongKey(u32),
     /// The signature does not fit: changed on its way, or made up.
-    #[error("the completion token's signature is wrong")]
+    #[error("the completion token's signature is invalid")]
     WrongSignature,
     /// Of another task hub.
-    #[error("the completion token is of another task hub (number {0})")]
+    #[error("the completion token belongs to another task hub (number {0})")]
     WrongHub(HubId),
 }
 

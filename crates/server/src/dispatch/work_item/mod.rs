@@ -278,7 +278,8 @@ fn named(entity: &EntityId, operation: &Bytes) -> Option<Bytes> {
 /// Why an item that was tried `attempts` times is not tried again.
 pub(super) fn failed_too_often(attempts: u32) -> String {
     format!(
-        "handed out {attempts} times, and each worker went away, took too long or gave an answer that cannot be used"
+        "delivered {attempts} times; each time the worker disconnected, timed out or sent an invalid \
+         response"
     )
 }
 

@@ -215,7 +215,7 @@ impl ReplicaHandle {
     /// They never came whole, or the log has no use for them. Their room may be the last of the disk.
     pub fn discard_brought(&self) {
         if let Err(error) = snapshot::discard(&*self.disk, &self.path) {
-            tracing::warn!(code = error.code(), %error, "a copy that is of no use stays until the next start");
+            tracing::warn!(code = error.code(), %error, "failed to delete an unused snapshot; it remains until the next start");
         }
         self.end_bringing();
     }

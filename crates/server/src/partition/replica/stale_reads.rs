@@ -64,7 +64,7 @@ pub enum StaleReadError {
     #[error("this node has no replica of partition {0}")]
     NoReplica(PartitionId),
     /// It is older than the caller allows.
-    #[error("what this node has of partition {partition} may be {} old; {allowed:?} were allowed", shown(.age.as_ref()))]
+    #[error("the staleness of this node's replica of partition {partition} is {}; the limit is {allowed:?}", shown(.age.as_ref()))]
     TooOld {
         /// Of what.
         partition: PartitionId,
@@ -76,7 +76,7 @@ pub enum StaleReadError {
 }
 
 fn shown(age: Option<&Duration>) -> String {
-    age.map_or_else(|| "of any age".to_owned(), |age| format!("{}ms", age.as_nanos().div_ceil(1_000_000)))
+    age.map_or_else(|| "unknown".to_owned(), |age| format!("{}ms", age.as_nanos().div_ceil(1_000_000)))
 }
 
 impl StaleReads {

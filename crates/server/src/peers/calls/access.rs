@@ -128,7 +128,7 @@ impl WireAuditEvent {
             verb: self.verb,
             on: self.on,
             detail: self.detail,
-            outcome: outcome.map_err(|_| Malformed("a deed with an unknown outcome"))?,
+            outcome: outcome.map_err(|_| Malformed("unknown audit event outcome"))?,
             hash: self.hash,
         })
     }

@@ -219,7 +219,7 @@ impl WireLifecycle {
         let what = Lifecycle::try_from(self.what);
         Ok(LifecycleEvent {
             number: self.number,
-            what: what.map_err(|_| Malformed("a lifecycle event that this version does not know"))?,
+            what: what.map_err(|_| Malformed("unknown lifecycle event"))?,
             at: self.at.into(),
             instance: self.instance,
             execution: self.execution,

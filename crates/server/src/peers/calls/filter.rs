@@ -48,12 +48,12 @@ pub fn filter(filter: &Filter) -> Bytes {
 
 /// See [`filter`].
 pub fn read_filter(bytes: Bytes) -> Read<Filter> {
-    let wire = WireFilter::decode(bytes).map_err(|_| Malformed("a filter that cannot be read"))?;
+    let wire = WireFilter::decode(bytes).map_err(|_| Malformed("malformed filter"))?;
     let kinds = [&wire.turns, &wire.activities, &wire.batches];
     let entries: usize =
         kinds.into_iter().flat_map(BTreeMap::values).map(|of_name| 1 + of_name.versions.len()).sum();
     if entries > ENTRIES_MAX {
-        return Err(Malformed("a filter with too many names"));
+        return Err(Malformed("too many names in a filter"));
     }
     if wire.everything {
         return Ok(Filter::Everything);

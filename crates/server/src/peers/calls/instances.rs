@@ -168,7 +168,7 @@ pub(super) struct WireMeta {
 }
 
 fn status(number: i32) -> Read<StatusName> {
-    StatusName::from_wire(number).ok_or(Malformed("a status that this version does not know"))
+    StatusName::from_wire(number).ok_or(Malformed("unknown instance status"))
 }
 
 impl From<&Waiting> for WireWaiting {
@@ -238,7 +238,7 @@ impl WireInstance {
             version: self.version,
             execution: self.execution,
             status: status(self.status)?,
-            waiting: self.waiting.ok_or(Malformed("an instance that waits for something unknown"))?.into(),
+            waiting: self.waiting.ok_or(Malformed("unknown wait reason"))?.into(),
             terminating: self.terminating,
             created: self.created.into(),
             updated: self.updated.into(),

@@ -60,12 +60,12 @@ pub fn request(request: &Request) -> Bytes {
 
 /// See [`request`].
 pub fn read_request(bytes: Bytes) -> Read<Request> {
-    let read = WireRequest::decode(bytes).map_err(|_| Malformed("a request that cannot be read"))?;
+    let read = WireRequest::decode(bytes).map_err(|_| Malformed("malformed request"))?;
     let partition = read.partition.and_then(|entry| entry.command).map(Request::Partition);
     let catalog = read.catalog.and_then(|entry| entry.command).map(Request::Catalog);
     match (partition, catalog) {
         (Some(request), None) | (None, Some(request)) => Ok(request),
-        (None, None) | (Some(_), Some(_)) => Err(Malformed("a request of an unknown kind")),
+        (None, None) | (Some(_), Some(_)) => Err(Malformed("unknown request kind")),
     }
 }
 
@@ -97,7 +97,7 @@ trait Numbered: Sized {
     fn of(number: i32) -> Option<Self>;
 
     fn read(number: i32) -> Read<Self> {
-        Self::of(number).ok_or(Malformed("a value of a list that this version does not know"))
+        Self::of(number).ok_or(Malformed("unknown enum value"))
     }
 }
 
@@ -110,11 +110,11 @@ fn time(moment: Option<Moment>) -> Option<Timestamp> {
 }
 
 fn instance_id(text: &str) -> Read<InstanceId> {
-    InstanceId::parse(text).map_err(|_| Malformed("a text that is no instance id"))
+    InstanceId::parse(text).map_err(|_| Malformed("invalid instance id"))
 }
 
 fn entity_id(text: &str) -> Read<EntityId> {
-    EntityId::parse(text).map_err(|_| Malformed("a text that is no entity's id"))
+    EntityId::parse(text).map_err(|_| Malformed("invalid entity id"))
 }
 
 fn number(count: usize) -> u64 {

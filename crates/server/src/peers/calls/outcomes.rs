@@ -117,8 +117,8 @@ pub fn outcome(outcome: &Result<Outcome, Unavailable>) -> Bytes {
 
 /// See [`outcome`].
 pub fn read_outcome(bytes: Bytes) -> Read<Result<Outcome, Unavailable>> {
-    let wire = WireOutcome::decode(bytes).map_err(|_| Malformed("an outcome that cannot be read"))?;
-    match wire.kind.ok_or(Malformed("an outcome of an unknown kind"))? {
+    let wire = WireOutcome::decode(bytes).map_err(|_| Malformed("malformed outcome"))?;
+    match wire.kind.ok_or(Malformed("unknown outcome kind"))? {
         Kind::Unavailable(why) => Ok(Err(why.read()?)),
         Kind::Partition(reply) => Ok(Ok(Outcome::Partition(reply.read()?))),
         Kind::Catalog(reply) => Ok(Ok(Outcome::Catalog(Box::new(reply.read().map_err(Malformed)?)))),
@@ -144,7 +144,7 @@ impl From<&Reply> for WireReply {
 
 impl WireReply {
     fn read(self) -> Read<Reply> {
-        Ok(match self.told.ok_or(Malformed("a reply of an unknown kind"))? {
+        Ok(match self.told.ok_or(Malformed("unknown reply kind"))? {
             Told::Done(()) => Reply::Done,
             Told::Unchanged(()) => Reply::Unchanged,
             Told::Started(Started { instance, term, index }) => {
@@ -176,7 +176,7 @@ impl From<&Unavailable> for WireUnavailable {
 impl WireUnavailable {
     pub(super) fn read(self) -> Read<Unavailable> {
         let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-        Ok(match self.why.ok_or(Malformed("a reason of an unknown kind"))? {
+        Ok(match self.why.ok_or(Malformed("unknown reason kind"))? {
             Why::NotLeading(()) => Unavailable::NotLeading,
             Why::Overloaded(()) => Unavailable::Overloaded,
             Why::Halted(why) => Unavailable::Halted(why),

@@ -252,7 +252,7 @@ fn wire(question: &Query) -> Kind {
 
 /// See [`question`].
 pub fn read_question(bytes: Bytes) -> Read<Query> {
-    let wire = WireQuery::decode(bytes).map_err(|_| Malformed("a question that cannot be read"))?;
+    let wire = WireQuery::decode(bytes).map_err(|_| Malformed("malformed query"))?;
     match wire.bytes_max.and_then(|bytes_max| usize::try_from(bytes_max).ok()) {
         Some(bytes_max) => Ok(Query::Within(bytes_max, Box::new(asked(wire)?))),
         None => asked(wire),
@@ -260,7 +260,7 @@ pub fn read_question(bytes: Bytes) -> Read<Query> {
 }
 
 fn asked(wire: WireQuery) -> Read<Query> {
-    Ok(match wire.kind.ok_or(Malformed("a question of an unknown kind"))? {
+    Ok(match wire.kind.ok_or(Malformed("unknown query kind"))? {
         Kind::Instance(One { name, whole }) => {
             Query::Instance { instance: instance_id(&name)?, with_values: whole }
         }
@@ -307,7 +307,7 @@ fn asked(wire: WireQuery) -> Read<Query> {
 impl Page {
     fn limit(&self) -> Read<usize> {
         let limit = usize::try_from(self.limit).ok().filter(|limit| *limit <= LIMIT_MAX);
-        limit.ok_or(Malformed("a page that is too long"))
+        limit.ok_or(Malformed("page size exceeds the limit"))
     }
 }
 
@@ -318,7 +318,7 @@ fn instances(asked: Instances) -> Read<Query> {
         limit: asked.page.limit()?,
         after: asked.page.after.as_deref().map(instance_id).transpose()?,
         filter: InstancesFilter {
-            statuses: statuses.ok_or(Malformed("a status that this version does not know"))?,
+            statuses: statuses.ok_or(Malformed("unknown instance status"))?,
             created_from: time(asked.created_from),
             created_to: time(asked.created_to),
             prefix: asked.page.of,
@@ -330,7 +330,9 @@ fn finished(asked: &Finished) -> Read<Query> {
     let after = match (time(asked.after_at), asked.page.after.as_deref()) {
         (Some(at), Some(instance)) => Some((at, instance_id(instance)?)),
         (None, None) => None,
-        (Some(_), None) | (None, Some(_)) => return Err(Malformed("half a place in a list by time")),
+        (Some(_), None) | (None, Some(_)) => {
+            return Err(Malformed("incomplete cursor for a time-ordered list"));
+        }
     };
     Ok(Query::Finished { span: asked.from.into()..asked.to.into(), after, limit: asked.page.limit()? })
 }

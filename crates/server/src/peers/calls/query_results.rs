@@ -189,8 +189,8 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
 
 /// See [`answer`].
 pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
-    let wire = WireQueryResult::decode(bytes).map_err(|_| Malformed("an answer that cannot be read"))?;
-    Ok(Ok(match wire.kind.ok_or(Malformed("an answer of an unknown kind"))? {
+    let wire = WireQueryResult::decode(bytes).map_err(|_| Malformed("malformed query result"))?;
+    Ok(Ok(match wire.kind.ok_or(Malformed("unknown query result kind"))? {
         Kind::Unavailable(why) => return Ok(Err(why.read()?)),
         Kind::Instance(view) => {
             QueryResult::Instance(view.found.map(WireInstance::read).transpose()?.map(Box::new))
@@ -236,7 +236,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
                 unheard: wire.unheard.into_iter().collect(),
                 position,
             };
-            QueryResult::Members(members.ok_or(Malformed("members that may not be"))?, following)
+            QueryResult::Members(members.ok_or(Malformed("invalid membership"))?, following)
         }
     }))
 }

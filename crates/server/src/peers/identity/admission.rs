@@ -138,7 +138,7 @@ impl Joins {
 
     /// Read for each who asks: the key may be brought or taken away while the node runs.
     fn authority(&self) -> Result<CertificateAuthority, Refusal> {
-        let none = || Refusal::new(&codes::NO_IDENTITY, "this node does not have the authority's key");
+        let none = || Refusal::new(&codes::NO_IDENTITY, "this node does not have the CA key");
         self.files.authority(&self.kept)?.ok_or_else(none)
     }
 
@@ -179,7 +179,7 @@ impl Joins {
         let authority = self.authority()?;
         let old = CertificateDer::from(&request.certificate[..]);
         if !authority.has_signed(&old, &request.public_key) {
-            let text = "the old certificate is not of this cluster's authority, or of another key";
+            let text = "the old certificate was not issued by this cluster's CA, or is for a different key";
             return Err(Refusal::new(&codes::PEER_NOT_TRUSTED, text));
         }
         let node = nodes.keys().copied().find(|node| is_for(&old, self.kept.cluster, *node));
@@ -189,7 +189,7 @@ impl Joins {
         let certificate = authority.sign(node, &request.public_key, self.clock.wall());
         let certificate =
             certificate.map_err(|error| Refusal::new(&codes::JOIN_REFUSED, error.to_string()))?;
-        tracing::debug!(node = node.0, "a node was given a new certificate");
+        tracing::debug!(node = node.0, "issued a new certificate to a node");
         // Anybody can show a node's certificate: he is told nothing else.
         Ok((node, Answer { certificate, ..Answer::default() }))
     }
@@ -232,7 +232,10 @@ impl Joins {
             certificate: _,
         } = request;
         if !(PROTOCOL_OLDEST..=PROTOCOL).contains(&protocol) {
-            let text = format!("it speaks version {protocol}, the cluster {PROTOCOL_OLDEST} to {PROTOCOL}");
+            let text = format!(
+                "it uses protocol version {protocol}, but the cluster supports {PROTOCOL_OLDEST} to \
+                 {PROTOCOL}"
+            );
             return Err(Refusal::new(&codes::PEER_VERSION, text));
         }
         let authority = self.authority()?;
@@ -245,7 +248,7 @@ impl Joins {
             .finalize()
             .as_bytes();
         let asks = Asks { edition, name, address, fault_domain, upgrade_domain, site, witness, join };
-        let late = |_| Refusal::new(&codes::JOIN_REFUSED, "the catalog did not answer in time: ask again");
+        let late = |_| Refusal::new(&codes::JOIN_REFUSED, "the catalog request timed out; try again");
         let node = timeout(ADMITTED_WITHIN, self.admits.admit(asks)).await.map_err(late)??;
         let certificate = authority.sign(node, &public_key, self.clock.wall());
         let certificate =

@@ -23,15 +23,19 @@ pub const FIRST: NodeId = NodeId(1);
 /// Checks what a node is to be called and where it is reached.
 pub(super) fn check(name: &str, address: &str) -> Result<(), Refusal> {
     if !is_node_name(name) {
-        let text = format!("{name:?} is no name of a node: letters, digits, `-`, `_` and `.`, at most 64");
+        let text = format!("invalid node name {name:?}: use at most 64 letters, digits, `-`, `_` and `.`");
         return Err(Refusal::new(&codes::PARAMETER_INVALID, text));
     }
     if !is_address(address) {
-        return Err(Refusal::new(&codes::PARAMETER_INVALID, format!("{address:?} is no address HOST:PORT")));
+        return Err(Refusal::new(
+            &codes::PARAMETER_INVALID,
+            format!("invalid address {address:?}: expected HOST:PORT"),
+        ));
     }
     if is_unspecified(address) {
         let text = format!(
-            "no other machine reaches a node at {address}: name this one; where it listens is `peers.listen`"
+            "other machines cannot reach a node at {address}: give this machine's name or address; \
+             `peers.listen` sets the bind address"
         );
         return Err(Refusal::new(&codes::PARAMETER_INVALID, text));
     }

@@ -52,7 +52,7 @@ impl std::fmt::Debug for NewKey {
 
 /// Draws a key. The library takes it from the system's randomness.
 pub fn new_key() -> Result<NewKey, Unusable> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed("draw a key"))?;
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed("generate a key"))?;
     Ok(NewKey { pem: key.serialize_pem(), public: key.public_key_raw().to_vec() })
 }
 
@@ -67,24 +67,23 @@ pub struct CertificateAuthority {
 impl CertificateAuthority {
     /// A new one, at the wall clock's `now`.
     pub fn found(cluster: ClusterId, now: Duration) -> Result<Self, Unusable> {
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed("draw a key"))?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed("generate a key"))?;
         let mut params = authority_params(cluster)?;
         set_validity(&mut params, now, AUTHORITY_YEARS);
-        let certificate = params.self_signed(&key).map_err(failed("sign the authority's certificate"))?.pem();
+        let certificate = params.self_signed(&key).map_err(failed("sign the CA certificate"))?.pem();
         Ok(Self { cluster, issuer: Issuer::new(params, key), certificate })
     }
 
     /// From its files.
     pub fn load(cluster: ClusterId, certificate: String, key: &str) -> Result<Self, Unusable> {
-        let key = KeyPair::from_pem(key).map_err(failed("read the authority's key"))?;
-        let parsed = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|error| {
-            Unusable::Text { what: "the authority's certificate", why: error.to_string() }
-        })?;
+        let key = KeyPair::from_pem(key).map_err(failed("read the CA key"))?;
+        let parsed = CertificateDer::from_pem_slice(certificate.as_bytes())
+            .map_err(|error| Unusable::Text { what: "the CA certificate", why: error.to_string() })?;
         // What it signs would be worth nothing if the certificate were another's.
         let public = key.public_key_raw();
         if !parsed.windows(public.len()).any(|window| window == public) {
-            let why = "it does not belong to the authority's certificate".to_owned();
-            return Err(Unusable::Text { what: "the authority's key", why });
+            let why = "it does not match the CA certificate".to_owned();
+            return Err(Unusable::Text { what: "the CA key", why });
         }
         Ok(Self { cluster, issuer: Issuer::new(authority_params(cluster)?, key), certificate })
     }
@@ -103,7 +102,7 @@ impl CertificateAuthority {
     /// A key that is no uncompressed point of P-256 is refused.
     pub fn sign(&self, node: NodeId, public_key: &[u8], now: Duration) -> Result<String, Unusable> {
         if public_key.len() != PUBLIC_KEY_BYTES || public_key.first() != Some(&4) {
-            let why = format!("{} bytes are no point of P-256", public_key.len());
+            let why = format!("{} bytes are not a P-256 point", public_key.len());
             return Err(Unusable::Text { what: "the node's public key", why });
         }
         let purposes = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
@@ -124,14 +123,13 @@ impl CertificateAuthority {
         let is_a_nodes =
             |name: &&String| name.trim_end_matches('.').to_ascii_lowercase().ends_with(".outlast");
         if let Some(name) = names.iter().find(is_a_nodes) {
-            let why = format!("{name:?} is a name by which nodes know each other");
+            let why = format!("{name:?} is reserved for node identities");
             return Err(Unusable::Text { what: "the names", why });
         }
         let is_no_host =
             |name: &&String| ServerName::try_from(name.strip_prefix("*.").unwrap_or(name)).is_err();
         if let Some(name) = names.iter().find(is_no_host) {
-            let why =
-                format!("{name:?} is neither the name of a host nor an address, without scheme and port");
+            let why = format!("{name:?} must be a host name or an IP address, without scheme or port");
             return Err(Unusable::Text { what: "the names", why });
         }
         let key = new_key()?;
@@ -202,7 +200,7 @@ mod tests {
         assert_eq!(again.certificate_pem(), certificate);
         let other = CertificateAuthority::found(cluster, NOW).unwrap();
         let mixed = CertificateAuthority::load(cluster, certificate, &other.key_pem()).unwrap_err();
-        assert!(mixed.to_string().contains("does not belong"), "{mixed}");
+        assert!(mixed.to_string().contains("does not match"), "{mixed}");
     }
 
     #[test]

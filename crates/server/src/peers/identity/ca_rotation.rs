@@ -41,8 +41,8 @@ pub fn take(files: &Files, made: &str, key: Key, now: Duration) -> Result<NodeRe
     let signed = authority.sign(kept.node, &own.public, now).map_err(|why| no_good(&why))?;
     // It signs in the name of this cluster's authority, which the certificate of another's does not have.
     if !certificate("the new certificate", &signed).is_ok_and(|it| authority.has_signed(&it, &own.public)) {
-        let why = format!("it was not made for cluster {}", kept.cluster);
-        return Err(no_good(&Unusable::Text { what: "the authority", why }));
+        let why = format!("it was not issued for cluster {}", kept.cluster);
+        return Err(no_good(&Unusable::Text { what: "the CA", why }));
     }
     tokens::end_all(files)?;
     files.forget_authority()?;

@@ -98,7 +98,7 @@ impl Files {
         let Some(text) = self.read_file(IDENTITY)? else {
             // Alone it would make anew what is elsewhere; a new cluster would take the place of the authority's key.
             let has_run = self.ran_before()? || self.of_log().read_file(OWNER)?.is_some();
-            let gone = || self.spoilt(IDENTITY, "it is not there, and the node has run in a cluster");
+            let gone = || self.spoilt(IDENTITY, "the file is missing, but the node has run in a cluster");
             return if has_run { Err(gone()) } else { Ok(None) };
         };
         let written: Written =
@@ -108,7 +108,7 @@ impl Files {
         }
         let cluster = ClusterId::parse(&written.cluster);
         Ok(Some(NodeRecord {
-            cluster: cluster.ok_or_else(|| self.spoilt(IDENTITY, "its cluster is none"))?,
+            cluster: cluster.ok_or_else(|| self.spoilt(IDENTITY, "its cluster id is invalid"))?,
             node: NodeId(written.node),
             name: written.name,
             address: written.address,
@@ -119,7 +119,7 @@ impl Files {
 
     /// The same where there has to be an identity.
     pub(super) fn of_a_node(&self) -> Result<NodeRecord, Refusal> {
-        self.read()?.ok_or_else(|| Refusal::new(&codes::NO_IDENTITY, "there is no identity of a node here"))
+        self.read()?.ok_or_else(|| Refusal::new(&codes::NO_IDENTITY, "no node identity found"))
     }
 
     /// The proof that goes with it.
@@ -143,7 +143,7 @@ impl Files {
     /// The same where it is needed.
     pub(super) fn needed_authority(&self, kept: &NodeRecord) -> Result<CertificateAuthority, Refusal> {
         self.authority(kept)?
-            .ok_or_else(|| Refusal::new(&codes::NO_IDENTITY, "the authority's key (ca.key) is not here"))
+            .ok_or_else(|| Refusal::new(&codes::NO_IDENTITY, "the CA key (ca.key) is not on this node"))
     }
 
     /// Keeps the authority's key: before the identity that rests on it.
@@ -215,12 +215,14 @@ impl Files {
         }
         let NodeRecord { node, cluster, .. } = kept;
         let log = self.data_dir.join("log");
-        let mut text =
-            format!("this is node {node} of cluster {cluster}, and {} is gone or another's", log.display());
+        let mut text = format!(
+            "this is node {node} of cluster {cluster}, but {} is missing or belongs to another node",
+            log.display()
+        );
         if self.has_data()? {
             text += &format!(
-                ": log/{OWNER} is missing or says otherwise. Only if it is certain that this log is the one that the \
-                 node ran with last, and that file alone is damaged, copy cluster/{HAS_RUN} over it"
+                ": log/{OWNER} is missing or does not match. If you are certain that the node last ran with \
+                 this WAL and that only that file is damaged, copy cluster/{HAS_RUN} over it"
             );
         }
         Err(Refusal::new(&codes::DATA_GONE, text))
@@ -291,15 +293,15 @@ impl Files {
         };
         let length = file.len().map_err(failed)?;
         if length > FILE_BYTES_MAX {
-            return Err(self.spoilt(name, &format!("it has {length} bytes")));
+            return Err(self.spoilt(name, &format!("the file is too large ({length} bytes)")));
         }
         let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
         file.read_at(&mut bytes, 0).map_err(failed)?;
-        String::from_utf8(bytes).map(Some).map_err(|_| self.spoilt(name, "it is no text"))
+        String::from_utf8(bytes).map(Some).map_err(|_| self.spoilt(name, "the file is not valid UTF-8"))
     }
 
     fn read_needed(&self, name: &str) -> Result<String, Refusal> {
-        self.read_file(name)?.ok_or_else(|| self.spoilt(name, "it is not there"))
+        self.read_file(name)?.ok_or_else(|| self.spoilt(name, "the file is missing"))
     }
 
     /// Replaces a file, durably: after a crash there is the old one or the new one.

@@ -63,7 +63,7 @@ pub async fn join(
             return Ok(kept);
         }
         let text = format!(
-            "it is node {} of cluster {}, and the token is of another cluster",
+            "it is node {} of cluster {}, but the token is for another cluster",
             kept.node, kept.cluster
         );
         return Err(Refusal::new(&codes::IDENTITY_EXISTS, text));
@@ -71,7 +71,7 @@ pub async fn join(
     if files.has_data()? {
         return Err(Refusal::new(
             &codes::JOIN_DATA_EXISTS,
-            "a node has run in this data directory by itself",
+            "the data directory contains data of a standalone node",
         ));
     }
     token.check_time(clock.wall())?;
@@ -117,8 +117,8 @@ fn check_reached(token: &JoinToken, address: &str) -> Result<(), Refusal> {
         return Ok(());
     }
     let text = format!(
-        "the cluster is at {}, and nodes on other machines cannot reach this one at {address}: say where they \
-         do with `--address HOST:PORT`",
+        "the cluster is at {}, and nodes on other machines cannot reach this one at {address}: give a \
+         reachable address with `--address HOST:PORT`",
         token.address
     );
     Err(Refusal::new(&codes::JOIN_REFUSED, text))
@@ -143,7 +143,9 @@ pub(super) async fn ask(
     if let Some((cluster, node)) = only {
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         if !shown.is_some_and(|shown| is_for(shown, cluster, node)) {
-            let text = format!("the token was made by node {node}, and another one answers at {address}");
+            let text = format!(
+                "the token was issued by node {node}, but a different node is listening at {address}"
+            );
             return Err(HandshakeError::Refused(Refusal::new(&codes::PEER_OTHER_NODE, text)));
         }
     }
@@ -174,8 +176,9 @@ fn keep(
     key: NewKey,
     answer: Answer,
 ) -> Result<NodeRecord, Refusal> {
-    let nonsense = |why: String| Refusal::new(&codes::PEER_NONSENSE, format!("the answer is no good: {why}"));
-    let cluster = <[u8; 16]>::try_from(answer.cluster).map_err(|_| nonsense("no cluster".to_owned()))?;
+    let nonsense = |why: String| Refusal::new(&codes::PEER_NONSENSE, format!("invalid response: {why}"));
+    let cluster =
+        <[u8; 16]>::try_from(answer.cluster).map_err(|_| nonsense("invalid cluster id".to_owned()))?;
     let kept = NodeRecord {
         cluster: ClusterId(cluster),
         node: NodeId(answer.node),
@@ -189,7 +192,7 @@ fn keep(
     let identity = identity.map_err(|error| nonsense(error.to_string()))?;
     let authority: Fingerprint = identity.fingerprint();
     if authority != token.fingerprint {
-        return Err(nonsense("it is of another authority than the token".to_owned()));
+        return Err(nonsense("its CA does not match the token".to_owned()));
     }
     files.keep(&kept, &proof)?;
     Ok(kept)
@@ -197,11 +200,12 @@ fn keep(
 
 /// Why a node at an address did not answer what it was asked.
 pub(super) fn refusal(address: &str, trouble: HandshakeError) -> Refusal {
-    let unreachable = |why: String| Refusal::new(&codes::PEER_UNREACHABLE, format!("ask {address}: {why}"));
+    let unreachable =
+        |why: String| Refusal::new(&codes::PEER_UNREACHABLE, format!("request to {address} failed: {why}"));
     match trouble {
         HandshakeError::Refused(refusal) | HandshakeError::RefusedBy(refusal) => refusal,
         HandshakeError::Broken(error) => unreachable(error.to_string()),
-        HandshakeError::Late => unreachable("it did not answer in time".to_owned()),
-        HandshakeError::Spare => unreachable("it has no use for the connection".to_owned()),
+        HandshakeError::Late => unreachable("timed out".to_owned()),
+        HandshakeError::Spare => unreachable("the peer declined the connection".to_owned()),
     }
 }

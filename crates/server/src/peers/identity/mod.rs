@@ -140,7 +140,7 @@ impl Identity {
         name: String,
         proof: &NodeCredentials,
     ) -> Result<Self, Unusable> {
-        let ca = certificate("the authority's certificate", &proof.ca)?;
+        let ca = certificate("the CA certificate", &proof.ca)?;
         let own = certificate("the node's certificate", &proof.certificate)?;
         let key = PrivateKeyDer::from_pem_slice(proof.key.as_bytes())
             .map_err(|error| Unusable::Text { what: "the node's key", why: error.to_string() })?;

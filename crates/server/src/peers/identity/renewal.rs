@@ -63,7 +63,7 @@ impl Renewing {
                 && told_at.is_none_or(|at| at + TELL_EVERY <= now)
             {
                 told_at = Some(now);
-                tracing::warn!(code = why.code.id, %why, "the node's certificate is not signed anew");
+                tracing::warn!(code = why.code.id, %why, "failed to renew the node certificate");
             }
             let has_ended = self.ends() <= self.clock.wall();
             tokio::time::sleep(if has_ended { HURRY } else { LOOK_EVERY }).await;
@@ -92,8 +92,7 @@ impl Renewing {
                 Err(why) => last = why,
             }
         }
-        let text =
-            format!("no node that has the authority's key (ca.key) has signed it; the last said: {last}");
+        let text = format!("no node with the CA key (ca.key) signed it; last error: {last}");
         Err(Refusal::new(&codes::CERTIFICATE_ENDS, text))
     }
 
@@ -132,7 +131,7 @@ impl Renewing {
         };
         let any_node = (self.identity.fingerprint(), None);
         let asking = ask(address, any_node, &request, &self.way, Arc::clone(&self.clock));
-        let late = |_| Refusal::new(&codes::PEER_UNREACHABLE, format!("{address} did not answer in time"));
+        let late = |_| Refusal::new(&codes::PEER_UNREACHABLE, format!("request to {address} timed out"));
         let answer = timeout(ANSWERED_WITHIN, asking).await.map_err(late)?;
         let answer = answer.map_err(|trouble| refusal(address, trouble))?;
         if !answer.code.is_empty() {
@@ -147,14 +146,14 @@ impl Renewing {
         let new = certificate("the new certificate", pem).map_err(|why| nonsense(&why.to_string()))?;
         if !is_for(&new, self.kept.cluster, self.kept.node) || !is_signed(&new, &self.identity.ca, public_key)
         {
-            return Err(nonsense("is not for this node, or not of its authority"));
+            return Err(nonsense("is not for this node, or was not issued by its CA"));
         }
         if end_of(&new) <= Some(self.ends()) && !self.is_of_the_future() {
-            return Err(nonsense("ends no later than the old one"));
+            return Err(nonsense("expires no later than the old one"));
         }
         self.files.keep_certificate(pem)?;
         self.identity.shown.renew(new);
-        tracing::info!(node = self.kept.node.0, "the node has a new certificate");
+        tracing::info!(node = self.kept.node.0, "renewed the node certificate");
         Ok(())
     }
 }

@@ -95,7 +95,7 @@ impl JoinToken {
             })
         };
         parsed().ok_or_else(|| {
-            Refusal::new(&codes::JOIN_TOKEN_INVALID, "this is no join token, or not all of it")
+            Refusal::new(&codes::JOIN_TOKEN_INVALID, "the join token is invalid or incomplete")
         })
     }
 
@@ -116,7 +116,7 @@ fn check_time(expires: u64, now: Duration) -> Result<(), Refusal> {
     }
     let ago = now.as_secs() - expires;
     let text = format!(
-        "the token's time is over since {ago} seconds, by this clock: make a new one, or check the clock"
+        "the token expired {ago} seconds ago by this machine's clock: create a new one, or check the clock"
     );
     Err(Refusal::new(&codes::JOIN_TOKEN_EXPIRED, text))
 }
@@ -167,7 +167,7 @@ pub fn make(
         }
     }
     if live >= TOKENS_MAX {
-        return Err(Refusal::new(&codes::JOIN_REFUSED, format!("{live} tokens are good already")));
+        return Err(Refusal::new(&codes::JOIN_REFUSED, format!("too many active join tokens ({live})")));
     }
     let mut secret = [0; SECRET_BYTES];
     entropy.fill(&mut secret);
@@ -188,7 +188,7 @@ pub(super) fn end_all(files: &Files) -> Result<(), Refusal> {
 pub(super) fn use_up(files: &Files, secret: &[u8], public_key: &[u8], now: Duration) -> Result<(), Refusal> {
     let name = file_of(secret);
     let invalid = |text: &str| Refusal::new(&codes::JOIN_TOKEN_INVALID, text);
-    let mut stored = load(files, &name)?.ok_or_else(|| invalid("no such token was made here"))?;
+    let mut stored = load(files, &name)?.ok_or_else(|| invalid("this node did not issue the token"))?;
     check_time(stored.expires, now)?;
     let key = blake3::hash(public_key).to_hex().to_string();
     match &stored.used_by {

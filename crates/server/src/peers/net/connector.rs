@@ -55,7 +55,7 @@ impl Connector {
         if line.split(' ').nth(1).is_some_and(|status| status.starts_with('2')) {
             return Ok(stream);
         }
-        Err(io::Error::other(format!("proxy {proxy} does not connect to {address}: {line}")))
+        Err(io::Error::other(format!("proxy {proxy} failed to connect to {address}: {line}")))
     }
 }
 
@@ -71,7 +71,7 @@ async fn read_head(stream: &mut TcpStream) -> io::Result<String> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         if head.len() == ANSWER_BYTES_MAX {
-            return Err(io::Error::other("it does not answer as a proxy does"));
+            return Err(io::Error::other("invalid proxy response"));
         }
         head.push(stream.read_u8().await?);
     }

@@ -85,16 +85,16 @@ where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let (node, name) = (greeted.place.peer.node.0, greeted.name.clone());
-    tracing::info!(node, name, "a session with a node has begun");
+    tracing::info!(node, name, "peer session established");
     let why = session::run(greeted, Arc::clone(&shared.hears), shared.settings.silence_max).await;
     match why {
-        session::Why::Closed => tracing::info!(node, name, "a session with a node was closed"),
+        session::Why::Closed => tracing::info!(node, name, "peer session closed"),
         session::Why::Silent(_)
         | session::Why::Stalled(_)
         | session::Why::Ended
         | session::Why::Broken(_)
         | session::Why::Nonsense(_) => {
-            tracing::warn!(code = codes::PEER_LOST.id, node, name, %why, "a session with a node has ended");
+            tracing::warn!(code = codes::PEER_LOST.id, node, name, %why, "peer session lost");
         }
     }
 }
@@ -128,7 +128,7 @@ async fn take_detour(
     let (carrier, stream) = relay::find(shared, node, nodes).await?;
     let greeted = greet(shared, Ok(stream), Dialled { node, is_detour: true }).await.ok()?;
     let (node, carrier) = (node.0, carrier.0);
-    tracing::warn!(code = codes::PEER_DETOUR.id, node, carrier, "a node is reached through another one");
+    tracing::warn!(code = codes::PEER_DETOUR.id, node, carrier, "connected to a peer through a relay node");
     Some(greeted)
 }
 

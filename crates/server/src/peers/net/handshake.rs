@@ -143,7 +143,8 @@ impl Own {
         let oldest = self.agreed.oldest();
         if hello.protocol < oldest || PROTOCOL < hello.protocol_oldest {
             let text = format!(
-                "node {} ({}) speaks the versions {} to {} of the protocol between nodes, node {} ({}) {oldest} to {PROTOCOL}",
+                "node {} ({}) supports peer protocol versions {} to {}, but node {} ({}) supports {oldest} \
+                 to {PROTOCOL}",
                 hello.node,
                 shown(&hello.version),
                 hello.protocol_oldest,
@@ -156,7 +157,8 @@ impl Own {
         if hello.cluster != self.identity.cluster.0 {
             let theirs = <[u8; 16]>::try_from(&hello.cluster[..]).map(|id| ClusterId(id).to_string());
             let theirs = theirs.unwrap_or_else(|_| "none".to_owned());
-            let text = format!("one node is of cluster {}, the other of {theirs}", self.identity.cluster);
+            let text =
+                format!("the nodes belong to different clusters, {} and {theirs}", self.identity.cluster);
             return no(&codes::PEER_OTHER_CLUSTER, text);
         }
         let node = NodeId(hello.node);
@@ -164,30 +166,27 @@ impl Own {
         if !is_for(certificate, self.identity.cluster, node) {
             return no(
                 &codes::PEER_OTHER_NODE,
-                format!("who says to be node {node} has the certificate of another node"),
+                format!("the peer claims to be node {node} but has the certificate of another node"),
             );
         }
         if node == self.identity.node {
             let text = if hello.incarnation == self.incarnation {
-                format!("node {node} has reached itself: the address is its own")
+                format!("node {node} connected to its own address")
             } else {
-                format!("another process says that it is node {node} too")
+                format!("another process also claims to be node {node}")
             };
             return no(&codes::PEER_TWICE, text);
         }
         if wanted.is_some_and(|wanted| wanted != node) {
             let wanted = wanted.unwrap_or_default();
-            return no(
-                &codes::PEER_OTHER_NODE,
-                format!("node {node} answers at the address of node {wanted}"),
-            );
+            return no(&codes::PEER_OTHER_NODE, format!("found node {node} at the address of node {wanted}"));
         }
         if table.is_expelled(node) {
             return no(&codes::PEER_REMOVED, format!("node {node} was removed from the cluster"));
         }
         let peer = Peer { node, incarnation: hello.incarnation };
         if table.is_refused(&peer) {
-            return no(&codes::PEER_TWICE, format!("other nodes have met another process of node {node}"));
+            return no(&codes::PEER_TWICE, format!("other nodes have seen another process of node {node}"));
         }
         match table.incarnation(node) {
             Some(incarnation) if incarnation != hello.incarnation => Err(twice(&peer, incarnation)),

@@ -41,7 +41,7 @@ impl LogThrottle {
         let Some((code, why)) = told(trouble) else { return };
         if self.is_new(About::Node(node), code) {
             let node = node.0;
-            tracing::warn!(code = code.id, node, address, why, "there is no session with a node");
+            tracing::warn!(code = code.id, node, address, why, "cannot establish a peer session");
         }
     }
 
@@ -51,7 +51,7 @@ impl LogThrottle {
         let (HandshakeError::Refused(_) | HandshakeError::RefusedBy(_)) = trouble else { return };
         let Some((code, why)) = told(trouble) else { return };
         if self.is_new(About::Address(from), code) {
-            tracing::warn!(code = code.id, %from, why, "a connection did not become a session");
+            tracing::warn!(code = code.id, %from, why, "peer handshake failed");
         }
     }
 
@@ -80,10 +80,10 @@ fn told(trouble: &HandshakeError) -> Option<(&'static Code, String)> {
         HandshakeError::Spare => None,
         HandshakeError::Refused(refusal) => Some((refusal.code, refusal.text.clone())),
         HandshakeError::RefusedBy(refusal) => {
-            Some((refusal.code, format!("told by the other side: {}", refusal.text)))
+            Some((refusal.code, format!("reported by the peer: {}", refusal.text)))
         }
         HandshakeError::Broken(error) => Some((&codes::PEER_UNREACHABLE, error.to_string())),
-        HandshakeError::Late => Some((&codes::PEER_UNREACHABLE, "it did not answer in time".to_owned())),
+        HandshakeError::Late => Some((&codes::PEER_UNREACHABLE, "timed out".to_owned())),
     }
 }
 

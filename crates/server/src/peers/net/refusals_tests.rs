@@ -242,7 +242,7 @@ fn a_certificate_that_has_expired_is_told_from_a_clock_that_is_behind() {
     let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
     let expired = CertificateError::ExpiredContext { time: at(90_000), not_after: at(86_400) };
     let expired = told(Error::InvalidCertificate(expired));
-    assert!(expired.contains("other side has expired (1970-01-02T00:00:00.000Z)"), "{expired}");
+    assert!(expired.contains("peer's certificate has expired (1970-01-02T00:00:00.000Z)"), "{expired}");
     let early = CertificateError::NotValidYetContext { time: at(1), not_before: at(2) };
     assert!(told(Error::InvalidCertificate(early)).contains("check the clocks"));
     let own = told(Error::AlertReceived(AlertDescription::CertificateExpired));

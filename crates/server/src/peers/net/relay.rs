@@ -84,7 +84,9 @@ pub(super) async fn carry(
         let wanted: Relay = Incoming::new(GREETING_BYTES_MAX).hear(&mut stream).await?;
         let node = NodeId(wanted.node);
         let address = addresses.get(&node).filter(|_| shared.table.straight().contains(&node));
-        let Some(address) = address else { return Ok(Err(format!("node {node} is not heard here either"))) };
+        let Some(address) = address else {
+            return Ok(Err(format!("node {node} is also unreachable from the relay")));
+        };
         io::Result::Ok(shared.way.connect(address).await.map_err(|error| error.to_string()))
     };
     let connected =

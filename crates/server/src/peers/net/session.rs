@@ -38,22 +38,22 @@ const PIECE_BYTES: usize = 2 * LONG_BYTES - 128;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Why {
     /// Nothing was heard for too long.
-    #[error("it said nothing for {0:?}")]
+    #[error("nothing received for {0:?}")]
     Silent(Duration),
     /// It takes nothing.
-    #[error("it took nothing for {0:?}")]
+    #[error("writes blocked for {0:?}")]
     Stalled(Duration),
     /// The other side ended it.
-    #[error("the other side ended the connection")]
+    #[error("the peer closed the connection")]
     Ended,
     /// This side did.
-    #[error("this side ended the connection")]
+    #[error("this node closed the connection")]
     Closed,
     /// The stream broke.
     #[error("{0}")]
     Broken(#[from] io::Error),
     /// A frame cannot be read.
-    #[error("a frame cannot be read: {0}")]
+    #[error("malformed frame: {0}")]
     Nonsense(#[from] prost::DecodeError),
 }
 

@@ -314,10 +314,7 @@ async fn meet(shared: &Shared, stream: TcpStream) -> Result<Met, HandshakeError>
     let (_, connection) = stream.get_ref();
     if connection.alpn_protocol() == Some(tls::JOIN) {
         let joins = shared.joins.clone().ok_or_else(|| {
-            HandshakeError::Refused(Refusal::new(
-                &codes::NO_IDENTITY,
-                "this node does not have the authority's key",
-            ))
+            HandshakeError::Refused(Refusal::new(&codes::NO_IDENTITY, "this node does not have the CA key"))
         });
         return Ok(Met::Joiner(stream, joins?));
     }

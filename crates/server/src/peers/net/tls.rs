@@ -51,10 +51,10 @@ pub(super) fn listening(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Ar
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
         .allow_unauthenticated()
         .build()
-        .map_err(|error| Unusable::Tls { what: "trust the authority", why: error.to_string() })?;
+        .map_err(|error| Unusable::Tls { what: "load the CA certificate", why: error.to_string() })?;
     let mut config = ServerConfig::builder_with_details(provider, Arc::new(Wall(clock)))
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(Unusable::tls("speak TLS 1.3"))?
+        .map_err(Unusable::tls("enable TLS 1.3"))?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(Shows::of(identity)?));
     config.alpn_protocols = vec![SESSION.to_vec(), DETOUR.to_vec(), JOIN.to_vec()];
@@ -70,7 +70,7 @@ pub(super) fn dialling(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Arc
     let verifier = OfCluster { trust, algorithms: algorithms(&provider) };
     let mut config = ClientConfig::builder_with_details(provider, Arc::new(Wall(clock)))
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(Unusable::tls("speak TLS 1.3"))?
+        .map_err(Unusable::tls("enable TLS 1.3"))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(Shows::of(identity)?));
@@ -96,7 +96,7 @@ pub(in crate::peers) fn joining(
     let verifier = OfCluster { trust: Trust::Fingerprint(fingerprint), algorithms: algorithms(&provider) };
     let mut config = ClientConfig::builder_with_details(provider, Arc::new(Wall(clock)))
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(Unusable::tls("speak TLS 1.3"))?
+        .map_err(Unusable::tls("enable TLS 1.3"))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
@@ -152,7 +152,7 @@ impl ResolvesClientCert for Shows {
 
 fn roots(ca: &CertificateDer<'static>) -> Result<RootCertStore, Unusable> {
     let mut roots = RootCertStore::empty();
-    roots.add(ca.clone()).map_err(Unusable::tls("trust the authority"))?;
+    roots.add(ca.clone()).map_err(Unusable::tls("load the CA certificate"))?;
     Ok(roots)
 }
 
@@ -224,7 +224,7 @@ impl ServerCertVerifier for OfCluster {
         _certificate: &CertificateDer<'_>,
         _signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::Error::General("TLS 1.2 is not spoken".to_owned()))
+        Err(rustls::Error::General("TLS 1.2 is not supported".to_owned()))
     }
 
     fn verify_tls13_signature(
@@ -259,7 +259,7 @@ pub(in crate::peers) fn trouble(error: io::Error) -> HandshakeError {
 
 /// The other side showed no certificate.
 pub(super) fn no_certificate() -> Refusal {
-    Refusal::new(&codes::PEER_NOT_TRUSTED, "the other side shows no certificate")
+    Refusal::new(&codes::PEER_NOT_TRUSTED, "the peer presented no certificate")
 }
 
 fn certificate_refused(why: &CertificateError) -> Refusal {
@@ -267,8 +267,8 @@ fn certificate_refused(why: &CertificateError) -> Refusal {
         CertificateError::ExpiredContext { not_after, .. } => {
             let ended = rfc3339::since_1970(Duration::from_secs(not_after.as_secs()));
             let text = format!(
-                "the certificate of the other side has expired ({ended}), by this clock: it has a new one signed as \
-                 soon as it runs and reaches a node with the authority's key (ca.key)"
+                "the peer's certificate has expired ({ended}) by this node's clock: the peer renews it once \
+                 it is running and reaches a node with the CA key (ca.key)"
             );
             Refusal::new(&codes::PEER_CLOCK, text)
         }
@@ -277,12 +277,12 @@ fn certificate_refused(why: &CertificateError) -> Refusal {
         | CertificateError::NotValidYetContext { .. } => Refusal::new(
             &codes::PEER_CLOCK,
             format!(
-                "the certificate of the other side is not good at this time ({why}): check the clocks of both machines"
+                "the peer's certificate is not valid at this time ({why}): check the clocks of both machines"
             ),
         ),
         other => Refusal::new(
             &codes::PEER_NOT_TRUSTED,
-            format!("the certificate of the other side is not of this cluster's authority ({other})"),
+            format!("the peer's certificate was not issued by this cluster's CA ({other})"),
         ),
     }
 }
@@ -291,8 +291,8 @@ fn alerted(alert: AlertDescription) -> Refusal {
     match alert {
         AlertDescription::CertificateExpired => Refusal::new(
             &codes::PEER_CLOCK,
-            "the other side says that this node's certificate (cluster/node.pem) has expired or is not good yet, by \
-             its clock: `outlast status` says when it ends; if that is not soon, check the clocks of both machines",
+            "by the peer's clock, this node's certificate (cluster/node.pem) has expired or is not valid \
+             yet: `outlast status` shows its expiry; if that is not soon, check the clocks of both machines",
         ),
         AlertDescription::UnknownCA
         | AlertDescription::BadCertificate
@@ -301,9 +301,9 @@ fn alerted(alert: AlertDescription) -> Refusal {
         | AlertDescription::CertificateUnknown
         | AlertDescription::CertificateRequired => Refusal::new(
             &codes::PEER_NOT_TRUSTED,
-            format!("the other side does not trust this node's certificate ({alert:?})"),
+            format!("the peer does not trust this node's certificate ({alert:?})"),
         ),
-        other => Refusal::new(&codes::PEER_NONSENSE, format!("the other side ended TLS ({other:?})")),
+        other => Refusal::new(&codes::PEER_NONSENSE, format!("the peer aborted TLS ({other:?})")),
     }
 }
 

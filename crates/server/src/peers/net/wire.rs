@@ -146,7 +146,7 @@ impl Incoming {
     pub(super) fn take(&mut self) -> io::Result<Option<Bytes>> {
         let Some(length) = self.length() else { return Ok(None) };
         if length > self.bytes_max {
-            let text = format!("a message of {length} bytes; {} are allowed", self.bytes_max);
+            let text = format!("a message of {length} bytes exceeds the limit of {}", self.bytes_max);
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         if length > READ_BYTES && self.buffer.len() == LENGTH_BYTES + length {

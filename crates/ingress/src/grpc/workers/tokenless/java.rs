@@ -139,7 +139,7 @@ pub(in crate::grpc::workers) fn speaks(call: &Call) -> bool {
 pub(in crate::grpc::workers) fn told(hub: &Hub, settled: Result<(), Status>) -> Result<(), Status> {
     if let Err(status) = settled {
         let (hub, why) = (hub.name(), status.message());
-        tracing::debug!(hub, why, "a worker in Java is not told that its answer was not taken");
+        tracing::debug!(hub, why, "rejected a Java worker's response without notifying the worker");
     }
     Ok(())
 }

@@ -92,7 +92,7 @@ fn check_whole(answer: &TurnAnswer, bytes: usize) -> Verdict {
     let actions = answer.actions.len();
     if bytes > TURN_BYTES_MAX || actions > TURN_ACTIONS_MAX {
         return Err(too_large(format!(
-            "the turn's answer has {bytes} bytes and {actions} actions; a turn has at most {TURN_BYTES_MAX} \
+            "the turn's response has {bytes} bytes and {actions} actions; the limits are {TURN_BYTES_MAX} \
              bytes and {TURN_ACTIONS_MAX} actions ({})",
             codes::TURN_TOO_LARGE.id
         )));
@@ -160,7 +160,7 @@ type Verdict = Result<(), FailureDetails>;
 /// `Err`: unusable. `Some`: the orchestration fails with this.
 fn check_action(action: &mut Action) -> Result<Option<FailureDetails>, String> {
     let Some(kind) = &mut action.kind else {
-        return Err(format!("action {} is of a kind that this version does not know", action.id));
+        return Err(format!("action {} has an unsupported kind", action.id));
     };
     if let ActionKind::SendEvent(event) = kind
         && let Some(message) = dotnet::message(event)
@@ -191,7 +191,7 @@ fn check_action(action: &mut Action) -> Result<Option<FailureDetails>, String> {
             .and_then(|()| tags(&child.tags))
             .and_then(|()| if child.instance_id.is_empty() { Ok(()) } else { instance(&child.instance_id) }),
         ActionKind::CreateTimer(timer) if timer.fire_at.is_none() => {
-            return Err(format!("timer {} has no time", action.id));
+            return Err(format!("timer {} has no fire time", action.id));
         }
         ActionKind::CreateTimer(_) => Ok(()),
         ActionKind::SendEvent(event) => {
@@ -204,10 +204,10 @@ fn check_action(action: &mut Action) -> Result<Option<FailureDetails>, String> {
         }
         ActionKind::CompleteOrchestration(completion) => return check_completion(completion),
         ActionKind::TerminateOrchestration(terminate) => instance(&terminate.instance_id)
-            .and_then(|()| value("the reason of a termination", terminate.reason.as_deref())),
+            .and_then(|()| value("the termination reason", terminate.reason.as_deref())),
         ActionKind::SendEntityMessage(message) => entity_message(message.kind.as_ref()),
         ActionKind::RewindOrchestration(_) => {
-            Err(not_supported("rewind arrives with a later version of Outlast".to_owned()))
+            Err(not_supported("rewind is not supported as an orchestrator action".to_owned()))
         }
     };
     Ok(verdict.err())
@@ -256,7 +256,7 @@ fn short(what: &str, text: &str) -> Verdict {
         return Err(invalid(format!("{what} must not contain U+10FFFF")));
     }
     if text.len() > NAME_BYTES_MAX {
-        return Err(invalid(format!("{what} has at most {NAME_BYTES_MAX} bytes, not {}", text.len())));
+        return Err(invalid(format!("{what} must have at most {NAME_BYTES_MAX} bytes, not {}", text.len())));
     }
     Ok(())
 }
@@ -266,7 +266,7 @@ fn check_completion(completion: &mut CompleteOrchestration) -> Result<Option<Fai
     match Status::try_from(completion.orchestration_status) {
         Ok(Status::Completed | Status::Failed | Status::Terminated | Status::ContinuedAsNew) => {}
         Ok(Status::Running | Status::Canceled | Status::Pending | Status::Suspended) | Err(_) => {
-            return Err(format!("status {} ends no orchestration", completion.orchestration_status));
+            return Err(format!("status {} is not a terminal status", completion.orchestration_status));
         }
     }
     if let Some(failure) = &mut completion.failure_details {
@@ -298,7 +298,7 @@ fn invalid(message: String) -> FailureDetails {
 
 pub(super) fn name(what: &str, text: &str) -> Verdict {
     if text.is_empty() || text.len() > NAME_BYTES_MAX {
-        return Err(invalid(format!("{what} has 1 to {NAME_BYTES_MAX} bytes, not {}", text.len())));
+        return Err(invalid(format!("{what} must have 1 to {NAME_BYTES_MAX} bytes, not {}", text.len())));
     }
     short(what, text)
 }
@@ -320,7 +320,7 @@ fn note(what: &str, text: Option<&str>) -> Verdict {
 fn bounded(what: &str, text: Option<&str>, max: usize) -> Verdict {
     match text {
         Some(text) if text.len() > max => {
-            Err(too_large(format!("{what} has {} bytes, more than the {max} it may have", text.len())))
+            Err(too_large(format!("{what} has {} bytes, exceeding the limit of {max}", text.len())))
         }
         Some(_) | None => Ok(()),
     }
@@ -330,17 +330,22 @@ fn tags(tags: &BTreeMap<String, String>) -> Verdict {
     tags.iter()
         .try_for_each(|(key, value)| short("a tag's key", key).and_then(|()| short("a tag", value)))?;
     let count = tags.len();
-    if count > TAGS_MAX { Err(invalid(format!("{count} tags, more than {TAGS_MAX}"))) } else { Ok(()) }
+    if count > TAGS_MAX {
+        Err(invalid(format!("{count} tags exceed the limit of {TAGS_MAX}")))
+    } else {
+        Ok(())
+    }
 }
 
 fn instance(id: &str) -> Verdict {
     if EntityId::is_meant(id) {
         let message = format!(
-            "{id:?} is an entity, not an orchestration: it is called, signalled and locked, and hears no events"
+            "{id:?} is an entity, not an orchestration: it can be called, signalled and locked, but cannot \
+             receive events"
         );
         return Err(not_supported(message));
     }
-    InstanceId::parse(id).map(drop).map_err(|error| invalid(format!("{error}, but this is {id:?}")))
+    InstanceId::parse(id).map(drop).map_err(|error| invalid(format!("{error}; got {id:?}")))
 }
 
 #[cfg(test)]

@@ -156,7 +156,7 @@ impl Grant {
 
     fn refuse(&self, item: &Item, code: &Code, reason: String) -> Command {
         let instance = item.token(self.dispatch.0.hub, &self.assignment).instance;
-        tracing::warn!(code = code.id, %instance, reason, "no worker can be given this work item");
+        tracing::warn!(code = code.id, %instance, reason, "work item cannot be delivered to any worker");
         self.dispatch.change(|board| board.nothing(self.assignment.hand_out));
         item.mark_stuck(reason)
     }

@@ -90,6 +90,6 @@ async fn a_node_alone_notes_its_edition_at_the_start_and_refuses_a_later_one() {
     let before = disk.counters().writes;
     let refused = alone().await.expect_err("it does not know that edition");
     assert_eq!(refused.code(), &codes::FORMAT_UNKNOWN);
-    assert!(refused.to_string().contains(&format!("edition {}", EDITION + 1)), "{refused}");
+    assert!(refused.to_string().contains(&format!("cluster version {}", EDITION + 1)), "{refused}");
     assert_eq!(disk.counters().writes, before, "nothing was changed");
 }
