@@ -1,0 +1,70 @@
+//! Types and a typed client for the admin HTTP API under `/api/v1`.
+//!
+//! Each operation is a function that returns a [`Request`]. The caller sends it over any transport and passes
+//! the response body to [`Request::decode`]. Error responses hold a [`ProblemBody`].
+//!
+//! Times are RFC 3339 in UTC. Orchestration payloads are the stored JSON text, unchanged; a payload that is not
+//! JSON appears as a JSON string. Doc comments on the types are the OpenAPI descriptions.
+//!
+//! # Compatibility
+//!
+//! - JSON fields and schema names are never renamed or removed. `serde(rename)` and `schema(as)` pin them.
+//! - Responses ignore unknown fields. A new response field must be optional or have a default.
+//! - Requests reject unknown fields. A new request field must be omitted when it is unset.
+//! - Enums that occur only in responses decode new values as `Unknown`. The other enums are closed.
+
+mod access;
+mod client;
+mod cluster;
+mod entities;
+mod events;
+mod health;
+mod hubs;
+mod instances;
+mod json;
+mod leases;
+mod node;
+mod partitions;
+mod problem;
+mod schedules;
+mod singletons;
+mod specification;
+
+pub use access::*;
+pub use client::{MaybeQueued, Operation, Request, percent_encode};
+pub use cluster::*;
+pub use entities::*;
+pub use events::*;
+pub use health::*;
+pub use hubs::*;
+pub use instances::*;
+pub use leases::*;
+pub use node::*;
+pub use partitions::*;
+pub use problem::*;
+pub use schedules::*;
+pub use singletons::*;
+pub use specification::*;
+
+/// The value of the `schema` field in responses.
+pub const SCHEMA: u32 = 1;
+
+/// Describes every client operation, so that a test can compare them with the server's routes.
+pub fn operations() -> Vec<Operation> {
+    [
+        access::operations(),
+        cluster::operations(),
+        entities::operations(),
+        events::operations(),
+        health::operations(),
+        hubs::operations(),
+        instances::operations(),
+        leases::operations(),
+        node::operations(),
+        partitions::operations(),
+        schedules::operations(),
+        singletons::operations(),
+        specification::operations(),
+    ]
+    .concat()
+}

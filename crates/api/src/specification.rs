@@ -1,0 +1,182 @@
+//! Declarative cluster configuration and the change lock.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::client::operations;
+use crate::json::{whole_number, wire_names};
+use crate::{
+    HubFailBack, HubMode, HubOtherApps, HubOwnership, HubPlacement, HubSurvive, HubWorkerGrant, NodeCapacity,
+};
+
+operations! {
+    /// Plans the changes needed to reach a specification.
+    fn apply_specification() -> ChangePlan = POST "/api/v1/cluster/apply", body: ApplyRequest;
+    /// Breaks the change lock in an emergency.
+    fn break_lock() -> LockBroken = POST "/api/v1/cluster/break-lock", body: BreakLockRequest;
+}
+
+/// The desired state of the cluster. Anything omitted is unchanged.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Specification {
+    /// Whether task hubs and nodes can be changed only by applying a plan.
+    pub locked: Option<bool>,
+    /// Whether the most dangerous operations require two-person approval.
+    #[serde(rename = "second_person")]
+    pub two_person_approval: Option<bool>,
+    /// Task hubs by name.
+    pub hubs: BTreeMap<String, HubSpec>,
+    /// Nodes by name.
+    pub nodes: BTreeMap<String, NodeSpec>,
+}
+
+/// The desired state of a task hub. An existing hub keeps the values that are omitted.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent keys of a file")]
+#[schema(as = WantedHub)]
+pub struct HubSpec {
+    /// Soft-delete the hub.
+    pub deleted: bool,
+    /// Number of partitions, fixed at creation.
+    #[serde(default, deserialize_with = "whole_number")]
+    #[schema(minimum = 1, maximum = 1024)]
+    pub partitions: Option<u32>,
+    /// Execution mode, fixed at creation.
+    pub mode: Option<HubMode>,
+    /// The failure level to survive.
+    pub survive: Option<HubSurvive>,
+    /// Target number of replicas per partition.
+    #[serde(default, deserialize_with = "whole_number")]
+    #[schema(minimum = 1, maximum = 9)]
+    pub replicas: Option<u32>,
+    /// Minimum number of replicas.
+    #[serde(default, deserialize_with = "whole_number")]
+    #[schema(minimum = 1, maximum = 9)]
+    pub replicas_min: Option<u32>,
+    /// Create the hub even if all nodes share one fault domain, or one domain of the level to survive.
+    pub one_domain_is_fine: bool,
+    /// Replaces all placement constraints.
+    pub placement: Option<HubPlacement>,
+    /// Lease policy.
+    pub lease: Option<LeaseSpec>,
+}
+
+/// The desired lease policy. Omitted fields are unchanged.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+#[schema(as = WantedLease)]
+pub struct LeaseSpec {
+    /// The preferred site. Empty clears it.
+    pub preferred: Option<String>,
+    /// Which workers receive work.
+    pub ownership: Option<HubOwnership>,
+    /// How workers of other apps are treated.
+    pub other_apps: Option<HubOtherApps>,
+    /// Placement by activity name: `owner`, `prefer-owner`, `every-site` or `site=NAME`. `*` matches all
+    /// other names.
+    pub activities: BTreeMap<String, String>,
+    /// Automatic failback policy.
+    pub fail_back: Option<HubFailBack>,
+    /// Replaces the list of sites that cannot own the hub.
+    pub drained: Option<Vec<String>>,
+    /// Pause automatic failover until this time (RFC 3339, at most 30 days ahead). Empty ends the pause.
+    pub failover_paused_until: Option<String>,
+    /// Time after which an unresponsive owner site counts as down, from `1s` to `10m`. `0` uses the nodes'
+    /// setting.
+    #[serde(rename = "silence_max")]
+    pub failure_timeout: Option<String>,
+    /// Replaces the list of workers allowed to run activities outside the owner site.
+    pub grants: Option<Vec<HubWorkerGrant>>,
+}
+
+/// The desired state of a node.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = WantedNode)]
+pub struct NodeSpec {
+    /// Whether the node accepts replicas.
+    pub state: Option<NodeSpecState>,
+    /// Replica limit.
+    pub capacity: Option<NodeCapacity>,
+}
+
+/// Whether a node should accept replicas.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = WantedNodeState)]
+pub enum NodeSpecState {
+    /// Accept replicas.
+    #[default]
+    Active,
+    /// Move all replicas away.
+    Draining,
+}
+
+wire_names!(NodeSpecState { Active: "active", Draining: "draining" });
+
+/// Request to plan or apply a specification.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = NewPlan)]
+pub struct ApplyRequest {
+    /// The desired state.
+    pub specification: Specification,
+    /// ID of the plan to apply, from an earlier response. If absent, nothing changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 64)]
+    pub plan: Option<String>,
+}
+
+/// The changes needed to reach a specification.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[schema(as = Planned)]
+pub struct ChangePlan {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Plan ID. It is valid only for these changes and this cluster state.
+    pub plan: String,
+    /// Whether the plan has been applied, by this request or an earlier one.
+    pub applied: bool,
+    /// Changes in execution order. Empty if the cluster matches the specification.
+    pub changes: Vec<PlannedChange>,
+    /// Task hubs that the specification omits. They are unchanged.
+    pub unnamed: Vec<String>,
+}
+
+/// One step of a plan.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct PlannedChange {
+    /// `create-hub`, `delete-hub`, `undelete-hub`, `set-lease-policy`, `set-placement`, `set-replication`,
+    /// `drain-node`, `resume-node`, `set-capacity` or `set-charter` (cluster settings).
+    pub verb: String,
+    /// Name of the task hub or node, or `cluster`.
+    pub on: String,
+    /// The new values.
+    pub detail: String,
+    /// The risk of the step, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub danger: Option<String>,
+}
+
+/// Request to break the change lock.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = Emergency)]
+pub struct BreakLockRequest {
+    /// Recorded in the audit log.
+    #[schema(min_length = 1, max_length = 1000)]
+    pub reason: String,
+}
+
+/// The result of breaking the change lock.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct LockBroken {
+    /// Version of the response format.
+    pub schema: u32,
+    /// False if the cluster was not locked or the lock was already broken.
+    pub changed: bool,
+}
