@@ -18,13 +18,14 @@ use server::node::cluster::{Place, reconciler};
 use server::node::{Node, Platform};
 use server::observe::codes;
 use server::peers::Refusal;
-use server::peers::frame::Frame;
 use server::peers::gateway::Gateway;
 use server::peers::identity::admission::{Admits, Admitted, Asks, Joins};
 use server::peers::identity::files::{Files, NodeRecord};
 use server::peers::identity::renewal::Renewing;
-use server::peers::links::{Carrier, FrameHandler, Lane, Links, Peer};
+use server::peers::net::Connector;
 use server::peers::net::{Connector, Sessions, Settings, Start};
+use server::transport::frame::Frame;
+use server::transport::links::{Carrier, FrameHandler, Lane, Links, Peer};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
@@ -115,7 +116,7 @@ impl Membership {
             listens: listener.local_addr().ok(),
             listener: Some(listener),
             settings: Settings { silence_max: config.peers.silence_max },
-            way: config.peers.way(),
+            way: Connector::new(config.peers.proxy.clone()),
             platform: platform.clone(),
             founds,
         }))

@@ -8,14 +8,18 @@ pub mod config;
 pub mod dispatch;
 pub mod doctor;
 pub mod events;
+pub mod health;
 pub mod hex;
+#[cfg(test)]
+mod layering_tests;
 pub mod lists;
 pub mod node;
 pub mod observe;
 pub mod partition;
 pub mod peers;
-pub mod queued;
 pub mod retention;
 pub mod schedules;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod transport;
+pub mod webhook;

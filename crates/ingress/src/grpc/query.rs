@@ -17,9 +17,9 @@ use outlast_proto::durable_task as proto;
 use server::lists::{self, Detail, Place};
 use server::node::Hub;
 use server::node::access::deed;
+use server::node::queued::QueueRequest;
 use server::observe::codes;
 use server::peers::bulk;
-use server::queued::QueueRequest;
 use tonic::Status;
 
 use super::call::Call;

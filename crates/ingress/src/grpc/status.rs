@@ -6,10 +6,10 @@
 
 use engine::limits::REWIND_BYTES_MAX;
 use engine::partition::effect::Refusal;
-use server::auth::access::AuthError;
 use server::dispatch::Invalid;
 use server::node::HubError;
 use server::node::access::barred;
+use server::node::credentials::AuthError;
 use server::observe::codes;
 use server::partition::messages::Unavailable;
 use tonic::metadata::MetadataValue;

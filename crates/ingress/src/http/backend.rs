@@ -22,9 +22,9 @@ use platform::Clock;
 use server::node::cluster::leases::preflight::Preflight;
 use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::{Layout, VotersOf};
+use server::node::queued::Queued;
 use server::partition::clock::timestamp;
 use server::peers::bulk::Bulk;
-use server::queued::Queued;
 
 use super::entities::{Entity, EntityFilter, EntityPage, HubLocks};
 use super::feed::{Letter, Resend, SubscriptionStatus};

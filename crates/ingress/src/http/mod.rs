@@ -87,10 +87,10 @@ pub use specification::{
 };
 pub use stale_reads::AsOf;
 
-use server::auth::access::AuthError;
 use server::auth::{Action, Principal, Resource, authorize};
 use server::config;
 use server::node::access::{audited, barred, deed};
+use server::node::credentials::AuthError;
 use server::observe::codes;
 use server::observe::metrics::Metrics;
 

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request};
-use server::auth::access::AuthError;
 use server::auth::{Action, Denied, Principal, Resource, authorize};
+use server::node::credentials::AuthError;
 use server::observe::codes;
 
 use super::extract::path_values;

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::{HubView, Lease, Lock};
-use server::observe::{codes, health, rfc3339};
+use server::health;
+use server::observe::{codes, rfc3339};
 use server::partition::messages::Unavailable;
 
 use super::backend::Backend as _;

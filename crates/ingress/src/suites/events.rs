@@ -15,8 +15,8 @@ use http_body_util::BodyExt as _;
 use platform::fault::{SimDisk, SimEntropy};
 use serde_json::{Value, json};
 use server::config::{Loader, Profile};
-use server::events::signature::Secret;
 use server::node::Platform;
+use server::webhook::signature::Secret;
 use tokio::sync::watch;
 
 use crate::auth::ListenerAuth;

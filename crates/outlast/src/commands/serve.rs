@@ -13,6 +13,7 @@ use server::peers::identity::bootstrap::FIRST;
 use server::peers::identity::files::{Files, NodeRecord};
 use server::peers::identity::joining::{self, Wanted};
 use server::peers::identity::tokens::JoinToken;
+use server::peers::net::Connector;
 
 use super::cluster::failed;
 use super::{ask, config};
@@ -132,7 +133,8 @@ impl Join {
             site: config.location.site.clone(),
             witness: config.node.witness,
         };
-        let joined = joining::join(&files, &token, wanted, &config.peers.way(), clock).await;
+        let joined =
+            joining::join(&files, &token, wanted, &Connector::new(config.peers.proxy.clone()), clock).await;
         let kept = match self.address {
             // It may have been a node already, and reached elsewhere.
             Some(address) => joined.and_then(|kept| joining::move_to(&files, &token, kept, &address)),

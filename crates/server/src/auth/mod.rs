@@ -4,7 +4,6 @@
 //! do is the table below; the page `docs/reference/roles.md` shows it by call and route. Not here: keeping
 //! credentials (`engine::catalog`), and looking at a connection's proof (`ingress::auth`).
 
-pub mod access;
 pub mod unauthenticated;
 
 use std::fmt;

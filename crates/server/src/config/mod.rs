@@ -32,10 +32,11 @@ pub use settings::{Profile, SETTINGS, Setting};
 pub use subscriptions::Subscription;
 pub use subscriptions::parse_url as parse_receiver;
 pub use typed::{
-    Color, Config, Events, Format, Grpc, Http, Lease, Log, Loopback, Node, Placement, Runner, Serving,
-    Storage, Tls, Work,
+    Config, Events, Grpc, Http, Lease, Loopback, Node, Placement, Runner, Serving, Storage, Tls, Work,
 };
 pub use value::{Kind, Value};
+
+pub use crate::observe::log_settings::{Color, Format, Log};
 
 /// The reference page's place in the repository.
 pub const REFERENCE_PATH: &str = "docs/reference/configuration.md";

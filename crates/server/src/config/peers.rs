@@ -9,8 +9,6 @@ use std::time::Duration;
 use engine::catalog::is_address;
 use engine::id::NodeId;
 
-use crate::peers::net::Connector;
-
 /// Where nodes listen for each other unless told otherwise.
 const PEERS_PORT: u16 = 4003;
 
@@ -80,11 +78,6 @@ impl Peers {
         single.chain(nowhere).chain(
             moved.map(|wrong| ("peers.moved", format!("{wrong:?} is not ID=HOST:PORT, with a number as ID"))),
         )
-    }
-
-    /// How this node reaches others.
-    pub fn way(&self) -> Connector {
-        Connector::new(self.proxy.clone())
     }
 
     /// Where a node of a cluster listens for others; `own`: the address it has there, `HOST:PORT`.

@@ -11,9 +11,9 @@ use http::Uri;
 
 use super::load::Origin;
 use super::problem::Problem;
-use crate::events::envelope::{self, Format};
-use crate::events::signature::Secret;
 use crate::observe::codes;
+use crate::webhook::envelope::{self, Format};
+use crate::webhook::signature::Secret;
 
 /// Subscriptions of one file: each is a courier for every partition of its hub.
 const SUBSCRIPTIONS_MAX: usize = 16;

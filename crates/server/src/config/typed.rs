@@ -19,6 +19,7 @@ use super::problem::Problem;
 use super::subscriptions::Subscription;
 use super::value::Value;
 use crate::observe::codes;
+use crate::observe::log_settings::{Color, Format, Log};
 
 /// A question or its answer may get lost, and the next one too.
 const RENEWALS_MIN: u32 = 3;
@@ -208,39 +209,6 @@ impl Events {
         let of_hub = self.subscriptions.iter().filter(|known| known.hub == hub);
         of_hub.map(|known| &known.name).chain(&self.retired).any(|name| name == subscription)
     }
-}
-
-/// `[log]`
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Log {
-    /// `log.format`
-    pub format: Format,
-    /// `log.level`
-    pub level: String,
-    /// `log.color`
-    pub color: Color,
-}
-
-/// How log lines look.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Format {
-    /// For people on a terminal, JSON otherwise.
-    Auto,
-    /// For people.
-    Human,
-    /// One JSON object a line.
-    Json,
-}
-
-/// Whether log lines for people have colours.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Color {
-    /// On a terminal, unless `NO_COLOR` is set.
-    Auto,
-    /// Always.
-    Always,
-    /// Never.
-    Never,
 }
 
 /// `[runner]`

@@ -17,6 +17,7 @@ mod matcher;
 mod offer;
 mod options;
 mod other_apps;
+mod owner;
 mod shell;
 mod token;
 mod work_item;
@@ -28,6 +29,7 @@ pub use matcher::{
 pub use offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 pub use options::Options;
 pub use other_apps::{OtherAppWorkers, WorkerAdmission};
+pub use owner::Owner;
 pub use shell::{BACKLOG_BYTES_MAX, Claims, Dispatch, Grant, Measure, Reading, Slots, Worker, WorkerStream};
 pub use token::{Invalid, Task, Token, TokenKey};
 pub use work_item::{Counts, CountsView, Item, Past};

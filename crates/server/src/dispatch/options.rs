@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use engine::id::NodeId;
 
-use crate::peers::work::WORK_BYTES_MAX;
+use crate::transport::frame::WORK_BYTES_MAX;
 
 /// What an operator may set (`work.*` in the configuration).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -70,7 +70,7 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
         Err(error) => (vec![finding_of(&error, &log)], tables::Left::unknown()),
     };
     findings.extend(tables::examine(&glass, &dir, left));
-    findings.extend(tables::examine_alone(&glass, &data.join(crate::queued::FILE)));
+    findings.extend(tables::examine_alone(&glass, &data.join(crate::node::queued::FILE)));
     findings.extend(lineages::read(&*glass, data).err().map(|error| Finding {
         place: lineages::path(data).display().to_string(),
         detail: error.to_string(),

@@ -16,14 +16,15 @@ use engine::partition::feed::{FeedStatus, LifecycleEvent};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-use super::envelope::{self, Origin};
 use super::lease;
-use super::post::{self, Connections, Post};
-use super::sender::{Outcome, Step, Terms, WebhookSender, pause_after};
+use super::sender::{Step, Terms, WebhookSender, pause_after};
 use crate::config::Subscription;
 use crate::node::{Hub, Node, for_each_led_partition, for_each_open_hub};
 use crate::observe::codes;
 use crate::partition::messages::Unavailable;
+use crate::webhook::envelope::{self, Origin};
+use crate::webhook::post::Outcome;
+use crate::webhook::post::{self, Connections, Post};
 
 /// Events read at once. A read and an acknowledgement each take a round trip between nodes, in which nothing is posted.
 const PAGE: usize = 512;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use engine::catalog::{Lease, LeaseCause, news_of_lease};
+use engine::catalog::{Lease, news_of_lease};
 use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
@@ -91,22 +91,5 @@ pub async fn tell_of_refused(hub: Arc<Hub>, lease: Lease, (site, app): (String, 
             }
         }
         tokio::time::sleep(pause_after(attempt)).await;
-    }
-}
-
-/// The word for why a lease moved.
-pub fn cause(cause: i32) -> &'static str {
-    match LeaseCause::try_from(cause) {
-        Ok(LeaseCause::Created) => "created",
-        Ok(LeaseCause::HandOver) => "hand_over",
-        Ok(LeaseCause::TakeOver) => "take_over",
-        Ok(LeaseCause::Release) => "release",
-        Ok(LeaseCause::Failover) => "failover",
-        Ok(LeaseCause::FailBack) => "fail_back",
-        Ok(LeaseCause::GivenUp) => "given_up",
-        Ok(LeaseCause::Expired) => "expired",
-        Ok(LeaseCause::Renewed) => "renewed",
-        // A node of a later version wrote it.
-        Err(_) => "unknown",
     }
 }

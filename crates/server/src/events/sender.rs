@@ -14,6 +14,7 @@ use engine::partition::feed::command::{AcknowledgeFeed, Undelivered};
 use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent};
 
 use crate::partition::mutants;
+use crate::webhook::post::Outcome;
 
 /// Pause after the first failure; it doubles with each further one.
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
@@ -64,17 +65,6 @@ pub enum Step {
     Pause(Duration),
     /// Nothing to do until the feed grows.
     Rest,
-}
-
-/// What a post came to.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
-    /// The receiver has it.
-    Taken,
-    /// The receiver will never take it.
-    Refused(String),
-    /// Nobody knows whether it arrived, or it is to be sent again.
-    Failed(String),
 }
 
 #[derive(Debug)]

@@ -7,8 +7,8 @@ use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
 use tokio::sync::watch;
 
 use super::hub::{Hub, mismatch};
-use crate::events::envelope::Origin;
 use crate::partition::messages::{Query, QueryResult, Unavailable};
+use crate::webhook::envelope::Origin;
 
 impl Hub {
     /// How far a partition's feed is.

@@ -21,22 +21,23 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use super::Member;
 use super::budget::DiskRoom;
 use super::cluster::leases::unknown_writes::{Begun, UnknownWrites};
-use super::payloads;
 use super::request_counts::Counted;
 use crate::dispatch::{Dispatch, Kind, OtherAppWorkers, Worker};
+use crate::node::queued::QueueRequest;
 use crate::observe::codes;
 use crate::observe::metrics::HubMetrics;
 use crate::partition::executor::HubLinks;
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Outcome, Query, QueryResult, Request, Unavailable};
+use crate::partition::payloads;
 use crate::partition::replica::stale_reads::StaleReads;
 use crate::partition::watch::{Until, Watch, Watchers};
 use crate::peers::bulk::Bulk;
 use crate::peers::gateway::Gateway;
 use crate::peers::hold;
 use crate::peers::route::{Answered, Route};
+use crate::peers::served_hub::ServedHub;
 use crate::peers::work::Items;
-use crate::queued::QueueRequest;
 
 /// A task hub that is open on this node.
 #[derive(Debug)]
@@ -47,6 +48,8 @@ pub struct Hub {
     pub(super) partitions: Vec<Member>,
     pub(super) links: Arc<HubLinks>,
     pub(super) admission: Admission,
+    pub(super) served: Arc<ServedHub>,
+    pub(super) unsettled: UnknownWrites,
     pub(super) bulk: Bulk,
     pub(super) gateway: Arc<Gateway>,
     pub(super) disk_room: Arc<DiskRoom>,
@@ -76,6 +79,11 @@ impl Hub {
     /// Its number in the catalog.
     pub fn id(&self) -> HubId {
         self.id
+    }
+
+    /// The parts that the gateway uses.
+    pub fn served(&self) -> &ServedHub {
+        &self.served
     }
 
     /// Its name.
@@ -165,7 +173,7 @@ impl Hub {
 
     /// Writes whose outcome nobody knows, until a receipt has them.
     pub fn unsettled(&self) -> &UnknownWrites {
-        &self.links.unsettled
+        &self.unsettled
     }
 
     /// Room for a worker's filter of so many bytes, for as long as it is held; `None`: other workers have it.
@@ -409,18 +417,12 @@ impl Hub {
 
     /// Connects a worker: its items come from wherever they are, until it drops them.
     pub fn connect(&self, worker: Worker) -> Items {
-        self.gateway.connect(self, worker)
+        self.gateway.connect(&self.served, worker)
     }
 
     /// Those who wait on instances.
     pub fn watchers(&self) -> &Watchers {
         &self.links.watchers
-    }
-
-    /// A partition is led by others than before: who waits for its instances waits there, and reads
-    /// again.
-    pub(crate) fn moved(&self, partition: PartitionId) {
-        self.links.watchers.moved(|instance| instance.partition(self.partitions()) == partition);
     }
 
     /// The way to a partition; `None`: there is no such partition.

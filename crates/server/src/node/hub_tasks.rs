@@ -166,6 +166,7 @@ mod tests {
 
     use super::*;
     use crate::partition::address::Address;
+    use crate::partition::executor::LeadershipListener as _;
     use crate::partition::runner::handle::RunnerHandle;
     use crate::peers::gateway::Gateway;
     use crate::peers::route::Lead;

@@ -19,19 +19,21 @@ use super::cluster::leases::unknown_writes::UnknownWrites;
 use super::hub::{Hub, mismatch};
 use super::layout::{Layout, ReplicasWanted, drained};
 use super::opening::{CATALOG, code_of, place_of};
-use super::{ADMITTED_MAX, Member, Node, StartError, log_writer};
+use super::{ADMITTED_MAX, Member, Node, StartError};
 use crate::dispatch::{self, Dispatch, OtherAppWorkers, TokenKey};
 use crate::observe::codes;
 use crate::partition::core::Halt;
-use crate::partition::executor::{Claimed, HubLinks};
+use crate::partition::executor::HubLinks;
+use crate::partition::log_writer;
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 use crate::partition::watch::Watchers;
 use crate::peers::bulk::Bulk;
-use crate::peers::frame::{CatalogMoved, Kind};
-use crate::peers::links::Lane;
 use crate::peers::route::Route;
+use crate::peers::served_hub::{Claimed, ServedHub};
 use crate::peers::waits::Elsewhere;
+use crate::transport::frame::{CatalogMoved, Kind};
+use crate::transport::links::Lane;
 
 /// The number of a hub's first signing key.
 const FIRST_KEY: u32 = 1;
@@ -480,7 +482,7 @@ impl Node {
         let closed = self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).remove(&view.id);
         let hub = match closed {
             Some(hub) => {
-                self.gateway().reopen_hub(&hub);
+                self.gateway().reopen_hub(hub.served());
                 hub
             }
             None => self.made(view),
@@ -528,7 +530,7 @@ impl Node {
         let elsewhere = Elsewhere::new(view.id, Arc::clone(&routes), Arc::clone(self.gateway()));
         let links = Arc::new(HubLinks {
             dispatch: Dispatch::new(view.id, signing, options, claims, measure),
-            routes,
+            routes: routes.iter().map(|route| Box::new(route.clone()) as _).collect(),
             watchers: Watchers::new(elsewhere),
             metrics,
             feed: self.config.events.feed_of(&view.name),
@@ -536,23 +538,31 @@ impl Node {
             schedules: one_for_each(view.partitions),
             lease: watch::Sender::default(),
             strangers: OtherAppWorkers::default(),
-            unsettled: UnknownWrites::new(self.gateway().me(), self.clock()),
         });
         let member = |route: &Route| Member::new(route.clone(), self.uploads.clone());
+        let served = Arc::new(ServedHub {
+            id: view.id,
+            name: view.name.clone(),
+            links: Arc::clone(&links),
+            routes: Arc::clone(&routes),
+            admission: Admission::new(ADMITTED_MAX),
+        });
         let hub = Arc::new(Hub {
             id: view.id,
             name: view.name.clone(),
             key,
-            partitions: links.routes.iter().map(member).collect(),
-            bulk: Bulk::new(Arc::clone(&links.routes)),
+            partitions: routes.iter().map(member).collect(),
+            bulk: Bulk::new(Arc::clone(&routes)),
             links,
-            admission: Admission::new(ADMITTED_MAX),
+            admission: served.admission.clone(),
+            served: Arc::clone(&served),
+            unsettled: UnknownWrites::new(self.gateway().me(), self.clock()),
             gateway: Arc::clone(self.gateway()),
             disk_room: Arc::clone(&self.disk_room),
             filters_room: Arc::new(tokio::sync::Semaphore::new(super::hub::FILTERS_BYTES_MAX)),
         });
         // Before anything leads: others answer to that at once.
-        self.gateway().serve_hub(Arc::clone(&hub));
+        self.gateway().serve_hub(served);
         hub
     }
 

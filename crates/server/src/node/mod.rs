@@ -2,23 +2,23 @@
 //!
 //! A node owns a data directory, one node log, a few runner threads, the catalog and the partitions
 //! of every task hub. [`hub`] is what clients and workers talk to, [`hubs`] creates, opens and
-//! deletes hubs, [`opening`] brings one partition up, [`budget`] is the memory they share, [`payloads`] and `uploads` take large texts out of commands and bring them, [`log_writer`] and [`store_writer`] are the two
-//! threads that write. Not here: listeners (`ingress`).
+//! deletes hubs, [`opening`] brings one partition up, [`budget`] guards disk space, `uploads` sends large
+//! payloads, and [`store_writer`] writes checkpoints. Not here: listeners (`ingress`).
 
 pub mod access;
 pub mod budget;
 pub mod cluster;
 mod completions;
+pub mod credentials;
 mod feeds;
 pub mod hub;
 mod hub_tasks;
 mod hubs;
 pub mod layout;
 mod locks;
-pub mod log_writer;
 mod member;
 mod opening;
-pub mod payloads;
+pub mod queued;
 mod request_counts;
 mod schedules;
 mod start;
@@ -30,42 +30,39 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use engine::id::{HubId, PartitionId};
 use storage::{GroupKey, GroupLog};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
-use self::budget::{Budget, DiskRoom};
+use self::budget::DiskRoom;
 use self::cluster::node_lease::Leasing;
-use self::cluster::snapshots;
 use self::cluster::{PeerHandler, Place, ReplicaRegistry};
 pub use self::hub::Hub;
 pub use self::hub_tasks::follow_late_changes;
 pub(crate) use self::hub_tasks::{for_each_led_partition, for_each_open_hub};
 pub use self::hubs::{HUB_DEFAULT, HubError};
 use self::layout::Layout;
-use self::log_writer::SharedLog;
 use self::member::Member;
 pub(crate) use self::opening::tables_file;
 pub(crate) use self::start::code_of_system;
 pub use self::start::{Platform, StartError, check_log_is_there, meet_damage, take_replaced};
 use crate::config::Config;
+use crate::node::queued::Queued;
 use crate::observe::metrics::Metrics;
 use crate::partition::address::Delivery;
+use crate::partition::budget::Budget;
+use crate::partition::jobs::{SnapshotJob, StoreJob};
+use crate::partition::log_writer::{self, SharedLog};
 use crate::partition::mailbox::{Admission, Mailbox};
 use crate::partition::replica::backpressure::Backpressure;
 use crate::partition::runner::handle::RunnerHandle;
 use crate::peers::gateway::Gateway;
-use crate::peers::links::FrameHandler;
-use crate::queued::Queued;
+use crate::transport::links::FrameHandler;
 
 /// Requests that may wait inside one hub or the catalog.
 const ADMITTED_MAX: usize = 65_536;
-
-/// How long a call waits for a partition to have a leader.
-pub(crate) const LEADER_WAIT: Duration = Duration::from_secs(15);
 
 /// See the file's header.
 #[derive(Debug)]
@@ -75,8 +72,8 @@ pub struct Node {
     metrics: Arc<Metrics>,
     runners: Vec<RunnerHandle>,
     log: SharedLog,
-    stores: Mailbox<store_writer::Job>,
-    copies: Mailbox<snapshots::Job>,
+    stores: Mailbox<StoreJob>,
+    copies: Mailbox<SnapshotJob>,
     /// Which node this is, its replicas, and what is said to them.
     place: Place,
     seats: ReplicaRegistry,
@@ -209,8 +206,8 @@ impl Node {
         }
         self.catalog.release().await;
         self.place.gateway.close();
-        self.stores.send(store_writer::Job::Stop);
-        self.copies.send(snapshots::Job::Stop);
+        self.stores.send(StoreJob::Stop);
+        self.copies.send(SnapshotJob::Stop);
         let (done, closed) = mpsc::sync_channel(1);
         self.log.send(log_writer::Job::Close { done });
         self.runners.iter().for_each(|runner| runner.post(Delivery::Stop));

@@ -16,14 +16,15 @@ use replication::{Group, ReplicaId};
 use storage::GroupKey;
 
 use super::cluster::Broken;
-use super::{Hub, HubError, Member, Node, StartError, store_writer};
-use crate::node::cluster::node_lease::Serving;
+use super::{Hub, HubError, Member, Node, StartError};
 use crate::observe::codes;
 use crate::partition::address::Address;
 use crate::partition::core::{Halt, Partition, Parts, Tuning};
 use crate::partition::executor::{EffectExecutor, HubLinks};
+use crate::partition::jobs::StoreJob;
 use crate::partition::machine::Machine;
 use crate::partition::replica::ReplicaHandle;
+use crate::partition::serving::Serving;
 use crate::peers::route::Lead;
 
 /// The lineage of everything that never lost data.
@@ -183,7 +184,7 @@ impl Node {
         let open = || storage::tables::snapshot::open(Arc::clone(&disk), &path, compacted, options.clone());
         let tables = Arc::new(super::threads::apart(open)?);
         let config = self.group_config(key, seated);
-        self.stores.send(store_writer::Job::Opened(Arc::downgrade(&tables)));
+        self.stores.send(StoreJob::Opened(Arc::downgrade(&tables)));
         let applied = tables.applied()?;
         let applied = replication::LogId { term: applied.term, index: applied.index };
         let log = recovered().remove(&key);
@@ -229,7 +230,7 @@ impl Node {
             riding_vouch: false,
             riding_number: 0,
             written: 0,
-            lead,
+            lead: Box::new(lead),
             follow: Arc::clone(&self.hearing.moved),
         };
         address.adopt(core, outside);

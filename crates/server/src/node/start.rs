@@ -17,7 +17,7 @@ use super::HubError;
 use crate::observe::codes::{self, Code};
 use crate::partition::core::Halt;
 use crate::partition::messages::Unavailable;
-use crate::peers::edition::Agreed;
+use crate::transport::edition::Agreed;
 
 /// The outside world of a node.
 #[derive(Debug, Clone)]

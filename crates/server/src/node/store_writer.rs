@@ -5,7 +5,7 @@
 //! it. Between checkpoints it looks for rot (`cluster::scrubber`). Not here: when a checkpoint is due
 //! (`partition::core`).
 
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use platform::Clock;
@@ -13,37 +13,17 @@ use storage::tables::{Batch, Durability, Tables};
 
 use super::cluster::scrubber::Scrubber;
 use crate::observe::metrics::LogMetrics;
-use crate::partition::address::Address;
 use crate::partition::core::Halt;
+use crate::partition::jobs::StoreJob;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
-
-/// Something for the store thread.
-#[derive(Debug)]
-pub enum Job {
-    /// A checkpoint of one partition; its owner hears `Stored { upto }`.
-    Store {
-        /// Whom to tell.
-        owner: Address,
-        /// Where.
-        tables: Arc<Tables>,
-        /// What.
-        batch: Batch,
-        /// The last entry in it.
-        upto: u64,
-    },
-    /// These are open from now on.
-    Opened(Weak<Tables>),
-    /// End.
-    Stop,
-}
 
 /// After once to twice this without use a file gives back its memory.
 const REST_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until told to stop.
 pub(super) fn run(
-    mailbox: &Mailbox<Job>,
+    mailbox: &Mailbox<StoreJob>,
     metrics: &LogMetrics,
     mut scrubber: Scrubber,
     (clock, calm): (&dyn Clock, fn()),
@@ -62,7 +42,7 @@ pub(super) fn run(
         }
         for job in jobs.drain(..) {
             match job {
-                Job::Store { owner, tables, batch, upto } => {
+                StoreJob::Store { owner, tables, batch, upto } => {
                     let (rows, bytes) = size(&batch);
                     let event = match tables.store(batch, Durability::Checkpoint) {
                         Ok(()) => {
@@ -82,8 +62,8 @@ pub(super) fn run(
                     };
                     owner.send(event);
                 }
-                Job::Opened(tables) => open.push(tables),
-                Job::Stop => return,
+                StoreJob::Opened(tables) => open.push(tables),
+                StoreJob::Stop => return,
             }
         }
     }

@@ -10,8 +10,9 @@ use storage::log::Wal;
 
 use super::cluster::scrubber::Scrubber;
 use super::cluster::snapshots::SnapshotTransfers;
-use super::{Node, log_writer, store_writer};
+use super::{Node, store_writer};
 use crate::partition::address::Address;
+use crate::partition::log_writer;
 use crate::partition::runner::Runner;
 use crate::partition::runner::handle::{RunnerHandle, or_abort};
 

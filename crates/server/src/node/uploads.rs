@@ -13,9 +13,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::Member;
 use super::hub::mismatch;
-use super::payloads::{Apart, Payload};
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Outcome, Request, Unavailable};
+use crate::partition::payloads::{Apart, Payload};
 use crate::peers::hold;
 use crate::peers::route::Answered;
 
@@ -135,7 +135,7 @@ async fn store(member: &Member, admission: &Admission, part: StorePayload) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::payloads::take_out;
+    use crate::partition::payloads::take_out;
     use engine::partition::command::RaiseEvent;
 
     #[test]

@@ -22,7 +22,7 @@ use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
 
-use crate::config::{Color, Format, Log};
+use super::log_settings::{Color, Format, Log};
 use crate::observe::floods::Floods;
 use crate::observe::relay::Relay;
 use crate::observe::rfc3339;

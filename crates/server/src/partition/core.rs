@@ -21,14 +21,14 @@ use super::leader::Leader;
 use super::machine::Machine;
 use super::messages::{Event, LogOutput, Outputs, Perform, Settled, Ticket, Unavailable};
 use super::overlay::Overlay;
-use super::owner::Owner;
 use super::proposing::joins;
 use super::replica::backpressure::Waiting;
 use super::replica::committing::Committing;
 use super::replica::timeline::Timeline;
 pub use super::replica::tuning::Tuning;
 use super::replica::{MembersWanted, freshness::Freshness};
-use crate::node::budget::Share;
+use crate::dispatch::Owner;
+use crate::partition::budget::Share;
 
 /// See the file's header.
 #[derive(Debug)]

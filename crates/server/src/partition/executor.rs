@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use engine::catalog::Lease;
-use engine::id::PartitionId;
+use engine::id::{Epoch, NodeId, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::command::{AcknowledgeMessages, Command, ReceiveMessages};
 use engine::partition::effect::Growth;
@@ -22,39 +22,28 @@ use super::mailbox::Mailbox;
 use super::messages::{Event, LogOutput, Perform, Request, StoreOutput};
 use super::replica::{MembersWanted, ReplicaHandle};
 use super::watch::Watchers;
-use crate::dispatch::{Claims, Dispatch, Grant, Offer, OtherAppWorkers, Work, WorkerCoverage};
-use crate::node::cluster::leases::unknown_writes::UnknownWrites;
-use crate::node::cluster::snapshots;
-use crate::node::log_writer::{self, SharedLog};
-use crate::node::store_writer;
+use crate::dispatch::{Dispatch, Grant, Offer, OtherAppWorkers, Work, WorkerCoverage};
 use crate::observe::codes;
 use crate::observe::metrics::{HubMetrics, Metrics};
-use crate::peers::route::{Lead, Route};
+use crate::partition::jobs::{OutgoingSnapshot, SnapshotJob, StoreJob};
+use crate::partition::log_writer::{self, SharedLog};
 
-/// How dispatch reaches the partitions of its hub.
-#[derive(Debug)]
-pub struct Claimed(pub Arc<[Route]>);
-
-fn route(routes: &[Route], partition: PartitionId) -> Option<&Route> {
-    routes.get(usize::try_from(partition.0).ok()?)
+/// The route to a partition's leader, as far as a replica needs it.
+pub trait PartitionRoute: Send + Sync + std::fmt::Debug {
+    /// The leader's node, if that is another node.
+    fn is_at(&self) -> Option<NodeId>;
+    /// Sends a request without waiting for a reply. It may be lost.
+    fn tell(&self, request: Request);
+    /// Records that the local replica has halted.
+    fn halted_here(&self, why: &Halt);
 }
 
-impl Claims for Claimed {
-    fn claim(&self, partition: PartitionId, work: Work, grant: Grant) {
-        let mut grant = Some(grant);
-        let claim = |address: &Address| {
-            if let Some(grant) = grant.take() {
-                address.claim(work, grant);
-            }
-        };
-        route(&self.0, partition).and_then(|route| route.at_home(claim));
-        // Not led here any more: the board is about to be told.
-        grant.into_iter().for_each(Grant::nothing);
-    }
-
-    fn refill(&self, partition: PartitionId) {
-        route(&self.0, partition).and_then(|route| route.at_home(|address| address.send(Event::Refill)));
-    }
+/// Notified when a replica gains or loses active leadership.
+pub trait LeadershipListener: Send + std::fmt::Debug {
+    /// The replica now leads in `epoch`.
+    fn begins(&self, epoch: Epoch);
+    /// The replica no longer leads.
+    fn ended(&self);
 }
 
 /// What the partitions of a task hub share; the catalog has none.
@@ -63,7 +52,7 @@ pub struct HubLinks {
     /// Who gets which work item.
     pub dispatch: Dispatch,
     /// The ways to the hub's partitions.
-    pub routes: Arc<[Route]>,
+    pub routes: Vec<Box<dyn PartitionRoute>>,
     /// Those who wait on instances.
     pub watchers: Watchers,
     /// What is counted.
@@ -78,11 +67,13 @@ pub struct HubLinks {
     pub lease: watch::Sender<Option<Lease>>,
     /// Workers that were sent away.
     pub strangers: OtherAppWorkers,
-    /// Writes whose outcome nobody knows.
-    pub unsettled: UnknownWrites,
 }
 
 impl HubLinks {
+    fn route(&self, partition: PartitionId) -> Option<&dyn PartitionRoute> {
+        self.routes.get(usize::try_from(partition.0).ok()?).map(Box::as_ref)
+    }
+
     pub(crate) fn schedule_moves(&self, partition: PartitionId) -> Option<&ScheduleMoves> {
         self.schedules.get(usize::try_from(partition.0).ok()?)
     }
@@ -103,7 +94,7 @@ pub struct EffectExecutor {
     /// Which replica of it, and how others are reached.
     pub seat: Arc<ReplicaHandle>,
     /// The thread that carries rows.
-    pub copies: Mailbox<snapshots::Job>,
+    pub copies: Mailbox<SnapshotJob>,
     /// Where this partition is reached.
     pub address: Address,
     /// The hub's shared parts.
@@ -111,7 +102,7 @@ pub struct EffectExecutor {
     /// The node log.
     pub log: SharedLog,
     /// The store thread.
-    pub stores: Mailbox<store_writer::Job>,
+    pub stores: Mailbox<StoreJob>,
     /// Counters.
     pub metrics: Arc<Metrics>,
     /// Records nobody waits for, until one comes along that somebody does.
@@ -123,7 +114,7 @@ pub struct EffectExecutor {
     /// See `riding_number`.
     pub written: u64,
     /// Says when this partition leads.
-    pub lead: Lead,
+    pub lead: Box<dyn LeadershipListener>,
     /// Has the node look at the catalog, and tell its replicas who should take part.
     pub follow: Arc<Notify>,
 }
@@ -175,7 +166,7 @@ impl EffectExecutor {
     }
 
     pub(super) fn store(&self, partition: &Partition, store: StoreOutput) {
-        self.stores.send(store_writer::Job::Store {
+        self.stores.send(StoreJob::Store {
             owner: self.address.clone(),
             tables: partition.tables(),
             batch: store.batch,
@@ -195,14 +186,14 @@ impl EffectExecutor {
             };
             match rows.map(|rows| (members(&rows), rows)) {
                 Ok((Some(members), rows)) => {
-                    let send = snapshots::Send { seat: Arc::clone(&self.seat), to, rows, members };
-                    self.copies.send(snapshots::Job::Send(Box::new(send)));
+                    let send = OutgoingSnapshot { seat: Arc::clone(&self.seat), to, rows, members };
+                    self.copies.send(SnapshotJob::Send(Box::new(send)));
                 }
                 // The tables are older than the log: the partition learns of that itself.
                 Ok((None, _)) => self.seat.end_carrying(to),
                 Err(why) => {
                     let (seat, members) = (Arc::clone(&self.seat), partition.group().members().clone());
-                    self.copies.send(snapshots::Job::Failed { seat, to, members, why: Box::new(why) });
+                    self.copies.send(SnapshotJob::Failed { seat, to, members, why: Box::new(why) });
                 }
             }
         }
@@ -217,7 +208,7 @@ impl EffectExecutor {
             }
             return;
         };
-        self.stores.send(store_writer::Job::Opened(Arc::downgrade(&partition.tables())));
+        self.stores.send(StoreJob::Opened(Arc::downgrade(&partition.tables())));
         self.seat.holds(&partition.tables());
         if let Err(error) = storage::tables::snapshot::adopt(self.seat.disk.as_ref(), &self.seat.path) {
             return self.address.send(Event::Failed { why: error.to_string() });
@@ -300,7 +291,7 @@ impl EffectExecutor {
         if let Some(hub) = hub {
             hub.dispatch.reset(self.partition);
             // Or it is said when the next leader is heard.
-            if route(&hub.routes, self.partition).is_some_and(|route| route.is_at().is_some()) {
+            if hub.route(self.partition).is_some_and(|route| route.is_at().is_some()) {
                 hub.dispatch.led_elsewhere(self.partition);
             }
             let count = u32::try_from(hub.routes.len()).unwrap_or(u32::MAX);
@@ -346,7 +337,7 @@ impl EffectExecutor {
 
     /// Wherever it is led; what gets lost is sent again.
     fn tell(&self, hub: &HubLinks, to: PartitionId, command: Command) {
-        if let Some(route) = route(&hub.routes, to) {
+        if let Some(route) = hub.route(to) {
             route.tell(Request::Partition(command));
         }
     }

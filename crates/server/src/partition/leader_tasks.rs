@@ -15,8 +15,8 @@ use super::core::{Halt, Partition};
 use super::leader::AwaitingCommit;
 use super::messages::{Outputs, Perform, Request};
 use super::mutants;
-use super::owner::Owner;
-use crate::node::payloads::part_of;
+use crate::dispatch::Owner;
+use crate::partition::payloads::part_of;
 
 /// Children that one entry rewinds: a small message writes a whole history again.
 const REWINDS_MAX: usize = 8;

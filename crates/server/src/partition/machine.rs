@@ -15,7 +15,7 @@ use engine::{catalog, partition};
 use prost::Message as _;
 
 use super::messages::Request;
-use super::owner::Owner;
+use crate::dispatch::Owner;
 
 /// See the file's header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -17,7 +17,8 @@ use engine::partition::effect::{Durability, Growth, Reply};
 use engine::time::Timestamp;
 use engine::{catalog, partition};
 
-use super::{core::Halt, owner::Owner, replica::MembersWanted};
+use super::{core::Halt, replica::MembersWanted};
+use crate::dispatch::Owner;
 use crate::dispatch::{Ended, Work};
 
 /// Whom to answer; the shell that feeds the core knows what it stands for.

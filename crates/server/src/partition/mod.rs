@@ -10,22 +10,27 @@
 
 pub mod address;
 mod answers;
+pub mod budget;
 pub mod clock;
 pub mod core;
 pub mod executor;
+pub mod jobs;
 mod leader;
 mod leader_tasks;
 mod loading;
+pub mod log_writer;
 pub mod machine;
 pub mod mailbox;
 pub mod messages;
 pub mod mutants;
 pub mod overlay;
 pub mod owner;
+pub mod payloads;
 mod proposing;
 mod reads;
 pub mod replica;
 pub mod runner;
+pub mod serving;
 mod storing;
 #[cfg(test)]
 mod tests;

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use engine::id::NodeId;
 use tokio::sync::Notify;
 
-use super::frame::Kind;
-use super::links::{Lane, Links};
-use super::net::wire::FRAME_BYTES_MAX;
 use crate::observe::codes;
+use crate::transport::frame::FRAME_BYTES_MAX;
+use crate::transport::frame::Kind;
+use crate::transport::links::{Lane, Links};
 
 /// Frames kept for one node, and their bytes. The session with a node that is so far behind is ended: both make up
 /// for all that was lost with a session, and for nothing else.
@@ -141,8 +141,8 @@ impl SendBacklog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::frame::{Frame, Work, WorkerGone};
-    use crate::peers::links::Carrier;
+    use crate::transport::frame::{Frame, Work, WorkerGone};
+    use crate::transport::links::Carrier;
 
     /// Takes so many frames more; and whether it was cut.
     #[derive(Debug, Default)]

@@ -10,11 +10,11 @@ use engine::partition::effect::{Refusal, Reply};
 
 use super::backlog::SendBacklog;
 use super::calls;
-use super::frame::{Call, Kind, Told};
-use super::net::wire::FRAME_BYTES_MAX;
 use crate::dispatch::{Dispatch, Token};
 use crate::partition::address::Tells;
 use crate::partition::messages::{Outcome, Query, QueryResult, Unavailable};
+use crate::transport::frame::FRAME_BYTES_MAX;
+use crate::transport::frame::{Call, Kind, Told};
 
 /// What may be told of one call, with room for what goes around it.
 const TOLD_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
@@ -127,8 +127,8 @@ mod tests {
     use engine::partition::view::{HistoryPage, RecordedEvent};
 
     use super::*;
-    use crate::peers::frame::Frame;
-    use crate::peers::links::{Carrier, Lane, Links};
+    use crate::transport::frame::Frame;
+    use crate::transport::links::{Carrier, Lane, Links};
 
     /// A session that takes nothing.
     #[derive(Debug)]

@@ -17,23 +17,23 @@ use super::backlog::SendBacklog;
 use super::caller::Caller;
 use super::calls::{self, Malformed};
 use super::downloads::Downloads;
-use super::frame::{Call, Frame, GivenBack, Kind, Leads};
-use super::links::{FrameHandler, Links, Peer};
 use super::pending_calls::{Called, PendingCalls};
 use super::request_ids::RequestIds;
 use super::route::Route;
 use super::routing::{Key, Rank, Routing};
+use super::served_hub::ServedHub;
 use super::work::{Items, WorkerRegistry, given_back, hubs_of};
 use crate::auth::{Action, Principal, Resource, authorize};
 use crate::dispatch::{Dispatch, Token, Worker};
-use crate::node::Hub;
-use crate::node::cluster::node_lease::Serving;
 use crate::observe::codes;
 use crate::partition::address::{Address, Waiting};
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Event, Unavailable};
+use crate::partition::serving::Serving;
 use crate::partition::watch::Until;
-use crate::peers::edition::Agreed;
+use crate::transport::edition::Agreed;
+use crate::transport::frame::{Call, Frame, GivenBack, Kind, Leads};
+use crate::transport::links::{FrameHandler, Links, Peer};
 
 /// See the file's header.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ pub struct Gateway {
 #[derive(Debug, Default)]
 struct Served {
     catalog: Option<(Route, Admission)>,
-    hubs: BTreeMap<HubId, Arc<Hub>>,
+    hubs: BTreeMap<HubId, Arc<ServedHub>>,
 }
 
 /// What a call is about.
@@ -188,12 +188,12 @@ impl Gateway {
     }
 
     /// Others may ask a hub's partitions through this node.
-    pub(crate) fn serve_hub(&self, hub: Arc<Hub>) {
-        self.served.write().unwrap_or_else(PoisonError::into_inner).hubs.insert(hub.id(), hub);
+    pub(crate) fn serve_hub(&self, hub: Arc<ServedHub>) {
+        self.served.write().unwrap_or_else(PoisonError::into_inner).hubs.insert(hub.id, hub);
     }
 
     /// A hub that was closed takes workers again, those of other nodes too.
-    pub fn reopen_hub(&self, hub: &Hub) {
+    pub fn reopen_hub(&self, hub: &ServedHub) {
         hub.dispatch().reopen();
         self.desk.reopened(hub, &self.post);
     }
@@ -215,7 +215,7 @@ impl Gateway {
     }
 
     /// A hub that is open or closed here, but not gone.
-    pub(crate) fn hub(&self, hub: HubId) -> Option<Arc<Hub>> {
+    pub(crate) fn hub(&self, hub: HubId) -> Option<Arc<ServedHub>> {
         self.served.read().unwrap_or_else(PoisonError::into_inner).hubs.get(&hub).cloned()
     }
 
@@ -235,7 +235,7 @@ impl Gateway {
     }
 
     /// Connects a worker of a hub, wherever its partitions are led.
-    pub(crate) fn connect(self: &Arc<Self>, hub: &Hub, worker: Worker) -> Items {
+    pub(crate) fn connect(self: &Arc<Self>, hub: &ServedHub, worker: Worker) -> Items {
         Items::connect(self, hub, worker)
     }
 
@@ -326,7 +326,7 @@ impl Gateway {
         let hub = self.hub(hub)?;
         let route = hub.route(partition)?;
         let dispatch = Some(hub.dispatch().clone());
-        Some(Target { route, admission: hub.admission().clone(), dispatch })
+        Some(Target { route, admission: hub.admission.clone(), dispatch })
     }
 
     /// Hears a frame's edition. Until that is noted here, nothing is taken that could get into the log or the tables.
@@ -395,7 +395,7 @@ impl Gateway {
         self.asking.lost(node);
         self.desk.lost(node);
         let served = self.served.read().unwrap_or_else(PoisonError::into_inner);
-        let hubs: Vec<Arc<Hub>> = served.hubs.values().cloned().collect();
+        let hubs: Vec<Arc<ServedHub>> = served.hubs.values().cloned().collect();
         drop(served);
         hubs.iter().for_each(|hub| hub.watchers().lost(node));
         self.moved(&led);
@@ -412,13 +412,13 @@ impl Gateway {
         }
     }
 
-    fn with_hub(&self, hub: u32, then: impl FnOnce(&Hub)) {
+    fn with_hub(&self, hub: u32, then: impl FnOnce(&ServedHub)) {
         if let Some(hub) = self.hub(HubId(hub)) {
             then(&hub);
         }
     }
 
-    fn with_instance(&self, hub: u32, instance: &str, then: impl FnOnce(&Hub, &InstanceId)) {
+    fn with_instance(&self, hub: u32, instance: &str, then: impl FnOnce(&ServedHub, &InstanceId)) {
         if let Ok(instance) = InstanceId::parse(instance) {
             self.with_hub(hub, |hub| then(hub, &instance));
         }
@@ -470,15 +470,15 @@ impl FrameHandler for Gateway {
             }),
             Some(Kind::Watch(watch)) => {
                 let until = if watch.until_ended { Until::Ended } else { Until::Changed };
-                let watched = |hub: &Hub, id: &InstanceId| hub.watchers().watch_from(from, id, until);
+                let watched = |hub: &ServedHub, id: &InstanceId| hub.watchers().watch_from(from, id, until);
                 self.with_instance(watch.hub, &watch.instance, watched);
             }
             Some(Kind::Unwatch(watch)) => {
-                let unwatched = |hub: &Hub, id: &InstanceId| hub.watchers().unwatch_from(from, id);
+                let unwatched = |hub: &ServedHub, id: &InstanceId| hub.watchers().unwatch_from(from, id);
                 self.with_instance(watch.hub, &watch.instance, unwatched);
             }
             Some(Kind::Changed(changed)) => {
-                let woken = |hub: &Hub, id: &InstanceId| hub.watchers().wake(id, changed.ended);
+                let woken = |hub: &ServedHub, id: &InstanceId| hub.watchers().wake(id, changed.ended);
                 self.with_instance(changed.hub, &changed.instance, woken);
             }
             Some(

@@ -8,8 +8,8 @@ use std::time::Duration;
 use engine::limits::CALL_WINDOW_SECONDS;
 use tokio::time::Instant;
 
-use crate::node::LEADER_WAIT;
-
+/// How long a call waits for a partition to have a leader.
+pub(crate) const LEADER_WAIT: Duration = Duration::from_secs(15);
 /// A call that is sent again has to arrive while its first time is remembered.
 const REPEAT_MAX: Duration = Duration::from_secs(CALL_WINDOW_SECONDS * 3 / 4);
 /// So long before its deadline a caller is told whether anything was changed, which the deadline would leave open.

@@ -1,11 +1,10 @@
 //! Other nodes of the cluster: what is said to them, and by which way.
 //!
-//! - [`frame`]: what two nodes say to each other · [`calls`]: what calls among it hold
-//! - [`links`]: how the rest of the server sends and hears it · [`net`]: carries it over TCP
+//! - [`net`]: carries `transport` frames over TCP · [`calls`]: encodes requests and replies
 //! - [`identity`]: how a node proves who it is
 //! - [`gateway`]: hears other nodes and makes what they say calls of local partitions · `caller`: answers them
 //! - [`route`]: the way to a partition wherever it is led, as [`routing`] knows · `hold`: for how long
-//! - `downloads`, [`bulk`]: large answers and long lists take turns on that way · [`edition`]: what all nodes know
+//! - `downloads`, [`bulk`]: large answers and long lists take turns on that way
 //! - [`work`]: workers that take work of other nodes · `waits`: those who wait there
 //!
 //! A frame may be lost with its session, never doubled or reordered within one: whoever needs an answer
@@ -16,19 +15,17 @@ pub mod bulk;
 mod caller;
 pub mod calls;
 mod downloads;
-pub mod edition;
-pub mod frame;
 pub mod gateway;
 pub mod hold;
 pub mod identity;
 mod limiter;
-pub mod links;
 pub mod net;
 mod pending_calls;
 mod refusal;
 mod request_ids;
 pub mod route;
 pub mod routing;
+pub mod served_hub;
 pub(crate) mod waits;
 pub mod work;
 

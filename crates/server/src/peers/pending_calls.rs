@@ -13,7 +13,7 @@ use platform::entropy::Entropy;
 use tokio::sync::oneshot;
 
 use super::backlog::SendBacklog;
-use super::frame::{Call, Kind, Told};
+use crate::transport::frame::{Call, Kind, Told};
 
 /// See the file's header. Numbers of calls are never used again within a process.
 #[derive(Debug, Default)]

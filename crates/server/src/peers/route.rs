@@ -16,16 +16,18 @@ use tokio::time::Instant;
 
 use super::calls::{self, Malformed};
 use super::gateway::Gateway;
+use super::hold;
 use super::request_ids::{RequestIds, is_sent_again};
 use super::routing::{Key, Leading, Rank};
-use super::{frame, hold};
 use crate::dispatch::{Dispatch, Token};
-use crate::node::LEADER_WAIT;
 use crate::observe::codes;
 use crate::partition::address::{Address, Waiting};
 use crate::partition::core::Halt;
+use crate::partition::executor::LeadershipListener;
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Event, Outcome, Query, QueryResult, Request, Unavailable};
+use crate::peers::hold::LEADER_WAIT;
+use crate::transport::frame;
 
 /// A lost leader is missed after two seconds at most, and then another is elected.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
@@ -490,16 +492,16 @@ impl Lead {
         *gateway.here().entry(key).or_default() += 1;
         Self { key, address, gateway, rank: Cell::new(None) }
     }
+}
 
-    /// It leads, and has begun to.
-    pub fn begins(&self, epoch: Epoch) {
+impl LeadershipListener for Lead {
+    fn begins(&self, epoch: Epoch) {
         let rank = Rank::from(epoch);
         self.rank.set(Some(rank));
         self.gateway.begins(self.key, rank, &self.address);
     }
 
-    /// It leads no more.
-    pub fn ended(&self) {
+    fn ended(&self) {
         if let Some(rank) = self.rank.take() {
             self.gateway.ended(self.key, rank);
         }

@@ -10,10 +10,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use engine::id::{Epoch, HubId, NodeId, PartitionId};
 use tokio::sync::watch;
 
-use super::frame::Leads;
 use crate::observe::codes;
 use crate::partition::address::Address;
 use crate::partition::mutants;
+use crate::transport::frame::Leads;
 
 /// A partition of a hub; hub 0 is the catalog.
 pub type Key = (HubId, PartitionId);

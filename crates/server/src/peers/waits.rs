@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use engine::id::{HubId, InstanceId, NodeId};
 
-use super::frame::{Changed, Kind, Unwatch, Watch};
 use super::gateway::Gateway;
 use super::route::Route;
 use crate::partition::watch::{Away, Until};
+use crate::transport::frame::{Changed, Kind, Unwatch, Watch};
 
 /// The other nodes, for those who wait in one hub.
 #[derive(Debug)]

@@ -18,17 +18,13 @@ use tokio::task::AbortHandle;
 
 use super::backlog::SendBacklog;
 use super::calls;
-use super::frame::{self, GivenBack, Kind, Work, WorkerGone};
 use super::gateway::Gateway;
 use super::limiter::{Out, WorkerLimiter};
-use super::net::wire::FRAME_BYTES_MAX;
 use super::routing::{Key, Leaders, Rank};
+use super::served_hub::ServedHub;
 use crate::dispatch::{Dispatch, Past, PerKind, Reading, Slots, Token, Worker, WorkerStream};
-use crate::node::Hub;
 use crate::observe::codes;
-
-/// Of an item for another node's worker: it has to fit into one frame.
-pub(crate) const WORK_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
+use crate::transport::frame::{self, GivenBack, Kind, Work, WorkerGone};
 
 /// Before an item is sent again that found no room.
 const ROOM_AFTER: Duration = Duration::from_millis(20);
@@ -207,7 +203,7 @@ impl WorkerRegistry {
         &self,
         from: NodeId,
         work: Work,
-        hub: impl FnOnce(HubId) -> Option<Arc<Hub>>,
+        hub: impl FnOnce(HubId) -> Option<Arc<ServedHub>>,
         post: &SendBacklog,
     ) {
         let near = self.near();
@@ -227,14 +223,20 @@ impl WorkerRegistry {
     }
 
     /// A worker of another node, or its new share.
-    pub(super) fn far_worker(&self, from: NodeId, hub: &Hub, told: frame::Worker, post: &Arc<SendBacklog>) {
+    pub(super) fn far_worker(
+        &self,
+        from: NodeId,
+        hub: &ServedHub,
+        told: frame::Worker,
+        post: &Arc<SendBacklog>,
+    ) {
         connect_far(&mut self.far(), (from, told), hub, post);
     }
 
     /// A hub is open again: workers that came through nodes which had opened it sooner were turned away.
-    pub(super) fn reopened(&self, hub: &Hub, post: &Arc<SendBacklog>) {
+    pub(super) fn reopened(&self, hub: &ServedHub, post: &Arc<SendBacklog>) {
         let mut far = self.far();
-        let of_hub = far.iter().filter(|(_, known)| known.told.hub == hub.id().0);
+        let of_hub = far.iter().filter(|(_, known)| known.told.hub == hub.id.0);
         let of_hub: Vec<_> = of_hub.map(|((from, _), known)| (*from, known.told.clone())).collect();
         of_hub.into_iter().for_each(|(from, told)| connect_far(&mut far, (from, told), hub, post));
     }
@@ -249,7 +251,7 @@ impl WorkerRegistry {
 fn connect_far(
     far: &mut BTreeMap<(NodeId, u64), Far>,
     (from, told): (NodeId, frame::Worker),
-    hub: &Hub,
+    hub: &ServedHub,
     post: &Arc<SendBacklog>,
 ) {
     let key = (from, told.worker);
@@ -270,7 +272,7 @@ fn connect_far(
         }
     };
     if hub.dispatch().workers() >= WORKERS_MAX {
-        return tracing::warn!(code = codes::TOO_MANY_WORKERS.id, %from, hub = hub.name(), "too many workers");
+        return tracing::warn!(code = codes::TOO_MANY_WORKERS.id, %from, hub = hub.name, "too many workers");
     }
     let asked = |slots: u32| i32::try_from(slots).unwrap_or(i32::MAX);
     let slots = PerKind {
@@ -303,7 +305,7 @@ async fn pump(mut stream: WorkerStream, post: Arc<SendBacklog>, (node, worker): 
 }
 
 /// Another node's worker has not done what a board of this one handed out.
-pub(super) fn given_back(hub: &Hub, back: &GivenBack) {
+pub(super) fn given_back(hub: &ServedHub, back: &GivenBack) {
     let dispatch = hub.dispatch();
     match (dispatch.token(&back.token), InstanceId::parse(&back.instance)) {
         (Ok(token), _) if back.spoilt => dispatch.spoilt(&token),
@@ -345,7 +347,7 @@ struct Mirror {
 }
 
 impl Items {
-    pub(super) fn connect(gateway: &Arc<Gateway>, hub: &Hub, worker: Worker) -> Self {
+    pub(super) fn connect(gateway: &Arc<Gateway>, hub: &ServedHub, worker: Worker) -> Self {
         let dispatch = hub.dispatch();
         if gateway.is_alone() {
             return Self { here: dispatch.connect(worker), mirror: None };
@@ -353,7 +355,7 @@ impl Items {
         let slots = dispatch.slots(&worker);
         let told = frame::Worker {
             worker: gateway.desk().last.fetch_add(1, Ordering::Relaxed) + 1,
-            hub: hub.id().0,
+            hub: hub.id.0,
             filter: calls::filter(&worker.filter),
             streams_past: worker.past != Past::Inline,
             keeps_code: worker.past == Past::Kept,
@@ -367,7 +369,7 @@ impl Items {
         gate.share(gateway.me(), slots);
         let number = told.worker;
         let near = Near {
-            hub: hub.id(),
+            hub: hub.id,
             worker: told,
             slots,
             here: here.slots(),
@@ -375,7 +377,7 @@ impl Items {
             told: BTreeMap::new(),
         };
         gateway.desk().near().insert(number, near);
-        gateway.divide(hub.id());
+        gateway.divide(hub.id);
         let mirror = Mirror { number, dispatch: dispatch.clone(), gate, gateway: Arc::clone(gateway) };
         Self { here, mirror: Some(mirror) }
     }
@@ -446,8 +448,8 @@ mod tests {
 
     use super::*;
     use crate::dispatch::{self, Claims, Grant, Measure, TokenKey};
-    use crate::peers::frame::Frame;
-    use crate::peers::links::{Carrier, Lane, Links};
+    use crate::transport::frame::Frame;
+    use crate::transport::links::{Carrier, Lane, Links};
 
     #[derive(Debug)]
     struct NoClaims;

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use engine::id::NodeId;
 use tokio::sync::{mpsc, watch};
 
-use crate::peers::frame::{Frame, Kind};
-use crate::peers::links::{Carrier, FrameHandler, Lane, Links, Peer};
+use crate::transport::frame::{Frame, Kind};
+use crate::transport::links::{Carrier, FrameHandler, Lane, Links, Peer};
 
 /// Frames on their way to one node.
 const ROOM: usize = 10_000;

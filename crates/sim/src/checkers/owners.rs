@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use engine::id::{LeaseEpoch, PartitionId};
-use server::partition::owner::Owner;
+use server::dispatch::Owner;
 
 use crate::violation::{Violation, require};
 

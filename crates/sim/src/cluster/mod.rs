@@ -30,8 +30,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::id::{LeaseEpoch, PartitionId};
 use platform::fault::SimEntropy;
+use server::dispatch::Owner;
 use server::partition::messages::Settled;
-use server::partition::owner::Owner;
 
 pub(crate) use self::feeding::group_on;
 use self::network::Network;

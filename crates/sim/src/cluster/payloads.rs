@@ -9,8 +9,8 @@ use std::time::Duration;
 use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::view;
-use server::node::payloads::{Apart, take_out};
 use server::partition::messages::Request;
+use server::partition::payloads::{Apart, take_out};
 
 use super::World;
 use super::queue::{Asker, MS, Micros, SimEvent};

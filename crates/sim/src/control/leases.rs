@@ -13,11 +13,11 @@ use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::time::Timestamp;
 use platform::clock::Clock as _;
+use server::dispatch::Owner;
 use server::node::cluster::leader_balance::Around;
 use server::node::cluster::leases::sites::SiteView;
 use server::node::cluster::leases::steps::{self, Known, Raised, Step};
 use server::partition::messages::{Event, Query, Request};
-use server::partition::owner::Owner;
 
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;

@@ -10,7 +10,7 @@ use engine::id::NodeId;
 use engine::serving::lease::Heard;
 use engine::serving::seed::{Grant, Seed};
 use platform::Clock as _;
-use server::node::cluster::node_lease::now;
+use server::partition::serving::now;
 
 use crate::cluster::World;
 use crate::cluster::process::node_id;

@@ -13,7 +13,7 @@ use server::node::cluster::scrubber::{Found, scrub};
 use server::node::layout::Layout;
 use server::partition::core::Halt;
 use server::partition::messages::{Event, Query, ReplicationProgress, Request};
-use server::peers::frame::Raft;
+use server::transport::frame::Raft;
 use storage::GroupKey;
 
 use super::{Asked, Call, group};

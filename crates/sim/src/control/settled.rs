@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use engine::catalog::{self, Lease, NodeView};
 use engine::id::PartitionId;
+use server::dispatch::Owner;
 use server::node::cluster::node_lease::seeds;
 use server::node::cluster::placer::{has_settled, moves};
 use server::node::layout::Layout;
-use server::partition::owner::Owner;
 
 use super::group;
 use crate::cluster::World;

@@ -1,13 +1,13 @@
 //! Writes that are queued where no leader is reached: the metadata entry `outlast-when-unreachable`.
 //!
 //! For calls that change one instance or signal an entity; they are answered as always, and `outlast-queued` in
-//! the answer's metadata has the write's number. Not here: the queue (`server::queued`).
+//! the answer's metadata has the write's number. Not here: the queue (`server::node::queued`).
 
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue};
+use server::node::queued::{QueueRequest, Trouble};
 use server::observe::codes;
-use server::queued::{QueueRequest, Trouble};
 use tonic::{Code, Status};
 
 use super::call::Call;

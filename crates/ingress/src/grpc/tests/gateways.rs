@@ -6,11 +6,12 @@ use engine::id::{NodeId, PartitionId};
 use engine::partition::command::{Command, CompleteActivity};
 use engine::partition::effect::{Refusal, Reply};
 use server::dispatch::Work;
-use server::node::{HubError, payloads};
+use server::node::HubError;
+use server::node::queued::{self, Ended, WriteStatus};
 use server::partition::messages::{self, Outcome, Unavailable};
+use server::partition::payloads;
 use server::peers::gateway::Gateway;
 use server::peers::route::Answered;
-use server::queued::{self, Ended, WriteStatus};
 use server::testing::cable::Cable;
 
 use super::*;
@@ -216,7 +217,7 @@ async fn a_worker_that_came_while_the_leader_had_its_hub_closed_has_work_when_it
     hub.dispatch().close();
     let mut worker = two.gateway.worker(everything()).await;
     two.gateway.start("a", "hello").await;
-    two.leader.node.gateway().reopen_hub(&hub);
+    two.leader.node.gateway().reopen_hub(hub.served());
     let (_, token) = two.again(worker.turn()).await;
     worker.answer(&token, vec![done("1")]).await.expect("accepted");
     drop(hub);

@@ -11,9 +11,9 @@ use engine::catalog::{
 use engine::time::Timestamp;
 use http::StatusCode;
 use serde::Deserialize;
-use server::auth::access::{TOKEN_PREFIX, token_hash};
 use server::auth::{Action, ROLES, Resource, authorize_credential};
 use server::node::access::{audited, barred};
+use server::node::credentials::{TOKEN_PREFIX, token_hash};
 use server::observe::{codes, rfc3339};
 use utoipa::IntoParams;
 

@@ -13,12 +13,12 @@ use engine::partition::feed::command::ResendEvents;
 use engine::partition::feed::{FeedStatus, LifecycleEvent};
 use engine::time::Timestamp;
 use serde_json::Value;
-use server::events::envelope::cloud_event;
 use server::lists;
 use server::node::Hub;
 use server::observe::codes;
 use server::partition::messages::Unavailable;
 use server::peers::bulk;
+use server::webhook::envelope::cloud_event;
 
 use super::super::cursor;
 use super::super::problem::Problem;

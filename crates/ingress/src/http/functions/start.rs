@@ -13,7 +13,7 @@ use engine::partition::command::{Command, ReusePolicy, StartOrchestration};
 use engine::partition::effect::Reply;
 use http::StatusCode;
 use server::auth::{Action, Resource};
-use server::queued::QueueRequest;
+use server::node::queued::QueueRequest;
 
 use super::super::App;
 use super::super::extract::{parse_id, parse_name, parse_new_id, parse_value};

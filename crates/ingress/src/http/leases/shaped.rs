@@ -7,10 +7,10 @@ use engine::catalog::{
 };
 use engine::time::Timestamp;
 use server::dispatch::{Needed, NeededKind};
-use server::events::lease::cause;
 use server::node::access::barred;
 use server::node::cluster::leases::preflight::Preflight;
 use server::observe::codes;
+use server::webhook::envelope::cause;
 
 use super::super::model::SCHEMA;
 use super::super::problem::Problem;

@@ -1,7 +1,7 @@
 //! Writes that are queued where no leader is reached: the header `Outlast-When-Unreachable`, and what waits.
 //!
 //! The header is read around all routes, since what a write is queued for is the same everywhere. Not here: the
-//! queue (`server::queued`).
+//! queue (`server::node::queued`).
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 use server::auth::{Action, Resource};
+use server::node::queued::{Ended, QueueRequest, Queued, Receipt, Trouble, Write, WriteStatus};
 use server::observe::{codes, rfc3339};
-use server::queued::{Ended, QueueRequest, Queued, Receipt, Trouble, Write, WriteStatus};
 use utoipa::{IntoParams, ToSchema};
 
 use super::extract::NumberPath;

@@ -22,7 +22,7 @@ use server::config;
 use server::node::cluster::leases::preflight::Preflight;
 use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::{Layout, VotersOf};
-use server::queued::Queued;
+use server::node::queued::Queued;
 use tonic::codegen::Service as _;
 
 use super::*;

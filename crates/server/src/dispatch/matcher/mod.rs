@@ -35,7 +35,7 @@ use super::filter::{Taker, Trusted, Whose};
 use super::lanes::{End, ItemId, LaneId, LaneKey, Lanes, Place, Stream, StreamId};
 use super::offer::{Ended, Kind, Offer, PerKind, Work};
 use super::options::Options;
-use crate::partition::owner::Owner;
+use crate::dispatch::Owner;
 
 /// One delivery of an item, never used again within a process. With the epoch it was made in, which
 /// no other process shares, it is unique for ever.

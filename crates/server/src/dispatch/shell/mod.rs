@@ -29,8 +29,8 @@ use super::offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 use super::options::Options;
 use super::token::{Invalid, Task, Token, TokenKey};
 use super::work_item::{Counts, Past};
+use crate::dispatch::Owner;
 use crate::observe::metrics::HubMetrics;
-use crate::partition::owner::Owner;
 
 /// What dispatch asks of the partitions. Called from any thread, also from inside a call of the same
 /// partition's runner: implementations only post to the partition's mailbox.

@@ -22,7 +22,7 @@ use crate::node::layout::Layout;
 use crate::node::opening::{CATALOG, place_of};
 use crate::observe::codes;
 use crate::partition::machine::Machine;
-use crate::peers::frame::Raft;
+use crate::transport::frame::Raft;
 
 /// See the file's header.
 #[derive(Debug, Default)]

@@ -14,11 +14,11 @@ use storage::GroupKey;
 
 use super::placer::{has_no_vote, leads_nowhere};
 use super::reconciler::stays;
+use crate::health::Condition;
 use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::place_of;
 use crate::observe::codes;
-use crate::observe::health::Condition;
 use crate::partition::replica::ReplicaHandle;
 
 /// The edition from which on a lack of room is heeded: an older node would choose this one again.

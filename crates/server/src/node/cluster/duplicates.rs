@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use engine::id::NodeId;
 
-use crate::peers::links::Peer;
+use crate::transport::links::Peer;
 
 /// The incarnation of each node with which one has a session.
 pub(super) type Processes = BTreeMap<NodeId, u64>;

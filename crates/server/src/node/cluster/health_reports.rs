@@ -1,7 +1,7 @@
 //! A node reports to the catalog what is wrong with it, so that any other can tell.
 //!
 //! One with which nothing is wrong says nothing. What it says passes by itself, so nothing has to be remembered over a
-//! restart. Not here: what can be wrong (`observe::health`), and verdicts (`engine::catalog::health`).
+//! restart. Not here: what can be wrong (`health`), and verdicts (`engine::catalog::health`).
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use engine::catalog::health::{About, Finding, Health, Kind, Report, SOURCE_OWN};
 use engine::id::NodeId;
 use engine::time::Timestamp;
 
+use crate::health::{self, Condition};
 use crate::node::Node;
 use crate::node::hub::mismatch;
+use crate::node::queued::Trouble;
 use crate::observe::codes::{self, Weight};
-use crate::observe::health::{self, Condition};
 use crate::partition::messages::{Query, QueryResult, Unavailable};
-use crate::queued::Trouble;
 
 /// The edition from which on the catalog keeps reports.
 const REPORTS_SINCE: u32 = 3;

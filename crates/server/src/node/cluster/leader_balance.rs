@@ -16,7 +16,7 @@ use super::leases::sites::SiteView;
 use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::partition::messages::Event;
-use crate::peers::frame::{self, Kind};
+use crate::transport::frame::{self, Kind};
 
 /// How long no leader may have moved before they are evened out: all nodes have heard of it by then.
 const CALM: Duration = Duration::from_secs(5);

@@ -16,8 +16,8 @@ use super::catalog_cache::replace;
 use super::node_lease::Leasing;
 use crate::node::Node;
 use crate::observe::codes;
-use crate::peers::frame::{Begun, Kind};
-use crate::peers::links::Lane;
+use crate::transport::frame::{Begun, Kind};
+use crate::transport::links::Lane;
 
 /// What a seed keeps.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -6,7 +6,6 @@
 //! who says that a history is over (`lineages`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -28,49 +27,9 @@ use crate::observe::pulse::RoundTrips;
 use crate::partition::clock::{AgreedClock, AgreedTime};
 use crate::partition::messages::Event;
 use crate::partition::mutants;
-use crate::peers::frame::{AsksLease, Begun, GrantsLease, Kind};
-use crate::peers::links::{Lane, Links};
-
-/// Whether a node may act for its partitions now. Clones are the same; one that nobody made says yes for ever.
-#[derive(Debug, Clone, Default)]
-pub struct Serving(Option<Arc<Until>>);
-
-#[derive(Debug)]
-struct Until {
-    micros: AtomicU64,
-    clock: Arc<dyn Clock>,
-}
-
-impl Serving {
-    /// Not before somebody lets it.
-    pub fn not_yet(clock: Arc<dyn Clock>) -> Self {
-        Self(Some(Arc::new(Until { micros: AtomicU64::new(0), clock })))
-    }
-
-    /// Whether it may. Asked at the moment at which something leaves, since a process may stand still for long
-    /// between any two others.
-    pub fn lasts(&self) -> bool {
-        self.0.as_ref().is_none_or(|until| {
-            now(&*until.clock) < Duration::from_micros(until.micros.load(Ordering::Relaxed))
-        })
-    }
-
-    /// It may until then, by the clock that it asks.
-    pub fn extend(&self, to: Duration) {
-        if let Some(until) = &self.0 {
-            until.micros.fetch_max(micros(to), Ordering::Relaxed);
-        }
-    }
-}
-
-/// The time that leases are counted in.
-pub fn now(clock: &dyn Clock) -> Duration {
-    if mutants::active("node-lease-by-the-wall-clock") { clock.wall() } else { clock.monotonic() }
-}
-
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
+use crate::partition::serving::{Serving, micros, now};
+use crate::transport::frame::{AsksLease, Begun, GrantsLease, Kind};
+use crate::transport::links::{Lane, Links};
 
 /// The nodes that hold the catalog; `None`: it has not said.
 pub fn seeds(layout: &Layout) -> Option<BTreeSet<NodeId>> {

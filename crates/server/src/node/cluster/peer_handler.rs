@@ -19,19 +19,20 @@ use super::catalog_cache::OnDisk;
 use super::corrupt_replicas::CorruptReplicas;
 use super::duplicates::DuplicateNodes;
 use super::node_lease::Leasing;
-use super::{ReplicaRegistry, SpaceShortages, snapshots};
+use super::{ReplicaRegistry, SpaceShortages};
 use crate::node::Node;
 use crate::observe::codes;
 use crate::observe::pulse::Pulse;
+use crate::partition::jobs::SnapshotJob;
 use crate::partition::mailbox::Mailbox;
-use crate::peers::frame::{self, Frame, Kind};
-use crate::peers::links::{FrameHandler, Peer};
+use crate::transport::frame::{self, Frame, Kind};
+use crate::transport::links::{FrameHandler, Peer};
 
 /// See the file's header.
 #[derive(Debug)]
 pub(crate) struct PeerHandler {
     pub(crate) seats: ReplicaRegistry,
-    pub(crate) copies: Mailbox<snapshots::Job>,
+    pub(crate) copies: Mailbox<SnapshotJob>,
     /// Which copies did not fit.
     pub(crate) room: SpaceShortages,
     /// Who lets this node serve, and whom it lets.
@@ -102,7 +103,7 @@ fn note(nodes: &mut BTreeSet<NodeId>, node: NodeId, is_among: bool) -> bool {
 }
 
 impl PeerHandler {
-    pub(crate) fn new(seats: ReplicaRegistry, copies: Mailbox<snapshots::Job>, leasing: Leasing) -> Self {
+    pub(crate) fn new(seats: ReplicaRegistry, copies: Mailbox<SnapshotJob>, leasing: Leasing) -> Self {
         Self {
             seats,
             copies,

@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use engine::id::{HubId, NodeId, PartitionId};
 
-use super::snapshots;
 use crate::partition::address::Address;
+use crate::partition::jobs::SnapshotJob;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
 use crate::partition::replica::ReplicaHandle;
-use crate::peers::frame::{Frame, Kind, Leads, Raft};
+use crate::transport::frame::{Frame, Kind, Leads, Raft};
 
 /// See the file's header. Clones share one table.
 #[derive(Debug, Clone, Default)]
@@ -61,19 +61,14 @@ impl ReplicaRegistry {
     }
 
     /// Takes what another node says to a replica of this one. Gives back what is for somebody else.
-    pub(crate) fn heard(
-        &self,
-        from: NodeId,
-        frame: Frame,
-        copies: &Mailbox<snapshots::Job>,
-    ) -> Option<Frame> {
+    pub(crate) fn heard(&self, from: NodeId, frame: Frame, copies: &Mailbox<SnapshotJob>) -> Option<Frame> {
         match frame.kind {
             Some(Kind::Raft(message)) => match self.get(HubId(message.hub), PartitionId(message.partition)) {
                 Some((seat, address)) => deliver((&seat, &address), from, message),
                 None => return Some(Frame { kind: Some(Kind::Raft(message)), agreed: frame.agreed }),
             },
-            Some(Kind::Rows(part)) => copies.send(snapshots::Job::Part { from, part }),
-            Some(Kind::RowsTaken(taken)) => copies.send(snapshots::Job::Taken { from, taken }),
+            Some(Kind::Rows(part)) => copies.send(SnapshotJob::Part { from, part }),
+            Some(Kind::RowsTaken(taken)) => copies.send(SnapshotJob::Taken { from, taken }),
             // Whoever led may have stopped without a word to the group.
             Some(Kind::Leads(Leads { hub, partition, ended: true, .. })) => {
                 let here = self.get(HubId(hub), PartitionId(partition));

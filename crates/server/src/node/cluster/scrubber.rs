@@ -139,7 +139,7 @@ mod tests {
     use super::*;
     use crate::partition::address::Address;
     use crate::partition::runner::handle::RunnerHandle;
-    use crate::peers::links::Links;
+    use crate::transport::links::Links;
 
     /// A replica among `seats` with one row and no pages in memory; these bytes of its file cannot be read.
     fn seated(

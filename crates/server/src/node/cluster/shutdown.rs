@@ -9,8 +9,8 @@ use engine::id::NodeId;
 
 use crate::node::Node;
 use crate::partition::messages::Event;
-use crate::peers::frame::{Kind, Leaving};
-use crate::peers::links::Lane;
+use crate::transport::frame::{Kind, Leaving};
+use crate::transport::links::Lane;
 
 /// How long others have to take over.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);

@@ -14,18 +14,19 @@ use platform::clock::Clock;
 use prometheus_client::metrics::counter::Counter;
 use replication::Membership;
 use storage::Applied;
-use storage::tables::snapshot::{Rows, SnapshotWriter, Totals};
+use storage::tables::snapshot::{SnapshotWriter, Totals};
 
 use super::disk_space::SpaceShortages;
 use super::registry::ReplicaRegistry;
 use crate::observe::codes;
 use crate::partition::address::Address;
 use crate::partition::core::Halt;
+use crate::partition::jobs::{OutgoingSnapshot, SnapshotJob};
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
 use crate::partition::replica::ReplicaHandle;
-use crate::peers::frame::{self, Kind, Row, RowsTaken, SnapshotBegin, SnapshotEnd};
-use crate::peers::links::Lane;
+use crate::transport::frame::{self, Kind, Row, RowsTaken, SnapshotBegin, SnapshotEnd};
+use crate::transport::links::Lane;
 
 /// Bytes of rows in one part, about; one row may be larger.
 const PART_BYTES: usize = 256 << 10;
@@ -39,53 +40,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A replica is sent no other copy for so long after one: it may not be able to take any yet.
 const REST: Duration = Duration::from_secs(1);
-
-/// Something for this thread.
-#[derive(Debug)]
-pub enum Job {
-    /// Send these rows to a replica.
-    Send(Box<Send>),
-    /// The rows that a replica needs cannot be read at all.
-    Failed {
-        /// The replica here.
-        seat: Arc<ReplicaHandle>,
-        /// The replica that needs them.
-        to: u64,
-        /// Who takes part.
-        members: Membership,
-        /// What went wrong.
-        why: Box<Halt>,
-    },
-    /// A part has come.
-    Part {
-        /// From this node.
-        from: NodeId,
-        /// The part.
-        part: frame::Rows,
-    },
-    /// A receiver has written a part.
-    Taken {
-        /// On this node.
-        from: NodeId,
-        /// Which.
-        taken: RowsTaken,
-    },
-    /// End.
-    Stop,
-}
-
-/// Rows to be sent.
-#[derive(Debug)]
-pub struct Send {
-    /// The replica here.
-    pub seat: Arc<ReplicaHandle>,
-    /// The replica that needs them.
-    pub to: u64,
-    /// As they are now.
-    pub rows: Rows,
-    /// Who took part as of the rows' position.
-    pub members: Membership,
-}
 
 /// Rows cannot be read for another replica. If they are damaged, where the partition itself may never read, another voter
 /// is to lead, and has them copied; this one is replaced after that. It does not halt: its vote may be needed until then,
@@ -106,7 +60,7 @@ fn make_way(seats: &ReplicaRegistry, seat: &ReplicaHandle, members: &Membership,
 #[derive(Debug)]
 struct Sending {
     node: NodeId,
-    send: Send,
+    send: OutgoingSnapshot,
     /// The next part.
     next: u32,
     /// Those before it that were not taken yet, in order.
@@ -142,7 +96,7 @@ struct Resting {
 /// See the file's header.
 #[derive(Debug)]
 pub(crate) struct SnapshotTransfers {
-    mailbox: Mailbox<Job>,
+    mailbox: Mailbox<SnapshotJob>,
     seats: ReplicaRegistry,
     room: SpaceShortages,
     clock: Arc<dyn Clock>,
@@ -157,7 +111,7 @@ pub(crate) struct SnapshotTransfers {
 
 impl SnapshotTransfers {
     pub(crate) fn new(
-        mailbox: Mailbox<Job>,
+        mailbox: Mailbox<SnapshotJob>,
         seats: ReplicaRegistry,
         room: SpaceShortages,
         clock: Arc<dyn Clock>,
@@ -175,14 +129,14 @@ impl SnapshotTransfers {
             self.mailbox.receive(&mut jobs, || (!idle).then_some(LOOK_EVERY));
             for job in jobs.drain(..) {
                 match job {
-                    Job::Send(send) => self.begin(*send),
-                    Job::Failed { seat, to, members, why } => {
+                    SnapshotJob::Send(send) => self.begin(*send),
+                    SnapshotJob::Failed { seat, to, members, why } => {
                         make_way(&self.seats, &seat, &members, &why);
                         self.rest(seat, to, None);
                     }
-                    Job::Taken { from, taken } => self.taken(from, &taken),
-                    Job::Part { from, part } => self.part(from, part),
-                    Job::Stop => return,
+                    SnapshotJob::Taken { from, taken } => self.taken(from, &taken),
+                    SnapshotJob::Part { from, part } => self.part(from, part),
+                    SnapshotJob::Stop => return,
                 }
             }
             self.give_up();
@@ -190,7 +144,7 @@ impl SnapshotTransfers {
         }
     }
 
-    fn begin(&mut self, send: Send) {
+    fn begin(&mut self, send: OutgoingSnapshot) {
         let Some(node) = send.seat.node_of(send.to) else { return send.seat.end_carrying(send.to) };
         let long = self.sending.values().filter(|other| other.node == node && other.send.is_long());
         if send.is_long() && long.count() >= LONG_COPIES_MAX {
@@ -233,7 +187,7 @@ impl SnapshotTransfers {
         sending.heard = heard;
         // Not before the first part is taken: one that takes none is offered a copy every second.
         if !taken.refused && sending.ahead.front().is_some_and(|part| part.begin.is_some()) {
-            let Send { seat, to, rows, .. } = &sending.send;
+            let OutgoingSnapshot { seat, to, rows, .. } = &sending.send;
             tracing::info!(
                 hub = seat.hub.0,
                 partition = seat.partition.0,
@@ -394,7 +348,7 @@ impl SnapshotTransfers {
     }
 }
 
-impl Send {
+impl OutgoingSnapshot {
     /// Whether it is more than may be on its way at once.
     fn is_long(&self) -> bool {
         self.rows.bytes().is_none_or(|bytes| bytes > (PARTS_AHEAD * PART_BYTES) as u64)
@@ -408,13 +362,13 @@ impl Sending {
     }
 
     fn empty(&self, copy: u64, part: u32) -> frame::Rows {
-        let Send { seat, to, .. } = &self.send;
+        let OutgoingSnapshot { seat, to, .. } = &self.send;
         let (hub, partition, lineage) = (seat.hub.0, seat.partition.0, seat.key.lineage);
         frame::Rows { copy, hub, partition, lineage, to: *to, part, ..frame::Rows::default() }
     }
 
     fn part(&mut self, copy: u64) -> Result<frame::Rows, storage::Error> {
-        let Send { rows, members, .. } = &mut self.send;
+        let OutgoingSnapshot { rows, members, .. } = &mut self.send;
         let begin = (self.next == 0).then(|| {
             let Applied { index, term, meta } = rows.applied();
             SnapshotBegin { index, term, meta, members: members.encode(), bytes: rows.bytes().unwrap_or(0) }

@@ -9,7 +9,6 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 
 use super::{Gauges, Labels};
-use crate::dispatch::PerKind;
 
 /// Who owns which hub, as one node sees it.
 #[derive(Debug, Default)]
@@ -58,7 +57,8 @@ pub struct LeaseSeen {
     /// The app that owns the hub, or "".
     pub app: String,
     /// What workers at each site may have of the work of partitions that are led here.
-    pub work: Vec<(String, PerKind<usize>)>,
+    /// Counts of turns, activities and entity batches, in that order.
+    pub work: Vec<(String, [usize; 3])>,
 }
 
 impl LeaseMetrics {
@@ -107,8 +107,8 @@ impl LeaseMetrics {
 
 impl LeaseSeen {
     fn work(&self) -> impl Iterator<Item = (Labels, usize)> {
-        self.work.iter().flat_map(|(site, open)| {
-            let kinds = [("turn", open.turns), ("activity", open.activities), ("entity", open.batches)];
+        self.work.iter().flat_map(|(site, [turns, activities, batches])| {
+            let kinds = [("turn", *turns), ("activity", *activities), ("entity", *batches)];
             kinds.map(|(kind, count)| {
                 let mut labels = at_site(&self.hub, site);
                 labels.extend([("app", self.app.clone()), ("kind", kind.to_owned())]);
@@ -147,7 +147,7 @@ mod tests {
         assert!(lines().contains(&"outlast_hub_owner{hub=\"orders\",site=\"west\"} 1".to_owned()));
         metrics.leases.show(&[seen(sites(false))]);
         assert!(lines().contains(&"outlast_hub_owner{hub=\"orders\",site=\"west\"} 0".to_owned()));
-        let open = |turns| vec![("west".to_owned(), PerKind { turns, activities: 0, batches: 0 })];
+        let open = |turns| vec![("west".to_owned(), [turns, 0, 0])];
         let worked = LeaseSeen { work: open(7), app: "shop".to_owned(), ..seen(sites(false)) };
         metrics.leases.show(&[worked]);
         let turns = r#"outlast_work_at_site{hub="orders",site="west",app="shop",kind="turn"} 7"#;

@@ -4,58 +4,13 @@
 //! hands out anything; a higher lease that comes later is raised at once. Replies that are held stay held.
 //! Not here: granting leases (`engine::catalog`), and whose workers are offered what (`dispatch`).
 
-use engine::catalog::{Lease, Party};
-use engine::id::LeaseEpoch;
-use engine::partition::command::{Command, RaiseEpoch};
+use engine::partition::command::Command;
 use engine::partition::effect::{Effect, Effects, Reply};
-use engine::partition::view::Meta;
 use engine::time::Timestamp;
 
 use super::core::{Halt, Partition};
 use super::messages::{Outputs, Perform, Request};
-
-/// Who owns a hub, and since which epoch.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Owner {
-    /// Higher than that of any owner before.
-    pub epoch: LeaseEpoch,
-    /// The site; empty where nodes name none.
-    pub site: String,
-    /// The app; empty: workers of every app are given work.
-    pub app: String,
-}
-
-impl Owner {
-    /// The site and the app.
-    pub fn party(&self) -> Party<'_> {
-        Party { site: &self.site, app: &self.app }
-    }
-
-    /// An epoch has one owner; but the first may have begun before it was known whose it is.
-    fn comes_after(&self, own: &Self) -> bool {
-        let nobody = Party { site: "", app: "" };
-        let names_first = own.party() == nobody && self.party() != nobody && own.epoch.0 <= 1;
-        self.epoch > own.epoch || (self.epoch == own.epoch && names_first)
-    }
-}
-
-impl From<&Meta> for Owner {
-    fn from(meta: &Meta) -> Self {
-        Self { epoch: meta.epoch.lease, site: meta.owner.clone(), app: meta.app.clone() }
-    }
-}
-
-impl From<&Lease> for Owner {
-    fn from(lease: &Lease) -> Self {
-        Self { epoch: LeaseEpoch(lease.epoch), site: lease.owner.clone(), app: lease.app.clone() }
-    }
-}
-
-impl From<&RaiseEpoch> for Owner {
-    fn from(command: &RaiseEpoch) -> Self {
-        Self { epoch: LeaseEpoch(command.lease), site: command.owner.clone(), app: command.app.clone() }
-    }
-}
+use crate::dispatch::Owner;
 
 impl Partition {
     /// The first entry of a leadership.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use engine::time::Timestamp;
 
-use crate::node::budget::{Budget, Share};
+use crate::partition::budget::{Budget, Share};
 use crate::partition::core::{Halt, Partition, Storing};
 use crate::partition::messages::{Event, Outputs, Request, Unavailable};
 use crate::partition::mutants;

@@ -15,8 +15,8 @@ use storage::GroupKey;
 use storage::tables::{Options, Tables, snapshot};
 
 use super::MembersWanted;
-use crate::peers::frame::{Kind, Raft};
-use crate::peers::links::{Lane, Links};
+use crate::transport::frame::{Kind, Raft};
+use crate::transport::links::{Lane, Links};
 
 /// See the file's header.
 #[derive(Debug)]

@@ -18,13 +18,13 @@ use engine::time::Timestamp;
 use replication::Role;
 
 use super::freshness::Whole;
+use crate::dispatch::Owner;
 use crate::dispatch::Work;
 use crate::partition::core::{Halt, LogSpace, Partition};
 use crate::partition::leader::Leader;
 use crate::partition::machine::Machine;
 use crate::partition::messages::{Event, Outputs, Perform, QueryResult, Request, Settled, Unavailable};
 use crate::partition::mutants;
-use crate::partition::owner::Owner;
 
 /// Fifteen seconds in a server: less than a node waits before it asks for a hand-over again.
 pub const ASIDE_TICKS: u32 = 150;

@@ -7,10 +7,10 @@ use std::time::Duration;
 use engine::partition::effect::Durability;
 
 use super::backpressure::Backpressure;
-use crate::node::budget::Budget;
-use crate::node::cluster::node_lease::Serving;
-use crate::node::payloads::Apart;
-use crate::peers::edition::Agreed;
+use crate::partition::budget::Budget;
+use crate::partition::payloads::Apart;
+use crate::partition::serving::Serving;
+use crate::transport::edition::Agreed;
 
 /// What a core may be tuned with; `sim` has tiny ones.
 #[derive(Debug, Clone)]

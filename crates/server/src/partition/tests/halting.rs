@@ -3,8 +3,9 @@
 //! Not here: why it halts (`storage`), and who leads then (`consistency_tests`).
 
 use super::*;
-use crate::node::cluster::snapshots::{Job, SnapshotTransfers};
+use crate::node::cluster::snapshots::SnapshotTransfers;
 use crate::node::cluster::{ReplicaRegistry, SpaceShortages};
+use crate::partition::jobs::SnapshotJob;
 
 /// Who is told what when this meets a history that has rotted.
 fn told(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
@@ -42,7 +43,7 @@ fn a_leader_whose_rows_are_too_damaged_to_begin_a_copy_makes_way() {
     let outside = outside(&tray);
     seats.put(Arc::clone(&outside.seat), outside.address.clone());
     outside.carry(&mut solo.partition, [2].into_iter());
-    outside.copies.send(Job::Stop);
+    outside.copies.send(SnapshotJob::Stop);
     let (clock, received) = (SimClock::new(Duration::ZERO), outside.metrics.partitions.copied_bytes.clone());
     SnapshotTransfers::new(
         outside.copies.clone(),

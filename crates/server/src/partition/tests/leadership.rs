@@ -6,8 +6,8 @@ use engine::partition::feed::command::{ConfigureFeed, LeasePlace, LeaseStands};
 use platform::fault::SimClock;
 
 use super::*;
-use crate::node::cluster::node_lease::Serving;
 use crate::partition::replica::{MembersWanted, Pace};
+use crate::partition::serving::Serving;
 
 #[test]
 fn a_new_leader_changes_no_members_by_what_it_heard_before() {

@@ -36,20 +36,20 @@ use super::messages::{
 };
 #[cfg(feature = "mutants")]
 use super::mutants;
-use super::owner::Owner;
 use super::replica::ReplicaHandle;
 use super::runner::handle::RunnerHandle;
+use crate::dispatch::Owner;
 use crate::dispatch::{
     self, Claims, Dispatch, Ended, Grant, Item, Measure, Offer, PerKind, TokenKey, Work, Worker, WorkerStream,
 };
-use crate::node::budget::Budget;
-use crate::node::cluster::node_lease::Serving;
-use crate::node::log_writer::SharedLog;
 use crate::observe::metrics::Metrics;
-use crate::peers::edition::Agreed;
+use crate::partition::budget::Budget;
+use crate::partition::log_writer::SharedLog;
+use crate::partition::serving::Serving;
 use crate::peers::gateway::Gateway;
-use crate::peers::links::Links;
 use crate::peers::route::Lead;
+use crate::transport::edition::Agreed;
+use crate::transport::links::Links;
 
 /// Bytes of rows in memory, and of changes that are not in the tables.
 const ROWS_MAX: usize = 64 << 10;
@@ -421,7 +421,7 @@ fn outside(tray: &RunnerHandle) -> EffectExecutor {
             (disk, Links::none()),
         )),
         copies: Mailbox::default(),
-        lead: Lead::new(place, address.clone(), Gateway::alone("")),
+        lead: Box::new(Lead::new(place, address.clone(), Gateway::alone(""))),
         address,
         hub: None,
         log: SharedLog::default(),

@@ -16,9 +16,9 @@ use super::joining::{Wanted, join, move_to};
 use super::tokens::{JoinToken, make};
 use crate::observe::codes::{self, Code};
 use crate::peers::Refusal;
-use crate::peers::edition::Agreed;
 use crate::peers::net::testing::{Heard, NOW, SILENCE_MAX, clock};
 use crate::peers::net::{Connector, Sessions, Settings, Start};
+use crate::transport::edition::Agreed;
 
 const DATA: &str = "/data";
 const HOUR: Duration = Duration::from_secs(3_600);

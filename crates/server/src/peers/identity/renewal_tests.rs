@@ -18,9 +18,9 @@ use super::tokens::make;
 use super::validity::{begins_after, end_of};
 use super::{Identity, is_for};
 use crate::observe::codes;
-use crate::peers::edition::Agreed;
 use crate::peers::net::testing::{Heard, NOW, SILENCE_MAX};
 use crate::peers::net::{Connector, Sessions, Settings, Start};
+use crate::transport::edition::Agreed;
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 

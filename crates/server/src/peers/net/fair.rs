@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use engine::limits::PAYLOAD_BYTES_MIN;
 
-use crate::peers::frame::{Call, Frame, Kind, Raft, Told};
+use crate::transport::frame::{Call, Frame, Kind, Raft, Told};
 
 /// What a flow may say in one round.
 const ROUND_BYTES: u64 = 64 << 10;
@@ -96,7 +96,7 @@ mod tests {
     use platform::fault::SimEntropy;
 
     use super::*;
-    use crate::peers::frame::{AsksLease, Work};
+    use crate::transport::frame::{AsksLease, Work};
 
     const LONG: usize = 512 << 10;
 

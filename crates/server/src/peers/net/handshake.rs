@@ -20,9 +20,9 @@ use super::tls;
 use super::wire::{GREETING_BYTES_MAX, Hello, Incoming, PROTOCOL, Verdict, say};
 use crate::observe::codes;
 use crate::peers::Refusal;
-use crate::peers::edition::Agreed;
 use crate::peers::identity::{ClusterId, Identity, is_for};
-use crate::peers::links::Peer;
+use crate::transport::edition::Agreed;
+use crate::transport::links::Peer;
 
 /// Why a connection did not become a session.
 #[derive(Debug)]

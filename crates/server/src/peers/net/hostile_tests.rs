@@ -13,8 +13,9 @@ use super::handshake::{Dialled, Greeted, Own};
 use super::table::Table;
 use super::testing::{Node, Said, World, clock};
 use super::tls;
-use super::wire::{FRAME_BYTES_MAX, GREETING_BYTES_MAX, Incoming, Relay, Verdict, say};
-use crate::peers::edition::Agreed;
+use super::wire::{GREETING_BYTES_MAX, Incoming, Relay, Verdict, say};
+use crate::transport::edition::Agreed;
+use crate::transport::frame::FRAME_BYTES_MAX;
 
 async fn dial(world: &World, own: u64, to: &Node) -> TlsStream<TcpStream> {
     dial_with(tls::dialling(&world.identity(own), clock()).unwrap(), to).await

@@ -12,9 +12,10 @@ use prost::Message as _;
 use tokio::sync::Notify;
 
 use super::fair::Fair;
-use super::wire::{FRAME_BYTES_MAX, put};
-use crate::peers::frame::Frame;
-use crate::peers::links::Lane;
+use super::wire::put;
+use crate::transport::frame::FRAME_BYTES_MAX;
+use crate::transport::frame::Frame;
+use crate::transport::links::Lane;
 
 /// What may wait in a lane. One frame always may, however long.
 #[derive(Debug, Clone, Copy)]
@@ -175,9 +176,9 @@ impl Lanes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::frame::{CatalogMoved, Kind};
     use crate::peers::net::testing::rows;
     use crate::peers::net::wire::Incoming;
+    use crate::transport::frame::{CatalogMoved, Kind};
 
     fn moved(index: u64) -> Frame {
         Kind::CatalogMoved(CatalogMoved { index }).into()

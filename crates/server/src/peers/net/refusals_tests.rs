@@ -14,8 +14,8 @@ use super::testing::{NOW, World, clock};
 use super::tls;
 use super::wire::{GREETING_BYTES_MAX, Hello, Incoming, PROTOCOL, Verdict, say};
 use crate::observe::codes::{self, Code};
-use crate::peers::edition::Agreed;
 use crate::peers::identity::{ClusterId, Identity};
+use crate::transport::edition::Agreed;
 
 fn own(identity: Identity, incarnation: u64) -> Own {
     Own { identity: Arc::new(identity), incarnation, agreed: Agreed::not_yet() }

@@ -16,10 +16,11 @@ use tokio::time::timeout;
 use super::handshake::Greeted;
 use super::lanes::{Lanes, Phase};
 use super::table::Place;
-use super::wire::{FRAME_BYTES_MAX, Incoming, put_sign_of_life};
+use super::wire::{Incoming, put_sign_of_life};
 use crate::partition::runner::handle::BatchGuard;
-use crate::peers::frame::Frame;
-use crate::peers::links::{FrameHandler, Peer};
+use crate::transport::frame::FRAME_BYTES_MAX;
+use crate::transport::frame::Frame;
+use crate::transport::links::{FrameHandler, Peer};
 
 /// Signs of life within the time after which silence is the end.
 const BEATS: u32 = 4;
@@ -187,8 +188,8 @@ mod tests {
     use std::task::{Context, Poll};
 
     use super::*;
-    use crate::peers::frame::{Kind, Raft};
-    use crate::peers::links::Lane;
+    use crate::transport::frame::{Kind, Raft};
+    use crate::transport::links::Lane;
 
     /// Keeps each write apart.
     #[derive(Clone, Default)]

@@ -28,11 +28,11 @@ use crate::accept::{Callers, accept};
 use crate::auth::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};
 use crate::observe::codes;
 use crate::peers::Refusal;
-use crate::peers::edition::Agreed;
-use crate::peers::frame::Frame;
 use crate::peers::identity::admission::Joins;
 use crate::peers::identity::{Identity, Unusable};
-use crate::peers::links::{Carrier, FrameHandler, Lane, Peer};
+use crate::transport::edition::Agreed;
+use crate::transport::frame::Frame;
+use crate::transport::links::{Carrier, FrameHandler, Lane, Peer};
 
 /// Connections at once that have not said who they are. More wait in the system's queue.
 const STRANGERS_MAX: usize = 128;

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use engine::id::NodeId;
 
 use super::testing::{Node, Proxy, Said, Wire, World, rows};
-use crate::peers::frame::{CatalogMoved, Frame, Kind};
-use crate::peers::links::{Carrier as _, Lane};
+use crate::transport::frame::{CatalogMoved, Frame, Kind};
+use crate::transport::links::{Carrier as _, Lane};
 
 fn moved(index: u64) -> Frame {
     Kind::CatalogMoved(CatalogMoved { index }).into()
@@ -217,7 +217,7 @@ async fn a_receiver_that_takes_nothing_fills_its_lane_and_delays_nobody() {
     a.connected(&c.peer, 1).await;
     proxy.wire.send_replace(Wire::Mute);
     let long = Bytes::from(vec![1; 1 << 20]);
-    let row = crate::peers::frame::Work { worker: 1, item: long };
+    let row = crate::transport::frame::Work { worker: 1, item: long };
     let fits = (0..1_000)
         .take_while(|_| a.sessions.send(c.peer.node, Lane::Urgent, Kind::Work(row.clone()).into()))
         .count();

@@ -10,8 +10,8 @@ use engine::id::NodeId;
 use tokio::sync::watch;
 
 use super::lanes::{Lanes, Phase};
-use crate::peers::frame::Frame;
-use crate::peers::links::{Lane, Peer};
+use crate::transport::frame::Frame;
+use crate::transport::links::{Lane, Peer};
 
 #[derive(Debug)]
 struct Entry {

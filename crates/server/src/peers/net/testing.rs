@@ -15,11 +15,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::{Connector, Sessions, Settings, Start};
-use crate::peers::edition::Agreed;
-use crate::peers::frame::{Frame, Kind, Row, Rows};
 use crate::peers::identity::ca::{CertificateAuthority, new_key};
 use crate::peers::identity::{ClusterId, Identity, NodeCredentials};
-use crate::peers::links::{FrameHandler, Peer};
+use crate::transport::edition::Agreed;
+use crate::transport::frame::{Frame, Kind, Row, Rows};
+use crate::transport::links::{FrameHandler, Peer};
 
 pub(in crate::peers) const NOW: Duration = Duration::from_secs(1_800_000_000);
 pub(in crate::peers) const SILENCE_MAX: Duration = Duration::from_millis(500);

@@ -8,8 +8,8 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// The longest frame: an entry of the log is at most 32 MiB, and something goes around it.
-pub(in crate::peers) const FRAME_BYTES_MAX: usize = 40 << 20;
+use crate::transport::frame::FRAME_BYTES_MAX;
+
 /// The longest message of a greeting: names and texts are short.
 pub(in crate::peers) const GREETING_BYTES_MAX: usize = 8 << 10;
 /// What is asked of the stream at once.

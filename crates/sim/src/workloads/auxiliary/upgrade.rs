@@ -9,7 +9,7 @@ use engine::partition::command::{Command, Entry, Purge, PurgeFilter};
 use prost::Message as _;
 use replication::testing::memory_log::proposed;
 use server::partition::messages::{LogOutput, Request};
-use server::peers::edition::Agreed;
+use server::transport::edition::Agreed;
 use storage::Record;
 
 use super::AuxiliaryOp;

@@ -22,12 +22,12 @@ use tokio::sync::watch;
 use super::preflight::{replicas_at, takes_all};
 use super::steps;
 use crate::auth::PROBE_HEADER;
-use crate::events::post::{self, Post};
-use crate::events::sender::Outcome;
 use crate::node::access::audited;
 use crate::node::{Hub, Node};
 use crate::observe::codes;
 use crate::partition::clock::timestamp;
+use crate::webhook::post::Outcome;
+use crate::webhook::post::{self, Post};
 
 /// How often it is looked whether sites are there. A shorter gap is none.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -49,7 +49,8 @@ fn seen(hub: &Hub, lease: &Lease, (sites, now): (&BTreeSet<String>, Timestamp)) 
     let unowned = unowned_since(lease);
     let says_who = is_led_here(PartitionId(0));
     let sites = sites.iter().chain([&lease.owner]).collect::<BTreeSet<_>>();
-    let work = sites.iter().map(|site| (String::clone(site), hub.dispatch().open_at(site))).collect();
+    let work = sites.iter().map(|site| (String::clone(site), hub.dispatch().open_at(site)));
+    let work = work.map(|(site, open)| (site, [open.turns, open.activities, open.batches])).collect();
     LeaseSeen {
         app: lease.app.clone(),
         work,

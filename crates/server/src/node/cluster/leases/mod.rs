@@ -28,11 +28,11 @@ use engine::time::Timestamp;
 use self::pause::Pauses;
 use self::sites::SiteView;
 use self::steps::Watch;
+use crate::dispatch::Owner;
 use crate::node::Node;
 use crate::node::hub::mismatch;
 use crate::node::layout::Layout;
 use crate::partition::messages::{Event, Query, QueryResult, Unavailable};
-use crate::partition::owner::Owner;
 use crate::partition::runner::handle::BatchGuard;
 
 /// Keeps the leases of a node without others until `stop`: nobody can take a hub from it, but one may be

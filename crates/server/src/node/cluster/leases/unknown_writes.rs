@@ -12,9 +12,9 @@ use engine::id::{InstanceId, NodeId};
 use engine::partition::command::Command;
 use platform::Clock;
 
+use crate::node::queued;
 use crate::node::{Hub, Node};
 use crate::partition::clock::timestamp;
-use crate::queued;
 
 /// What is older has nothing to do with a change that comes now.
 const KEPT_FOR: Duration = Duration::from_secs(15 * 60);

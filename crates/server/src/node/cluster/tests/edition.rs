@@ -9,8 +9,8 @@ use super::*;
 use crate::node::cluster::Place;
 use crate::observe::codes;
 use crate::observe::metrics::Metrics;
-use crate::peers::frame::{CatalogMoved, Frame, Kind};
-use crate::peers::links::FrameHandler;
+use crate::transport::frame::{CatalogMoved, Frame, Kind};
+use crate::transport::links::FrameHandler;
 
 /// All that a program of edition 3 opens.
 const NONE_NOTED: &str = "outlast node log 1\n";

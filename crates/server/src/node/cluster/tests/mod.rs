@@ -26,7 +26,7 @@ use engine::partition::effect::Reply;
 use replication::Membership;
 
 use super::placer;
-use crate::auth::access::{Access, token_hash};
+use crate::node::credentials::{Access, token_hash};
 use crate::node::{Hub, HubError, Node, StartError};
 use crate::partition::messages::Unavailable;
 use crate::testing::cluster::*;

@@ -545,7 +545,7 @@ async fn an_only_replica_with_rot_in_a_row_that_nobody_reads_says_so_and_goes_on
         }
     };
     tokio::time::timeout(PATIENCE, found).await.expect("it is found");
-    let standing = crate::observe::health::standing(first.node.config(), &metrics);
+    let standing = crate::health::standing(first.node.config(), &metrics);
     assert!(standing.iter().any(|it| it.code.id == "OL-S014"), "{standing:?}");
     first.node.mend(&first.node.layout().await.expect("an answer")).await;
     // Whoever leads says so, after all that it was told before.

@@ -708,7 +708,7 @@ mod tests {
         world.clock.advance(Duration::from_millis(KNOWN_MS));
         assert_eq!(store.decide(1), Ok(true));
         let unknown = Err(crate::partition::messages::Unavailable::Unknown);
-        assert_eq!(crate::queued::sending::settle(&mut store, 1, false, unknown), Ok(false));
+        assert_eq!(crate::node::queued::sending::settle(&mut store, 1, false, unknown), Ok(false));
         assert_eq!(standings(&store), [WriteStatus::Undecided]);
     }
 

@@ -16,7 +16,6 @@ use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::sender::Outcome;
 use crate::observe::codes;
 use crate::observe::log::with_causes;
 
@@ -113,6 +112,17 @@ fn judged(status: StatusCode) -> Outcome {
         | StatusCode::UNPROCESSABLE_ENTITY => Outcome::Refused(why),
         _ => Outcome::Failed(why),
     }
+}
+
+/// What a post came to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    /// The receiver has it.
+    Taken,
+    /// The receiver will never take it.
+    Refused(String),
+    /// Nobody knows whether it arrived, or it is to be sent again.
+    Failed(String),
 }
 
 #[cfg(test)]

@@ -5,6 +5,12 @@
 
 use bytes::Bytes;
 
+/// The longest frame: an entry of the log is at most 32 MiB, and something goes around it.
+pub(crate) const FRAME_BYTES_MAX: usize = 40 << 20;
+
+/// Of an item for another node's worker: it has to fit into one frame.
+pub(crate) const WORK_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
+
 /// One message of a session.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Frame {
@@ -401,7 +407,7 @@ pub struct Hears {
     /// The sender's edition; 0 is 1.
     #[prost(uint32, tag = "2")]
     pub edition: u32,
-    /// Writes that the sender has queued, see `crate::queued`.
+    /// Writes that the sender has queued, see `crate::node::queued`.
     #[prost(uint32, tag = "3")]
     pub queued: u32,
     /// Which process of each of `nodes`, in their order. Older nodes do not say.

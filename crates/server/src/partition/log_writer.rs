@@ -115,11 +115,11 @@ impl SharedLog {
         self.jobs.send(job);
     }
 
-    pub(super) fn pulse(&self) -> &Pulse {
+    pub(crate) fn pulse(&self) -> &Pulse {
         &self.pulse
     }
 
-    pub(super) fn limp(&self) -> &Limp {
+    pub(crate) fn limp(&self) -> &Limp {
         &self.limp
     }
 

@@ -72,7 +72,7 @@ impl Links {
     }
 
     /// What all nodes know. Each frame says it.
-    pub(super) fn agreed(&self) -> &Agreed {
+    pub(crate) fn agreed(&self) -> &Agreed {
         &self.agreed
     }
 

@@ -2,11 +2,11 @@
 //!
 //! Ids are for ever: the same event has the same id however often it is sent, and no other has it.
 
+use engine::catalog::LeaseCause;
 use engine::partition::feed::command::LeaseEvent;
 use engine::partition::feed::{Lifecycle, LifecycleEvent};
 use serde_json::{Value, json};
 
-use super::lease::cause;
 use crate::observe::rfc3339;
 
 /// How events look.
@@ -196,6 +196,23 @@ fn grid_event(origin: &Origin, event: &LifecycleEvent) -> Value {
         "dataVersion": "1.0",
         "data": data,
     })
+}
+
+/// The word for why a lease moved.
+pub fn cause(cause: i32) -> &'static str {
+    match LeaseCause::try_from(cause) {
+        Ok(LeaseCause::Created) => "created",
+        Ok(LeaseCause::HandOver) => "hand_over",
+        Ok(LeaseCause::TakeOver) => "take_over",
+        Ok(LeaseCause::Release) => "release",
+        Ok(LeaseCause::Failover) => "failover",
+        Ok(LeaseCause::FailBack) => "fail_back",
+        Ok(LeaseCause::GivenUp) => "given_up",
+        Ok(LeaseCause::Expired) => "expired",
+        Ok(LeaseCause::Renewed) => "renewed",
+        // A node of a later version wrote it.
+        Err(_) => "unknown",
+    }
 }
 
 #[cfg(test)]

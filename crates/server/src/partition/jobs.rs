@@ -1,0 +1,80 @@
+//! Requests to the node's checkpoint thread (`node::store_writer`) and snapshot thread (`node::cluster::snapshots`).
+
+use std::sync::{Arc, Weak};
+
+use engine::id::NodeId;
+use replication::Membership;
+use storage::tables::snapshot::Rows;
+use storage::tables::{Batch, Tables};
+
+use super::address::Address;
+use super::core::Halt;
+use super::replica::ReplicaHandle;
+use crate::transport::frame::{self, RowsTaken};
+
+/// Something for the store thread.
+#[derive(Debug)]
+pub enum StoreJob {
+    /// A checkpoint of one partition; its owner hears `Stored { upto }`.
+    Store {
+        /// Whom to tell.
+        owner: Address,
+        /// Where.
+        tables: Arc<Tables>,
+        /// What.
+        batch: Batch,
+        /// The last entry in it.
+        upto: u64,
+    },
+    /// These are open from now on.
+    Opened(Weak<Tables>),
+    /// End.
+    Stop,
+}
+
+/// A request to the snapshot thread.
+#[derive(Debug)]
+pub enum SnapshotJob {
+    /// Send these rows to a replica.
+    Send(Box<OutgoingSnapshot>),
+    /// The rows that a replica needs cannot be read at all.
+    Failed {
+        /// The replica here.
+        seat: Arc<ReplicaHandle>,
+        /// The replica that needs them.
+        to: u64,
+        /// Who takes part.
+        members: Membership,
+        /// What went wrong.
+        why: Box<Halt>,
+    },
+    /// A part has come.
+    Part {
+        /// From this node.
+        from: NodeId,
+        /// The part.
+        part: frame::Rows,
+    },
+    /// A receiver has written a part.
+    Taken {
+        /// On this node.
+        from: NodeId,
+        /// Which.
+        taken: RowsTaken,
+    },
+    /// End.
+    Stop,
+}
+
+/// Rows to be sent.
+#[derive(Debug)]
+pub struct OutgoingSnapshot {
+    /// The replica here.
+    pub seat: Arc<ReplicaHandle>,
+    /// The replica that needs them.
+    pub to: u64,
+    /// As they are now.
+    pub rows: Rows,
+    /// Who took part as of the rows' position.
+    pub members: Membership,
+}

@@ -1,0 +1,9 @@
+//! The messages that nodes exchange, and the interface for sending them. `peers::net` implements it over TCP.
+//!
+//! - [`frame`]: message types
+//! - [`links`]: sending and receiving frames
+//! - [`edition`]: the cluster version, which travels with the frames
+
+pub mod edition;
+pub mod frame;
+pub mod links;

@@ -1,0 +1,7 @@
+//! Webhook requests: the body ([`envelope`]), its [`signature`] and the HTTP client (`post`).
+//!
+//! Used for lifecycle events (`events`) and for the readiness probe before a failback.
+
+pub mod envelope;
+pub(crate) mod post;
+pub mod signature;
