@@ -4,11 +4,11 @@
 //!
 //! Not here: what such a task does (`events`, `schedules`, `retention`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::{Command, HubView, Reply};
+use engine::catalog::{Command, Reply};
 use engine::id::{HubId, PartitionId};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -132,21 +132,13 @@ impl Node {
         Ok(reply)
     }
 
-    /// Drops the hubs that are no more. `here` is of before `known` was read, so that a new hub is not among them.
-    pub(super) async fn drop_unknown(&self, mut here: BTreeSet<HubId>, known: &[HubView]) {
-        for hub in known {
-            here.remove(&hub.id);
-        }
-        for gone in here {
-            self.drop_hub(gone).await;
-        }
-    }
-
     /// Drops, closes and opens hubs as the catalog has them. One that does not open keeps no other from it.
     pub(super) async fn follow_hubs(&self) -> Result<(), HubError> {
         let _looking = self.looking_at_hubs.read().await;
         let (here, known) = (self.hubs_here(), self.unless_older(self.hubs()).await?);
-        self.drop_unknown(here, &known).await;
+        for removed in control::reconciler::removed_hubs(here, &known) {
+            self.drop_hub(removed).await;
+        }
         let mut opened = Ok(());
         for hub in &known {
             match (hub.deleted, self.open_hub_of(hub.id)) {

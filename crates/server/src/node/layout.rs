@@ -1,15 +1,11 @@
-//! What the catalog says of the cluster: its nodes, and where the replicas of each partition are to be.
-//!
-//! Not here: choosing nodes (`engine::catalog::placement`), and making it so. A new hub's partitions begin
-//! on nodes that are chosen here, as soon as there is more than one; on one node there is nothing to choose.
+//! Reads the cluster's [`Layout`] from the catalog, and sends commands to the catalog.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use engine::catalog::placement::{self, Absent, Cluster, Level, NotPlaced, Passed, Requirements};
-use engine::catalog::{
-    self, ClusterSettings, HubView, NodeView, Placed, PlacementPolicy, PlacementView, Survive,
-};
+pub use control::layout::{Layout, ReplicasWanted};
+use engine::catalog::placement::Absent;
+use engine::catalog::{self, ClusterSettings, HubView, NodeView, PlacementView};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
 
@@ -40,43 +36,6 @@ pub(super) struct LastAsked {
     full: Vec<(NodeId, Timestamp)>,
 }
 
-/// What somebody wants of a new hub's replicas.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReplicasWanted {
-    /// Which loss it is to survive.
-    pub survive: Survive,
-    /// How many replicas each partition should have; `None`: as many as is usual.
-    pub target: Option<u32>,
-    /// With how few it can do; `None`: as is usual.
-    pub min: Option<u32>,
-    /// One domain of the level to survive is enough.
-    pub one_domain_is_fine: bool,
-    /// Where they may be; `None`: anywhere.
-    pub policy: Option<PlacementPolicy>,
-}
-
-impl Default for ReplicasWanted {
-    fn default() -> Self {
-        Self { survive: Survive::Host, target: None, min: None, one_domain_is_fine: false, policy: None }
-    }
-}
-
-impl ReplicasWanted {
-    fn wish(&self) -> Requirements<'_> {
-        let policy = self.policy.as_ref().unwrap_or(PlacementPolicy::ANYWHERE);
-        let count = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
-        let target = count(self.target.unwrap_or(catalog::REPLICAS_TARGET));
-        let min = count(self.min.unwrap_or(catalog::REPLICAS_MIN)).min(target);
-        Requirements {
-            survive: self.survive,
-            target,
-            min,
-            one_domain_is_fine: self.one_domain_is_fine,
-            policy,
-        }
-    }
-}
-
 /// The partitions whose leaders are asked who votes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VotersOf {
@@ -86,129 +45,6 @@ pub enum VotersOf {
     Hub(String),
     /// Every hub's, and the catalog's.
     All,
-}
-
-/// The catalog's nodes, hubs and placements, each as it stood when it was asked.
-#[derive(Debug, Clone, Default)]
-pub struct Layout {
-    /// What holds for all of it.
-    pub charter: ClusterSettings,
-    /// Every node.
-    pub nodes: Vec<NodeView>,
-    /// Every hub, deleted ones too.
-    pub hubs: Vec<HubView>,
-    /// Every partition's placement, in order of the numbers of hubs and partitions: the catalog's own first.
-    pub placements: Vec<PlacementView>,
-    /// Who leads, as far as this node knows.
-    pub leaders: BTreeMap<(HubId, PartitionId), NodeId>,
-    /// The replicas that vote in some partitions, where somebody asked their leaders: during a change also those
-    /// that are to go.
-    pub voters: BTreeMap<(HubId, PartitionId), Vec<u64>>,
-    /// Those of them that are in the middle of a change, with the new voters and the old: a majority of each is needed.
-    pub joint: BTreeMap<(HubId, PartitionId), Vec<Vec<u64>>>,
-    /// Of the same partitions: how many entries of its leader's log each replica lacks.
-    pub lags: BTreeMap<(HubId, PartitionId), BTreeMap<u64, u64>>,
-    /// Writes that nodes have queued, as far as this one was told.
-    pub queued: BTreeMap<NodeId, u32>,
-    /// When the catalog said so, since 1970.
-    pub heard_at: Duration,
-    /// Who nobody hears, and whose disk is full, as far as this node is told.
-    pub absent: Absent,
-    /// Where the partitions of hubs are to be that a plan would create.
-    pub planned: Vec<Placed>,
-    /// It is what was kept when the catalog was heard last, before this start.
-    pub is_kept: bool,
-}
-
-impl Layout {
-    /// Where a partition's replicas are to be.
-    pub fn placement(&self, hub: HubId, partition: PartitionId) -> Option<&PlacementView> {
-        let at = self.placements.binary_search_by_key(&(hub, partition), |it| (it.hub, it.partition));
-        self.placements.get(at.ok()?)
-    }
-
-    /// Takes placements that the catalog has said, in whatever order.
-    pub fn add_placements(&mut self, placements: Vec<PlacementView>) {
-        self.placements.extend(placements);
-        self.placements.sort_by_key(|it| (it.hub, it.partition));
-    }
-
-    /// All of it, for who wants to know what to change; `changing`: groups that are to be left alone.
-    pub fn cluster<'a>(&'a self, changing: &'a BTreeSet<(HubId, PartitionId)>) -> Cluster<'a> {
-        let Self { nodes, hubs, placements, absent, .. } = self;
-        Cluster { nodes, hubs, placements, changing, absent }
-    }
-
-    /// How many entries a replica lacks; `None`: its leader was not asked, or has not said.
-    pub fn lag(&self, group: (HubId, PartitionId), replica: u64) -> Option<u64> {
-        self.lags.get(&group)?.get(&replica).copied()
-    }
-
-    /// Where the partitions of a new hub begin, each chosen with those before in mind; empty: all on the first node.
-    pub(super) fn first_placements(
-        &self,
-        partitions: u32,
-        wanted: &ReplicasWanted,
-    ) -> Result<Vec<Placed>, NotPlaced> {
-        let (nodes, wish) = (&self.nodes, wanted.wish());
-        if nodes.len() <= 1 && (wish.survive == Survive::Host || wish.one_domain_is_fine) {
-            let other = nodes.iter().filter(|only| only.id != NodeId(1));
-            return Ok(other
-                .flat_map(|only| (0..partitions).map(|_| Placed { nodes: vec![only.id.0] }))
-                .collect());
-        }
-        if nodes.is_empty() {
-            let (level, like) = (Level::of(wish.survive), "this node".to_owned());
-            return Err(NotPlaced::OneDomain {
-                level,
-                domain: String::new(),
-                like,
-                of: 1,
-                passed: Vec::new(),
-            });
-        }
-        if let Some((level, domain)) = placement::only_named(nodes).filter(|_| !wish.one_domain_is_fine) {
-            let like = nodes.first().map(|node| node.name.clone()).unwrap_or_default();
-            let (domain, of) = (domain.to_owned(), nodes.len());
-            return Err(NotPlaced::OneDomain { level, domain, like, of, passed: Vec::new() });
-        }
-        let (mut loads, mut placed) = (placement::loads(&self.placements), Vec::new());
-        for node in self.planned.iter().flat_map(|planned| &planned.nodes) {
-            *loads.entry(NodeId(*node)).or_default() += 1;
-        }
-        let only = placement::place_beside_catalog(nodes, &self.placements, wish);
-        let is_able = |node: NodeId| self.absent.bars(node).is_none();
-        let able: Vec<NodeView> = nodes.iter().filter(|node| is_able(node.id)).cloned().collect();
-        // Only a leader changes a group, so one that begins without a majority stays so.
-        let has_majority = |on: &[NodeId]| on.iter().filter(|node| is_able(**node)).count() > on.len() / 2;
-        for _ in 0..partitions {
-            let of_all = placement::place(nodes, &loads, wish, &[])?.nodes;
-            let chosen = match placement::place(&able, &loads, wish, &[]) {
-                Ok(of_able) => of_able.nodes,
-                Err(_) if has_majority(only.as_ref().map_or(&of_all[..], std::slice::from_ref)) => of_all,
-                Err(why) => return Err(self.with_the_absent(why)),
-            };
-            let chosen = only.map_or(chosen, |only| vec![only]);
-            chosen.iter().for_each(|node| *loads.entry(*node).or_default() += 1);
-            placed.push(Placed { nodes: chosen.into_iter().map(|node| node.0).collect() });
-        }
-        Ok(placed)
-    }
-
-    /// Why the nodes that are heard and have room will not do, as a reason about all nodes.
-    fn with_the_absent(&self, mut why: NotPlaced) -> NotPlaced {
-        let (NotPlaced::TooFew { of, passed, .. } | NotPlaced::OneDomain { of, passed, .. }) = &mut why;
-        let absent =
-            |node: &NodeView| Some(Passed { node: node.name.clone(), is: self.absent.bars(node.id)? });
-        passed.extend(self.nodes.iter().filter_map(absent));
-        *of = self.nodes.len();
-        why
-    }
-
-    /// A node.
-    pub fn node(&self, id: NodeId) -> Option<&NodeView> {
-        self.nodes.iter().find(|node| node.id == id)
-    }
 }
 
 impl Node {
@@ -421,31 +257,13 @@ pub(super) fn drained(layout: &Layout, leases: &[catalog::Lease]) -> Vec<String>
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use std::sync::Arc;
 
-    use engine::catalog::NodeState;
     use futures_util::FutureExt as _;
 
     use super::*;
     use crate::testing::cluster::{Net, PATIENCE, about, open, start};
-
-    pub(in crate::node) fn node(id: u64) -> NodeView {
-        NodeView {
-            id: NodeId(id),
-            name: format!("n{id}"),
-            address: format!("10.0.0.{id}:4003"),
-            incarnation: 1,
-            fault_domain: format!("/eu/{}", id % 3),
-            upgrade_domain: String::new(),
-            site: String::new(),
-            labels: BTreeMap::new(),
-            state: NodeState::Active,
-            joined: Timestamp::ZERO,
-            witness: false,
-            capacity: None,
-        }
-    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn the_placements_of_hubs_are_asked_for_again_only_when_the_catalog_has_changed() {
@@ -508,102 +326,5 @@ pub(super) mod tests {
         second.stop().await.expect("an orderly stop");
         first.end(&net).await;
         net.cable.unplug();
-    }
-
-    #[test]
-    fn the_partitions_of_a_new_hub_are_spread_over_zones_and_nodes() {
-        let nodes: Vec<NodeView> = (1..=6).map(node).collect();
-        let wanted = ReplicasWanted { survive: Survive::Zone, ..ReplicasWanted::default() };
-        let placed = Layout { nodes, ..Layout::default() }.first_placements(4, &wanted).unwrap();
-        let mut held: BTreeMap<u64, u32> = BTreeMap::new();
-        for partition in &placed {
-            let zones: BTreeSet<u64> = partition.nodes.iter().map(|id| id % 3).collect();
-            assert_eq!((partition.nodes.len(), zones.len()), (3, 3), "{partition:?}");
-            partition.nodes.iter().for_each(|id| *held.entry(*id).or_default() += 1);
-        }
-        assert_eq!(held.into_values().collect::<Vec<u32>>(), [2; 6]);
-    }
-
-    #[test]
-    fn a_new_hub_gets_nothing_on_silent_nodes_unless_it_needs_them_and_begins_without() {
-        let placed = |all: u64, silent: &[u64], min: Option<u32>| {
-            let absence = placement::Absence { since: Duration::ZERO, replaced_at: None };
-            let nodes = silent.iter().map(|id| (NodeId(*id), absence)).collect();
-            let absent = Absent { nodes, ..Absent::default() };
-            let layout = Layout { nodes: (1..=all).map(node).collect(), absent, ..Layout::default() };
-            let placed = layout.first_placements(1, &ReplicasWanted { min, ..ReplicasWanted::default() });
-            placed.ok().map(|mut placed| placed.remove(0).nodes)
-        };
-        assert_eq!(placed(5, &[1, 2], None), Some(vec![3, 4, 5]));
-        assert_eq!(placed(3, &[1], None), Some(vec![2, 3]));
-        assert_eq!(placed(3, &[1], Some(3)), Some(vec![1, 2, 3]));
-        assert_eq!(placed(3, &[1, 2], None), None, "nobody could lead it");
-    }
-
-    #[test]
-    fn a_new_hub_gets_nothing_on_a_full_disk_and_says_so_where_too_few_are_left() {
-        let placed = |all: u64| {
-            let absent = Absent { full: [NodeId(1), NodeId(2)].into(), ..Absent::default() };
-            let layout = Layout { nodes: (1..=all).map(node).collect(), absent, ..Layout::default() };
-            layout.first_placements(1, &ReplicasWanted::default())
-        };
-        assert_eq!(placed(5).unwrap()[0].nodes, [3, 4, 5]);
-        let refused = placed(3).unwrap_err().to_string();
-        assert!(refused.ends_with(r#""n1" is out of disk space, "n2" is out of disk space"#), "{refused}");
-    }
-
-    #[test]
-    fn nodes_that_all_name_one_fault_domain_get_a_hub_only_where_somebody_says_so() {
-        let layout = Layout { nodes: [3, 6, 9].map(node).into(), ..Layout::default() };
-        let refused = layout.first_placements(1, &ReplicasWanted::default()).unwrap_err().to_string();
-        assert!(refused.starts_with("3 of 3 nodes are in one zone, /eu/0,"), "{refused}");
-        let said = ReplicasWanted { one_domain_is_fine: true, ..ReplicasWanted::default() };
-        assert_eq!(layout.first_placements(1, &said).unwrap()[0].nodes, [3, 6, 9]);
-    }
-
-    #[test]
-    fn a_placement_is_found_in_whatever_order_hubs_were_asked_about() {
-        let placement = |(hub, partition): (u8, u32)| PlacementView {
-            hub: HubId(hub.into()),
-            partition: PartitionId(partition),
-            first: vec![1],
-            replicas: Vec::new(),
-            version: 0,
-            left: Vec::new(),
-        };
-        let (said, mut layout) = ([(0, 0), (3, 0), (3, 1), (1, 0), (2, 0)].map(placement), Layout::default());
-        layout.add_placements(said.to_vec());
-        for one in &said {
-            assert_eq!(layout.placement(one.hub, one.partition), Some(one));
-        }
-        assert_eq!(layout.placement(HubId(1), PartitionId(1)), None);
-    }
-
-    #[test]
-    fn the_last_node_takes_new_hubs_whatever_its_number() {
-        let layout = Layout { nodes: vec![node(2)], ..Layout::default() };
-        let placed = layout.first_placements(2, &ReplicasWanted::default()).unwrap();
-        assert_eq!(placed.into_iter().map(|partition| partition.nodes).collect::<Vec<_>>(), [[2], [2]]);
-    }
-
-    #[test]
-    fn a_new_hub_is_beside_the_catalog_until_there_is_a_third_node() {
-        let nodes: Vec<NodeView> = (1..=3).map(node).collect();
-        let catalog = PlacementView {
-            hub: CATALOG,
-            partition: PartitionId(0),
-            first: vec![1],
-            replicas: vec![catalog::ReplicaView { replica: 1, node: NodeId(1) }],
-            version: 0,
-            left: Vec::new(),
-        };
-        let placed = |nodes: &[NodeView]| {
-            let layout =
-                Layout { nodes: nodes.to_vec(), placements: vec![catalog.clone()], ..Layout::default() };
-            let placed = layout.first_placements(2, &ReplicasWanted::default()).unwrap();
-            placed.into_iter().map(|partition| partition.nodes).collect::<Vec<_>>()
-        };
-        assert_eq!(placed(&nodes[..2]), [[1], [1]]);
-        assert_eq!(placed(&nodes), [[1, 2, 3], [1, 2, 3]]);
     }
 }

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+pub(in crate::node) use control::replicas::{ReplicaSpec, place_of};
 pub(in crate::node) use engine::catalog::CATALOG;
 use engine::catalog::{HubView, Mode, Placed};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
@@ -42,8 +43,6 @@ const BEHIND_BYTES_MAX: u64 = 16 << 20;
 const _: () = assert!(engine::catalog::WITNESSES_FROM == ReplicaId::WITNESSES_FROM);
 /// The node that a cluster begins with.
 const FIRST_NODE: NodeId = NodeId(1);
-/// The first replica of a group that began on one node.
-const FIRST_REPLICA: ReplicaId = ReplicaId(1);
 
 impl Node {
     /// The catalog, and its replica where this node has one.
@@ -306,31 +305,6 @@ impl Node {
     }
 }
 
-/// One replica's part in its group.
-#[derive(Debug, Clone)]
-pub struct ReplicaSpec {
-    /// Which replica is here.
-    pub replica: ReplicaId,
-    /// The voters the group was created with.
-    pub voters: Vec<ReplicaId>,
-    /// Where the others are.
-    pub others: BTreeMap<u64, NodeId>,
-    /// Whether the catalog has placed others, or may have without this node's knowing.
-    pub may_have_company: bool,
-}
-
-impl ReplicaSpec {
-    /// The only replica of a group, as every group on one node has it.
-    pub(in crate::node) fn first() -> Self {
-        Self {
-            replica: FIRST_REPLICA,
-            voters: vec![FIRST_REPLICA],
-            others: BTreeMap::new(),
-            may_have_company: false,
-        }
-    }
-}
-
 /// The group of a replica of a partition that never lost data.
 fn group_key(hub: HubId, partition: PartitionId, replica: ReplicaId) -> GroupKey {
     GroupKey {
@@ -365,10 +339,4 @@ pub(crate) fn tables_file(key: GroupKey) -> String {
 
 fn tables_name(hub: HubId, partition: PartitionId) -> String {
     format!("hub-{hub}-partition-{partition}.redb")
-}
-
-/// The hub a group belongs to, 0 for the catalog's own, and the partition.
-pub(super) fn place_of(key: GroupKey) -> (HubId, PartitionId) {
-    let half = |number: u64| u32::try_from(number & u64::from(u32::MAX)).unwrap_or(0);
-    (HubId(half(key.partition >> 32)), PartitionId(half(key.partition)))
 }

@@ -19,6 +19,11 @@ pub struct Catalog {
 }
 
 impl Catalog {
+    /// The rows of the newest leader, which include every committed change.
+    pub fn latest(&self) -> Option<&WorkingSet> {
+        self.last.values().next_back().map(|(_, rows)| rows)
+    }
+
     /// Whether nobody has shown the rows after this entry, or after a later one of its term.
     pub fn is_new(&self, id: LogId) -> bool {
         self.last.get(&id.term).is_none_or(|(index, _)| *index < id.index)

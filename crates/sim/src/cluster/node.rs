@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::Layout;
 use engine::serving::Lineages;
 use engine::time::Timestamp;
 use platform::Clock as _;
 use platform::fault::{Restart, SimClock, SimDisk};
-use server::node::layout::Layout;
 
 use super::process::Process;
 use super::queue::{Micros, ProcessId};
@@ -24,7 +24,7 @@ pub struct Node {
     /// What survives.
     pub disk: SimDisk,
     /// What the catalog said last; a server has it on that disk.
-    pub kept: Option<Layout>,
+    pub kept: Option<Arc<Layout>>,
     /// Histories that are over, as it has kept them as a seed.
     pub lineages: Lineages,
     /// What time it is here.

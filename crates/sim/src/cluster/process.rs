@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use control::repair::ReplicaFault;
+use control::replicas::ReplicaSpec;
 use engine::id::{Epoch, HubId, Lineage, LogId, NodeId, PartitionId};
 use engine::partition::effect::Durability;
 use platform::fault::{SimClock, SimDisk};
 use replication::{Config, Group, Limits, ReplicaId, SyncLevel};
 use server::dispatch::Work;
 use server::node::cluster::corrupt_replicas::CorruptReplicas;
-use server::node::cluster::reconciler::ReplicaSpec;
-use server::node::cluster::repair::ReplicaFault;
 use server::node::{meet_damage, take_replaced};
 use server::partition::budget::Budget;
 use server::partition::clock::{AgreedTime, StampClock};

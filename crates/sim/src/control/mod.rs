@@ -1,32 +1,36 @@
-//! What each node does about the catalog: the server's own deciding code, with the calls between nodes
-//! played.
+//! The control plane of a simulated cluster: the production controllers over simulated calls between nodes.
 //!
-//! - `reconciler`: replicas open and leave as the catalog says; `placer`: where they should be
-//! - `leases`: who owns the hub, and what follows from it; [`node_lease`]: whether a node may act at all
-//! - `lineages`: seeds say that one is over
-//! - `repair`: damaged replicas are replaced, or begin blank; `corruption`: how they come to be damaged
-//! - `fault_injection`: faults; `operator`: whoever runs the cluster; `settled`: whether all is as the catalog says
+//! - `driver` runs the `control` crate, with `local_state`, `replicas`, `placer` and `repair`
+//! - `leases`: the app lease; [`node_lease`]: whether a node may serve; `lineages`: ending a lineage
+//! - `fault_injection`, `corruption`, `rollback`, `sites`: faults; `operator`: administrative commands
+//! - `settled`: whether the cluster has converged on the catalog
 //!
-//! A round that is not answered is begun anew, and answers to an earlier one are dropped; commands that
-//! are on their way arrive all the same. Not here: the deciding (`server::node::cluster`), and how a node
-//! finds out who leads: it knows, as far as it hears anybody.
+//! A new round drops the responses to earlier queries, but commands in flight still arrive. Leader discovery is not
+//! simulated: a node knows the leaders that it can reach.
 
 mod corruption;
+mod driver;
 mod fault_injection;
 mod leases;
 pub(crate) mod lineages;
+mod local_state;
 pub(crate) mod node_lease;
 mod operator;
 mod placer;
-mod reconciler;
 mod repair;
+mod replicas;
 mod rollback;
 mod settled;
 mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice::from_ref;
+use std::sync::Arc;
 
+use control::Layout;
+use control::protocol::MembersQuery;
+use control::repair::RepairEvent;
+use control::{Event, Reconciler};
 use engine::catalog::Reply;
 use engine::catalog::placement::NodeLiveness;
 use engine::id::{HubId, NodeId, PartitionId};
@@ -34,11 +38,10 @@ use engine::serving::clocks::Clocks;
 use engine::serving::lease::Lease;
 use engine::serving::seed::Seed;
 use server::node::cluster::leases::steps::Watch;
-use server::node::layout::Layout;
 use server::partition::messages::{Outcome, Query, QueryResult, Request, Settled};
+use storage::GroupKey;
 
 use self::leases::Raising;
-use self::placer::Placing;
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, node_id};
 use crate::cluster::queue::{Asker, ProcessId, SimEvent};
@@ -50,14 +53,14 @@ pub struct Control {
     calls: BTreeMap<u64, Call>,
     next: u64,
     /// What the catalog said last.
-    layout: Layout,
+    layout: Arc<Layout>,
     /// How often it has been asked for that.
     rounds: u64,
     /// What it is saying, and how many answers are missing.
     reading: (Layout, usize),
-    /// Partitions that were asked whether a replica has left that is not open.
-    asked_for: BTreeSet<PartitionId>,
-    placing: Placing,
+    reconciler: Reconciler,
+    /// Groups of the current plan whose unfinished membership change a new move would replace.
+    redirected: Vec<PartitionId>,
     /// Steps that its scrubber has taken.
     scrubbed: usize,
     /// Nodes that this one does not hear.
@@ -79,14 +82,10 @@ pub struct Control {
 enum Call {
     /// The catalog for a part of its layout.
     Layout,
-    /// A partition whether its replica here has left.
-    Leaves(PartitionId),
-    /// A partition whether it has become what it was to be.
-    Settles(PartitionId),
-    /// A partition who takes part beside its damaged replica here.
-    Mends(PartitionId),
-    /// The catalog to place a partition without that.
-    GivesUp(PartitionId),
+    /// Queries a group's members.
+    Members(MembersQuery),
+    /// Proposes a placement without this replica.
+    Evict(GroupKey),
     /// The catalog for leases.
     Leases,
     /// A partition to take an epoch.
@@ -189,26 +188,14 @@ impl World {
             (Some(Call::Leases), Settled::Answer(Ok(QueryResult::Leases(leases)))) => {
                 self.leases_told(life, leases)
             }
-            (
-                Some(Call::Leaves(partition)),
-                Settled::Answer(Ok(QueryResult::Members(members, following))),
-            ) => self.leave(life, partition, &members, &following),
-            (Some(Call::Mends(partition)), Settled::Answer(Ok(QueryResult::Members(members, following)))) => {
-                self.mends(life, partition, &members, &following);
-                Ok(())
+            (Some(Call::Members(query)), Settled::Answer(Ok(QueryResult::Members(members, progress)))) => {
+                self.members_told(life, query, Some((members, progress)))
             }
-            (Some(Call::GivesUp(partition)), Settled::Reply(Ok(Outcome::Catalog(reply))))
+            (Some(Call::Members(query)), Settled::Answer(_)) => self.members_told(life, query, None),
+            (Some(Call::Evict(key)), Settled::Reply(Ok(Outcome::Catalog(reply))))
                 if matches!(*reply, Reply::Placement(_)) =>
             {
-                self.given_up(life, partition);
-                Ok(())
-            }
-            (Some(Call::Settles(partition)), Settled::Answer(answer)) => {
-                let told = match &answer {
-                    Ok(QueryResult::Members(members, following)) => Some((members, following)),
-                    Ok(_) | Err(_) => None,
-                };
-                self.settles(life, partition, told)
+                self.reconcile(life, Event::Repair(RepairEvent::Evicted(key)))
             }
             (Some(Call::Raise(partition)), Settled::Reply(reply)) => {
                 let reply = match reply {

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use control::repair::without;
 use engine::catalog::placement::{self, Loads, Requirements};
 use engine::catalog::{
     self, Audited, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, Link, MoveLease, NodeState, NodeView,
@@ -16,7 +17,6 @@ use engine::partition::command::RequestId;
 use engine::rows::WorkingSet;
 use replication::ReplicaId;
 use server::node::cluster::leases::steps;
-use server::node::cluster::repair::without;
 use server::partition::messages::{Outcome, Request, Settled};
 
 use super::leases::site;

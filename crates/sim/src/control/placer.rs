@@ -1,103 +1,57 @@
-//! The node that leads the catalog moves replicas to where they should be.
-//!
-//! Not here: which moves (`engine::catalog::placement`), and when a group may be moved again
-//! (`server::node::cluster::placer`).
+//! Checks the moves that [`control::placer`] proposes, and sends them to the catalog.
 
 use std::collections::BTreeSet;
 
+use control::Layout;
+use control::placer::{has_settled, move_command};
 use engine::catalog::placement::{Move, Why};
 use engine::catalog::{self, NodeState, NodeView};
-use engine::id::{HubId, NodeId, PartitionId};
+use engine::id::{NodeId, PartitionId};
 use replication::{Membership, ReplicaId};
-use server::node::cluster::placer::{has_settled, leads_nowhere, moves, place, shrinks_to_the_unheard};
-use server::node::layout::Layout;
-use server::partition::messages::{Query, ReplicationProgress, Request};
+use server::partition::messages::Request;
 
-use super::{Asked, Call, group, partition_of};
+use super::{Call, group};
 use crate::cluster::World;
-use crate::cluster::process::{CATALOG, HUB, node_id};
+use crate::cluster::process::{CATALOG, HUB};
 use crate::cluster::queue::ProcessId;
 use crate::violation::{Violation, require};
 
-/// Moves that are thought of.
-#[derive(Debug, Default)]
-pub(super) struct Placing {
-    moves: Vec<Move>,
-    /// Groups that have not said yet whether they have settled.
-    unsure: BTreeSet<PartitionId>,
-    /// Those that have not.
-    changing: BTreeSet<(HubId, PartitionId)>,
-    /// Those that count as settled only because a node was given up while a replica was coming or going.
-    turned: Vec<PartitionId>,
-    /// One more than when the moves were chosen.
-    is_over: bool,
-}
-
 impl World {
-    /// Thinks of the next moves, and asks their groups whether they have settled.
-    pub(super) fn place(&mut self, life: ProcessId, changing: BTreeSet<(HubId, PartitionId)>) {
-        let Some(control) = self.control(life) else { return };
-        let moves = moves(&control.layout, &changing);
-        let unsure: BTreeSet<_> = moves.iter().map(|step| partition_of((step.hub, step.partition))).collect();
-        control.placing = Placing { moves, unsure: unsure.clone(), changing, ..Placing::default() };
-        for partition in unsure {
-            self.ask_group(life, partition, Asked::Question(Query::Members), Call::Settles(partition));
-        }
-    }
-
-    /// A group says who takes part in it. When all have, the moves are begun, or others thought of.
-    pub(super) fn settles(
+    /// Records a group that counts as settled only because a node was lost during its membership change.
+    pub(super) fn note_members(
         &mut self,
         life: ProcessId,
         partition: PartitionId,
-        told: Option<(&Membership, &ReplicationProgress)>,
-    ) -> Result<(), Violation> {
-        let (members, following) = told.unzip();
+        members: Option<&Membership>,
+    ) {
         self.trace.line(format_args!("{} node {} hears of {partition:?}: {members:?}", self.now, life.node));
-        let leader = self.leader(partition).map(node_id);
-        let Some(control) = self.control(life) else { return Ok(()) };
-        let placing = &mut control.placing;
-        let settled = members.is_some_and(|members| has_settled(&control.layout, group(partition), members));
-        let placed = control
-            .layout
-            .placement(group(partition).0, group(partition).1)
-            .into_iter()
-            .flat_map(|it| &it.replicas);
+        let (Some(control), Some(members)) = (self.control(life), members) else { return };
+        let group = group(partition);
+        let placed = control.layout.placement(group.0, group.1).into_iter().flat_map(|it| &it.replicas);
         let placed: BTreeSet<ReplicaId> = placed.map(|it| ReplicaId(it.replica)).collect();
-        let is_unfinished = members.is_some_and(|members| members.voters != placed);
-        placing.turned.extend((settled && is_unfinished).then_some(partition));
-        let step = placing.moves.iter().find(|step| (step.hub, step.partition) == group(partition));
-        let is_stuck =
-            step.zip(following).is_some_and(|(step, it)| shrinks_to_the_unheard(&control.layout, step, it));
-        if !settled || is_stuck || step.is_some_and(|step| leads_nowhere(&control.layout, step, leader)) {
-            placing.changing.insert(group(partition));
-            placing.is_over = true;
+        if has_settled(&control.layout, group, members) && members.voters != placed {
+            control.redirected.push(partition);
         }
-        if !placing.unsure.remove(&partition) || !placing.unsure.is_empty() {
-            return Ok(());
+    }
+
+    pub(super) fn propose_moves(&mut self, life: ProcessId, moves: &[Move]) -> Result<(), Violation> {
+        let Some(control) = self.control(life) else { return Ok(()) };
+        let (layout, redirected) = (&control.layout, std::mem::take(&mut control.redirected));
+        for step in moves {
+            is_heard(layout, step)?;
+            waits_for_people(layout, step)?;
         }
-        let Placing { moves, changing, is_over, turned, .. } = std::mem::take(placing);
-        if is_over {
-            self.place(life, changing);
-            return Ok(());
-        }
-        let layout = &control.layout;
-        moves
-            .iter()
-            .try_for_each(|step| is_heard(layout, step).and_then(|()| waits_for_people(layout, step)))?;
-        let mut of_hub = moves.iter().filter(|step| step.hub == HUB);
-        let next = of_hub.find_map(|step| coming(layout, step).next());
-        turned.into_iter().for_each(|partition| self.checkers.grants.on_turned(partition));
+        let next = moves.iter().filter(|step| step.hub == HUB).find_map(|step| coming(layout, step).next());
+        redirected.into_iter().for_each(|partition| self.checkers.grants.on_turned(partition));
         if let Some(NodeId(next)) = next.filter(|_| self.bars_next.take().is_some()) {
             self.bar(usize::try_from(next - 1).ok());
         }
-        for step in &moves {
+        for step in moves {
             if step.hub == HUB {
                 self.checkers.grants.on_moved(step.partition, step.nodes.len());
             }
-            let command = catalog::Command::PlaceReplicas(place(step));
             self.trace.line(format_args!("{} node {} asks for {step:?}", self.now, life.node));
-            self.ask_group(life, CATALOG, Asked::Request(Request::Catalog(command)), Call::Change);
+            self.propose(life, catalog::Command::PlaceReplicas(move_command(step)), Call::Change);
         }
         Ok(())
     }

@@ -4,21 +4,19 @@
 //! (`server::node::cluster`: `repair`, `scrubber`, `suspects`), and doing harm (`corruption`).
 
 use bytes::Bytes;
-use engine::catalog;
+use control::repair::ReplicaFault;
 use engine::id::PartitionId;
-use replication::{LogId, Membership};
+use replication::LogId;
 use server::node::cluster::corrupt_replicas::{blank_seat, clear};
-use server::node::cluster::repair::{ReplicaFault, Step, is_to_go, next_step};
 use server::node::cluster::scrubber::{Found, scrub};
-use server::node::layout::Layout;
 use server::partition::core::Halt;
-use server::partition::messages::{Event, Query, ReplicationProgress, Request};
+use server::partition::messages::Event;
 use server::transport::frame::Raft;
 use storage::GroupKey;
 
-use super::{Asked, Call, group};
+use super::group;
 use crate::cluster::World;
-use crate::cluster::process::{CATALOG, key_of, node_id, tables_path};
+use crate::cluster::process::{key_of, node_id, tables_path};
 use crate::cluster::queue::ProcessId;
 use crate::violation::Violation;
 
@@ -59,41 +57,6 @@ impl World {
             self.trace.line(format_args!("{} node {} scrubs {partition:?}: {error}", self.now, life.node));
         }
         self.look_at_disk(life.node);
-    }
-
-    /// Asks the groups of replicas that are to go who takes part.
-    pub(super) fn mend(&mut self, life: ProcessId, layout: &Layout) {
-        for partition in self.groups() {
-            let ailing = self.process(life).and_then(|process| process.ailing(partition));
-            if ailing.is_some_and(|(key, harm)| is_to_go(layout, key, harm)) {
-                self.ask_group(life, partition, Asked::Question(Query::Members), Call::Mends(partition));
-            }
-        }
-    }
-
-    /// One of them has answered.
-    pub(super) fn mends(
-        &mut self,
-        life: ProcessId,
-        partition: PartitionId,
-        members: &Membership,
-        following: &ReplicationProgress,
-    ) {
-        let Some(process) = self.process(life) else { return };
-        // A server decides by one layout; here another may have come meanwhile.
-        let ailing =
-            process.ailing(partition).filter(|(key, harm)| is_to_go(&process.control.layout, *key, *harm));
-        let Some((key, harm)) = ailing else { return };
-        match next_step(&process.control.layout, key, harm, members, following) {
-            Some(Step::GiveUp(step)) => {
-                self.trace.line(format_args!("{} node {} is {harm:?}: {step:?}", self.now, life.node));
-                self.checkers.grants.on_given_up(partition);
-                let request = Request::Catalog(catalog::Command::PlaceReplicas(step));
-                self.ask_group(life, CATALOG, Asked::Request(request), Call::GivesUp(partition));
-            }
-            Some(Step::PutAside) => self.remove(life, (partition, key.replica)),
-            None => {}
-        }
     }
 
     /// The catalog has placed a partition without its replica here.

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use control::Layout;
+use control::placer::{has_settled, moves};
 use engine::catalog::{self, Lease, NodeView};
 use engine::id::PartitionId;
 use server::dispatch::Owner;
 use server::node::cluster::node_lease::seeds;
-use server::node::cluster::placer::{has_settled, moves};
-use server::node::layout::Layout;
 
 use super::group;
 use crate::cluster::World;

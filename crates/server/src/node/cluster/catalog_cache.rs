@@ -137,7 +137,7 @@ impl Node {
     }
 
     /// Keeps what the catalog says, if it is something else than what is kept.
-    pub(super) fn keep(&self, layout: &Layout) {
+    pub(super) fn cache_layout(&self, layout: &Layout) {
         let mut on_disk = self.hearing.on_disk.lock().unwrap_or_else(PoisonError::into_inner);
         on_disk.keep(&*self.platform.disk, &self.kept_path(), CacheFile::of(layout));
     }
@@ -147,12 +147,30 @@ impl Node {
     }
 
     /// What the catalog said last, in this life or one before; empty where it was never heard.
-    pub(super) fn believed_last(&self) -> Arc<Layout> {
+    pub(super) fn last_accepted_layout(&self) -> Arc<Layout> {
         let known = Arc::clone(&self.known.borrow());
         if !known.placements.is_empty() {
             return known;
         }
         tokio::task::block_in_place(|| self.read_kept()).ok().flatten().map_or(known, Arc::new)
+    }
+
+    /// The cached layout, if there is one and the catalog has not responded since this node started.
+    pub(super) fn fallback_layout(&self) -> Option<Arc<Layout>> {
+        if self.is_ready() {
+            return None;
+        }
+        let read = tokio::task::block_in_place(|| self.read_kept());
+        let Some(layout) = read.inspect_err(|why| tracing::debug!(%why, "no catalog cache")).ok()? else {
+            tracing::warn!(code = codes::CATALOG_NOT_KEPT.id, "the catalog cache is corrupt");
+            return None;
+        };
+        tracing::warn!(
+            code = codes::CATALOG_SILENT.id,
+            heard_at = crate::observe::rfc3339::since_1970(layout.heard_at),
+            "the catalog is unreachable; opening task hubs from the catalog cache"
+        );
+        Some(Arc::new(layout))
     }
 
     fn credentials_path(&self) -> PathBuf {
@@ -185,42 +203,6 @@ impl Node {
         match calls::read_answer(kept.ok()??.answers.pop()?).ok()?.ok()? {
             QueryResult::Credentials(credentials) => Some(credentials),
             _ => None,
-        }
-    }
-
-    /// Opens what was here when the catalog was heard last, unless it is heard by now.
-    pub(super) async fn open_as_kept(self: &Arc<Self>) {
-        if self.is_ready() {
-            return;
-        }
-        let layout = match tokio::task::block_in_place(|| self.read_kept()) {
-            Ok(Some(layout)) => layout,
-            Ok(None) => {
-                return tracing::warn!(
-                    code = codes::CATALOG_NOT_KEPT.id,
-                    "what the catalog said last is spoilt"
-                );
-            }
-            // It was never heard.
-            Err(why) => return tracing::debug!(%why, "nothing is kept of what the catalog said"),
-        };
-        tracing::warn!(
-            code = codes::CATALOG_SILENT.id,
-            heard_at = crate::observe::rfc3339::since_1970(layout.heard_at),
-            "the catalog is not heard: task hubs are opened as they were"
-        );
-        self.hearing.leasing.know(&layout);
-        self.gateway().agreed().hear(layout.charter.edition());
-        for hub in layout.hubs.iter().filter(|hub| !self.hearing.is_contested(hub.id)) {
-            if let Err(why) = self.follow_hub(&layout, hub).await {
-                tracing::debug!(hub = hub.name, %why, "a task hub is not opened as it was");
-            }
-        }
-        // The catalog may have been heard meanwhile.
-        if !self.is_ready() {
-            self.ready.send_replace(true);
-            self.known.send_replace(Arc::new(layout));
-            self.hearing.heard_moved.notify_one();
         }
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use control::replicas::{ReplicaSpec, replica_to_open};
 use engine::id::{HubId, NodeId, PartitionId};
 use platform::Disk;
 use replication::{CorruptReplica, LogId, ReplicaId};
@@ -16,12 +17,10 @@ use storage::{GroupKey, Remains};
 use tokio::sync::Notify;
 
 use super::Broken;
-use super::reconciler::{ReplicaSpec, kept_or_placed};
 use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::{CATALOG, place_of};
 use crate::observe::codes;
-use crate::partition::machine::Machine;
 use crate::transport::frame::Raft;
 
 /// See the file's header.
@@ -95,17 +94,15 @@ impl Node {
         let Some(seated) = blank_seat(&layout, key, self.gateway().me(), self.leader_of(place)) else {
             return;
         };
-        let machine = match hub {
-            _ if id == CATALOG => Machine::Catalog,
-            Some(hub) => Machine::Partition { id: partition, of: hub.partitions },
-            None => return,
-        };
+        if hub.is_none() && id != CATALOG {
+            return;
+        }
         let path = self.tables_path(id, partition);
         if let Err(error) = tokio::task::block_in_place(|| clear(&*self.platform.disk, &path, floor)) {
             return tracing::warn!(code = error.code(), %error, "the rows of a damaged replica do not go");
         }
         self.hearing.mended(place);
-        self.take_seat(id, machine, &seated, hub);
+        self.open_replica(place, &seated, hub);
         if self.seats.get(id, partition).is_none() && !self.hearing.is_broken(id, partition) {
             // The disk is full, say.
             return self.hearing.broke(place, Broken::Damaged(key));
@@ -132,7 +129,7 @@ pub fn blank_seat(
     match place_of(key) {
         _ if leader.is_some() => None,
         (CATALOG, _) => Some(ReplicaSpec { replica: ReplicaId(key.replica), ..ReplicaSpec::first() }),
-        place => kept_or_placed(layout, place, here, &[key.replica]),
+        place => replica_to_open(layout, place, here, &[key.replica]),
     }
 }
 

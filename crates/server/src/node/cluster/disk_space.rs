@@ -4,25 +4,18 @@
 //! would follow its loss. Only a replica that does not vote yet goes so: the one whose place it was to take votes on.
 //! Not here: a disk that has no room for the log (`log_writer`), and the copy itself (`snapshots`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use engine::catalog::placement::{Move, instead_of};
 use storage::GroupKey;
 
-use super::placer::{has_no_vote, leads_nowhere};
-use super::reconciler::stays;
 use crate::health::Condition;
 use crate::node::Node;
-use crate::node::layout::Layout;
-use crate::node::opening::place_of;
 use crate::observe::codes;
 use crate::partition::replica::ReplicaHandle;
 
-/// The edition from which on a lack of room is heeded: an older node would choose this one again.
-const PASSED_ON_SINCE: u32 = 4;
 /// After so long a node is tried again with the room that it has: there may be fewer rows by then.
 const LACKS_MAX: Duration = Duration::from_secs(24 * 3_600);
 
@@ -93,7 +86,7 @@ fn free_beside(seat: &ReplicaHandle) -> Option<u64> {
 }
 
 impl Node {
-    fn without_room(&self) -> Vec<GroupKey> {
+    pub(super) fn without_room(&self) -> Vec<GroupKey> {
         if self.hearing.room.lock().is_empty() {
             return Vec::new();
         }
@@ -110,35 +103,6 @@ impl Node {
                 "the disk of {directory} had no room for the rows of {count} replicas; the log names them"
             ),
         })
-    }
-
-    /// Has each replica placed elsewhere that is on its way here and does not fit.
-    pub(super) async fn pass_on(&self, layout: &Layout) {
-        if self.gateway().agreed().edition() < PASSED_ON_SINCE {
-            return;
-        }
-        for key in self.without_room() {
-            let Some(step) = self.elsewhere(layout, key) else { continue };
-            let members = self.members_soon(place_of(key)).await;
-            // The report first: this node would be chosen again.
-            if members.is_some_and(|(it, _)| has_no_vote(&it, key.replica)) && self.report().await.is_ok() {
-                tracing::warn!(
-                    code = codes::ROWS_TOO_LARGE.id,
-                    hub = step.hub.0,
-                    partition = step.partition.0,
-                    "a replica whose rows do not fit here is to be elsewhere"
-                );
-                self.make(&[step]).await;
-            }
-        }
-    }
-
-    /// Where a replica that is placed here could be instead.
-    fn elsewhere(&self, layout: &Layout, key: GroupKey) -> Option<Move> {
-        let group = place_of(key);
-        let placement = layout.placement(group.0, group.1).filter(|_| stays(layout, group, key.replica))?;
-        let step = instead_of(layout.cluster(&BTreeSet::new()), placement, self.gateway().me())?;
-        (!leads_nowhere(layout, &step, self.leader_of(group))).then_some(step)
     }
 }
 

@@ -1,31 +1,29 @@
-//! What makes a node one of several: its replicas among those of others, and what the catalog says of
-//! all of them.
+//! The parts of a node that exist because it belongs to a cluster.
 //!
-//! - `registry`: the replicas of this node; [`snapshots`]: rows carried between replicas; `peer_handler`: what
-//!   others say to them; `duplicates`: two processes of one node; `disk_space`: a copy that does not fit; `health_reports`: troubles
-//! - [`reconciler`]: this node becomes what the catalog says; [`placer`]: where replicas should be;
-//!   `catalog_cache`: what it said last; `rollback`: whether it still knows that; `editions`: what all nodes know
-//! - `scrubber`: looks for rot; `repair`: a damaged replica is replaced; `corrupt_replicas`: where too many are; [`watchdog`]: stalls
-//! - [`node_lease`]: whether this node may act for its partitions at all; `lineages`: and by which history
-//! - `leases`: which site owns a hub, and what follows; [`leader_balance`]: who should lead; `shutdown`: an orderly end
-//!
-//! Not here: sessions (`peers`), consensus (`replication`).
+//! - [`reconciler`] drives the `control` crate. `local_state` supplies its input; `replicas`, `proposals`, [`repair`],
+//!   `rollback` and `catalog_cache` execute its actions
+//! - `registry`: the open replicas; [`snapshots`]: snapshot transfer; `disk_space`: snapshots that do not fit
+//! - `peer_handler`: peer messages and failure detection; `duplicates`: two processes with one node identity
+//! - [`scrubber`], [`watchdog`], `health_reports`: find and report faults; [`corrupt_replicas`]: wipe and resync
+//! - [`node_lease`]: whether this node may serve; `lineages`: which lineages have ended
+//! - [`leases`]: app leases; [`leader_balance`]: leader placement; `shutdown`: graceful shutdown
 
 mod catalog_cache;
 pub mod corrupt_replicas;
 mod disk_space;
 mod duplicates;
-mod editions;
 mod health_reports;
 pub mod leader_balance;
 pub mod leases;
 pub(crate) mod lineages;
+mod local_state;
 pub mod node_lease;
 mod peer_handler;
-pub mod placer;
+mod proposals;
 pub mod reconciler;
 mod registry;
 pub mod repair;
+mod replicas;
 mod rollback;
 pub mod scrubber;
 mod shutdown;

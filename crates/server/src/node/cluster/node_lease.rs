@@ -53,6 +53,7 @@ pub(crate) struct Leasing {
     inside: Mutex<Inner>,
     /// It is time to ask, or to look what was said.
     moved: Notify,
+    opening: Mutex<()>,
 }
 
 #[derive(Debug)]
@@ -100,12 +101,27 @@ impl Leasing {
             said_over: BTreeMap::new(),
         });
         let agreed = AgreedTime::default();
-        Self { serving, agreed, settings, me, links, clock, inside, moved: Notify::new() }
+        Self {
+            serving,
+            agreed,
+            settings,
+            me,
+            links,
+            clock,
+            inside,
+            moved: Notify::new(),
+            opening: Mutex::default(),
+        }
     }
 
     /// See [`Node::clock`].
     pub(crate) fn agreed_clock(&self) -> Arc<dyn Clock> {
         Arc::new(AgreedClock { own: Arc::clone(&self.clock), agreed: self.agreed.clone() })
+    }
+
+    /// Held while a replica opens, from its lineage check ([`Self::goes_on`]) until it is registered.
+    pub(crate) fn lock_opening(&self) -> MutexGuard<'_, ()> {
+        self.opening.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -330,6 +346,8 @@ impl Node {
         if news.is_empty() {
             return;
         }
+        // A replica that is opening may have passed its lineage check already. Wait until the registry lists it.
+        tokio::task::block_in_place(|| drop(leasing.lock_opening()));
         for (seat, _) in self.seats.all() {
             let group = (seat.hub, seat.partition);
             if news.count(group, Lineage(seat.key.lineage)) {

@@ -1,81 +1,167 @@
-//! Keeps a node as the catalog says: which nodes it knows, which hubs are open here, which replicas
-//! are here, who else should take part in their groups.
+//! Drives [`control::Reconciler`] on a real node, and runs the node's other cluster tasks.
 //!
-//! The catalog is asked again when somebody says that it has changed, and now and then in any case.
-//! Nothing is undone because it cannot be asked: what runs goes on. Not here: deciding where replicas
-//! should be (`placer`), changing members (`partition`).
+//! A round starts when a node announces a catalog change, and periodically. The driver executes one action at a time
+//! and waits for its result. The decisions and their order are in the `control` crate.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::{self, HubView, Mode, PlacementView, RegisterNode};
-use engine::id::{HubId, NodeId, PartitionId};
-use replication::{Membership, ReplicaId};
+use control::{Action, Event, Layout, Reconciler};
+use engine::catalog::{self, CATALOG, HubView, RegisterNode};
+use engine::id::PartitionId;
+use tokio::sync::RwLockReadGuard;
+use tokio::task::JoinSet;
 
-use super::placer::is_given_up;
-use super::{Broken, leases};
+use super::leases;
 use crate::node::hub::mismatch;
-use crate::node::layout::{LastAsked, Layout};
-pub use crate::node::opening::ReplicaSpec;
-use crate::node::opening::{CATALOG, stays_closed};
+use crate::node::layout::LastAsked;
 use crate::node::{HubError, Node, StartError};
 use crate::observe::codes;
-use crate::partition::address::Address;
-use crate::partition::machine::Machine;
-use crate::partition::messages::{Event, Query, QueryResult, ReplicationProgress, Unavailable};
-use crate::partition::mutants;
-use crate::partition::replica::MembersWanted;
+use crate::partition::messages::Unavailable;
 
-/// How often the catalog is asked although nobody said that it has changed.
-const FOLLOW_EVERY: Duration = Duration::from_secs(2);
-/// After a failure it is asked again sooner.
-const AGAIN: Duration = Duration::from_millis(200);
-/// After so long without the catalog a node that starts opens what it had.
-const UNHEARD_MAX: Duration = Duration::from_secs(5);
-/// How long a leader may take to say who takes part in its group.
-pub(super) const MEMBERS_WAIT: Duration = Duration::from_secs(1);
+/// The time between rounds when no change is announced.
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
+/// The delay after a failed round.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// How long a starting node waits for the catalog before it uses the cached layout.
+const CATALOG_WAIT: Duration = Duration::from_secs(5);
 
-/// Keeps the node as the catalog says until `stop`. `about` is what the node says of itself, where it
-/// has something to say.
+/// Runs the node's cluster tasks until `stop`. `about` is the node's description, to be kept current in the catalog.
 pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future<Output = ()>) {
-    let moved = Arc::clone(&node.hearing.moved);
-    let following = async {
-        let (mut last, mut at_rest) = (None, None);
+    // A separate task, so that disk I/O in a round cannot delay renewal. Dropping the set aborts it.
+    let (mut renewal, renewing) = (JoinSet::new(), Arc::clone(&node));
+    renewal.spawn(async move { renewing.keep_lease().await });
+    let rounds = async {
+        let mut driver = Driver::new(&node, about);
         loop {
-            let pause = match node.follow(about.as_ref(), &mut last, &mut at_rest).await {
-                Ok(()) => FOLLOW_EVERY,
+            let pause = match driver.round().await {
+                Ok(()) => ROUND_INTERVAL,
                 Err(why) => {
-                    tracing::debug!(%why, "the catalog cannot be followed now");
-                    AGAIN
+                    tracing::debug!(%why, "cannot reconcile with the catalog; retrying");
+                    RETRY_DELAY
                 }
             };
-            // Either way it is asked again.
-            drop(tokio::time::timeout(pause, moved.notified()).await);
+            drop(tokio::time::timeout(pause, node.hearing.moved.notified()).await);
         }
     };
-    let unheard = async {
-        tokio::time::sleep(UNHEARD_MAX).await;
-        node.open_as_kept().await;
+    // With its own driver, because the other one is waiting for the catalog.
+    let fallback = async {
+        tokio::time::sleep(CATALOG_WAIT).await;
+        if let Some(cached) = node.fallback_layout()
+            && let Err(why) = Driver::new(&node, None).drive(Event::CatalogUnreachable(cached)).await
+        {
+            tracing::debug!(%why, "cannot apply the cached catalog");
+        }
         std::future::pending::<()>().await;
     };
     tokio::select! {
         biased;
         () = stop => {}
-        () = following => {}
-        () = node.keep_lease() => {}
+        Some(Err(ended)) = renewal.join_next() => assert!(ended.is_cancelled(), "node lease renewal failed: {ended}"),
+        () = Box::pin(rounds) => {}
         () = node.keep_listening() => {}
         () = node.keep_reporting() => {}
         () = node.keep_suspects() => {}
         () = leases::run(Arc::clone(&node)) => {}
         () = leases::failback::run(Arc::clone(&node)) => {}
-        () = unheard => {}
+        () = Box::pin(fallback) => {}
+    }
+    renewal.shutdown().await;
+}
+
+/// Executes the reconciler's actions.
+pub(super) struct Driver<'a> {
+    node: &'a Arc<Node>,
+    reconciler: Reconciler,
+    last_read: Option<LastAsked>,
+    /// Held from before the catalog is read until the hubs are synced, so that a round cannot undo a newer change.
+    hubs_guard: Option<RwLockReadGuard<'a, ()>>,
+}
+
+impl<'a> Driver<'a> {
+    pub(super) fn new(node: &'a Arc<Node>, about: Option<RegisterNode>) -> Self {
+        let reconciler = Reconciler::new(about, node.config.placement.discard_forked);
+        Self { node, reconciler, last_read: None, hubs_guard: None }
+    }
+
+    /// Reads the catalog once and acts on it.
+    pub(super) async fn round(&mut self) -> Result<(), HubError> {
+        self.hubs_guard = Some(self.node.looking_at_hubs.read().await);
+        let result = self.drive(Event::Start(self.node.last_accepted_layout())).await;
+        self.hubs_guard = None;
+        result
+    }
+
+    async fn drive(&mut self, event: Event) -> Result<(), HubError> {
+        let mut stack = vec![Action::Step(event)];
+        while let Some(action) = stack.pop() {
+            stack.extend(self.execute(action).await?.into_iter().rev());
+        }
+        Ok(())
+    }
+
+    /// Returns the actions to execute next. An error ends the round.
+    async fn execute(&mut self, action: Action) -> Result<Vec<Action>, HubError> {
+        let (node, mut events) = (self.node, Vec::new());
+        match action {
+            Action::Step(event) => return Ok(self.reconciler.step(event, &**node)),
+            Action::ReadCatalog => {
+                events.push(Event::CatalogRead(Arc::new(node.layout_after(&mut self.last_read).await?)))
+            }
+            Action::ReadAuditEvent(number) => events.push(Event::AuditRead(node.deeds(number - 1, 1).await?)),
+            Action::ReportRollback(leader) => node.report_rollback(leader),
+            Action::CloseContestedHub(hub) => node.close_contested(&hub).await,
+            Action::Accept(layout) => {
+                node.metrics.partitions.catalog_older.set(0);
+                node.cache_layout(&layout);
+            }
+            Action::Configure(layout) => {
+                node.hearing.leasing.know(&layout);
+                node.gateway().agreed().hear(layout.charter.edition());
+            }
+            Action::Register(about) => {
+                let (id, refusal) = (about.id, node.register(about).await?.err());
+                events.extend(refusal.map(|why| Event::RegistrationRefused(id, why)));
+            }
+            Action::ReportRefusal(why) => {
+                tracing::error!(code = codes::NODE_REFUSED.id, %why, "the catalog rejected this node's registration");
+            }
+            Action::AnnounceChange => node.catalog_moved(),
+            Action::DropHub(hub) => node.drop_hub(hub).await,
+            Action::SyncHub { hub, is_required } => match node.sync_hub(&hub).await {
+                Err(why) if !is_required => tracing::debug!(hub = hub.name, %why, "cannot open task hub"),
+                result => result?,
+            },
+            Action::OpenReplica(group, spec, hub) => {
+                node.open_replica(group, &spec, hub.as_ref());
+                // Opening takes several syncs, and failure detection and app leases share this task.
+                tokio::task::yield_now().await;
+            }
+            Action::HubsSynced => self.hubs_guard = None,
+            Action::SetMembers(placement, reachable) => node.set_members(&placement, &reachable),
+            Action::QueryMembers(queries) => events = node.query_members(queries).await,
+            Action::CompareWithLeader(key, position) => {
+                events.extend(node.is_redundant(key, position).await.then_some(Event::Redundant(key)));
+            }
+            Action::RemoveReplica(key) => node.remove_replica(key).await,
+            Action::Evict(key, placement) => events.extend(node.evict(key, placement).await),
+            Action::MarkEvicted(key) => node.mark_evicted(key),
+            Action::Quarantine(key) => node.quarantine(key),
+            Action::ReportShortage(step) => events.extend(node.report_shortage(step).await),
+            Action::Publish(layout) => node.publish(layout),
+            Action::PlanMoves(request) => {
+                events.extend(tokio::task::spawn_blocking(|| request.run()).await.ok())
+            }
+            Action::ProposeMoves(moves) => node.propose_moves(&moves).await,
+            Action::RaiseEdition(raise) => node.propose_edition(raise).await,
+        }
+        Ok(events.into_iter().map(Action::Step).collect())
     }
 }
 
 impl Node {
-    /// Waits until the catalog's first replica leads, where this is the node that has it: then it is
-    /// durable.
+    /// If this node has a catalog replica, waits until the catalog has a leader. A new catalog is durable from then
+    /// on.
     pub async fn has_founded(&self) -> Result<(), StartError> {
         if self.seats.get(CATALOG, PartitionId(0)).is_some() {
             self.catalog.route.leads().await.map_err(StartError::Catalog)?;
@@ -83,83 +169,7 @@ impl Node {
         Ok(())
     }
 
-    /// One look at the catalog, and everything that follows from it.
-    pub(super) async fn follow(
-        self: &Arc<Self>,
-        about: Option<&RegisterNode>,
-        last: &mut Option<LastAsked>,
-        at_rest: &mut Option<Arc<Layout>>,
-    ) -> Result<(), HubError> {
-        let looking = self.looking_at_hubs.read().await;
-        // What is here already was created before the catalog is read: what that lacks is gone.
-        let here = self.hubs_here();
-        let (heard, layout) = (self.believed_last(), self.layout_after(last).await?);
-        if !self.believe(&layout, &heard).await? {
-            return Ok(());
-        }
-        // Before any replica opens: a catalog that lacks its hub is known by this to be an older one.
-        self.keep(&layout);
-        self.hearing.leasing.know(&layout);
-        self.gateway().agreed().hear(layout.charter.edition());
-        if let Some(about) = about {
-            self.say_who(&layout, about).await?;
-        }
-        self.seat(&layout, CATALOG, Machine::Catalog, None);
-        // First: another hub may have the name by now.
-        self.drop_unknown(here, &layout.hubs).await;
-        for hub in &layout.hubs {
-            self.follow_hub(&layout, hub).await?;
-        }
-        drop(looking);
-        self.tell_wanted(&layout);
-        self.leave_unplaced(&layout).await;
-        self.mend(&layout).await;
-        self.pass_on(&layout).await;
-        let layout = Arc::new(layout);
-        self.known.send_replace(Arc::clone(&layout));
-        self.ready.send_replace(true);
-        // Replicas that are new here are to hear who owns them.
-        self.hearing.leases_moved.notify_one();
-        self.place_replicas(&layout, at_rest).await;
-        self.raise_edition(&layout).await;
-        Ok(())
-    }
-
-    /// Says to the catalog where this node is reached, if it knows something else.
-    async fn say_who(&self, layout: &Layout, about: &RegisterNode) -> Result<(), HubError> {
-        let is_known = layout.node(self.gateway().me()).is_some_and(|node| {
-            node.address == about.address
-                && node.name == about.name
-                && node.fault_domain == about.fault_domain
-                && node.upgrade_domain == about.upgrade_domain
-                && node.site == about.site
-                && node.labels == about.labels
-        });
-        if is_known {
-            return Ok(());
-        }
-        // Whether it is a witness was said when it joined, for good.
-        let witness = layout.node(self.gateway().me()).is_some_and(|node| node.witness);
-        let register = |id: u64| RegisterNode { id, witness, ..about.clone() };
-        match self.register(register(self.gateway().me().0)).await? {
-            Ok(_) => {}
-            // The first node makes itself known when its catalog is new.
-            Err(catalog::Refusal::NodeNotFound)
-                if layout.nodes.is_empty() && self.gateway().me() == NodeId(1) =>
-            {
-                drop(self.register(register(0)).await?);
-            }
-            Err(why) => tracing::error!(
-                code = codes::NODE_REFUSED.id,
-                %why,
-                "the catalog does not take what this node says of itself"
-            ),
-        }
-        self.catalog_moved();
-        Ok(())
-    }
-
-    /// A node joins, or says again who it is.
+    /// Adds a node to the catalog, or updates its description.
     pub async fn register(
         &self,
         node: RegisterNode,
@@ -171,191 +181,28 @@ impl Node {
         }
     }
 
-    pub(super) async fn follow_hub(&self, layout: &Layout, hub: &HubView) -> Result<(), HubError> {
-        if hub.deleted.is_some() {
-            if self.open_hub_of(hub.id).is_some() {
-                self.close_hub(&hub.name).await;
-            }
-            self.keep_closed(hub).await;
-        } else {
-            self.open_hub(hub).await?;
+    async fn sync_hub(&self, hub: &HubView) -> Result<(), HubError> {
+        if hub.deleted.is_none() {
+            return self.open_hub(hub).await.map(drop);
         }
-        for partition in (0..hub.partitions).map(PartitionId) {
-            let machine = Machine::Partition { id: partition, of: hub.partitions };
-            if self.seat(layout, hub.id, machine, Some(hub)) {
-                // That takes some syncs, and the node's lease is renewed by this very task.
-                tokio::task::yield_now().await;
-            }
+        if self.open_hub_of(hub.id).is_some() {
+            self.close_hub(&hub.name).await;
         }
+        self.keep_closed(hub).await;
         Ok(())
     }
 
-    /// Opens this node's replica of a partition, if it is not open. Whether it has tried to.
-    fn seat(&self, layout: &Layout, id: HubId, machine: Machine, hub: Option<&HubView>) -> bool {
-        let partition = machine.partition();
-        let here = self.gateway().me();
-        let kept = self.recovered_of(|group| group == (id, partition));
-        let kept = kept.iter().map(|key| key.replica).collect::<Vec<u64>>();
-        let Some(seated) = kept_or_placed(layout, (id, partition), here, &kept) else { return false };
-        if self.seats.get(id, partition).is_some() || self.hearing.is_broken(id, partition) {
-            return false;
-        }
-        self.take_seat(id, machine, &seated, hub);
-        true
-    }
-
-    /// Opens a replica, and lets its hub know.
-    pub(super) fn take_seat(&self, id: HubId, machine: Machine, seated: &ReplicaSpec, hub: Option<&HubView>) {
-        let partition = machine.partition();
-        let open_here = hub.and_then(|hub| self.hub_here(hub.id));
-        let (links, mode) = match (&open_here, hub) {
-            (Some(open), Some(hub)) => (Some(Arc::clone(&open.links)), hub.mode),
-            (None, Some(_)) => return,
-            (_, None) => (None, Mode::Conservative),
-        };
-        let opened = tokio::task::block_in_place(|| self.open_partition(id, machine, seated, (links, mode)));
-        let address = match opened {
-            Ok(address) => address,
-            Err(why) => return stays_closed(id, partition, &why),
-        };
-        tracing::info!(hub = id.0, partition = partition.0, replica = seated.replica.0, "a replica is open");
-        match open_here.as_ref().map_or(Some(&self.catalog), |hub| hub.member(partition).ok()) {
-            Some(member) => member.opened(address),
-            None => debug_assert!(false, "a hub has all its partitions"),
+    fn publish(&self, layout: Arc<Layout>) {
+        if !layout.is_kept {
+            self.known.send_replace(layout);
+            self.ready.send_replace(true);
+            // Newly opened replicas need to learn their hub's owner.
+            self.hearing.leases_moved.notify_one();
+        } else if !self.is_ready() {
+            // Otherwise the catalog has responded meanwhile, and its layout is newer than the cache.
+            self.ready.send_replace(true);
+            self.known.send_replace(layout);
+            self.hearing.heard_moved.notify_one();
         }
     }
-
-    /// Closes this node's replica of a partition until the next start. All that it has stays on disk.
-    pub(super) async fn close_replica(&self, group: (HubId, PartitionId), why: Broken) {
-        self.hearing.broke(group, why);
-        self.leave_seat(group).await;
-    }
-
-    async fn leave_seat(&self, (hub, partition): (HubId, PartitionId)) {
-        if let Ok(member) = self.member_of(hub, partition) {
-            member.release().await;
-        }
-        self.seats.remove(hub, partition);
-    }
-
-    /// Says to every replica here where the others are and who should take part.
-    fn tell_wanted(&self, layout: &Layout) {
-        let (me, connected) = (self.gateway().me(), self.hearing.connected());
-        // Nobody waits for a node that is given up: only a leader can put another in its place.
-        let is_heard = |node| node == me || connected.contains(&node) || is_given_up(layout, node);
-        for (seat, address) in self.seats.all() {
-            let Some(placement) = layout.placement(seat.hub, seat.partition) else { continue };
-            for (replica, node) in others(placement) {
-                seat.learn(replica, node);
-            }
-            let wanted = MembersWanted::of(placement, seat.key.replica, &seat.heard(), is_heard);
-            if !seat.knows(&wanted) {
-                address.send(Event::Wanted(wanted));
-            }
-        }
-    }
-
-    /// Takes leave of replicas that are placed elsewhere and no member of their group any more.
-    async fn leave_unplaced(&self, layout: &Layout) {
-        for (seat, address) in self.seats.all() {
-            let replica = seat.key.replica;
-            if stays(layout, (seat.hub, seat.partition), replica) {
-                continue;
-            }
-            if let Some((members, following)) = self.members_soon((seat.hub, seat.partition)).await
-                && has_left(&members, replica)
-                && self.can_spare(&address, following).await
-            {
-                tracing::info!(hub = seat.hub.0, partition = seat.partition.0, replica, "a replica has left");
-                self.leave_seat((seat.hub, seat.partition)).await;
-                self.metrics.partitions.halted.dec_by(seat.has_halted().into());
-                if seat.is_damaged() {
-                    // Until its rows are out of the way.
-                    self.metrics.partitions.halted.inc();
-                    self.put_aside((seat.hub, seat.partition), seat.key);
-                } else if !tokio::task::block_in_place(|| self.forget(&[seat.key])) {
-                    // The next replica here would open them as its own. `mend` tries again.
-                    self.metrics.partitions.halted.inc();
-                    self.hearing.broke((seat.hub, seat.partition), Broken::Failed(seat.key));
-                }
-                // Another one may be placed here by now.
-                self.hearing.moved.notify_one();
-            }
-        }
-    }
-
-    /// Whether a replica that has left may be removed: one that has what its leader has lost waits for a person.
-    async fn can_spare(&self, replica: &Address, following: ReplicationProgress) -> bool {
-        self.config.placement.discard_forked || replica.compare(following.position).await == Ok(true)
-    }
-
-    /// [`Self::members_following`], where there is a leader that answers at once: nobody here waits for an election.
-    pub(super) async fn members_soon(
-        &self,
-        group: (HubId, PartitionId),
-    ) -> Option<(Membership, ReplicationProgress)> {
-        self.leader_of(group)?;
-        tokio::time::timeout(MEMBERS_WAIT, self.members_following(group)).await.ok()?.ok()
-    }
-
-    /// Who takes part in a partition's group and how they follow, as its leader says.
-    pub(crate) async fn members_following(
-        &self,
-        (hub, partition): (HubId, PartitionId),
-    ) -> Result<(Membership, ReplicationProgress), Unavailable> {
-        let member = self.member_of(hub, partition)?;
-        match member.route.ask(&self.catalog_admission, Query::Members, None).await? {
-            QueryResult::Members(members, following) => Ok((members, following)),
-            _ => Err(mismatch()),
-        }
-    }
-}
-
-/// The replica of a partition that is to be on a node, if one is.
-pub fn seated(layout: &Layout, (hub, partition): (HubId, PartitionId), node: NodeId) -> Option<ReplicaSpec> {
-    let placement = layout.placement(hub, partition)?;
-    let replica = placement.replicas.iter().find(|replica| replica.node == node)?;
-    Some(seated_as(layout, placement, replica.replica))
-}
-
-fn seated_as(layout: &Layout, placement: &PlacementView, replica: u64) -> ReplicaSpec {
-    ReplicaSpec {
-        replica: ReplicaId(replica),
-        voters: placement.first.iter().copied().map(ReplicaId).collect(),
-        others: others(placement),
-        may_have_company: layout.is_kept || placement.replicas.iter().any(|placed| placed.replica != replica),
-    }
-}
-
-/// The same, or the one that the node had when it stopped, if that was another: its group may need it until others
-/// have taken its place. By a layout that was kept no replica begins.
-pub fn kept_or_placed(
-    layout: &Layout,
-    group: (HubId, PartitionId),
-    node: NodeId,
-    kept: &[u64],
-) -> Option<ReplicaSpec> {
-    if layout.is_kept && (kept.is_empty() || mutants::active("replicas-wait-for-the-catalog")) {
-        return None;
-    }
-    let placed = seated(layout, group, node);
-    let is_placed = |replica: &&u64| placed.as_ref().is_some_and(|placed| placed.replica.0 == **replica);
-    let Some(kept) = kept.iter().find(is_placed).or(kept.first()) else { return placed };
-    Some(seated_as(layout, layout.placement(group.0, group.1)?, *kept))
-}
-
-/// Whether a replica is to stay where it is, as far as the catalog knows of its partition.
-pub fn stays(layout: &Layout, (hub, partition): (HubId, PartitionId), replica: u64) -> bool {
-    let placement = layout.placement(hub, partition);
-    placement.is_none_or(|placement| placement.replicas.iter().any(|placed| placed.replica == replica))
-}
-
-/// Whether a replica has no part in its group any more, so that it can be removed.
-pub fn has_left(members: &Membership, replica: u64) -> bool {
-    !members.is_joint() && !members.contains(ReplicaId(replica))
-}
-
-/// Where the replicas of a partition are.
-pub fn others(placement: &PlacementView) -> BTreeMap<u64, NodeId> {
-    placement.replicas.iter().map(|replica| (replica.replica, replica.node)).collect()
 }

@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use control::replicas::place_of;
 use engine::id::{HubId, NodeId, PartitionId};
+use storage::GroupKey;
 
 use crate::partition::address::Address;
 use crate::partition::jobs::SnapshotJob;
@@ -52,6 +54,12 @@ impl ReplicaRegistry {
     /// The replica of a partition that is here.
     pub(crate) fn get(&self, hub: HubId, partition: PartitionId) -> Option<(Arc<ReplicaHandle>, Address)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&(hub, partition)).cloned()
+    }
+
+    /// Like [`Self::get`], but `None` if another replica of the partition has taken this one's place.
+    pub(crate) fn find(&self, key: GroupKey) -> Option<(Arc<ReplicaHandle>, Address)> {
+        let (hub, partition) = place_of(key);
+        self.get(hub, partition).filter(|(replica, _)| replica.key == key)
     }
 
     /// A node came or went: groups with a replica there may have lost their leader.

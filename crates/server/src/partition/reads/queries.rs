@@ -2,9 +2,9 @@
 //!
 //! Not here: how it finds the answer (`answers`), and when it may give it (`reads`).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+pub use control::replicas::ReplicationProgress;
 use engine::catalog;
 use engine::id::{EntityId, HubId, InstanceId};
 use engine::partition::command::Parent;
@@ -16,7 +16,6 @@ use engine::partition::view::{
     InstancesFilter, InstancesPage, LockedEntity, Meta,
 };
 use engine::time::Timestamp;
-use prost::Message;
 
 use crate::dispatch::WorkerCoverage;
 use crate::partition::replica::freshness::AsOf;
@@ -284,15 +283,4 @@ impl QueryResult {
             _ => 0,
         }
     }
-}
-
-/// How the members of a group follow its leader.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ReplicationProgress {
-    /// How many entries of the leader's log each of them lacks.
-    pub lags: BTreeMap<u64, u64>,
-    /// Those that have not answered it lately; for a moment now and then also such as do.
-    pub unheard: BTreeSet<u64>,
-    /// How far the leader has committed, with its timeline. Older nodes do not say: nothing forks from that.
-    pub position: storage::Applied,
 }

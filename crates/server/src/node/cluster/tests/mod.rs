@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use control::placer;
 use engine::catalog::{self, Mode, NodeState, RemoveNode, SetNodeState};
 use engine::catalog::{CreateCredential, Role};
 use engine::id::{InstanceId, NodeId, PartitionId};
@@ -25,7 +26,7 @@ use engine::partition::command::{Command, RaiseEvent, StartOrchestration};
 use engine::partition::effect::Reply;
 use replication::Membership;
 
-use super::placer;
+use super::reconciler::Driver;
 use crate::node::credentials::{Access, token_hash};
 use crate::node::{Hub, HubError, Node, StartError};
 use crate::partition::messages::Unavailable;
@@ -291,7 +292,7 @@ async fn a_hub_that_is_deleted_here_is_not_opened_again_by_who_has_read_the_cata
     // Who follows the catalog pauses after each replica that he opens, and comes to this one before "orders".
     let mails = first.node.create_hub("mails", (1, Mode::Conservative), "ann").await.expect("it is new").id();
     let node = Arc::clone(&first.node);
-    let mut look = Box::pin(async move { node.follow(None, &mut None, &mut None).await });
+    let mut look = Box::pin(async move { Driver::new(&node, None).round().await });
     let half_way = std::future::poll_fn(|context| {
         assert!(look.as_mut().poll(context).is_pending(), "it pauses");
         first.node.seats.get(mails, PartitionId(0)).map_or(Poll::Pending, |_| Poll::Ready(()))

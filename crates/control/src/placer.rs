@@ -1,91 +1,120 @@
-//! Puts replicas where they should be: the node that leads the catalog proposes the next moves.
+//! Moves replicas to the nodes where they belong. Active on the catalog leader only.
 //!
-//! A group that is still changing its members is left alone, so at most one replica of a group is on
-//! its way at a time. Not here: which moves (`engine::catalog::placement`), and making them so (each
-//! group's leader).
+//! The machine plans moves (`engine::catalog::placement`) and queries the leader of each affected group. If a group is
+//! still changing its members, it plans again without that group, so each group has at most one move in progress.
+//! Each group's leader executes the move once the catalog has accepted it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use engine::catalog::placement::{Move, next_moves};
-use engine::catalog::{self, NodeState, PlaceReplicas};
+use engine::catalog::{NodeState, PlaceReplicas};
 use engine::id::{HubId, NodeId, PartitionId};
+use engine::serving::Group;
 use replication::{Membership, ReplicaId};
 
-use crate::node::Node;
-use crate::node::layout::Layout;
-use crate::partition::messages::{ReplicationProgress, Unavailable};
+use crate::protocol::{MembersQuery, MembersReport};
+use crate::replicas::ReplicationProgress;
+use crate::{Action, Event, Layout, LocalState};
 
-/// Moves that are begun at once.
+/// The most moves that one round starts.
 const MOVES_MAX: usize = 16;
 
-impl Node {
-    /// Proposes the next moves, if this node leads the catalog. `at_rest`: the last layout that needed none.
-    pub(super) async fn place_replicas(&self, layout: &Arc<Layout>, at_rest: &mut Option<Arc<Layout>>) {
-        let rests = |before: &Arc<Layout>| needs_the_same(before, layout);
-        if self.catalog.route.at_home(|_| ()).is_none() || at_rest.as_ref().is_some_and(rests) {
-            return;
-        }
-        let mut changing = BTreeSet::new();
-        loop {
-            // Every node is weighed for every partition, and the node's lease is renewed by this very task.
-            let (of, but) = (Arc::clone(layout), changing.clone());
-            let Ok(moves) = tokio::task::spawn_blocking(move || moves(&of, &but)).await else { return };
-            *at_rest = (moves.is_empty() && changing.is_empty()).then(|| Arc::clone(layout));
-            let mut still_changing = Vec::new();
-            // Together: each leader may take its time, and the catalog is not followed meanwhile.
-            let asked = moves.iter().map(|step| self.members_soon((step.hub, step.partition)));
-            let told = futures_util::future::join_all(asked).await;
-            for (step, members) in moves.iter().zip(told) {
-                let group = (step.hub, step.partition);
-                if leads_nowhere(layout, step, self.leader_of(group))
-                    || !members.is_some_and(|(it, following)| {
-                        has_settled(layout, group, &it) && !shrinks_to_the_unheard(layout, step, &following)
-                    })
-                {
-                    still_changing.push((step.hub, step.partition));
-                }
-            }
-            if still_changing.is_empty() {
-                return self.make(&moves).await;
-            }
-            // Others may have their turn meanwhile.
-            changing.extend(still_changing);
-        }
-    }
+/// An input of the placement machine.
+#[derive(Debug)]
+pub enum PlacerEvent {
+    /// Discards any unfinished plan and starts a new one.
+    Start,
+    /// The response to [`Action::PlanMoves`].
+    Planned(Vec<Move>),
+    /// The response to [`MembersQuery::Placement`]; `None` if the query failed.
+    Members(Group, Option<MembersReport>),
+}
 
-    pub(super) async fn make(&self, moves: &[Move]) {
-        for step in moves {
-            match self.place(step).await {
-                Ok(true) => tracing::info!(
-                    hub = step.hub.0,
-                    partition = step.partition.0,
-                    nodes = ?step.nodes,
-                    why = ?step.why,
-                    "replicas of a partition are to be elsewhere"
-                ),
-                // Somebody else has changed it: there will be another look.
-                Ok(false) => {}
-                Err(why) => tracing::debug!(%why, "a placement was not changed"),
-            }
-        }
-        if !moves.is_empty() {
-            self.catalog_moved();
-        }
-    }
+/// A pure computation that scores every node for every partition. A driver may run it on another thread.
+#[derive(Debug)]
+pub struct PlanRequest {
+    layout: Arc<Layout>,
+    changing: BTreeSet<Group>,
+}
 
-    async fn place(&self, step: &Move) -> Result<bool, Unavailable> {
-        let command = catalog::Command::PlaceReplicas(place(step));
-        Ok(matches!(self.change_layout(command).await?, catalog::Reply::Placement(_)))
+impl PlanRequest {
+    /// Computes the plan.
+    pub fn run(self) -> Event {
+        Event::Placer(PlacerEvent::Planned(moves(&self.layout, &self.changing)))
     }
 }
 
-/// The next moves of groups that are not among those that still change.
+#[derive(Debug, Default)]
+pub(crate) struct Placer {
+    /// The last layout that needed no move. An equivalent layout is not planned again.
+    balanced: Option<Arc<Layout>>,
+    plan: Vec<Move>,
+    /// Groups of the plan whose leader has not responded yet.
+    awaited: BTreeSet<Group>,
+    /// Groups that cannot move in this round.
+    changing: BTreeSet<Group>,
+}
+
+impl Placer {
+    pub(crate) fn step(
+        &mut self,
+        event: PlacerEvent,
+        layout: &Arc<Layout>,
+        local: &dyn LocalState,
+    ) -> Vec<Action> {
+        match event {
+            PlacerEvent::Start => {
+                *self = Self { balanced: self.balanced.take(), ..Self::default() };
+                let is_balanced = || self.balanced.as_ref().is_some_and(|it| needs_the_same(it, layout));
+                if local.leads_catalog() && !is_balanced() { self.request_plan(layout) } else { Vec::new() }
+            }
+            PlacerEvent::Planned(plan) => {
+                self.balanced = (plan.is_empty() && self.changing.is_empty()).then(|| Arc::clone(layout));
+                self.awaited = plan.iter().map(group_of).collect();
+                self.plan = plan;
+                let queries: Vec<_> = self.awaited.iter().copied().map(MembersQuery::Placement).collect();
+                Vec::from_iter((!queries.is_empty()).then_some(Action::QueryMembers(queries)))
+            }
+            PlacerEvent::Members(group, report) => {
+                if !self.awaited.remove(&group) {
+                    return Vec::new();
+                }
+                let can_move = report.is_some_and(|(members, progress)| {
+                    let mut steps = self.plan.iter().filter(|step| group_of(step) == group);
+                    has_settled(layout, group, &members)
+                        && !steps.any(|step| {
+                            returns_to_old_leader(layout, step, local.known_leader(group))
+                                || shrinks_below_quorum(layout, step, &progress)
+                        })
+                });
+                self.changing.extend((!can_move).then_some(group));
+                if !self.awaited.is_empty() {
+                    Vec::new()
+                } else if self.plan.iter().any(|step| self.changing.contains(&group_of(step))) {
+                    self.request_plan(layout)
+                } else {
+                    vec![Action::ProposeMoves(std::mem::take(&mut self.plan)), Action::AnnounceChange]
+                }
+            }
+        }
+    }
+
+    fn request_plan(&self, layout: &Arc<Layout>) -> Vec<Action> {
+        vec![Action::PlanMoves(PlanRequest { layout: Arc::clone(layout), changing: self.changing.clone() })]
+    }
+}
+
+fn group_of(step: &Move) -> Group {
+    (step.hub, step.partition)
+}
+
+/// Plans the next moves, leaving the `changing` groups alone.
 pub fn moves(layout: &Layout, changing: &BTreeSet<(HubId, PartitionId)>) -> Vec<Move> {
     next_moves(layout.cluster(changing), MOVES_MAX).moves
 }
 
-/// Whether two layouts are alike in all that [`moves`] looks at.
+/// Whether two layouts are equal in every input of [`moves`].
 fn needs_the_same(one: &Layout, other: &Layout) -> bool {
     let is_as_absent = |node: &NodeId| {
         one.absent.is_silent(*node) == other.absent.is_silent(*node)
@@ -98,54 +127,59 @@ fn needs_the_same(one: &Layout, other: &Layout) -> bool {
         && one.absent.nodes.keys().chain(other.absent.nodes.keys()).all(is_as_absent)
 }
 
-/// Whether a group with these members has become what it was to be, or never will: a replica may have been on its
-/// way to a node that is lost, and others that came with it wait for it.
+/// Whether a group has reached its placement, or never will: a replica may be placed on a lost node, and the
+/// learners added with it wait for it.
 pub fn has_settled(layout: &Layout, group: (HubId, PartitionId), members: &Membership) -> bool {
     let Some(placement) = layout.placement(group.0, group.1) else { return false };
-    if placement.replicas.iter().any(|placed| is_given_up(layout, placed.node)) {
+    if placement.replicas.iter().any(|placed| is_lost(layout, placed.node)) {
         return !members.is_joint();
     }
     let wanted = placement.replicas.iter().map(|replica| ReplicaId(replica.replica));
     *members == Membership::of_voters(wanted)
 }
 
-/// Whether a partition's only replica would go back to where its predecessor still leads. That one could not make room
-/// before the new one votes, and the new one not open before.
-pub fn leads_nowhere(layout: &Layout, step: &Move, leader: Option<NodeId>) -> bool {
+/// Whether a partition's only replica would return to the node where its predecessor still leads. That deadlocks:
+/// the old replica cannot leave before the new one votes, and the new one cannot open before the old one has left.
+pub(crate) fn returns_to_old_leader(layout: &Layout, step: &Move, leader: Option<NodeId>) -> bool {
     let [only] = step.nodes[..] else { return false };
     let mut placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
     leader == Some(only) && placed.all(|it| it.node != only)
 }
 
-/// Whether a step only takes replicas away, and leaves no majority that the leader hears. It would never come to its end,
-/// and a replica that has halted is made anew only in a group that has.
-pub fn shrinks_to_the_unheard(layout: &Layout, step: &Move, following: &ReplicationProgress) -> bool {
+/// Whether a move only removes replicas, and leaves no responsive quorum. It would never complete, and a halted
+/// replica is rebuilt only in a settled group.
+pub(crate) fn shrinks_below_quorum(layout: &Layout, step: &Move, progress: &ReplicationProgress) -> bool {
     let placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
     let kept = placed.filter(|it| step.nodes.contains(&it.node));
-    let heard = kept.clone().filter(|it| !following.unheard.contains(&it.replica));
+    let heard = kept.clone().filter(|it| !progress.unheard.contains(&it.replica));
     kept.count() == step.nodes.len() && heard.count() * 2 <= step.nodes.len()
 }
 
-/// Whether a node counts as lost: it is silent for too long, or silent and drained. Where half of all nodes are
-/// silent none is replaced, unless a person says so in this way.
-pub fn is_given_up(layout: &Layout, node: NodeId) -> bool {
+/// Whether a node has been unresponsive for too long, or is unresponsive and draining. While half of the nodes are
+/// unresponsive, none is replaced unless an operator drains it.
+pub(crate) fn is_lost(layout: &Layout, node: NodeId) -> bool {
     let is_drained = layout.node(node).is_some_and(|node| node.state == NodeState::Draining);
     layout.absent.is_replaced(node) || (is_drained && layout.absent.is_silent(node))
 }
 
-/// Whether a damaged replica of a group with these members can be given up. Another change comes to its end first, if
-/// it can: one that waits for the damaged replica to become a voter never does.
-pub fn can_go(layout: &Layout, group: (HubId, PartitionId), members: &Membership, damaged: u64) -> bool {
+/// Whether a corrupt replica can be evicted. A membership change in progress completes first, unless it is waiting
+/// to promote that very replica.
+pub(crate) fn can_evict(
+    layout: &Layout,
+    group: (HubId, PartitionId),
+    members: &Membership,
+    damaged: u64,
+) -> bool {
     has_no_vote(members, damaged) || has_settled(layout, group, members)
 }
 
-/// Whether a replica does not vote, in a group whose voters are not changing.
-pub(super) fn has_no_vote(members: &Membership, replica: u64) -> bool {
+/// Whether a replica is a non-voter, and no joint configuration is in progress.
+pub(crate) fn has_no_vote(members: &Membership, replica: u64) -> bool {
     !members.is_joint() && !members.voters.contains(&ReplicaId(replica))
 }
 
-/// Asks the catalog for a move.
-pub fn place(step: &Move) -> PlaceReplicas {
+/// The catalog command for a move.
+pub fn move_command(step: &Move) -> PlaceReplicas {
     PlaceReplicas {
         hub: step.hub.0,
         partition: step.partition.0,
@@ -162,7 +196,7 @@ mod tests {
     use engine::catalog::{NodeView, PlacementView, ReplicaView};
 
     use super::*;
-    use crate::node::layout::tests::node;
+    use crate::layout::tests::node;
 
     const GROUP: (HubId, PartitionId) = (HubId(1), PartitionId(0));
 
@@ -193,10 +227,10 @@ mod tests {
     #[test]
     fn a_damaged_replica_is_given_up_also_on_its_way_to_become_a_voter() {
         let (layout, members) = group(&[1, 2, 3], &[4], &[]);
-        assert!(can_go(&layout, GROUP, &members, 4), "it never becomes one");
-        assert!(!can_go(&layout, GROUP, &members, 2), "the fourth is to become one first");
+        assert!(can_evict(&layout, GROUP, &members, 4), "it never becomes one");
+        assert!(!can_evict(&layout, GROUP, &members, 2), "the fourth is to become one first");
         let joint = Membership { outgoing: members.voters.clone(), ..members };
-        assert!(!can_go(&layout, GROUP, &joint, 4), "a change is under way");
+        assert!(!can_evict(&layout, GROUP, &joint, 4), "a change is under way");
     }
 
     #[test]
@@ -233,7 +267,7 @@ mod tests {
         let (layout, _) = group(&[3], &[], &[]);
         let (hub, partition) = GROUP;
         let to = |node| Move { hub, partition, version: 1, nodes: vec![NodeId(node)], why: Why::Leaves };
-        let is_kept_back = |node, leader| leads_nowhere(&layout, &to(node), Some(NodeId(leader)));
+        let is_kept_back = |node, leader| returns_to_old_leader(&layout, &to(node), Some(NodeId(leader)));
         assert!(is_kept_back(3, 3) && !is_kept_back(5, 3));
         assert!(!is_kept_back(1, 1), "that replica stays what it is");
     }
@@ -241,11 +275,11 @@ mod tests {
     #[test]
     fn a_group_does_not_shrink_to_a_replica_that_has_halted() {
         let ((layout, _), (hub, partition)) = (group(&[1, 2, 4], &[], &[]), GROUP);
-        let following = ReplicationProgress { unheard: [1].into(), ..ReplicationProgress::default() };
+        let progress = ReplicationProgress { unheard: [1].into(), ..ReplicationProgress::default() };
         let waits = |nodes: &[u64]| {
             let nodes = nodes.iter().copied().map(NodeId).collect();
             let step = Move { hub, partition, version: 1, nodes, why: Why::TooMany };
-            shrinks_to_the_unheard(&layout, &step, &following)
+            shrinks_below_quorum(&layout, &step, &progress)
         };
         assert!(waits(&[1]) && waits(&[1, 2]));
         assert!(!waits(&[2]) && !waits(&[2, 4]) && !waits(&[1, 2, 5]));

@@ -1,0 +1,48 @@
+//! Raises the cluster version (edition) automatically once every node supports a higher one.
+//!
+//! The catalog leader uses the versions that its peers report. A disconnected node may be older, so it blocks the raise.
+
+use std::collections::BTreeMap;
+
+use engine::catalog::{EDITION, RaiseEdition};
+use engine::id::NodeId;
+
+use crate::{Layout, LocalState};
+
+/// The command to propose, if this node leads the catalog and the version can rise.
+pub fn next(layout: &Layout, local: &dyn LocalState) -> Option<RaiseEdition> {
+    let agreed = layout.charter.edition();
+    if agreed >= EDITION || !local.leads_catalog() {
+        return None;
+    }
+    let nodes = layout.nodes.iter().map(|node| node.id);
+    let to = known_by_all(nodes.clone(), local.node_id(), &local.peer_editions());
+    (to > agreed).then(|| RaiseEdition { to, nodes: nodes.map(|node| node.0).collect() })
+}
+
+/// The highest version that every node supports, or 0 if a node has not reported one.
+fn known_by_all(nodes: impl Iterator<Item = NodeId>, me: NodeId, reported: &BTreeMap<NodeId, u32>) -> u32 {
+    let others = nodes.filter(|node| *node != me);
+    others.map(|node| reported.get(&node).copied().unwrap_or_default()).fold(EDITION, u32::min)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_is_away_or_older_is_waited_for() {
+        let known = |reported: &[(u64, u32)]| {
+            let reported = reported.iter().map(|(node, edition)| (NodeId(*node), *edition)).collect();
+            known_by_all([1, 2, 3].map(NodeId).into_iter(), NodeId(1), &reported)
+        };
+        assert_eq!(known(&[(2, EDITION), (3, EDITION)]), EDITION);
+        assert_eq!(
+            known(&[(2, EDITION), (3, EDITION + 1)]),
+            EDITION,
+            "what this one does not know is no use"
+        );
+        assert_eq!(known(&[(2, EDITION), (3, 1)]), 1);
+        assert_eq!(known(&[(2, EDITION)]), 0);
+    }
+}

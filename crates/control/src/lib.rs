@@ -1,0 +1,26 @@
+//! The cluster's controllers, as state machines without I/O, clocks or randomness.
+//!
+//! A *driver* (the server or the simulator) passes an [`Event`] to [`Reconciler::step`], executes the returned
+//! [`Action`]s and passes their results back as events. [`protocol`] states the rules that a driver must follow.
+//!
+//! - [`reconciler`]: converges one node on the catalog, and runs the other two machines
+//! - [`repair`]: replaces replicas that are corrupt or do not fit on the disk
+//! - [`placer`]: moves replicas between nodes; active on the catalog leader only
+//! - [`rollback`], [`edition`], [`replicas`]: the rules that the machines apply
+//! - [`layout`]: the catalog's contents as a node has read them
+
+pub mod edition;
+pub mod layout;
+pub mod mutants;
+pub mod placer;
+pub mod protocol;
+pub mod reconciler;
+pub mod repair;
+pub mod replicas;
+pub mod rollback;
+#[cfg(test)]
+mod tests;
+
+pub use layout::Layout;
+pub use protocol::{Action, Event, LocalState};
+pub use reconciler::Reconciler;

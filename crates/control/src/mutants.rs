@@ -1,0 +1,21 @@
+//! Seeded bugs that the simulator must find. Each sits at the line it breaks, behind `active("its-name")`.
+
+/// The seeded bugs of the controllers.
+pub const ALL: &[&str] = &["given-up-beside-a-halted-replica", "replicas-wait-for-the-catalog"];
+
+thread_local! {
+    static ACTIVE: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };
+}
+
+/// Switches one bug on for this thread, or all off.
+#[cfg(feature = "mutants")]
+pub fn set(name: Option<&'static str>) {
+    assert!(name.is_none_or(|name| ALL.contains(&name)), "seeded bug {name:?} is in ALL");
+    ACTIVE.set(name);
+}
+
+/// Always false without the `mutants` feature.
+pub(crate) fn active(name: &str) -> bool {
+    debug_assert!(ALL.contains(&name), "seeded bug {name} is in ALL");
+    cfg!(feature = "mutants") && ACTIVE.get() == Some(name)
+}

@@ -1,0 +1,79 @@
+//! The node's state as the controllers see it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use control::LocalState;
+use control::repair::ReplicaFault;
+use engine::id::{HubId, NodeId};
+use engine::serving::Group;
+use storage::GroupKey;
+
+use super::Broken;
+use crate::node::Node;
+use crate::partition::replica::ReplicaHandle;
+
+impl LocalState for Node {
+    fn node_id(&self) -> NodeId {
+        self.gateway().me()
+    }
+
+    fn stored_hubs(&self) -> BTreeSet<HubId> {
+        self.hubs_here()
+    }
+
+    fn is_contested(&self, hub: HubId) -> bool {
+        self.hearing.is_contested(hub)
+    }
+
+    fn stored_replicas(&self, group: Group) -> Vec<u64> {
+        self.recovered_of(|it| it == group).iter().map(|key| key.replica).collect()
+    }
+
+    fn may_open(&self, (hub, partition): Group) -> bool {
+        self.seats.get(hub, partition).is_none() && !self.hearing.is_broken(hub, partition)
+    }
+
+    fn hosted_replicas(&self) -> Vec<GroupKey> {
+        self.seats.all().iter().map(|(replica, _)| replica.key).collect()
+    }
+
+    fn faulty_replicas(&self) -> Vec<(GroupKey, ReplicaFault)> {
+        let open = self.seats.all().into_iter().filter_map(|(it, _)| Some((it.key, fault_of(&it)?)));
+        let unopened = self.hearing.unopened().into_iter().map(|(key, why)| {
+            (key, if why == Broken::Damaged(key) { ReplicaFault::Unopened } else { ReplicaFault::Failed })
+        });
+        open.chain(unopened).collect()
+    }
+
+    fn oversized_replicas(&self) -> Vec<GroupKey> {
+        self.without_room()
+    }
+
+    fn known_leader(&self, group: Group) -> Option<NodeId> {
+        self.leader_of(group)
+    }
+
+    fn leads_catalog(&self) -> bool {
+        self.catalog.route.at_home(|_| ()).is_some()
+    }
+
+    fn connected_nodes(&self) -> BTreeSet<NodeId> {
+        self.hearing.connected()
+    }
+
+    fn peer_editions(&self) -> BTreeMap<NodeId, u32> {
+        self.hearing.editions()
+    }
+
+    fn agreed_edition(&self) -> u32 {
+        self.gateway().agreed().edition()
+    }
+}
+
+fn fault_of(replica: &ReplicaHandle) -> Option<ReplicaFault> {
+    match (replica.is_damaged(), replica.has_halted()) {
+        (true, true) => Some(ReplicaFault::Halted),
+        (true, false) => Some(ReplicaFault::Damaged),
+        (false, _) => replica.has_rot().then_some(ReplicaFault::Rot),
+    }
+}

@@ -1,0 +1,57 @@
+//! Sends the controllers' commands to the catalog. If one fails or is outdated, the next round decides again.
+
+use control::placer::move_command;
+use control::repair::RepairEvent;
+use control::{Event, Layout};
+use engine::catalog::placement::Move;
+use engine::catalog::{Command, PlaceReplicas, RaiseEdition, Reply};
+use storage::GroupKey;
+
+use crate::node::Node;
+use crate::observe::codes;
+
+impl Node {
+    pub(super) async fn propose_moves(&self, moves: &[Move]) {
+        for step in moves {
+            match self.change_layout(Command::PlaceReplicas(move_command(step))).await {
+                Ok(Reply::Placement(_)) => tracing::info!(
+                    hub = step.hub.0,
+                    partition = step.partition.0,
+                    nodes = ?step.nodes,
+                    why = ?step.why,
+                    "moving the replicas of a partition"
+                ),
+                Ok(_) => {}
+                Err(why) => tracing::debug!(%why, "cannot change a placement"),
+            }
+        }
+    }
+
+    pub(super) async fn evict(&self, key: GroupKey, placement: PlaceReplicas) -> Option<Event> {
+        let reply = self.change_layout(Command::PlaceReplicas(placement)).await;
+        matches!(reply, Ok(Reply::Placement(_))).then_some(Event::Repair(RepairEvent::Evicted(key)))
+    }
+
+    pub(super) async fn report_shortage(&self, step: Move) -> Option<Event> {
+        self.report().await.ok()?;
+        let (code, hub, partition) = (codes::ROWS_TOO_LARGE.id, step.hub.0, step.partition.0);
+        tracing::warn!(code, hub, partition, "replica does not fit on this disk; moving it to another node");
+        Some(Event::Repair(RepairEvent::ShortageReported(step)))
+    }
+
+    /// Raises the cluster version of a single-node deployment, which runs no reconciler.
+    pub(in crate::node) async fn raise_edition(&self, layout: &Layout) {
+        if let Some(raise) = control::edition::next(layout, self) {
+            self.propose_edition(raise).await;
+        }
+    }
+
+    pub(super) async fn propose_edition(&self, raise: RaiseEdition) {
+        let edition = raise.to;
+        if matches!(self.change_layout(Command::RaiseEdition(raise)).await, Ok(Reply::Noted)) {
+            tracing::info!(edition, "raised the cluster version: all nodes support it");
+            self.gateway().agreed().hear(edition);
+            self.catalog_moved();
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Opens and deletes replicas on a simulated disk.
+
+use control::replicas::ReplicaSpec;
+use engine::id::PartitionId;
+
+use crate::cluster::World;
+use crate::cluster::process::{LogWriter, Process, StartError};
+use crate::cluster::queue::ProcessId;
+use crate::violation::Violation;
+
+impl World {
+    pub(super) fn seat(
+        &mut self,
+        life: ProcessId,
+        partition: PartitionId,
+        seated: &ReplicaSpec,
+    ) -> Result<(), Violation> {
+        let setup = self.setup.clone();
+        let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
+        let (disk, is_harmed) = (machine.disk.clone(), self.harmed.contains(&life.node));
+        let Some(process) = machine.process(life) else { return Ok(()) };
+        let opened = process.open(&setup, &disk, partition, seated);
+        if let (Err(StartError::Damaged(why)), true) = (&opened, is_harmed && !disk.is_halted()) {
+            process.closed.insert(partition, seated.replica.0);
+            self.marks.reach("damaged replica did not open");
+            self.trace.line(format_args!("{} node {} closes {partition:?}: {why}", self.now, life.node));
+            return Ok(());
+        }
+        if disk.is_halted() {
+            self.look_at_disk(life.node);
+            return Ok(());
+        }
+        let has_failed = self.nodes.get(life.node).is_some_and(|machine| machine.may_halt());
+        match opened {
+            Ok(()) => {
+                let replica = seated.replica.0;
+                self.trace
+                    .line(format_args!("{} node {} seats {partition:?} {replica}", self.now, life.node));
+                self.opened(life, partition)
+            }
+            Err(StartError::Full) => Ok(()),
+            // A server leaves it closed until somebody starts the node anew.
+            Err(StartError::Other(_)) if has_failed => self.died_opening(life.node),
+            Err(StartError::Damaged(_) | StartError::Other(_)) if self.is_given_up(life.node) => Ok(()),
+            Err(StartError::Damaged(why) | StartError::Other(why)) => {
+                let detail = format!("{partition:?} on node {}: {why}", life.node);
+                Err(Violation { invariant: "NodeOpens", detail })
+            }
+        }
+    }
+
+    /// A replica has no part in its group any more.
+    pub(super) fn remove(&mut self, life: ProcessId, (partition, replica): (PartitionId, u64)) {
+        let Some(machine) = self.nodes.get_mut(life.node) else { return };
+        let disk = machine.disk.clone();
+        // The log thread takes one thing after the other: this waits until it has time.
+        let has_time = |process: &&mut Process| process.writer == LogWriter::Idle && process.jobs.is_empty();
+        let Some(process) = machine.process(life).filter(has_time) else { return };
+        if self.failed == Some(life) {
+            self.marks.reach("replica left a node whose log has failed");
+        }
+        // Where the disk refuses, the process is about to end.
+        let is_unfinished = process.forget(&disk, (partition, replica)).is_err() && disk.is_halted();
+        // The next start opens it before it can know that it has left. A server takes a missing file for damage.
+        self.harmed.extend(is_unfinished.then_some(life.node));
+        self.marks.reach("replica left its node");
+        self.trace.line(format_args!("{} node {} leaves {partition:?}", self.now, life.node));
+        self.look_at_disk(life.node);
+    }
+}
