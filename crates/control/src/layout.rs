@@ -9,18 +9,18 @@ use engine::catalog::{
 };
 use engine::id::{HubId, NodeId, PartitionId};
 
-/// What somebody wants of a new hub's replicas.
+/// The replication requirements of a new hub.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicasWanted {
-    /// Which loss it is to survive.
+    /// The kind of fault domain whose loss the hub must survive.
     pub survive: Survive,
-    /// How many replicas each partition should have; `None`: as many as is usual.
+    /// Replicas per partition; `None` for the default.
     pub target: Option<u32>,
-    /// With how few it can do; `None`: as is usual.
+    /// The fewest acceptable replicas; `None` for the default.
     pub min: Option<u32>,
-    /// One domain of the level to survive is enough.
+    /// Accept a cluster with only one fault domain at that level.
     pub one_domain_is_fine: bool,
-    /// Where they may be; `None`: anywhere.
+    /// Placement constraints; `None` allows every node.
     pub policy: Option<PlacementPolicy>,
 }
 
@@ -46,63 +46,62 @@ impl ReplicasWanted {
     }
 }
 
-/// The catalog's nodes, hubs and placements, each as it stood when it was asked.
+/// The catalog's nodes, hubs and placements. They come from separate queries, so they may differ slightly in age.
 #[derive(Debug, Clone, Default)]
 pub struct Layout {
-    /// What holds for all of it.
+    /// The cluster version and other cluster-wide settings.
     pub charter: ClusterSettings,
-    /// Every node.
+    /// Every registered node.
     pub nodes: Vec<NodeView>,
     /// Every hub, deleted ones too.
     pub hubs: Vec<HubView>,
-    /// Every partition's placement, in order of the numbers of hubs and partitions: the catalog's own first.
+    /// Sorted by hub and partition, so the catalog's own placement comes first.
     pub placements: Vec<PlacementView>,
-    /// Who leads, as far as this node knows.
+    /// The leader of each group, as far as this node knows.
     pub leaders: BTreeMap<(HubId, PartitionId), NodeId>,
-    /// The replicas that vote in some partitions, where somebody asked their leaders: during a change also those
-    /// that are to go.
+    /// The voters, including outgoing ones, of the groups whose leaders were queried.
     pub voters: BTreeMap<(HubId, PartitionId), Vec<u64>>,
-    /// Those of them that are in the middle of a change, with the new voters and the old: a majority of each is needed.
+    /// The new and old voters of queried groups in a joint configuration. Each set needs its own quorum.
     pub joint: BTreeMap<(HubId, PartitionId), Vec<Vec<u64>>>,
-    /// Of the same partitions: how many entries of its leader's log each replica lacks.
+    /// The lag of each replica of the queried groups, in entries.
     pub lags: BTreeMap<(HubId, PartitionId), BTreeMap<u64, u64>>,
-    /// Writes that nodes have queued, as far as this one was told.
+    /// The number of queued writes that each node last reported.
     pub queued: BTreeMap<NodeId, u32>,
-    /// When the catalog said so, since 1970.
+    /// When the catalog was read, as Unix time.
     pub heard_at: Duration,
-    /// Who nobody hears, and whose disk is full, as far as this node is told.
+    /// The nodes known to be unresponsive or out of disk space.
     pub absent: Absent,
-    /// Where the partitions of hubs are to be that a plan would create.
+    /// The placements of hubs that a plan would create.
     pub planned: Vec<Placed>,
-    /// It is what was kept when the catalog was heard last, before this start.
+    /// Whether this layout comes from the on-disk cache, and may be stale.
     pub is_kept: bool,
 }
 
 impl Layout {
-    /// Where a partition's replicas are to be.
+    /// The desired replicas of a partition.
     pub fn placement(&self, hub: HubId, partition: PartitionId) -> Option<&PlacementView> {
         let at = self.placements.binary_search_by_key(&(hub, partition), |it| (it.hub, it.partition));
         self.placements.get(at.ok()?)
     }
 
-    /// Takes placements that the catalog has said, in whatever order.
+    /// Adds placements in any order, keeping the list sorted.
     pub fn add_placements(&mut self, placements: Vec<PlacementView>) {
         self.placements.extend(placements);
         self.placements.sort_by_key(|it| (it.hub, it.partition));
     }
 
-    /// All of it, for who wants to know what to change; `changing`: groups that are to be left alone.
+    /// The input of the placement algorithm, which leaves the `changing` groups alone.
     pub fn cluster<'a>(&'a self, changing: &'a BTreeSet<(HubId, PartitionId)>) -> Cluster<'a> {
         let Self { nodes, hubs, placements, absent, .. } = self;
         Cluster { nodes, hubs, placements, changing, absent }
     }
 
-    /// How many entries a replica lacks; `None`: its leader was not asked, or has not said.
+    /// A replica's lag in entries. `None` if its leader was not queried or did not respond.
     pub fn lag(&self, group: (HubId, PartitionId), replica: u64) -> Option<u64> {
         self.lags.get(&group)?.get(&replica).copied()
     }
 
-    /// Where the partitions of a new hub begin, each chosen with those before in mind; empty: all on the first node.
+    /// Places the partitions of a new hub, counting the load of each for the next. Empty means all on the first node.
     pub fn first_placements(
         &self,
         partitions: u32,
@@ -137,7 +136,7 @@ impl Layout {
         let only = placement::place_beside_catalog(nodes, &self.placements, wish);
         let is_able = |node: NodeId| self.absent.bars(node).is_none();
         let able: Vec<NodeView> = nodes.iter().filter(|node| is_able(node.id)).cloned().collect();
-        // Only a leader changes a group, so one that begins without a majority stays so.
+        // Only a leader can change membership, so a group created without a quorum never gains one.
         let has_majority = |on: &[NodeId]| on.iter().filter(|node| is_able(**node)).count() > on.len() / 2;
         for _ in 0..partitions {
             let of_all = placement::place(nodes, &loads, wish, &[])?.nodes;
@@ -153,7 +152,7 @@ impl Layout {
         Ok(placed)
     }
 
-    /// Why the nodes that are heard and have room will not do, as a reason about all nodes.
+    /// Adds the unresponsive and full nodes to the explanation of a failed placement.
     fn with_the_absent(&self, mut why: NotPlaced) -> NotPlaced {
         let (NotPlaced::TooFew { of, passed, .. } | NotPlaced::OneDomain { of, passed, .. }) = &mut why;
         let absent =
@@ -163,7 +162,7 @@ impl Layout {
         why
     }
 
-    /// A node.
+    /// `None` if the node is not registered.
     pub fn node(&self, id: NodeId) -> Option<&NodeView> {
         self.nodes.iter().find(|node| node.id == id)
     }

@@ -51,21 +51,21 @@ pub fn place_of(key: GroupKey) -> (HubId, PartitionId) {
     (HubId(half(key.partition >> 32)), PartitionId(half(key.partition)))
 }
 
-/// One replica's part in its group.
+/// What a node needs to open a replica.
 #[derive(Debug, Clone)]
 pub struct ReplicaSpec {
-    /// Which replica is here.
+    /// The id of the local replica.
     pub replica: ReplicaId,
     /// The voters the group was created with.
     pub voters: Vec<ReplicaId>,
-    /// Where the others are.
+    /// The node of each placed replica.
     pub others: BTreeMap<u64, NodeId>,
-    /// Whether the catalog has placed others, or may have without this node's knowing.
+    /// Whether the catalog has placed other replicas, or may have without this node's knowledge.
     pub may_have_company: bool,
 }
 
 impl ReplicaSpec {
-    /// The only replica of a group, as every group on one node has it.
+    /// The first and only replica of a group, as in a single-node deployment.
     pub fn first() -> Self {
         Self {
             replica: ReplicaId(1),
@@ -76,13 +76,13 @@ impl ReplicaSpec {
     }
 }
 
-/// How the members of a group follow its leader.
+/// The replication progress of a group's members, as its leader sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReplicationProgress {
-    /// How many entries of the leader's log each of them lacks.
+    /// Each member's lag, in entries.
     pub lags: BTreeMap<u64, u64>,
-    /// Those that have not answered it lately; for a moment now and then also such as do.
+    /// Members that have not responded recently. A healthy member can appear here briefly.
     pub unheard: BTreeSet<u64>,
-    /// How far the leader has committed, with its timeline. Older nodes do not say: nothing forks from that.
+    /// The leader's commit position and timeline. Older nodes omit it, and the default never indicates a fork.
     pub position: storage::Applied,
 }

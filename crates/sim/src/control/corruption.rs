@@ -1,8 +1,7 @@
-//! Logs and rows rot, sectors go bad, and a log fails.
+//! Injects corruption into logs and tables, bad sectors, and WAL failures.
 //!
-//! Among other faults one node is harmed, where the others can do without it. Several are harmed only once a cluster has
-//! settled, step by step, since one more accident then would be more than is promised (`FAULTS.md`). Not here: what the
-//! nodes do about it (`repair`).
+//! Alongside other faults, only one node is affected, and only if the others can do without it. Several nodes are
+//! corrupted only in a settled cluster, step by step, because one more fault would exceed the guarantees.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,23 +22,23 @@ use crate::cluster::queue::{MS, Micros, ProcessId, SimEvent};
 use crate::faults::damage::{One, Rot, Several};
 use crate::violation::Violation;
 
-/// So many places of a log are tried, with so many bytes between them that are not zero: a frame has hardly fewer.
+/// How many log positions to try, and the non-zero bytes between them, which is about the smallest frame.
 const PLACES: (usize, usize) = (24, 48);
-/// A value of so many bytes is nowhere else in its file by chance.
+/// A value this long does not occur twice in a file by chance.
 const VALUE_MIN: usize = 16;
 /// The first byte of the keys of histories.
 const HISTORY: u8 = 0x04;
-/// After so long it is tried again to let something rot.
+/// The delay before retrying an injection.
 const AGAIN: Micros = 200 * MS;
-/// After so long the rows are in their files, and the next checkpoint is as far away as it can be.
+/// After this long the rows are checkpointed, and the next checkpoint is furthest away.
 const CHECKPOINTS: Micros = 200 * MS;
-/// In peace an entry is committed within so long.
+/// The commit latency without faults.
 const MOMENT: Micros = 6 * MS;
-/// After so long all processes are back, and whoever misses a leader has asked for votes.
+/// After this long all processes have restarted, and leaderless replicas have requested votes.
 const LATE: Micros = 400 * MS;
 
 impl World {
-    /// The plan's fault of this number; after how long it ends. Rot waits until the cluster can bear it.
+    /// Injects a planned fault and returns its duration. Corruption waits until the cluster can tolerate it.
     pub(super) fn harm_one(&mut self, number: usize, harm: One) -> Option<Micros> {
         let has_rotted = match harm {
             One::Log { node } => self.rot_log_of(node),
@@ -57,7 +56,7 @@ impl World {
         None
     }
 
-    /// A node's log rots while it is down; whether it has.
+    /// Corrupts a node's WAL while it is down. Returns whether it did.
     fn rot_log_of(&mut self, node: usize) -> bool {
         if !self.can_spare(node) {
             return false;
@@ -67,15 +66,15 @@ impl World {
         self.rot_log(node, skipped, |found| found.quarantined.len() > found.salvageable.len())
     }
 
-    /// A row of a partition rots, on one of the nodes that have it; whether it has.
+    /// Corrupts a row on one replica of a partition. Returns whether it did.
     fn rot_rows_of(&mut self, partition: PartitionId, rot: Rot) -> bool {
         let holders = self.holders(partition);
         let any = holders.get(self.any_below(holders.len())).copied();
         any.is_some_and(|node| self.can_spare(node) && self.rot_row(node, partition, rot))
     }
 
-    /// A process is about to write to its log. One whose log has failed may remove the rows of replicas that have left,
-    /// and cannot note that: it counts as harmed.
+    /// Called before a WAL write. A node with a failed WAL can delete a removed replica's tables without recording
+    /// that, so it counts as corrupted.
     pub(crate) fn fail_log_if_due(&mut self, life: ProcessId) {
         let is_due = self.log_fails == Some(life.node) && self.life(life.node) == Some(life);
         let Some(machine) = self.nodes.get(life.node).filter(|_| is_due) else { return };
@@ -89,7 +88,7 @@ impl World {
         self.failed.filter(|life| self.life(life.node) == Some(*life)).map(|life| life.node)
     }
 
-    /// Somebody has seen its alarm, and starts it anew.
+    /// Restarts that node, as an operator would after the alert.
     pub(super) fn restart_failed(&mut self) {
         self.log_fails = None;
         if let Some(node) = self.runs_failed() {
@@ -97,8 +96,7 @@ impl World {
         }
     }
 
-    /// In a cluster that has settled and has two nodes at each site, a voter with rows is lost for good while the
-    /// witness is to move.
+    /// Permanently loses a full voter while the witness moves. Needs a settled cluster with two nodes per site.
     pub(crate) fn lose_one_while_the_witness_moves(&mut self) -> Result<(), Violation> {
         let is_witness = |node: &usize| self.setup.is_witness(*node);
         let (witnesses, others): (Vec<_>, Vec<_>) =
@@ -114,7 +112,7 @@ impl World {
         }
         self.marks.reach("voter lost while the witness moves");
         self.take_away(lost);
-        // Until it is heard by whoever leads the catalog next, and the move has begun.
+        // Until the next catalog leader has received it and the move has begun.
         for _ in 0..10 {
             self.drain(witness, NodeState::Draining);
             self.run(self.now + 100 * MS, |_| false)?;
@@ -122,7 +120,7 @@ impl World {
         Ok(())
     }
 
-    /// Several replicas of a partition are harmed, in a cluster that has settled.
+    /// Corrupts several replicas of a partition in a settled cluster.
     pub(crate) fn harm_several(&mut self, partition: PartitionId, how: Several) -> Result<(), Violation> {
         if self.liar.is_some() || (self.setup.voters < 3 && partition != CATALOG) {
             return Ok(());
@@ -137,8 +135,8 @@ impl World {
         }
     }
 
-    /// Two replicas have rot in a row that nobody reads, and one of them may not open any more. Meanwhile nobody can
-    /// ask the catalog, so it is open who asks first.
+    /// Corrupts an unread row on two replicas, one of which may fail to open. The catalog is unreachable meanwhile,
+    /// so either may request eviction first.
     fn rot_two(&mut self, partition: PartitionId, halts: bool) -> Result<(), Violation> {
         let mut holders = self.holders_of_rows(partition);
         let any = self.any_below(holders.len());
@@ -154,7 +152,8 @@ impl World {
         self.run(self.catalog_mute_until, |_| false).map(drop)
     }
 
-    /// The leader finds rot as it copies its rows for one that is to take another's place, and that other leads next.
+    /// The leader finds corruption while sending a snapshot to a replacement, and the replica being replaced leads
+    /// next.
     fn rot_under_a_move(&mut self, partition: PartitionId) -> Result<(), Violation> {
         let Some(leader) = self.leader(partition) else { return Ok(()) };
         let next = self
@@ -168,10 +167,11 @@ impl World {
         Ok(())
     }
 
-    /// As many as can be spared miss an entry, and all lose power. The logs rot of all followers that have it, and of one
-    /// that has not. The leader is back late, and is gone again as soon as the others have given up what they had.
+    /// A minority misses an entry, then all nodes lose power. The log is corrupted on every follower that has the
+    /// entry and on one that lacks it. The leader returns late, and fails again once the others have wiped their
+    /// data.
     fn rot_most_logs(&mut self, partition: PartitionId) -> Result<(), Violation> {
-        // What is to rot, and what tells how the log went on.
+        // One entry to corrupt, and one that shows that the log continued.
         self.write_to(partition)?;
         self.write_to(partition)?;
         let Some(leader) = self.leader(partition) else { return Ok(()) };
@@ -213,7 +213,7 @@ impl World {
         self.run(self.now + MOMENT, |_| false).map(drop)
     }
 
-    /// One that changes nothing.
+    /// Proposes an entry without effect.
     fn ask_for_entry(&mut self, partition: PartitionId) {
         match partition {
             CATALOG => self.bar(None),
@@ -232,14 +232,14 @@ impl World {
         (0..self.nodes.len()).filter(holds).collect()
     }
 
-    /// Those of them that are no witnesses of it.
+    /// The holders that are not witnesses.
     fn holders_of_rows(&self, partition: PartitionId) -> Vec<usize> {
         let has_rows = |node: &usize| partition == CATALOG || !self.setup.is_witness(*node);
         self.holders(partition).into_iter().filter(has_rows).collect()
     }
 
-    /// Flips the last bit of a log, but for some that are `skipped`, with which it would be found as wanted and with
-    /// all its groups. Its node is down. Whether there was one.
+    /// Flips the last bit of a stopped node's WAL, after `skipped` candidates, for which recovery gives the wanted
+    /// result and finds all groups. Returns whether there was one.
     fn rot_log(&mut self, node: usize, skipped: usize, is_wanted: impl Fn(&Recovered) -> bool) -> bool {
         let disk = &self.stop_for_its_disk(node);
         let mut segments = disk.list(Path::new(LOG)).unwrap_or_default();
@@ -263,20 +263,20 @@ impl World {
         true
     }
 
-    /// Harms the value of a row wherever a replica's file has it. Whether there was such a row.
+    /// Corrupts every occurrence of a row's value in a replica's file. Returns whether there was such a row.
     fn rot_row(&mut self, node: usize, partition: PartitionId, rot: Rot) -> bool {
         let resident = self.life(node).and_then(|life| self.resident(life, partition));
         let Some(tables) = resident.map(|resident| resident.core.tables()) else { return false };
         let rows = tables.scan(&[], &[u8::MAX; 64], usize::MAX).unwrap_or_default();
         let fit = |three: &[(Bytes, Bytes)]| {
             let (_, value) = three.get(1)?;
-            // Who looks for a row that is not there reads its neighbours.
+            // A lookup of a missing row reads its neighbours.
             let is_between = three.iter().all(|(key, _)| key.first() == Some(&HISTORY));
             (value.len() >= VALUE_MIN && (rot != Rot::Unread || is_between)).then(|| value.clone())
         };
         let values: Vec<_> = rows.windows(3).filter_map(fit).collect();
         let any = self.any_below(values.len());
-        // Its pages are forgotten, or nobody would read the disk.
+        // Drop the page cache, so that reads reach the disk.
         let has_rested = tables.rest().and_then(|()| tables.rest()).is_ok();
         self.look_at_disk(node);
         let (Some(value), Some(machine), true) = (values.get(any), self.nodes.get_mut(node), has_rested)
@@ -298,7 +298,7 @@ impl World {
     }
 }
 
-/// What a start would find; `None`: the node would not start.
+/// The result of WAL recovery; `None` if the node would not start.
 fn found_on(disk: SimDisk) -> Option<Recovered> {
     let (_, found) = Wal::open(Arc::new(disk), Path::new(LOG), log_options()).ok()?;
     (found.roster == Roster::Complete).then_some(found)

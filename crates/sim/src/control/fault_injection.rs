@@ -1,6 +1,6 @@
-//! Sites are cut off, leaders stop for long, and whoever runs the cluster wants something of it.
+//! Injects cluster-level faults: isolated sites, long leader pauses and operator commands.
 //!
-//! Not here: what breaks in partitions alone (`cluster::fault_injection`), and when (`faults::whole`).
+//! `faults::whole` schedules them, and `cluster::fault_injection` has the partition-level faults.
 
 use engine::catalog::{self, NodeState};
 use engine::id::PartitionId;
@@ -17,7 +17,7 @@ use crate::violation::Violation;
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 
 impl World {
-    /// Something breaks, the plan's fault of this number, and may end later.
+    /// Starts a planned fault, and schedules its end if it has one.
     pub(crate) fn break_whole(&mut self, number: usize, fault: &Fault) -> Result<(), Violation> {
         if let Some(lasts) = self.breaks_for(number, fault) {
             self.queue.push(self.now + lasts, SimEvent::FaultEnds(number));
@@ -86,7 +86,8 @@ impl World {
         }
     }
 
-    /// The catalog and the hub's first partition go on where that can be, the latter without one of its replicas.
+    /// Stops half of the nodes. If possible, the catalog and the first partition keep a quorum, and the latter loses
+    /// a replica.
     fn stop_half(&mut self, ms: u64) {
         let (seeds, leader) = (self.seeds_now(), self.leader(CATALOG));
         let mut nodes: Vec<_> = (0..self.nodes.len()).collect();
@@ -101,7 +102,7 @@ impl World {
         self.marks.reach("half of all nodes stopped");
     }
 
-    /// The nodes that hold the catalog, as whoever leads it knows.
+    /// The seed nodes, according to the catalog leader.
     fn seeds_now(&self) -> Vec<usize> {
         let (rows, (hub, partition)) = (self.catalog_rows(), group(CATALOG));
         let placed = rows.and_then(|rows| catalog::placement(&rows, hub, partition).ok());
@@ -109,7 +110,7 @@ impl World {
         nodes.filter_map(|replica| usize::try_from(replica.node.0).ok()?.checked_sub(1)).collect()
     }
 
-    /// What a fault began ends.
+    /// Ends a fault.
     pub(crate) fn mend_whole(&mut self, fault: &Fault) {
         match *fault {
             Fault::CutSite { .. } | Fault::CutLinks { .. } | Fault::EndHistory { .. } => self.network.mend(),

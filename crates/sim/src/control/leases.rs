@@ -1,7 +1,5 @@
-//! Who owns the hub: nodes tell their replicas, leaders go to the owner's site, and the node that leads
-//! the catalog carries moves on.
-//!
-//! Not here: what is to be done (`server::node::cluster::leases`).
+//! Drives the app lease decisions of `server::node::cluster::leases`: informs replicas, moves leaders to the owner's
+//! site, and advances moves on the catalog leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,20 +23,20 @@ use crate::cluster::process::{CATALOG, HUB, Setup, node_id};
 use crate::cluster::queue::{MS, Micros, ProcessId, SimEvent};
 use crate::violation::Violation;
 
-/// How often a node looks who owns the hub.
+/// How often a node reads the lease.
 const LOOK_EVERY: u64 = 60 * MS;
-/// After so long without all answers it is looked again whether a move is still wanted.
+/// How long to wait for all partitions before checking that a move is still wanted.
 const RAISE_WAIT: u64 = 400 * MS;
-/// How long a site is silent before it is taken to be gone.
+/// The failover timeout.
 const SILENCE_MAX: Duration = Duration::from_millis(400);
 
-/// A move that a node carries on.
+/// A move that a node is advancing.
 #[derive(Debug)]
 pub(super) struct Raising {
     lease: Lease,
     moving: LeaseMove,
     since: Micros,
-    /// What partitions have said.
+    /// The partitions' replies so far.
     raised: BTreeMap<PartitionId, Raised>,
     /// Their epochs, where one was higher.
     epochs: BTreeMap<PartitionId, LeaseEpoch>,
@@ -50,7 +48,7 @@ pub(crate) fn site(node: usize, setup: &Setup) -> String {
 }
 
 impl World {
-    /// A node asks who owns the hub.
+    /// Queries the catalog for the lease.
     pub(crate) fn look_at_leases(&mut self, life: ProcessId) -> Result<(), Violation> {
         let at = self.soon(LOOK_EVERY / 4, LOOK_EVERY);
         self.queue.push(at, SimEvent::LookAtLeases(life));
@@ -75,7 +73,7 @@ impl World {
         })
     }
 
-    /// The catalog says who owns the hub, and everything follows from it.
+    /// Acts on the leases that the catalog returned.
     pub(super) fn leases_told(&mut self, life: ProcessId, leases: Vec<Lease>) -> Result<(), Violation> {
         let now = self.monotonic(life.node);
         let Some(control) = self.control(life) else { return Ok(()) };
@@ -92,7 +90,7 @@ impl World {
         if self.leads(life, CATALOG) { self.next_step(life, &lease, now) } else { Ok(()) }
     }
 
-    /// What is led here and should be led elsewhere is handed over.
+    /// Transfers the local leaderships that belong on other nodes.
     fn follow_owner(&mut self, life: ProcessId, now: Duration) -> Result<(), Violation> {
         let heard = self.heard_by(life.node);
         let groups = (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
@@ -173,7 +171,7 @@ impl World {
         }
     }
 
-    /// A partition has answered; with the last one, the move is granted, begun anew or tried again.
+    /// Records a partition's reply. After the last one, the move is granted, restarted or retried.
     pub(super) fn raised(&mut self, life: ProcessId, partition: PartitionId, answer: Option<&Reply>) {
         let all = self.setup.partitions;
         let Some(control) = self.control(life) else { return };
@@ -186,7 +184,7 @@ impl World {
             Some(Raised::All) => {
                 let command = steps::grant(&raising.lease, &raising.moving);
                 control.raising = None;
-                // At the last moment: which of the two the catalog hears first is open.
+                // Race with the grant: either may reach the catalog first.
                 if !self.healed && self.random.chance(150) {
                     self.give_up();
                 }
@@ -201,7 +199,7 @@ impl World {
         }
     }
 
-    /// A partition says which epoch it has: the move is begun anew above the highest.
+    /// Records a partition's epoch. The move restarts above the highest.
     pub(super) fn epoch_told(&mut self, life: ProcessId, partition: PartitionId, epoch: LeaseEpoch) {
         let partitions = self.setup.partitions as usize;
         let Some(control) = self.control(life) else { return };
@@ -216,7 +214,7 @@ impl World {
         self.change(life, catalog::Command::MoveLease(command), Call::Change);
     }
 
-    /// The catalog has answered who says that every partition has an epoch.
+    /// Handles the catalog's reply to a grant.
     pub(super) fn granted(&mut self, life: ProcessId, reply: &catalog::Reply) -> Result<(), Violation> {
         self.trace.line(format_args!("{} node {} is told {reply:?}", self.now, life.node));
         let catalog::Reply::Lease(lease) = reply else { return Ok(()) };

@@ -1,8 +1,8 @@
-//! A history is over: seeds are told, keep it, end at once, and say when nobody goes on with it any more.
+//! Ends a lineage: seed nodes persist the new one, may crash right after, and confirm the end.
 //!
-//! HistoriesEnd: once a seed has said so, nothing that it has granted counts for a process which has not heard of it.
-//! Not here: replicas. Nothing begins a new history yet, so the group is one that has none, and a process has given
-//! it up as soon as it has heard.
+//! HistoriesEnd: once a seed node has confirmed, none of its grants is valid for a process unaware of the new
+//! lineage. The group used here has no replicas, so a process abandons the old lineage as soon as it learns of the
+//! new one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,20 +17,20 @@ use crate::cluster::queue::ProcessId;
 use crate::violation::{Violation, require};
 
 const GROUP: Group = (HubId(2), PartitionId(0));
-/// What it stands on from now on.
+/// The group's new lineage.
 const NEXT: Lineage = Lineage(2);
 
-/// A history that is to be over.
+/// A lineage change in progress.
 #[derive(Debug)]
 pub struct Ending {
-    /// A node that is not told, if it is a seed: it is cut off at first.
+    /// A node that is isolated at first, and never receives the request.
     without: usize,
-    /// Seeds that have said that it is.
+    /// The seed nodes that have confirmed.
     said: BTreeSet<NodeId>,
 }
 
 impl World {
-    /// Somebody begins to tell the seeds, unless that was done before, and a node is cut off; whether it is.
+    /// Starts the change and isolates a node. Returns `false` if it has already started.
     pub(super) fn end_history(&mut self, without: usize) -> bool {
         if self.ending.is_some() {
             return false;
@@ -40,7 +40,7 @@ impl World {
         true
     }
 
-    /// A process is asked whether it is over, at this time of its clock; a seed that did not know keeps it.
+    /// Asks a process for confirmation at its local time `now`. A seed node persists the lineage if it is new.
     pub(super) fn ask_whether_over(&mut self, life: ProcessId, now: Duration) {
         let Some(ending) = self.ending.as_mut().filter(|it| it.without != life.node) else { return };
         let Some(machine) = self.nodes.get_mut(life.node) else { return };
@@ -60,7 +60,7 @@ impl World {
         }
     }
 
-    /// See the file's header.
+    /// Checks HistoriesEnd.
     pub(super) fn look_at_history(&mut self, life: ProcessId, now: Duration) -> Result<(), Violation> {
         let process = self.nodes.get_mut(life.node).and_then(|machine| machine.process(life));
         let (Some(ending), Some(process)) = (&self.ending, process) else { return Ok(()) };

@@ -47,76 +47,76 @@ use crate::cluster::process::{CATALOG, HUB, node_id};
 use crate::cluster::queue::{Asker, ProcessId, SimEvent};
 use crate::violation::Violation;
 
-/// What one process knows and has asked.
+/// The control-plane state of one process.
 #[derive(Debug, Default)]
 pub struct Control {
     calls: BTreeMap<u64, Call>,
     next: u64,
-    /// What the catalog said last.
+    /// The last accepted layout.
     layout: Arc<Layout>,
-    /// How often it has been asked for that.
+    /// Reconciler rounds started so far.
     rounds: u64,
-    /// What it is saying, and how many answers are missing.
+    /// The layout being read, and the number of outstanding responses.
     reading: (Layout, usize),
     reconciler: Reconciler,
     /// Groups of the current plan whose unfinished membership change a new move would replace.
     redirected: Vec<PartitionId>,
     /// Steps that its scrubber has taken.
     scrubbed: usize,
-    /// Nodes that this one does not hear.
+    /// The failure detector.
     silence: NodeLiveness,
     watch: Watch,
     raising: Option<Raising>,
     /// What the seeds have granted this process.
     lease: Lease,
-    /// What time it is by the seeds' clocks.
+    /// The time according to the seed nodes.
     clocks: Clocks,
-    /// What it grants as one of them.
+    /// Its state as a grantor of node leases.
     seed: Option<Seed>,
-    /// It might serve when it asked last.
+    /// Whether it held a node lease at the last renewal.
     served: bool,
 }
 
-/// What a node has asked, and of whom.
+/// An outstanding request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Call {
-    /// The catalog for a part of its layout.
+    /// Reads a part of the layout.
     Layout,
     /// Queries a group's members.
     Members(MembersQuery),
     /// Proposes a placement without this replica.
     Evict(GroupKey),
-    /// The catalog for leases.
+    /// Reads the app leases.
     Leases,
-    /// A partition to take an epoch.
+    /// Raises a partition's epoch.
     Raise(PartitionId),
-    /// A partition for its epoch.
+    /// Reads a partition's epoch.
     Epoch(PartitionId),
-    /// The catalog for a change.
+    /// Proposes a catalog change and ignores the reply.
     Change,
-    /// The catalog for a lease that every partition has.
+    /// Grants a lease whose epoch every partition has.
     Grant,
 }
 
-/// What can be asked.
+/// The body of a call.
 #[derive(Debug)]
 enum Asked {
     Request(Request),
     Question(Query),
 }
 
-/// How the server calls a partition.
+/// Converts the simulator's partition id to the server's group id.
 fn group(partition: PartitionId) -> (HubId, PartitionId) {
     if partition == CATALOG { (HubId(0), PartitionId(0)) } else { (HUB, partition) }
 }
 
-/// The partition that the server calls so.
+/// The inverse of [`group`].
 fn partition_of((hub, partition): (HubId, PartitionId)) -> PartitionId {
     if hub == HUB { partition } else { CATALOG }
 }
 
 impl World {
-    /// A process begins to look after its part of the cluster.
+    /// Starts the control loops of a new process.
     pub(crate) fn begin_control(&mut self, life: ProcessId) {
         self.queue.push(self.now + 1, SimEvent::Follow(life));
         self.queue.push(self.now + 1, SimEvent::LookAtLeases(life));
@@ -132,7 +132,7 @@ impl World {
         self.process(life).map(|process| &mut process.control)
     }
 
-    /// Asks one of those who believe to lead a partition.
+    /// Calls a random one of the nodes that consider themselves the partition's leader.
     fn ask_group(&mut self, life: ProcessId, partition: PartitionId, asked: Asked, call: Call) {
         let leaders = self.leaders(partition);
         let chosen = usize::try_from(self.random.below(leaders.len().max(1) as u64)).unwrap_or(0);
@@ -152,7 +152,7 @@ impl World {
         self.queue.push(self.now + delay, asked);
     }
 
-    /// A leader has an answer for another node.
+    /// Sends a leader's response to the calling node.
     pub(crate) fn tell_node(
         &mut self,
         (life, partition): (ProcessId, PartitionId),
@@ -180,7 +180,7 @@ impl World {
         Ok(())
     }
 
-    /// A node is told what came of its call.
+    /// Delivers a response.
     pub(crate) fn told(&mut self, life: ProcessId, call: u64, settled: Settled) -> Result<(), Violation> {
         let call = self.control(life).and_then(|control| control.calls.remove(&call));
         match (call, settled) {
@@ -219,7 +219,7 @@ impl World {
         self.resident(life, partition).is_some_and(|resident| resident.core.leads().is_some())
     }
 
-    /// The nodes that one hears: they run, and nothing is lost on the way to them or back.
+    /// The running nodes that `node` can reach in both directions.
     fn heard_by(&self, node: usize) -> Vec<NodeId> {
         let is_heard = |other: &usize| {
             let there = self

@@ -1,7 +1,4 @@
-//! Nodes ask the seeds whether they may serve, and seeds say yes: questions and answers that are late, lost or
-//! doubled, to processes that end.
-//!
-//! Not here: what a lease is (`engine::serving`), and what a leader does without one (`server::partition`).
+//! Drives the node lease protocol (`engine::serving`) with delayed, lost and duplicated messages and with crashes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,17 +14,17 @@ use crate::cluster::process::node_id;
 use crate::cluster::queue::{MS, Micros, ProcessId, SimEvent};
 use crate::violation::Violation;
 
-/// How long a node serves without the seeds.
+/// The length of a node lease.
 pub(crate) const LEASE: Micros = 500 * MS;
-/// How often it asks them.
+/// The mean time between renewals.
 const RENEW_EVERY: Micros = 60 * MS;
-/// By so many thousandths a clock may be fast or slow.
+/// The largest clock drift, in thousandths.
 pub(crate) const DRIFT_MAX: u64 = 9;
 /// Enough for the slowest clock against the fastest.
 const MARGIN: Duration = Duration::from_millis(10);
 
 impl World {
-    /// A process begins: as a seed it knows nothing of what it granted before.
+    /// Starts a process, which has no record of its earlier grants.
     pub(super) fn begin_serving(&mut self, life: ProcessId) {
         let began = self.lease_clock(life.node);
         let kept = self.nodes.get(life.node).map(|machine| machine.lineages.clone()).unwrap_or_default();
@@ -47,7 +44,7 @@ impl World {
         })
     }
 
-    /// The catalog says who the seeds are.
+    /// Updates a process's set of seed nodes.
     pub(super) fn know_seeds(&mut self, life: ProcessId, seeds: BTreeSet<NodeId>) {
         self.checkers.serving.on_known(life, &seeds, self.now);
         if let Some(control) = self.control(life) {
@@ -55,7 +52,7 @@ impl World {
         }
     }
 
-    /// A node asks every seed.
+    /// Requests a lease from every seed node.
     pub(crate) fn ask_for_lease(&mut self, life: ProcessId) -> Result<(), Violation> {
         let at = self.soon(RENEW_EVERY / 2, RENEW_EVERY);
         let asked = self.lease_clock(life.node);
@@ -77,7 +74,7 @@ impl World {
         self.look_at_lease(life, asked)
     }
 
-    /// If a node heard of nobody any more, it would serve until its lease ends by its own clock, which shows `now`.
+    /// Checks the worst case: the node is isolated from its local time `now`, and serves until its lease expires.
     fn look_at_lease(&mut self, life: ProcessId, now: Duration) -> Result<(), Violation> {
         let Some(until) = self.control(life).map(|control| control.lease.until()) else { return Ok(()) };
         let left = u64::try_from(until.saturating_sub(now).as_micros()).unwrap_or(0);
@@ -89,7 +86,7 @@ impl World {
         if from == to { vec![1] } else { self.network.deliveries(from, to) }
     }
 
-    /// A seed is asked; it says yes if it knows that it is one.
+    /// Grants a lease if the receiver knows that it is a seed node.
     pub(crate) fn lease_asked(&mut self, seed: usize, by: ProcessId, (asked, mark): (Duration, u64)) {
         let Some(life) = self.life(seed) else { return };
         let Some(control) = self.control(life) else { return };
@@ -106,7 +103,7 @@ impl World {
         }
     }
 
-    /// A node hears that a seed lets it serve.
+    /// Delivers a grant.
     pub(crate) fn lease_granted(
         &mut self,
         to: ProcessId,

@@ -1,6 +1,4 @@
-//! Whoever runs the cluster: nodes join, a hub is created, its lease is moved and nodes are drained.
-//!
-//! Not here: faults, and when these things happen (`faults`).
+//! The simulated operator: adds nodes, creates the hub, moves its lease and drains nodes. `faults` schedules these.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +29,7 @@ const PATIENCE: u64 = 20_000 * MS;
 const HUB_NAME: &str = "orders";
 
 impl World {
-    /// Brings the cluster up: nothing goes wrong yet.
+    /// Bootstraps the cluster, without faults.
     pub fn found(&mut self) -> Result<(), Violation> {
         for node in 0..self.nodes.len() {
             let (name, site) = (format!("n{}", node + 1), site(node, &self.setup));
@@ -42,7 +40,7 @@ impl World {
                 RegisterNode { name, address, fault_domain, site, join, witness, ..RegisterNode::default() };
             self.operate(&catalog::Command::RegisterNode(register))?;
             if node == 0 {
-                // As a node does that is alone; those that join say what they know before they do.
+                // As a single node does. Later nodes report their version before they join.
                 let raise = RaiseEdition { to: catalog::EDITION, nodes: vec![1] };
                 self.operate(&catalog::Command::RaiseEdition(raise))?;
             }
@@ -59,7 +57,7 @@ impl World {
         require(up, "ClusterComesUp", || "some partition is not led".to_owned())
     }
 
-    /// Has the catalog do something, and waits for it.
+    /// Proposes a catalog command and waits for the reply.
     fn operate(&mut self, command: &catalog::Command) -> Result<(), Violation> {
         let until = self.now + PATIENCE;
         while self.now < until {
@@ -82,7 +80,7 @@ impl World {
         self.queue.push(at, SimEvent::Ask { to, partition: CATALOG, request, asker });
     }
 
-    /// What whoever leads the catalog knows.
+    /// The catalog leader's rows.
     pub(super) fn catalog_rows(&self) -> Option<WorkingSet> {
         let process = self.nodes.get(self.leader(CATALOG)?)?.process.as_ref()?;
         process.residents.get(&CATALOG)?.core.whole().ok()
@@ -93,7 +91,7 @@ impl World {
         catalog::lease(&self.catalog_rows()?, HUB).ok()?
     }
 
-    /// The hub is to go to another site and app; it may have only so many seconds for it.
+    /// Starts a handover to another site and app, with a timeout.
     pub(super) fn hand_hub_over(&mut self, to: u64, seconds_max: u32) {
         let Some(lease) = self.lease_now() else { return };
         self.marks.reach("hub handed over");
@@ -108,7 +106,7 @@ impl World {
             epoch_known: 0,
             app: Some(app(lease.epoch)),
         };
-        // Each under a name of its own, by which the audit log tells them apart.
+        // A distinct actor name identifies each handover in the audit log.
         let counter =
             self.hand_over.as_ref().and_then(catalog::Command::request).map_or(0, |last| last.counter) + 1;
         self.hand_over = Some(catalog::Command::Audited(Box::new(Audited {
@@ -119,15 +117,15 @@ impl World {
         self.ask_for_hand_over();
     }
 
-    /// The last hand-over is sent to whoever leads the catalog now, as by a gateway that has had no answer.
+    /// Resends the last handover to the current catalog leader, like a gateway that got no reply.
     pub(crate) fn ask_for_hand_over(&mut self) {
         if let Some(command) = self.hand_over.clone() {
             self.tell_catalog(command, Asker::Peer);
         }
     }
 
-    /// ChangesCountOnce: however often a hand-over was sent, the audit log has it once at most. DeedsAreChained: each
-    /// deed follows the one before.
+    /// ChangesCountOnce: a resent handover appears in the audit log at most once. DeedsAreChained: each audit event
+    /// links to the previous one.
     pub fn look_at_deeds(&self) -> Result<(), Violation> {
         let page = self.catalog_rows().and_then(|rows| catalog::deeds(&rows, 0, usize::MAX).ok());
         let deeds = page.map(|page| page.deeds).unwrap_or_default();
@@ -138,7 +136,7 @@ impl World {
         require(again.is_none(), "ChangesCountOnce", || format!("{again:?} was done before"))
     }
 
-    /// A hand-over that is under way is to be given up.
+    /// Aborts a handover in progress.
     pub(super) fn give_up(&mut self) {
         let Some(lease) = self.lease_now().filter(Lease::is_leaving) else { return };
         self.marks.reach("hand-over given up");
@@ -146,7 +144,7 @@ impl World {
         self.tell_catalog(catalog::Command::MoveLease(back), Asker::Peer);
     }
 
-    /// The hub is to be kept off a node, and led at the next one; `None`: it may be anywhere again.
+    /// Excludes a node from the hub's placement and prefers the next one as leader. `None` lifts both.
     pub(super) fn bar(&mut self, node: Option<usize>) {
         let domain = |node: usize| fault_domain(node % self.nodes.len(), &self.setup);
         let (invalid, preferred_leader) =
@@ -156,7 +154,7 @@ impl World {
         self.tell_catalog(catalog::Command::SetPlacementPolicy(command), Asker::Peer);
     }
 
-    /// The hub is to have so many replicas of each partition, as far as there are nodes.
+    /// Sets the hub's replica count, limited by the number of nodes.
     pub(super) fn replicate(&mut self, replicas: u64) {
         self.setup.voters = replicas.min(self.setup.room_without(&[]));
         self.marks.reach("another number of replicas wanted");
@@ -166,7 +164,7 @@ impl World {
         self.tell_catalog(catalog::Command::SetReplication(command), Asker::Peer);
     }
 
-    /// This replica of a partition, or any, is to be on another node, as with `partition add-replica --instead-of`.
+    /// Moves this replica, or any, to another node, like `partition add-replica --instead-of`.
     pub(super) fn move_by_hand(&mut self, partition: PartitionId, replica: Option<u64>) {
         let Some((placement, any)) = self.any_replica(partition) else { return };
         let leaves = replica.unwrap_or(any.replica);
@@ -187,7 +185,7 @@ impl World {
         });
     }
 
-    /// One replica of a partition is given up, as with `partition rebuild`; whether one can be spared.
+    /// Evicts one replica, like `partition rebuild`. Returns whether one could be spared.
     pub(super) fn rebuild(&mut self, partition: PartitionId) -> bool {
         let spare =
             self.any_replica(partition).filter(|_| (0..self.nodes.len()).all(|node| self.can_spare(node)));
@@ -205,7 +203,7 @@ impl World {
         self.tell_catalog(catalog::Command::PlaceReplicas(step), Asker::Peer);
     }
 
-    /// Of a partition whose voters are those that it is to have: people may change no other.
+    /// Picks a replica if the partition has settled. Operators may change no other.
     fn any_replica(&mut self, partition: PartitionId) -> Option<(PlacementView, ReplicaView)> {
         let placement = catalog::placement(&self.catalog_rows()?, HUB, partition).ok()?;
         let any = *placement.replicas.get(self.any_below(placement.replicas.len()))?;
@@ -214,15 +212,15 @@ impl World {
         (leader.core.group().members().voters == placed).then_some((placement, any))
     }
 
-    /// A node is to hold nothing any more, or may again.
+    /// Drains or resumes a node.
     pub(super) fn drain(&mut self, node: usize, state: NodeState) {
         self.tell_catalog(set_state(node_id(node), state), Asker::Peer);
     }
 }
 
 impl World {
-    /// Has a node removed that is lost for good, once its replicas are elsewhere, and others resumed whose drain is
-    /// over, also where nobody heard that; `Some`: something is left to do.
+    /// Removes permanently lost nodes once their replicas have moved, and resumes drained nodes, retrying lost
+    /// commands. Returns what is left to do.
     pub(super) fn tidy_up(&mut self) -> Option<String> {
         let lost: Vec<_> = self.lost.iter().copied().map(node_id).collect();
         let rows = self.catalog_rows()?;

@@ -56,8 +56,8 @@ impl World {
         Ok(())
     }
 
-    /// A partition and a node, if a request would bring a replica of the one to the other, and the catalog's leader in
-    /// this process knows that the hub is to be kept off it.
+    /// The partition and node, if a request would add a replica on a node that this catalog leader knows to be
+    /// excluded.
     pub(crate) fn barred_by(&mut self, life: ProcessId, request: &Request) -> Option<(PartitionId, NodeId)> {
         let Request::Catalog(catalog::Command::PlaceReplicas(asked)) = request else { return None };
         let rows = self.resident(life, CATALOG).filter(|_| asked.hub == HUB.0)?.core.whole().ok()?;
@@ -88,13 +88,13 @@ fn coming<'a>(layout: &'a Layout, step: &'a Move) -> impl Iterator<Item = NodeId
     step.nodes.iter().copied().filter(|node| holders(layout, step).all(|holder| holder != *node))
 }
 
-/// Those that hold one before it.
+/// The nodes that hold a replica before the move.
 fn holders<'a>(layout: &'a Layout, step: &Move) -> impl Iterator<Item = NodeId> + use<'a> {
     layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas).map(|it| it.node)
 }
 
-/// DisastersWaitForPeople: while half of all nodes are silent, a replica has to leave one of them only where somebody has
-/// said so.
+/// DisastersWaitForPeople: while half of the nodes are unresponsive, only an operator can have their replicas
+/// replaced.
 fn waits_for_people(layout: &Layout, step: &Move) -> Result<(), Violation> {
     let hub = layout.hubs.iter().find(|hub| hub.id == step.hub);
     let is_wanted = |node: &&NodeView| {
@@ -103,7 +103,7 @@ fn waits_for_people(layout: &Layout, step: &Move) -> Result<(), Violation> {
     };
     let left =
         holders(layout, step).filter(|node| !step.nodes.contains(node) && layout.absent.is_silent(*node));
-    // Seeds go by twos: the second would be the next to go in any case.
+    // Seed nodes are removed in pairs, and the second would be next anyway.
     let is_too_many = holders(layout, step).count() == step.nodes.len() + 2;
     let replaced = left
         .filter_map(|node| layout.node(node))
@@ -115,7 +115,7 @@ fn waits_for_people(layout: &Layout, step: &Move) -> Result<(), Violation> {
     })
 }
 
-/// MovesAreHeard: no replica is sent to a node that is known to be silent.
+/// MovesAreHeard: no replica moves to a node known to be unresponsive.
 fn is_heard(layout: &Layout, step: &Move) -> Result<(), Violation> {
     let silent = coming(layout, step).find(|node| layout.absent.is_silent(*node));
     require(silent.is_none(), "MovesAreHeard", || format!("{step:?}, and nobody hears {silent:?}"))

@@ -1,7 +1,6 @@
-//! A node finds damage in its replicas and has them replaced, or lets them begin blank.
+//! Detects corruption on a simulated node, and wipes replicas with a corrupt log.
 //!
-//! Only a node whose disk was harmed may find any: on others it ends the run. Not here: deciding
-//! (`server::node::cluster`: `repair`, `scrubber`, `suspects`), and doing harm (`corruption`).
+//! Corruption on a node where `corruption` injected none fails the run.
 
 use bytes::Bytes;
 use control::repair::ReplicaFault;
@@ -21,7 +20,7 @@ use crate::cluster::queue::ProcessId;
 use crate::violation::Violation;
 
 impl World {
-    /// A replica halts; whether it may, and its process goes on without it.
+    /// Handles a halted replica. Returns whether an injected fault explains it, so that the process continues.
     pub(crate) fn goes_on_without(&mut self, life: ProcessId, partition: PartitionId, why: &Halt) -> bool {
         let is_damaged = why.is_damage() && self.harmed.contains(&life.node);
         if !is_damaged && self.failed != Some(life) {
@@ -35,7 +34,7 @@ impl World {
         true
     }
 
-    /// A leader's rows are too damaged to be copied: another voter is to lead.
+    /// Transfers leadership away from a replica that is too corrupt to send a snapshot.
     pub(crate) fn make_way(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
         resident.damaged();
@@ -59,7 +58,7 @@ impl World {
         self.look_at_disk(life.node);
     }
 
-    /// The catalog has placed a partition without its replica here.
+    /// Marks a replica as evicted.
     pub(super) fn given_up(&mut self, life: ProcessId, partition: PartitionId) {
         self.marks.reach("damaged replica given up");
         if let Some(resident) = self.resident(life, partition).filter(|it| it.harm.is_some()) {
@@ -67,7 +66,7 @@ impl World {
         }
     }
 
-    /// A message of one replica for another comes to a node where none of that partition is open.
+    /// Handles a Raft message for a partition that has no open replica on this node.
     pub(crate) fn suspects_hear(
         &mut self,
         life: ProcessId,
@@ -108,7 +107,7 @@ impl World {
         self.seat(life, partition, &seated)
     }
 
-    /// Damage that is not mended yet, for people; also such as nobody has found.
+    /// Describes any unrepaired corruption, detected or not.
     pub(super) fn unmended(&self) -> Option<String> {
         if let Some(node) = self.runs_failed() {
             return Some(format!("the log of node {node} has failed"));

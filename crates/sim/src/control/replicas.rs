@@ -39,7 +39,7 @@ impl World {
                 self.opened(life, partition)
             }
             Err(StartError::Full) => Ok(()),
-            // A server leaves it closed until somebody starts the node anew.
+            // A server leaves it closed until an operator restarts the node.
             Err(StartError::Other(_)) if has_failed => self.died_opening(life.node),
             Err(StartError::Damaged(_) | StartError::Other(_)) if self.is_given_up(life.node) => Ok(()),
             Err(StartError::Damaged(why) | StartError::Other(why)) => {
@@ -49,19 +49,20 @@ impl World {
         }
     }
 
-    /// A replica has no part in its group any more.
+    /// Deletes a replica that has left its group.
     pub(super) fn remove(&mut self, life: ProcessId, (partition, replica): (PartitionId, u64)) {
         let Some(machine) = self.nodes.get_mut(life.node) else { return };
         let disk = machine.disk.clone();
-        // The log thread takes one thing after the other: this waits until it has time.
+        // The WAL thread is sequential. If it is busy, a later round retries.
         let has_time = |process: &&mut Process| process.writer == LogWriter::Idle && process.jobs.is_empty();
         let Some(process) = machine.process(life).filter(has_time) else { return };
         if self.failed == Some(life) {
             self.marks.reach("replica left a node whose log has failed");
         }
-        // Where the disk refuses, the process is about to end.
+        // If the disk has halted, the process is about to crash.
         let is_unfinished = process.forget(&disk, (partition, replica)).is_err() && disk.is_halted();
-        // The next start opens it before it can know that it has left. A server takes a missing file for damage.
+        // The next start opens the replica before learning that it has left, and treats the missing file as
+        // corruption.
         self.harmed.extend(is_unfinished.then_some(life.node));
         self.marks.reach("replica left its node");
         self.trace.line(format_args!("{} node {} leaves {partition:?}", self.now, life.node));

@@ -1,7 +1,7 @@
-//! A node is put back to when it had the only replica of a partition, which has grown and gone on since.
+//! Restores a node from a copy taken when it held a partition's only replica. The partition has since grown.
 //!
-//! Nothing of its own tells that copy from a replica that is still alone. Where it elects itself, a term has two
-//! leaders or a position two entries. Not here: a copy that cannot ask the catalog, which does lead (`FAULTS.md`).
+//! The copy cannot tell from its own data that it is stale. If it elected itself, a term would have two leaders or an
+//! index two entries. A copy that cannot reach the catalog does lead; that is a documented limit, and not simulated.
 
 use engine::id::PartitionId;
 use platform::fault::Restart;
@@ -12,7 +12,7 @@ use crate::cluster::queue::{MS, Micros};
 use crate::violation::Violation;
 use crate::whole::settles;
 
-/// Three times as long as an only voter listens, and less than silent nodes are waited for.
+/// Three times a sole voter's wait for a leader, and less than the delay before a node is replaced.
 const APART_MAX: Micros = 1_200 * MS;
 
 impl World {
@@ -50,7 +50,7 @@ impl World {
             return Ok(());
         }
         self.marks.reach("only replica put back");
-        // For the others it is a disk that has lied about everything since.
+        // To the other nodes, this disk has lost every write since the copy.
         self.take_away(node);
         self.liar = Some(node);
         let machine = &mut self.nodes[node];

@@ -1,7 +1,4 @@
-//! Whether a cluster has become what its catalog says: one owner in every partition, and replicas where
-//! they should be, no more and no fewer.
-//!
-//! Not here: waiting for it (`scenario`).
+//! Checks that a cluster has converged on its catalog: one owner in every partition, and exactly the placed replicas.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +15,7 @@ use crate::cluster::process::{CATALOG, HUB, HostedReplica};
 use crate::violation::{Violation, require};
 
 impl World {
-    /// What is not yet as the catalog says, for people; `None`: nothing.
+    /// Describes what has not converged yet, if anything.
     pub fn unsettled(&mut self) -> Option<String> {
         let Some(layout) = self.layout_now() else { return Some("nobody leads the catalog".to_owned()) };
         if let Some(why) = self.tidy_up().or_else(|| self.unmended()) {
@@ -105,7 +102,7 @@ impl World {
     }
 }
 
-/// SeedsAreSpread: where there are three sites, most seeds are left without any one of them.
+/// SeedsAreSpread: with three sites, a quorum of seed nodes survives the loss of any one.
 fn seeds_are_spread(layout: &Layout) -> Result<(), Violation> {
     let seeds = seeds(layout).unwrap_or_default();
     let sites: BTreeSet<_> = layout.nodes.iter().map(|node| &node.site).collect();

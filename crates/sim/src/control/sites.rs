@@ -1,7 +1,6 @@
-//! In a cluster that has settled a node is drained; and while its replicas come back, a site is lost for good.
+//! Drains a node of a settled cluster, and permanently loses a site while the node's replicas move back.
 //!
-//! NoSiteIsNeededOnTheWay: a group that can lose any site before a drain and after it can at every moment between.
-//! Not here: sites that come back (`fault_injection`).
+//! NoSiteIsNeededOnTheWay: a group that tolerates a site loss before and after a drain also does so throughout it.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -17,7 +16,7 @@ use crate::cluster::queue::{MS, Micros};
 use crate::scenario::PEACE;
 use crate::violation::{Violation, require};
 
-/// In peace replicas have moved within so long.
+/// How long moves take without faults.
 const MOVES: Micros = 1_000 * MS;
 
 impl World {
@@ -39,7 +38,7 @@ impl World {
         if can_spare && self.setup.room_without(&lost) >= 3 && self.groups_that_need_a_site().is_empty() {
             self.marks.reach("site lost for good");
             if !self.can_replace(&lost) {
-                // Whoever tidies up has the hub do with fewer, or the nodes could not be removed.
+                // The operator lowers the replica count, or the lost nodes could not be removed.
                 self.setup.voters = 3;
             }
             lost.into_iter().for_each(|node| self.take_away(node));
@@ -56,7 +55,7 @@ impl World {
             false
         })?;
         let only_between = &between.into_inner() - &(&before | &self.groups_that_need_a_site());
-        // A drain of the time of trouble may end only now, and this one with it.
+        // A drain from the fault phase may end only now, and end this one too.
         let is_draining =
             self.layout_now().and_then(|it| Some(it.node(node_id(node))?.state)) == Some(NodeState::Draining);
         require(only_between.is_empty() || !is_draining, "NoSiteIsNeededOnTheWay", || {
@@ -64,7 +63,7 @@ impl World {
         })
     }
 
-    /// As far as the replica of each knows that has come furthest.
+    /// Judged by each group's most advanced replica.
     fn groups_that_need_a_site(&self) -> BTreeSet<PartitionId> {
         let needs_one = |partition: &PartitionId| {
             let residents = self.nodes.iter().filter_map(|it| it.process.as_ref()?.residents.get(partition));

@@ -1,10 +1,8 @@
-//! What the catalog said last, kept on disk for a start at which nobody hears it.
+//! Caches the layout and the credentials on disk, for a start while the catalog has no quorum.
 //!
-//! A node that starts while the catalog has no majority opens what it had, so that its hubs go on where they
-//! have one. All of it may be otherwise by now. So only replicas are opened that the node log holds, and
-//! nobody is told who should take part in a group: one that goes on without a replica does not listen to it.
-//! A hub that was deleted meanwhile is open here, and a credential that was revoked is good, until the catalog is heard. Not here: following the catalog
-//! (`reconciler`).
+//! The node then reopens its hubs, which work wherever their partitions have a quorum. The cache may be stale, so the
+//! node opens only replicas that are in its WAL and changes no membership; a group ignores a replica that it has
+//! removed. Until the catalog responds, a hub deleted meanwhile stays open and a revoked credential stays valid.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
@@ -21,19 +19,19 @@ use crate::observe::codes;
 use crate::partition::messages::QueryResult;
 use crate::peers::calls;
 
-/// A longer file is none of these.
+/// A larger file is treated as corrupt.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// A file: of the layout, or of who may come in.
+/// The format of both the layout cache and the credentials cache.
 #[derive(Clone, PartialEq, prost::Message)]
 struct CacheFile {
-    /// Answers of the catalog: its nodes, its hubs, and each hub's placements.
+    /// Encoded catalog query results: nodes, hubs and placements, or credentials.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     answers: Vec<Bytes>,
-    /// When it said so, in milliseconds since 1970.
+    /// When the catalog was read, in Unix milliseconds.
     #[prost(uint64, tag = "2")]
     heard_at: u64,
-    /// Of the answers.
+    /// BLAKE3 of `answers`.
     #[prost(bytes = "vec", tag = "3")]
     hash: Vec<u8>,
 }
@@ -62,7 +60,7 @@ impl CacheFile {
         Self { hash: hash(&answers), answers, heard_at }
     }
 
-    /// `None`: it is not what was written.
+    /// `None` if the file is corrupt.
     fn read(disk: &dyn Disk, path: &Path) -> std::io::Result<Option<Self>> {
         let file = disk.open(path, Mode::Read)?;
         let length = file.len()?;
@@ -89,8 +87,8 @@ impl CacheFile {
     }
 }
 
-/// Replaces a file of the cluster, durably. Nobody else may read it: one of them has the keys that work items are
-/// signed with.
+/// Replaces a file atomically and durably. Only its owner can read it, because the layout contains the keys that sign
+/// work items.
 pub(super) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let dir = path.parent().unwrap_or(path);
     let new = path.with_extension("new");
@@ -105,12 +103,12 @@ pub(super) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> std::io::Re
     disk.sync_dir(dir)
 }
 
-/// Which of what the catalog said the file has, by its hash.
+/// Tracks a cache file's contents by hash, to skip redundant writes.
 #[derive(Debug, Default)]
 pub(crate) struct OnDisk {
-    /// `None`: nobody knows, since this process has not written it yet.
+    /// `None` until this process has written the file.
     written: Option<Vec<u8>>,
-    /// What could not be written: it is tried again with every look at the catalog, and told once.
+    /// Contents that could not be written. Every round retries them, but the failure is logged once.
     failed: Option<Vec<u8>>,
 }
 
@@ -123,7 +121,7 @@ impl OnDisk {
             Ok(()) => *self = Self { written: Some(now.hash), failed: None },
             Err(error) => {
                 if self.failed.as_ref() != Some(&now.hash) {
-                    tracing::warn!(code = codes::CATALOG_NOT_KEPT.id, path = %path.display(), %error, "what the catalog says is not kept");
+                    tracing::warn!(code = codes::CATALOG_NOT_KEPT.id, path = %path.display(), %error, "cannot write the catalog cache");
                 }
                 *self = Self { written: None, failed: Some(now.hash) };
             }
@@ -136,7 +134,7 @@ impl Node {
         self.config.node.data_dir.join("cluster/catalog")
     }
 
-    /// Keeps what the catalog says, if it is something else than what is kept.
+    /// Writes the layout to disk if it has changed.
     pub(super) fn cache_layout(&self, layout: &Layout) {
         let mut on_disk = self.hearing.on_disk.lock().unwrap_or_else(PoisonError::into_inner);
         on_disk.keep(&*self.platform.disk, &self.kept_path(), CacheFile::of(layout));
@@ -146,7 +144,7 @@ impl Node {
         Ok(CacheFile::read(&*self.platform.disk, &self.kept_path())?.and_then(CacheFile::layout))
     }
 
-    /// What the catalog said last, in this life or one before; empty where it was never heard.
+    /// Falls back to the cache after a restart. Empty if this node has never read the catalog.
     pub(super) fn last_accepted_layout(&self) -> Arc<Layout> {
         let known = Arc::clone(&self.known.borrow());
         if !known.placements.is_empty() {
@@ -177,7 +175,7 @@ impl Node {
         self.config.node.data_dir.join("cluster/credentials")
     }
 
-    /// Keeps who may come in, as `on_disk` has it. Of secrets that is only hashes. A node alone has its catalog.
+    /// Caches the credentials, which contain only hashes of secrets. A single-node deployment needs no cache.
     pub(crate) fn keep_credentials(&self, on_disk: &mut OnDisk, credentials: &[CredentialView]) {
         if self.is_one_of_several() {
             let now = CacheFile::of_answers(
@@ -187,7 +185,7 @@ impl Node {
             let (disk, path) = (&*self.platform.disk, self.credentials_path());
             on_disk.keep(disk, &path, now);
             if on_disk.written.is_none() {
-                // Better none than one that is known to be revoked. It has been told that this disk takes nothing.
+                // No cache is safer than one with a revoked credential. The disk failure is already logged.
                 let remove =
                     || disk.remove(&path).and_then(|()| disk.sync_dir(path.parent().unwrap_or(&path)));
                 let _stays = tokio::task::block_in_place(remove);
@@ -195,7 +193,7 @@ impl Node {
         }
     }
 
-    /// Who might come in when the catalog was heard last, once this node has given up waiting for it.
+    /// Waits until the node falls back to its cached layout, then returns the cached credentials.
     pub(crate) async fn credentials_as_kept(&self) -> Option<Vec<CredentialView>> {
         drop(self.known().wait_for(|layout| layout.is_kept).await.ok()?);
         let kept =

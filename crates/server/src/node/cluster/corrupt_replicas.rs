@@ -1,8 +1,8 @@
-//! Replicas here whose log is damaged, in groups without a leader: most are damaged, or the others are electing.
+//! Wipes and resyncs local replicas whose log is corrupt and whose group has no leader.
 //!
-//! Nobody leads there, so nobody can replace them (`mending`). Each begins blank once a candidate shows that it has all
-//! that this one had, and the leader that they elect fills it again. That needs no catalog: it may be the catalog's own.
-//! Not here: why that is safe (`replication::CorruptReplica`).
+//! Without a leader, `repair` cannot replace them. Such a replica is *covered* once a candidate shows that it has
+//! every entry the replica had. The replica then wipes its data, and the elected leader resyncs it. This works
+//! without the catalog, which may itself be affected. `replication::CorruptReplica` has the safety argument.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,7 +23,7 @@ use crate::node::opening::{CATALOG, place_of};
 use crate::observe::codes;
 use crate::transport::frame::Raft;
 
-/// See the file's header.
+/// The local replicas whose log is corrupt.
 #[derive(Debug, Default)]
 pub struct CorruptReplicas {
     inside: Mutex<Inner>,
@@ -33,29 +33,29 @@ pub struct CorruptReplicas {
 #[derive(Debug, Default)]
 struct Inner {
     all: BTreeMap<GroupKey, CorruptReplica>,
-    /// Those that a candidate has covered since it was looked, with their floors.
+    /// Newly covered replicas, each with the log position below which it must not vote.
     covered: BTreeMap<GroupKey, LogId>,
 }
 
 impl CorruptReplicas {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Each step leaves it whole.
+        // Every update leaves the state consistent, so poisoning is harmless.
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The node log has found so much of its damaged groups.
+    /// Records what WAL recovery salvaged of the corrupt groups.
     pub fn found(&self, remains: &BTreeMap<GroupKey, Remains>) {
         let all =
             remains.iter().filter_map(|(key, remains)| Some((*key, CorruptReplica::of(*key, remains)?)));
         self.lock().all = all.collect();
     }
 
-    /// What a replica knows of itself, if its log is damaged. Given once: from then on the new log has it.
+    /// Removes a replica's salvaged state, which its new log holds from then on.
     pub fn take(&self, key: GroupKey) -> Option<CorruptReplica> {
         self.lock().all.remove(&key)
     }
 
-    /// A message came for a replica that is not open.
+    /// Checks whether a message to an unopened replica covers it.
     pub fn heard(&self, message: &Raft) {
         let Inner { all, covered } = &mut *self.lock();
         for (key, suspect) in all.iter() {
@@ -67,15 +67,15 @@ impl CorruptReplicas {
         }
     }
 
-    /// Those that a candidate has covered since this was asked last, with their floors.
+    /// The replicas covered since the last call, with their voting floors.
     pub fn take_covered(&self) -> BTreeMap<GroupKey, LogId> {
         std::mem::take(&mut self.lock().covered)
     }
 }
 
 impl Node {
-    /// Lets those begin blank that are covered, for as long as it is polled. Candidates ask again and again, so what
-    /// cannot be done now is not remembered.
+    /// Wipes and reopens covered replicas. Never returns. Candidates repeat their requests, so a failed attempt needs
+    /// no retry of its own.
     pub(super) async fn keep_suspects(&self) {
         let suspects = &self.hearing.suspects;
         loop {
@@ -99,12 +99,12 @@ impl Node {
         }
         let path = self.tables_path(id, partition);
         if let Err(error) = tokio::task::block_in_place(|| clear(&*self.platform.disk, &path, floor)) {
-            return tracing::warn!(code = error.code(), %error, "the rows of a damaged replica do not go");
+            return tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");
         }
         self.hearing.mended(place);
         self.open_replica(place, &seated, hub);
         if self.seats.get(id, partition).is_none() && !self.hearing.is_broken(id, partition) {
-            // The disk is full, say.
+            // For example, the disk is full.
             return self.hearing.broke(place, Broken::Damaged(key));
         }
         self.metrics.partitions.halted.dec();
@@ -113,13 +113,12 @@ impl Node {
             hub = id.0,
             partition = partition.0,
             replica = key.replica,
-            "a damaged replica begins blank: nobody leads, and another has all that it had"
+            "wiped a corrupt replica to resync it: its group has no leader, and a candidate has all its entries"
         );
     }
 }
 
-/// How a suspect on this node (`here`) begins blank once it is covered. `None`: it does not, because a `leader` can replace
-/// it, or the catalog has not said yet what it is a replica of.
+/// How to reopen a covered replica. `None` if a `leader` can replace it instead, or the layout lacks its group.
 pub fn blank_seat(
     layout: &Layout,
     key: GroupKey,
@@ -133,8 +132,8 @@ pub fn blank_seat(
     }
 }
 
-/// Takes the rows at `path` out of the way, durably: they would be ahead of a blank log. They are kept for whoever looks
-/// for the cause, under a name of this damage, so that a second attempt does not put its empty file in their place.
+/// Durably moves the tables at `path` aside, since they would be ahead of an empty log. They are kept for diagnosis.
+/// The name includes `floor`, so that a second attempt does not overwrite them with its empty file.
 pub fn clear(disk: &dyn Disk, path: &Path, floor: LogId) -> Result<(), storage::Error> {
     let aside = path.with_extension(format!("{}.damaged", floor.index));
     let unknown = |source| storage::Error::Io { doing: "look for", path: aside.clone(), source };

@@ -1,8 +1,7 @@
-//! A replica whose rows do not fit on this node's disk goes to another node.
+//! Tracks snapshots that do not fit on this node's disk.
 //!
-//! The node says that it lacks room, so that it is chosen for nothing more, and then asks the catalog for the move that
-//! would follow its loss. Only a replica that does not vote yet goes so: the one whose place it was to take votes on.
-//! Not here: a disk that has no room for the log (`log_writer`), and the copy itself (`snapshots`).
+//! The node reports the shortage so that placement avoids it, and [`control::repair`] relocates the replica. A disk
+//! too full for the WAL is handled in `partition::log_writer`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,18 +15,18 @@ use crate::node::Node;
 use crate::observe::codes;
 use crate::partition::replica::ReplicaHandle;
 
-/// After so long a node is tried again with the room that it has: there may be fewer rows by then.
+/// When a shortage expires even without more free space: the partition may have shrunk.
 const LACKS_MAX: Duration = Duration::from_secs(24 * 3_600);
 
-/// Replicas whose copy has found no room here; they are kept in mind when they have left. Clones share one table.
+/// Replicas whose snapshot did not fit. An entry outlives its replica. Clones share one table.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SpaceShortages(Arc<Mutex<BTreeMap<GroupKey, Lack>>>);
 
 #[derive(Debug)]
 struct Lack {
-    /// With fewer free bytes than these there is no use in trying.
+    /// The free bytes below which a retry is pointless.
     needed: u64,
-    /// When it is forgotten, as soon as that was looked up.
+    /// The expiry time, set at the first lookup.
     until: Option<Duration>,
 }
 
@@ -36,7 +35,7 @@ impl SpaceShortages {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a copy of so many bytes of rows may fit. One that cannot is not begun: it would take the log's room.
+    /// Whether a snapshot of this size may fit. Starting one that cannot would use up the WAL's space.
     pub(super) fn admits(&self, seat: &ReplicaHandle, bytes: u64) -> bool {
         let may_fit = free_beside(seat).is_none_or(|free| bytes <= free);
         if !may_fit {
@@ -45,35 +44,35 @@ impl SpaceShortages {
         may_fit
     }
 
-    /// A copy has failed, and was thrown away. Its file is larger than its rows, and nobody knows by how much.
+    /// Records a discarded snapshot. Its file exceeds the size of its rows by an unknown amount.
     pub(super) fn failed(&self, seat: &ReplicaHandle, error: &storage::Error) {
         if matches!(error, storage::Error::Full { .. }) {
             self.found_none(seat, free_beside(seat).unwrap_or(0).saturating_mul(2).max(1));
         }
     }
 
-    /// It is told once: the copy is offered every other second.
+    /// Logs only once, because the leader offers the snapshot every other second.
     fn found_none(&self, seat: &ReplicaHandle, needed: u64) {
         if self.lacks(seat.key, needed) {
             let (code, hub, partition) = (codes::ROWS_TOO_LARGE.id, seat.hub.0, seat.partition.0);
-            tracing::warn!(code, hub, partition, needed, "the disk has no room for the rows of a replica");
+            tracing::warn!(code, hub, partition, needed, "not enough disk space for a snapshot");
         }
     }
 
-    /// Whether that is news.
+    /// Records a shortage, and returns whether it is new.
     fn lacks(&self, key: GroupKey, needed: u64) -> bool {
         let mut lacks = self.lock();
-        // Another copy may have had some of the room this time.
+        // Another snapshot may have used part of the space this time.
         let needed = lacks.get(&key).map_or(needed, |before| before.needed.max(needed));
         lacks.insert(key, Lack { needed, until: None }).is_none()
     }
 
-    /// A copy is whole.
+    /// Clears the shortage after a complete transfer.
     pub(super) fn fitted(&self, seat: &ReplicaHandle) {
         self.lock().remove(&seat.key);
     }
 
-    /// Those that would not fit now either.
+    /// The replicas that still do not fit.
     fn lacking(&self, free: u64, now: Duration) -> Vec<GroupKey> {
         let mut lacks = self.lock();
         lacks.retain(|_, lack| free < lack.needed && now < *lack.until.get_or_insert(now + LACKS_MAX));
@@ -94,7 +93,7 @@ impl Node {
         self.hearing.room.lacking(free, self.platform.clock.monotonic())
     }
 
-    /// That copies have found no room here, while that holds.
+    /// The health condition for current shortages, if any.
     pub fn lack_of_room(&self) -> Option<Condition> {
         let (count, directory) = (self.without_room().len(), self.config.node.data_dir.display());
         (count > 0).then(|| Condition {

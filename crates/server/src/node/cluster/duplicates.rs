@@ -1,7 +1,7 @@
-//! Two processes of one node, of which different nodes have met one each.
+//! Detects two processes with one node identity that are connected to different peers.
 //!
-//! Who meets both refuses the second (`peers::net`). Where nobody does, both would vote as the same replicas. So nodes
-//! tell each other which process they hear, and the one with the lowest number is right. Not here: telling (`peer_handler`).
+//! A node that meets both rejects the second (`peers::net`). If no node does, both would vote as the same replicas.
+//! Nodes therefore report which process they are connected to, and the report of the lowest node id wins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,25 +10,25 @@ use engine::id::NodeId;
 
 use crate::transport::links::Peer;
 
-/// The incarnation of each node with which one has a session.
+/// The incarnation of each connected node.
 pub(super) type Processes = BTreeMap<NodeId, u64>;
 
-/// See the file's header.
+/// Compares this node's sessions with those that its peers report.
 #[derive(Debug, Default)]
 pub(super) struct DuplicateNodes {
-    /// Of this node.
+    /// This node's sessions.
     pub(super) own: Processes,
-    /// Of those that it has a session with, as each has said.
+    /// The sessions that each peer last reported.
     pub(super) said: BTreeMap<NodeId, Processes>,
-    /// Since when a process that was met here is another than the one that counts, of that incarnation.
+    /// When a connected process first conflicted with the given winning incarnation.
     since: BTreeMap<(Peer, u64), Duration>,
     refused: BTreeSet<Peer>,
 }
 
 impl DuplicateNodes {
-    /// The processes that this node is not to hear, where those are others than at the last look. A node that restarts
-    /// looks like two for a moment, until the last session with its old process has ended: `patience` is longer than
-    /// that. What was said may be old all the same, so nobody is refused for longer than it stands.
+    /// The processes to reject, if that set has changed. A restarting node looks like two until the last session of
+    /// its old process ends, so `patience` must be longer than that. Reports can be stale, so a rejection lasts only
+    /// as long as the report behind it.
     pub(super) fn look(&mut self, me: NodeId, now: Duration, patience: Duration) -> Option<BTreeSet<Peer>> {
         let differs = |peer: Peer| {
             let counts = *self.said.range(..me).find_map(|(_, heard)| heard.get(&peer.node))?;
@@ -44,7 +44,7 @@ impl DuplicateNodes {
         (std::mem::replace(&mut self.refused, refused) != self.refused).then(|| self.refused.clone())
     }
 
-    /// Whether a later look may find one, although nothing else is heard.
+    /// Whether a pending conflict may become a rejection without any new report.
     pub(super) fn is_in_doubt(&self) -> bool {
         self.since.len() > self.refused.len()
     }
@@ -54,7 +54,7 @@ impl DuplicateNodes {
 mod tests {
     use super::*;
 
-    /// What node 3, which hears process 70 of node 9, makes of what others hear of that node, second after second.
+    /// Whether node 3 rejects process 70 of node 9, given its peers' reports in each second.
     fn refused(seconds: &[&[(u64, u64)]]) -> bool {
         let of_nine = |incarnation| Processes::from([(NodeId(9), incarnation)]);
         let mut twins = DuplicateNodes { own: of_nine(70), ..DuplicateNodes::default() };

@@ -1,7 +1,7 @@
-//! A node reports to the catalog what is wrong with it, so that any other can tell.
+//! Reports this node's health conditions to the catalog, so that every node can show them.
 //!
-//! One with which nothing is wrong says nothing. What it says passes by itself, so nothing has to be remembered over a
-//! restart. Not here: what can be wrong (`health`), and verdicts (`engine::catalog::health`).
+//! A healthy node sends nothing. Reports expire, so no state has to survive a restart. `health` defines the
+//! conditions and `engine::catalog::health` evaluates the reports.
 
 use std::time::Duration;
 
@@ -17,15 +17,15 @@ use crate::node::queued::Trouble;
 use crate::observe::codes::{self, Weight};
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 
-/// The edition from which on the catalog keeps reports.
+/// The first cluster version whose catalog stores reports.
 const REPORTS_SINCE: u32 = 3;
-/// How often a node looks at itself.
+/// The time between self-checks.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
-/// How long what it says holds: one report may be lost.
+/// Long enough to tolerate one lost report.
 const TTL: Duration = Duration::from_secs(25);
 
 impl Node {
-    /// What nodes and watchdogs have reported.
+    /// The reports of all nodes and watchdogs.
     pub async fn reports(&self) -> Result<Vec<Report>, Unavailable> {
         if !self.keeps_reports() {
             return Ok(Vec::new());
@@ -36,7 +36,7 @@ impl Node {
         }
     }
 
-    /// Nodes that have reported a full disk, or one too full for a copy, and until when that holds.
+    /// Nodes whose disk is full or too full for a snapshot, each with its report's expiry time.
     pub(in crate::node) async fn full_disks(&self) -> Result<Vec<(NodeId, Timestamp)>, Unavailable> {
         let full = |report: &Report| {
             let About { subject, source, property } = &report.about;
@@ -51,7 +51,7 @@ impl Node {
         self.gateway().agreed().edition() >= REPORTS_SINCE
     }
 
-    /// What is wrong with this node now, each under its code.
+    /// This node's current conditions, by error code.
     pub fn findings(&self) -> Vec<Finding> {
         let ending = health::ending(&self.metrics, self.platform.clock.wall());
         let finding = |Condition { code, detail }| {
@@ -63,7 +63,7 @@ impl Node {
         standing.chain(ending).chain(self.queued().trouble().map(broken)).map(finding).collect()
     }
 
-    /// Reports that, for as long as the node runs.
+    /// Sends reports periodically. Never returns.
     pub(super) async fn keep_reporting(&self) {
         let mut looks = tokio::time::interval(REPORT_EVERY);
         looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -72,7 +72,7 @@ impl Node {
             if self.keeps_reports()
                 && let Err(why) = self.report().await
             {
-                tracing::debug!(%why, "the catalog was not told what is wrong with this node");
+                tracing::debug!(%why, "cannot send the health report to the catalog");
             }
         }
     }

@@ -1,9 +1,8 @@
-//! Leaders go where they should be: each node hands over what it leads and another should.
+//! Balances leaders: each node transfers the leaderships that belong elsewhere.
 //!
-//! Who should lead is arithmetic over what all nodes know alike (`engine::catalog::placement`), so nobody has
-//! to tell anybody; leaders are evened out only when none has moved for a while, which is when all have heard
-//! of the last move. A person may say who is to lead a partition, which holds for a while. [`Leaders`] is all
-//! that is remembered. Not here: the hand-over (`replication`), which refuses whoever lacks much of the log.
+//! Every node computes the same targets (`engine::catalog::placement`), so no coordination is needed. Balancing waits
+//! until no leader has changed for a while, so that all nodes have the same view. An operator can pin a leader for a
+//! limited time. `replication` performs the transfer, and rejects a target that lags too far.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,20 +17,20 @@ use crate::node::layout::Layout;
 use crate::partition::messages::Event;
 use crate::transport::frame::{self, Kind};
 
-/// How long no leader may have moved before they are evened out: all nodes have heard of it by then.
+/// How long leaders must be stable before balancing, so that all nodes know them.
 const CALM: Duration = Duration::from_secs(5);
-/// Before a leader is asked again to hand over: meanwhile it proposes nothing, and the heir may be slow.
+/// The delay before a transfer is retried. A transfer blocks proposals, and its target may be slow.
 const AGAIN: Duration = Duration::from_secs(20);
-/// The same while a person waits for it: longer than a leader waits for its heir.
+/// The retry delay while an operator waits. Longer than the leader's transfer timeout.
 const AGAIN_SOON: Duration = Duration::from_secs(2);
-/// How long a partition is led where a person wants it.
+/// How long an operator's pin lasts.
 const HELD: Duration = Duration::from_secs(10 * 60);
-/// How long that may take.
+/// The timeout of a transfer that an operator requested.
 const MOVE_MAX: Duration = Duration::from_secs(5);
 
 type Group = (HubId, PartitionId);
 
-/// Who leads what, since when, and who was asked to hand over.
+/// The balancer's state: known leaders, the time of the last change, and requested transfers.
 #[derive(Debug, Default)]
 pub struct Leaders {
     known: BTreeMap<Group, NodeId>,
@@ -39,10 +38,10 @@ pub struct Leaders {
     asked: BTreeMap<Group, Asked>,
 }
 
-/// That a leader was asked to hand over.
+/// A requested leadership transfer.
 #[derive(Debug)]
 struct Asked {
-    /// The lease's epoch, and where a person wants it.
+    /// The lease epoch and the pinned node at the time of the request.
     why: (u64, Option<NodeId>),
     first: Duration,
     last: Duration,
@@ -55,36 +54,36 @@ impl Asked {
     }
 }
 
-/// What a node knows at one moment.
+/// The inputs of one balancing pass.
 #[derive(Debug)]
 pub struct Around<'a> {
-    /// What the catalog said last.
+    /// The last layout read from the catalog.
     pub layout: &'a Layout,
     /// The nodes that can lead.
     pub seen: &'a SiteView<'a>,
-    /// Who nobody hears.
+    /// Unresponsive nodes.
     pub absent: &'a Absent,
-    /// Who owns which hub.
+    /// The app lease of each hub.
     pub leases: &'a [Lease],
-    /// Who leads what.
+    /// The known leader of each group.
     pub leaders: BTreeMap<Group, NodeId>,
-    /// Where a person wants partitions to be led.
+    /// Leaders pinned by an operator.
     pub held: BTreeMap<Group, NodeId>,
 }
 
 impl Leaders {
-    /// What the node `here` should hand over now.
+    /// The transfers that node `here` should start now.
     pub fn hand_overs(&mut self, around: Around<'_>, here: NodeId, now: Duration) -> Vec<HandOver> {
         let Around { layout, seen, absent, leases, leaders, held } = around;
-        // Who is about to come back or to be replaced changes everything.
+        // A node that is about to return or be replaced would change the balance.
         let is_whole = absent.nodes.keys().all(|node| absent.is_replaced(*node));
         if self.known != leaders || !is_whole {
             self.since = now;
-            // Who leads again has not been asked yet.
+            // Forget the request once leadership has moved.
             self.asked.retain(|group, _| self.known.get(group) == leaders.get(group));
             self.known.clone_from(&leaders);
         }
-        // Who has given up and asks again is not kept waiting by his first attempt.
+        // An operator's new request does not wait out the retry delay of an aborted one.
         self.asked.retain(|group, asked| asked.why.1 == held.get(group).copied());
         let one_site = leases.iter().filter(|lease| lease.policy.ownership() == Ownership::OneSite);
         let preferred = |hub: &HubView| {
@@ -123,7 +122,7 @@ impl Leaders {
 }
 
 impl Node {
-    /// Hands over what is led here and should be led elsewhere.
+    /// Transfers the local leaderships that belong on other nodes.
     pub(super) fn hand_over_misplaced(
         &self,
         memory: &mut Leaders,
@@ -145,7 +144,7 @@ impl Node {
             if let Some((seat, address)) = self.seats.get(group.0, group.1)
                 && let Some(replica) = seat.replica_on(to)
             {
-                tracing::info!(hub = group.0.0, partition = group.1.0, %to, "another node is to lead a partition");
+                tracing::info!(hub = group.0.0, partition = group.1.0, %to, "transferring partition leadership");
                 address.send(Event::HandOver { to: vec![replica] });
                 if absent.slow_links.contains(&from) && !absent.slow_links.contains(&to) {
                     address.send(Event::StepAside);
@@ -154,8 +153,7 @@ impl Node {
         }
     }
 
-    /// Has a node lead a partition, and keeps it there for a while; `false`: it does not come to that soon, and
-    /// everything stays as it was.
+    /// Moves a partition's leader and pins it for a while. On timeout, removes the pin and returns `false`.
     pub async fn move_leader(&self, group: Group, to: NodeId) -> bool {
         self.hold(group, to, HELD);
         let leads = self.gateway().route(group);
@@ -166,7 +164,7 @@ impl Node {
         is_there
     }
 
-    /// Tells every node where a partition is to be led, and for how long.
+    /// Broadcasts a leader pin and its duration.
     fn hold(&self, (hub, partition): Group, to: NodeId, span: Duration) {
         let seconds = u32::try_from(span.as_secs()).unwrap_or(u32::MAX);
         let hold = frame::Hold { hub: hub.0, partition: partition.0, node: to.0, seconds };
@@ -191,7 +189,7 @@ mod tests {
         asked_of(1, memory, second, held)
     }
 
-    /// The same where another node leads them.
+    /// Like `asked`, with another leader.
     fn asked_of(leader: u64, memory: &mut Leaders, second: u64, held: &[(u32, u64)]) -> Vec<(u32, u64)> {
         let nodes: Vec<_> = (1..=3).map(|id| node(id, "")).collect();
         let replicas: Vec<_> = (1..=3).map(|id| ReplicaView { replica: id, node: NodeId(id) }).collect();

@@ -1,8 +1,7 @@
-//! A group begins a new history without replicas that were given up: the seeds keep that, and say when nobody acts
-//! by the old one any more.
+//! Ends a group's lineage: seed nodes persist the new one, and confirm when no node serves the old one any more.
 //!
-//! Kept in `DATA_DIR/cluster/histories`, durably before it is said. A seed that cannot read the file does not start:
-//! it could let somebody serve whom it has to stop. Not here: what the new history begins with.
+//! A seed node syncs `DATA_DIR/cluster/histories` before it confirms. If it cannot read that file it does not start,
+//! because it could grant a lease to a node that must stop.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,16 +18,16 @@ use crate::observe::codes;
 use crate::transport::frame::{Begun, Kind};
 use crate::transport::links::Lane;
 
-/// What a seed keeps.
+/// A seed node's durable state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct LineageStore {
-    /// Of groups that have begun a new one.
+    /// The groups that have started a new lineage.
     pub(super) lineages: Lineages,
-    /// For how long it has let anybody serve at most; zero: it never has.
+    /// The longest node lease ever granted; zero if none.
     pub(super) longest: Duration,
 }
 
-/// The file.
+/// The on-disk format.
 #[derive(Clone, PartialEq, prost::Message)]
 struct LineageFile {
     /// See [`LineageStore::lineages`].
@@ -37,7 +36,7 @@ struct LineageFile {
     /// See [`LineageStore::longest`], in milliseconds.
     #[prost(uint64, tag = "2")]
     longest: u64,
-    /// Of both.
+    /// A checksum of the other fields.
     #[prost(fixed64, tag = "3")]
     mark: u64,
 }
@@ -66,7 +65,7 @@ pub(crate) fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("cluster/histories")
 }
 
-/// What a seed has kept.
+/// Returns the default if the file does not exist, and an error if it is corrupt.
 pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> std::io::Result<LineageStore> {
     let path = path(data_dir);
     if !disk.exists(&path)? {
@@ -89,7 +88,7 @@ pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> std::io::Result<LineageS
 }
 
 impl Leasing {
-    /// A seed is to keep that a group begins a new history; it is asked again until it says that the old one is over.
+    /// Handles a request to persist a new lineage. The sender retries until this seed node confirms.
     pub(super) fn begins(&self, from: NodeId, begun: Begun) {
         let (group, lineage) = begun.into();
         if self.is_over(group, lineage) {
@@ -101,16 +100,15 @@ impl Leasing {
 }
 
 impl Node {
-    /// Lets a group begin a new history, and returns when no node serves by an older one any more, nor ever will:
-    /// after the longest lease at the latest, if most seeds are heard. Whatever was acknowledged until then may be
-    /// in the old history alone.
+    /// Starts a new lineage, and returns once no node can ever serve an older one again. With a quorum of seed nodes,
+    /// that takes at most the longest node lease. Writes acknowledged until then may exist only in the old lineage.
     pub async fn begin_history(&self, group: Group, lineage: Lineage) {
         let leasing = &self.hearing.leasing;
         let begun = Begun::from((group, lineage));
         while !leasing.most_say_over(group, lineage) {
             for seed in leasing.seeds() {
                 if seed != self.gateway().me() {
-                    // It is asked again.
+                    // The loop retries a lost message.
                     let _sent = self.gateway().links().send(seed, Lane::Urgent, Kind::Begins(begun));
                 } else if leasing.is_over(group, lineage) {
                     leasing.began(seed, begun);
@@ -122,7 +120,7 @@ impl Node {
         }
     }
 
-    /// Keeps what this seed was told to keep.
+    /// Persists this seed node's pending state.
     pub(super) fn keep_histories(&self) {
         let leasing = &self.hearing.leasing;
         let Some(histories) = leasing.wanted() else { return };
@@ -132,7 +130,7 @@ impl Node {
             Ok(()) => leasing.keeps(histories),
             Err(error) => {
                 let code = codes::CATALOG_NOT_KEPT.id;
-                tracing::warn!(code, path = %path.display(), %error, "a seed cannot keep that a history is over");
+                tracing::warn!(code, path = %path.display(), %error, "seed node cannot persist its lineages");
             }
         }
     }

@@ -40,13 +40,13 @@ pub(crate) use self::peer_handler::{Broken, PeerHandler};
 pub(crate) use self::registry::ReplicaRegistry;
 use crate::peers::gateway::Gateway;
 
-/// Which node of its cluster a process is, and how it speaks to the others.
+/// A process's identity in its cluster, and its connection to the other nodes.
 #[derive(Debug, Clone)]
 pub struct Place {
-    /// What it does for others, and they for it; it knows its own number and the way to them.
+    /// Holds the node id and routes calls to and from peers.
     pub gateway: Arc<Gateway>,
-    /// Whether the first node may make the catalog's first replica where it finds none. Only at its
-    /// first start: later, one that is not there has left, and another of its number would contradict it.
+    /// Whether the first node may create the catalog's first replica. True only at its first start: later, a missing
+    /// replica has left the group, and reusing its id would contradict it.
     pub founds: bool,
 }
 
@@ -56,7 +56,7 @@ impl Place {
         Self::of(Gateway::alone(site))
     }
 
-    /// The node of a gateway.
+    /// Wraps a gateway, with `founds` set.
     pub fn of(gateway: Arc<Gateway>) -> Self {
         Self { gateway, founds: true }
     }

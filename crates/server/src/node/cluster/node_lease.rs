@@ -1,9 +1,8 @@
-//! Whether this node may act for its partitions: the seeds lease that to it, and as one of them it lets others.
+//! The node lease: a node serves its partitions only while a quorum of seed nodes permits it.
 //!
-//! What is said takes a few bytes for each node and seed, however many partitions there are, and neither an entry
-//! nor the disk: a seed lets others serve for as long as its process lives, whatever becomes of the catalog's
-//! group. Not here: what a lease is (`engine::serving`), what a leader does without one (`partition::replica`), and
-//! who says that a history is over (`lineages`).
+//! A renewal costs a few bytes per node and seed node, whatever the number of partitions, and needs neither a log
+//! entry nor the disk. A seed node therefore keeps granting while its process lives, even if the catalog's group is
+//! down. `engine::serving` has the protocol, and `partition::replica` suspends leaders without a lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,7 +30,7 @@ use crate::partition::serving::{Serving, micros, now};
 use crate::transport::frame::{AsksLease, Begun, GrantsLease, Kind};
 use crate::transport::links::{Lane, Links};
 
-/// The nodes that hold the catalog; `None`: it has not said.
+/// The nodes with a catalog replica. `None` if the layout lacks the catalog's placement.
 pub fn seeds(layout: &Layout) -> Option<BTreeSet<NodeId>> {
     if layout.is_kept && mutants::active("seeds-wait-for-the-catalog") {
         return None;
@@ -40,18 +39,18 @@ pub fn seeds(layout: &Layout) -> Option<BTreeSet<NodeId>> {
     Some(placement.replicas.iter().map(|replica| replica.node).collect())
 }
 
-/// What a node asks of the seeds, and grants as one.
+/// Both roles of the protocol: lease holder and, on a seed node, grantor.
 #[derive(Debug)]
 pub(crate) struct Leasing {
     pub(crate) serving: Serving,
-    /// What time it is by most of the seeds.
+    /// The time according to a quorum of seed nodes.
     pub(crate) agreed: AgreedTime,
     pub(super) settings: config::Serving,
     me: NodeId,
     pub(super) links: Links,
     clock: Arc<dyn Clock>,
     inside: Mutex<Inner>,
-    /// It is time to ask, or to look what was said.
+    /// Wakes the renewal task.
     moved: Notify,
     opening: Mutex<()>,
 }
@@ -62,17 +61,17 @@ struct Inner {
     seed: Seed,
     clocks: Clocks,
     round_trips: RoundTrips,
-    /// Histories that are over. No replica that goes on with one is opened any more.
+    /// Replicas of lineages older than these must not open.
     over: Lineages,
-    /// What this seed has on disk, and what it should have.
+    /// The state on disk; `wanted` is the state to persist next.
     kept: LineageStore,
     wanted: LineageStore,
-    /// Seeds that have said that nobody acts by an older history of a group.
+    /// The seed nodes that have confirmed each new lineage.
     said_over: BTreeMap<(Group, Lineage), BTreeSet<NodeId>>,
 }
 
 impl Inner {
-    /// What this seed grants, once it has kept for how long: its next process has to know.
+    /// `None` until the lease length is on disk, because the next process must wait that long.
     fn grant(&self, mark: u64) -> Option<Grant> {
         let grant = self.seed.grant(mark);
         (grant.length <= self.kept.longest).then_some(grant)
@@ -125,11 +124,11 @@ impl Leasing {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Each step leaves it whole.
+        // Every update leaves the state consistent, so poisoning is harmless.
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The catalog says where its replicas are: those nodes are the seeds.
+    /// Updates the set of seed nodes.
     pub(super) fn know(&self, layout: &Layout) {
         let Some(seeds) = seeds(layout) else { return };
         let mut inside = self.lock();
@@ -139,14 +138,14 @@ impl Leasing {
         }
     }
 
-    /// A session with a node begins.
+    /// Renews immediately when a seed node connects.
     pub(super) fn connected(&self, node: NodeId) {
         if self.lock().lease.seeds().contains(&node) {
             self.moved.notify_one();
         }
     }
 
-    /// Asks every seed; this node may be one.
+    /// Requests a lease from every seed node, possibly including this one.
     fn ask(&self) {
         let (seeds, mark) = {
             let inside = self.lock();
@@ -158,13 +157,13 @@ impl Leasing {
                 let grant = self.lock().grant(mark);
                 grant.inspect(|grant| self.granted(seed, asks.asked, grant));
             } else {
-                // Where there is no session, there is another question soon.
+                // The next renewal retries a lost request.
                 let _sent = self.links.send(seed, Lane::Urgent, Kind::AsksLease(asks));
             }
         }
     }
 
-    /// Another node asks. Only a seed may say yes; one that does not know yet that it is one will be asked again.
+    /// Handles a lease request. A node that does not yet know that it is a seed node ignores it.
     pub(super) fn asked(&self, from: NodeId, asks: AsksLease) {
         let inside = self.lock();
         if inside.lease.seeds().contains(&self.me)
@@ -177,7 +176,7 @@ impl Leasing {
         }
     }
 
-    /// A seed has said yes.
+    /// Handles a grant.
     pub(super) fn heard(&self, from: NodeId, grants: GrantsLease) {
         let (asked, now) = (Duration::from_micros(grants.asked), self.clock.monotonic());
         self.lock().round_trips.answered(from, now.saturating_sub(asked));
@@ -189,13 +188,13 @@ impl Leasing {
         self.granted(from, grants.asked, &grant);
     }
 
-    /// Looks once more whether this node's links are slow.
+    /// Re-evaluates whether this node's links are slow.
     pub(super) fn look_at_links(&self) -> bool {
         let Inner { round_trips, lease, .. } = &mut *self.lock();
         round_trips.look(lease.seeds())
     }
 
-    /// A seed says what time it is.
+    /// Records a seed node's wall-clock time.
     fn heard_time(&self, seed: NodeId, times: (Duration, Duration), wall: Duration) {
         let was_wrong = self.agreed.error(&*self.clock).is_some();
         let now = self.clock.monotonic();
@@ -208,7 +207,7 @@ impl Leasing {
         self.agreed.set(began);
         if let Some((by, ahead)) = self.agreed.error(&*self.clock).filter(|_| !was_wrong) {
             let (code, ms) = (codes::CLOCK_WRONG.id, by.as_millis());
-            tracing::error!(code, ms, ahead, "this node's clock is wrong; it goes by that of most seeds");
+            tracing::error!(code, ms, ahead, "this node's clock is wrong; using the seed nodes' time");
         }
     }
 
@@ -232,7 +231,7 @@ impl Leasing {
         }
     }
 
-    /// Whether a replica may go on with a group's history. One that is open is closed when it may not any more.
+    /// Whether a lineage is still valid. The renewal task closes open replicas of ended lineages.
     pub(crate) fn goes_on(&self, group: Group, lineage: Lineage) -> bool {
         self.lock().over.count(group, lineage)
     }
@@ -241,12 +240,12 @@ impl Leasing {
         self.lock().lease.seeds().clone()
     }
 
-    /// As a seed: whether nobody whom it lets serve acts by an older history.
+    /// On a seed node: whether all its grants for older lineages have expired.
     pub(super) fn is_over(&self, group: Group, lineage: Lineage) -> bool {
         self.lock().seed.is_over(group, lineage, now(&*self.clock))
     }
 
-    /// As a seed: a group's lineage is to be kept, unless it is.
+    /// On a seed node: schedules a new lineage to be persisted.
     pub(super) fn want(&self, group: Group, lineage: Lineage) {
         let mut inside = self.lock();
         if inside.lease.seeds().contains(&self.me) && !inside.seed.lineages().knows(group, lineage) {
@@ -255,13 +254,13 @@ impl Leasing {
         }
     }
 
-    /// What is to be kept, if that is something else than what is.
+    /// The state to persist, if it differs from that on disk.
     pub(super) fn wanted(&self) -> Option<LineageStore> {
         let inside = self.lock();
         (inside.wanted != inside.kept).then(|| inside.wanted.clone())
     }
 
-    /// This is kept from now on.
+    /// Records that this state is now on disk.
     pub(super) fn keeps(&self, kept: LineageStore) {
         let at = now(&*self.clock);
         let mut inside = self.lock();
@@ -269,12 +268,12 @@ impl Leasing {
         inside.kept = kept;
     }
 
-    /// A seed says that nobody whom it lets serve acts by an older history.
+    /// Records a seed node's confirmation of a new lineage.
     pub(super) fn began(&self, seed: NodeId, begun: Begun) {
         self.lock().said_over.entry(begun.into()).or_default().insert(seed);
     }
 
-    /// Whether more than half of the seeds have said so.
+    /// Whether a quorum of seed nodes has confirmed the lineage.
     pub(super) fn most_say_over(&self, group: Group, lineage: Lineage) -> bool {
         let inside = self.lock();
         let said = inside.said_over.get(&(group, lineage));
@@ -284,18 +283,18 @@ impl Leasing {
 }
 
 impl Node {
-    /// Whether this node may act for its partitions.
+    /// Whether this node holds a valid node lease.
     pub fn serves(&self) -> bool {
         self.hearing.leasing.serving.lasts()
     }
 
-    /// The clock for whatever is compared with a time in a log, or written there: by the seeds' time of day, where
-    /// this node's is wrong.
+    /// The clock for times that are written to a log or compared with one. It follows the seed nodes if the local
+    /// clock is wrong.
     pub fn clock(&self) -> Arc<dyn Clock> {
         self.hearing.leasing.agreed_clock()
     }
 
-    /// Whether that clock shows the cluster's time: most seeds have said it, or there is no other to ask.
+    /// Whether [`Self::clock`] is confirmed by a quorum of seed nodes, or there is no other node to ask.
     pub(crate) fn knows_time(&self) -> bool {
         let leasing = &self.hearing.leasing;
         leasing.agreed.is_known()
@@ -303,12 +302,12 @@ impl Node {
             || leasing.seeds() == BTreeSet::from([leasing.me])
     }
 
-    /// By how much this node's wall clock is wrong, if most of the seeds say so, and whether it is ahead.
+    /// The local wall clock's offset and whether it is ahead, if a quorum of seed nodes disagrees with it.
     pub fn clock_error(&self) -> Option<(Duration, bool)> {
         self.hearing.leasing.agreed.error(&*self.platform.clock)
     }
 
-    /// The seeds that do not let this node serve now, by name, and how many there are in all.
+    /// The names of the seed nodes without a current grant to this node, and the total number of seed nodes.
     pub fn seeds_missing(&self) -> (Vec<String>, usize) {
         let (leasing, layout) = (&self.hearing.leasing, Arc::clone(&self.known.borrow()));
         let inside = leasing.lock();
@@ -316,7 +315,7 @@ impl Node {
         (inside.lease.missing(now(&*leasing.clock)).map(name).collect(), inside.lease.seeds().len())
     }
 
-    /// Asks the seeds for as long as it is polled, and says to the replicas here when they may act or may not.
+    /// Renews the node lease, and notifies the local replicas when it is gained or lost. Never returns.
     pub(super) async fn keep_lease(&self) {
         let leasing = &self.hearing.leasing;
         let mut served = false;
@@ -331,12 +330,12 @@ impl Node {
                 served = serves;
                 self.tell_served(serves);
             }
-            // Either way it is asked again.
+            // Renew when woken or on timeout.
             drop(tokio::time::timeout(leasing.settings.renew, leasing.moved.notified()).await);
         }
     }
 
-    /// Closes replicas whose history is over. Only then may a lease count that brought the news.
+    /// Closes the replicas of ended lineages. A grant that announced the end counts only afterwards.
     async fn give_up_histories(&self) {
         let leasing = &self.hearing.leasing;
         let news = {
@@ -354,7 +353,7 @@ impl Node {
                 continue;
             }
             let (hub, partition, code) = (group.0.0, group.1.0, codes::HISTORY_OVER.id);
-            tracing::error!(code, hub, partition, "the history of a replica is over; it is closed");
+            tracing::error!(code, hub, partition, "closing a replica whose lineage has ended");
             self.close_replica(group, super::Broken::Over).await;
         }
         leasing.lock().lease.adopt(&news);
@@ -363,10 +362,10 @@ impl Node {
     fn tell_served(&self, serves: bool) {
         let (missing, seeds) = self.seeds_missing();
         if serves {
-            tracing::info!(?missing, seeds, "the seeds let this node serve");
+            tracing::info!(?missing, seeds, "acquired the node lease");
         } else {
             let code = codes::NOT_SERVING.id;
-            tracing::error!(code, ?missing, seeds, "this node serves nobody until it hears more seeds");
+            tracing::error!(code, ?missing, seeds, "stopped serving: cannot reach a quorum of seed nodes");
         }
         self.seats.all().iter().for_each(|(_, address)| address.send(Event::Woke));
     }

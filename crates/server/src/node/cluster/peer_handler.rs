@@ -1,9 +1,8 @@
-//! Hears what other nodes say to the replicas of this one, that the catalog has changed, and who is there.
+//! Handles peer messages for replicas and the control plane, and detects failed nodes.
 //!
-//! Nodes tell each other whom they hear, so that one is silent only where nobody hears it: a link that is
-//! broken is no lost node. One that says that its log has failed or stalled counts as silent too. Not here: calls, work
-//! and waits (`peers::gateway`, which hands on what is for here), and what follows from silence
-//! (`engine::catalog::placement`).
+//! Nodes report which peers they can reach. A node is unresponsive only if no node reaches it, so a broken link is
+//! not a failure. A node that reports a failed or stalled WAL also counts as unresponsive. `peers::gateway` handles
+//! calls, work items and watches, and forwards the rest here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,76 +27,76 @@ use crate::partition::mailbox::Mailbox;
 use crate::transport::frame::{self, Frame, Kind};
 use crate::transport::links::{FrameHandler, Peer};
 
-/// See the file's header.
+/// The state shared between peer sessions and the node's cluster tasks.
 #[derive(Debug)]
 pub(crate) struct PeerHandler {
     pub(crate) seats: ReplicaRegistry,
     pub(crate) copies: Mailbox<SnapshotJob>,
-    /// Which copies did not fit.
+    /// Snapshots that did not fit on the disk.
     pub(crate) room: SpaceShortages,
-    /// Who lets this node serve, and whom it lets.
+    /// The node lease.
     pub(crate) leasing: Leasing,
     /// The catalog has changed, or may have.
     pub(crate) moved: Arc<Notify>,
     /// A lease has changed, or may have.
     pub(crate) leases_moved: Notify,
-    /// Whom this node hears has changed, or whom others do, or which nodes there are.
+    /// Connectivity or the set of nodes has changed.
     pub(super) heard_moved: Notify,
-    /// Of the task that acts on all of this.
+    /// Lets the watchdog detect a stalled reconciler task.
     pub(super) following: Pulse,
     heard: Mutex<Heard>,
-    /// Held while others are told of that: what they hear last is the newest.
+    /// Serialises connectivity reports, so that peers receive the newest last.
     telling: Mutex<()>,
-    /// What is on disk of what the catalog says.
+    /// The state of the layout cache.
     pub(super) on_disk: Mutex<OnDisk>,
     /// Partitions whose replica here is closed.
     broken: Mutex<BTreeMap<(HubId, PartitionId), Broken>>,
-    /// What some of them still know.
+    /// The salvaged state of closed replicas with a corrupt log.
     pub(crate) suspects: CorruptReplicas,
 }
 
 /// Why a partition's replica here is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Broken {
-    /// It would not open another time either.
+    /// It is corrupt, so a retry would fail too.
     Damaged(GroupKey),
-    /// It did not open, and may at the next start.
+    /// It failed to open, and may open after a restart.
     Failed(GroupKey),
-    /// The partition's history is over.
+    /// Its lineage has ended.
     Over,
-    /// A catalog that was put back has given the number of its hub to another.
+    /// A rolled-back catalog has given its hub's id to another hub.
     Contested,
 }
 
-/// Who is there.
+/// The failure detector's state.
 #[derive(Debug, Default)]
 struct Heard {
-    /// Nodes with which there is a session, and whom each of them hears.
+    /// Connected nodes, and the peers that each reports.
     connected: BTreeMap<NodeId, BTreeSet<NodeId>>,
-    /// Which process of each.
+    /// The incarnation of each.
     twins: DuplicateNodes,
-    /// Which edition each of them knows, once it has said so.
+    /// The highest cluster version that each has reported.
     editions: BTreeMap<NodeId, u32>,
-    /// Writes that nodes have queued, as each has said last: they are there also when it is not heard any more.
+    /// Each node's last reported number of queued writes. Kept after it disconnects, because the writes remain.
     queued: BTreeMap<NodeId, u32>,
-    /// Nodes that have said that they leave, and have not come back.
+    /// Nodes that announced a shutdown and have not returned.
     left: BTreeSet<NodeId>,
-    /// Nodes that have said last in this session that their log has failed or stalled; this one too.
+    /// Nodes, including this one, that currently report a failed or stalled WAL.
     failed: BTreeSet<NodeId>,
-    /// The same of those whose disk is slow.
+    /// Nodes that report a slow disk.
     slow: BTreeSet<NodeId>,
-    /// And of those whose links are.
+    /// Nodes that report slow links.
     slow_links: BTreeSet<NodeId>,
     silence: NodeLiveness,
-    /// Where a person wants partitions to be led: until when, as soon as that was looked up.
+    /// Leader pins. The expiry time is set at the first lookup.
     held: BTreeMap<(HubId, PartitionId), (frame::Hold, Option<Duration>)>,
-    /// Sessions have begun or ended since the others were told.
+    /// Whether sessions have changed since the last report to the peers.
     is_news: bool,
-    /// How many queued writes they were told of.
+    /// The number of queued writes in that report.
     told_queued: u32,
 }
 
-/// Notes whether a node is among these; `true`: that is news.
+/// Adds or removes a node, and returns whether the set changed.
 fn note(nodes: &mut BTreeSet<NodeId>, node: NodeId, is_among: bool) -> bool {
     if is_among { nodes.insert(node) } else { nodes.remove(&node) }
 }
@@ -122,11 +121,11 @@ impl PeerHandler {
     }
 
     fn lock(&self) -> MutexGuard<'_, Heard> {
-        // Each step leaves it whole.
+        // Every update leaves the state consistent, so poisoning is harmless.
         self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A partition's replica here is closed, and stays so.
+    /// Keeps the local replica of a partition from opening.
     pub(crate) fn broke(&self, place: (HubId, PartitionId), why: Broken) {
         self.broken.lock().unwrap_or_else(PoisonError::into_inner).insert(place, why);
     }
@@ -147,12 +146,12 @@ impl PeerHandler {
         unopened.collect()
     }
 
-    /// The partition can have a replica here again.
+    /// Allows the partition to have a local replica again.
     pub(crate) fn mended(&self, place: (HubId, PartitionId)) {
         self.broken.lock().unwrap_or_else(PoisonError::into_inner).remove(&place);
     }
 
-    /// Whether that is so.
+    /// Whether the local replica must stay closed.
     pub(crate) fn is_broken(&self, hub: HubId, partition: PartitionId) -> bool {
         self.broken.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&(hub, partition))
     }
@@ -162,23 +161,23 @@ impl PeerHandler {
         self.lock().connected.keys().copied().collect()
     }
 
-    /// Which editions the nodes know with which there is a session, of those that have said so.
+    /// The highest cluster version of each connected node that has reported one.
     pub(super) fn editions(&self) -> BTreeMap<NodeId, u32> {
         self.lock().editions.clone()
     }
 
-    /// Writes that other nodes have queued, as far as this one was told.
+    /// The number of queued writes that each other node last reported.
     pub(crate) fn queued(&self) -> BTreeMap<NodeId, u32> {
         self.lock().queued.clone()
     }
 
-    /// Nodes with which there is a session, and those that have said that they leave.
+    /// The connected nodes, and the nodes that announced a shutdown.
     pub(crate) fn there(&self) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
         let heard = self.lock();
         (heard.connected.keys().copied().collect(), heard.left.clone())
     }
 
-    /// Who of these nodes is silent, to this one (`me`) and to all that it hears.
+    /// The nodes that neither this node nor any of its peers can reach.
     fn absent(&self, nodes: &[NodeView], me: NodeId, (now, replace_after): (Duration, Duration)) -> Absent {
         let mut heard = self.lock();
         let others = heard.connected.iter().flat_map(|(node, hears)| hears.iter().chain([node]));
@@ -192,19 +191,19 @@ impl PeerHandler {
         }
     }
 
-    /// How many nodes count as silent, whether somebody asked or not.
+    /// The number of unresponsive nodes.
     #[cfg(test)]
     pub(super) fn silent(&self) -> usize {
         self.lock().silence.absent(Duration::ZERO).nodes.len()
     }
 
-    /// A person wants a partition to be led somewhere; for no time at all: not any more.
+    /// Pins a leader. A duration of zero removes the pin.
     pub(crate) fn hold(&self, hold: frame::Hold) {
         self.lock().held.insert((HubId(hold.hub), PartitionId(hold.partition)), (hold, None));
         self.leases_moved.notify_one();
     }
 
-    /// Where partitions are to be led by a person's wish.
+    /// The leader pins in effect.
     pub(super) fn held(&self, now: Duration) -> BTreeMap<(HubId, PartitionId), NodeId> {
         let mut heard = self.lock();
         heard.held.retain(|_, (hold, until)| {
@@ -221,19 +220,19 @@ impl PeerHandler {
 }
 
 impl Node {
-    /// Which nodes nobody hears, as far as this one is told, and when others take their place.
+    /// The unresponsive nodes, and when their replicas will be replaced.
     pub fn absent(&self, nodes: &[NodeView]) -> Absent {
         let now = self.platform.clock.monotonic();
         self.hearing.absent(nodes, self.gateway().me(), (now, self.config.placement.replace_after))
     }
 
-    /// Notices who falls silent when it happens. Without a catalog nobody else looks until a person asks, and
-    /// silence would begin only then.
+    /// Records failures as they happen. Otherwise, while the catalog is down, a failure timeout would start only when
+    /// an operator asks for the status.
     pub(super) async fn keep_listening(&self) {
         loop {
             let moved = self.hearing.heard_moved.notified();
             if self.hearing.lock().twins.is_in_doubt() {
-                // Either way it is looked again.
+                // Check again when woken or on timeout.
                 drop(tokio::time::timeout(self.config.peers.silence_max, moved).await);
             } else {
                 moved.await;
@@ -251,12 +250,12 @@ impl Node {
         let Some(twins) = twins else { return };
         for peer in &twins {
             let (code, node) = (codes::PEER_TWICE.id, peer.node.0);
-            tracing::error!(code, node, "others hear another process of this node; the one here is refused");
+            tracing::error!(code, node, "rejecting a peer: another process uses the same node identity");
         }
         self.gateway().links().refuse(twins);
     }
 
-    /// Tells the others whom this node hears, how many writes it has queued and what is wrong with it, if that is news.
+    /// Reports this node's sessions, queued writes and faults to its peers, if they have changed.
     pub(super) fn tell_heard(&self) {
         let _in_order = self.hearing.telling.lock().unwrap_or_else(PoisonError::into_inner);
         let (queued, log) = (self.queued.waiting(), &self.metrics.log);
@@ -343,7 +342,7 @@ impl FrameHandler for PeerHandler {
                 }
                 drop(heard);
                 if is_news {
-                    // What it led may doze, and its runner cannot say a word.
+                    // The groups it led may be idle, and its runner cannot notify them.
                     self.seats.stir(from);
                 }
                 self.heard_moved.notify_one();
@@ -358,7 +357,7 @@ impl FrameHandler for PeerHandler {
         heard.twins.own.remove(&peer.node);
         heard.twins.said.remove(&peer.node);
         heard.editions.remove(&peer.node);
-        // It may be started again where only others hear it.
+        // It may restart and connect only to other nodes.
         heard.failed.remove(&peer.node);
         heard.slow.remove(&peer.node);
         heard.slow_links.remove(&peer.node);

@@ -1,6 +1,4 @@
-//! The replicas of this node, by partition: who finds one, can give it what it was sent.
-//!
-//! Not here: what a replica does with it (`partition`).
+//! The open replicas of this node, and the delivery of peer messages to them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,42 +14,42 @@ use crate::partition::messages::Event;
 use crate::partition::replica::ReplicaHandle;
 use crate::transport::frame::{Frame, Kind, Leads, Raft};
 
-/// See the file's header. Clones share one table.
+/// At most one replica per partition. Clones share one table.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ReplicaRegistry(Arc<Mutex<Table>>);
 
 type Table = BTreeMap<(HubId, PartitionId), (Arc<ReplicaHandle>, Address)>;
 
 impl ReplicaRegistry {
-    /// A replica runs here from now on.
+    /// Registers a newly opened replica.
     pub(crate) fn put(&self, seat: Arc<ReplicaHandle>, address: Address) {
         let place = (seat.hub, seat.partition);
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(place, (seat, address));
     }
 
-    /// It does no longer.
+    /// Unregisters a replica without stopping it.
     pub(crate) fn remove(&self, hub: HubId, partition: PartitionId) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&(hub, partition));
     }
 
-    /// None of a hub's do any longer.
+    /// Unregisters and returns all replicas of a hub.
     pub(crate) fn take_hub(&self, hub: HubId) -> Vec<Arc<ReplicaHandle>> {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let places: Vec<_> = table.keys().filter(|place| place.0 == hub).copied().collect();
         places.iter().filter_map(|place| table.remove(place)).map(|(seat, _)| seat).collect()
     }
 
-    /// All of them.
+    /// Ordered by hub and partition.
     pub(crate) fn all(&self) -> Vec<(Arc<ReplicaHandle>, Address)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
-    /// How many there are.
+    /// Includes the catalog's replica.
     pub(crate) fn count(&self) -> usize {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// The replica of a partition that is here.
+    /// The local replica of a partition.
     pub(crate) fn get(&self, hub: HubId, partition: PartitionId) -> Option<(Arc<ReplicaHandle>, Address)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&(hub, partition)).cloned()
     }
@@ -62,13 +60,13 @@ impl ReplicaRegistry {
         self.get(hub, partition).filter(|(replica, _)| replica.key == key)
     }
 
-    /// A node came or went: groups with a replica there may have lost their leader.
+    /// Wakes the groups with a replica on a node that connected or disconnected: they may have lost their leader.
     pub(crate) fn stir(&self, node: NodeId) {
         let with = self.all().into_iter().filter(|(seat, _)| seat.replica_on(node).is_some());
         with.for_each(|(_, address)| address.send(Event::Stirred));
     }
 
-    /// Takes what another node says to a replica of this one. Gives back what is for somebody else.
+    /// Delivers a frame to a local replica, or returns it if it is for another component.
     pub(crate) fn heard(&self, from: NodeId, frame: Frame, copies: &Mailbox<SnapshotJob>) -> Option<Frame> {
         match frame.kind {
             Some(Kind::Raft(message)) => match self.get(HubId(message.hub), PartitionId(message.partition)) {
@@ -77,7 +75,7 @@ impl ReplicaRegistry {
             },
             Some(Kind::Rows(part)) => copies.send(SnapshotJob::Part { from, part }),
             Some(Kind::RowsTaken(taken)) => copies.send(SnapshotJob::Taken { from, taken }),
-            // Whoever led may have stopped without a word to the group.
+            // The leader may have stopped without notifying its group.
             Some(Kind::Leads(Leads { hub, partition, ended: true, .. })) => {
                 let here = self.get(HubId(hub), PartitionId(partition));
                 here.inspect(|(_, address)| address.send(Event::Stirred));
@@ -95,10 +93,10 @@ fn deliver((seat, address): (&ReplicaHandle, &Address), from: NodeId, message: R
     match seat.node_of(message.from) {
         Some(node) if node != from => return,
         Some(_) => {}
-        // This node has not heard yet of where it was placed.
+        // This node has not read the sender's placement yet.
         None => seat.learn(message.from, from),
     }
-    // Whoever evens leaders out does not know of the damage, and would end the copy that is to mend it.
+    // The leader balancer does not know of the corruption, and a transfer would abort the repair's snapshot.
     if seat.is_damaged() && replication::is_hand_over(&message.bytes) {
         return;
     }

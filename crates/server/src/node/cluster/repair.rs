@@ -27,8 +27,8 @@ impl Node {
         }
     }
 
-    /// A hub is no more, nor are its replicas that are open or never were. The log frees no segment while it has one
-    /// that is damaged.
+    /// Deletes all replicas of a removed hub, including unopened ones: a corrupt replica keeps the WAL from freeing
+    /// segments.
     pub(in crate::node) fn forget_replicas(&self, hub: HubId) {
         let seats = self.seats.take_hub(hub);
         let mut groups: Vec<GroupKey> = seats.iter().map(|seat| seat.key).collect();
@@ -43,8 +43,8 @@ impl Node {
         self.metrics.partitions.halted.dec_by(i64::try_from(halted).unwrap_or(0));
     }
 
-    /// Removes the tables and the log of partitions that are not to come back. Where the tables stay, the
-    /// log does too, so that the next start tries again. Whether all are gone.
+    /// Deletes the tables and logs of these replicas, and returns whether all are gone. If tables cannot be deleted
+    /// the log stays too, so that the next start retries.
     pub(super) fn forget(&self, groups: &[GroupKey]) -> bool {
         let mut gone = Vec::new();
         for group in groups {
@@ -54,7 +54,7 @@ impl Node {
             match snapshot::remove(&*self.platform.disk, &path) {
                 Ok(()) => gone.push(*group),
                 Err(error) => {
-                    tracing::warn!(code = "OL-1004", path = %path.display(), %error, "the rows of a replica do not go");
+                    tracing::warn!(code = "OL-1004", path = %path.display(), %error, "cannot delete the tables of a replica");
                 }
             }
         }
@@ -63,14 +63,14 @@ impl Node {
         are_gone
     }
 
-    /// A replica that has halted is a member no more: the partition can be opened here again, as another replica. Where
-    /// its rows cannot be put aside it stays halted, until the next look.
+    /// Moves the tables of a replica that has left its group to `*.damaged`, so that a new replica can open here. On
+    /// failure the replica stays halted and the next round retries.
     pub(super) fn quarantine(&self, key: GroupKey) {
         let place = place_of(key);
         let path = self.tables_path(place.0, place.1);
         if let Err(error) = snapshot::put_aside(&*self.platform.disk, &path, &path.with_extension("damaged"))
         {
-            tracing::warn!(code = error.code(), %error, "the rows of a damaged replica do not go");
+            tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");
             return self.hearing.broke(place, Broken::Damaged(key));
         }
         if !self.forget(&[key]) {

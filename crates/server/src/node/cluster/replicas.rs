@@ -42,7 +42,7 @@ impl Node {
                 Ok(address) => address,
                 Err(why) => return stays_closed(id, partition, &why),
             };
-        tracing::info!(hub = id.0, partition = partition.0, replica = spec.replica.0, "a replica is open");
+        tracing::info!(hub = id.0, partition = partition.0, replica = spec.replica.0, "opened a replica");
         match open_here.as_ref().map_or(Some(&self.catalog), |hub| hub.member(partition).ok()) {
             Some(member) => member.opened(address),
             None => debug_assert!(false, "a hub has all its partitions"),
@@ -82,7 +82,7 @@ impl Node {
     pub(super) async fn remove_replica(&self, key: GroupKey) {
         let Some((replica, _)) = self.seats.find(key) else { return };
         let (group, halted) = (place_of(key), &self.metrics.partitions.halted);
-        tracing::info!(hub = group.0.0, partition = group.1.0, replica = key.replica, "a replica has left");
+        tracing::info!(hub = group.0.0, partition = group.1.0, replica = key.replica, "removing a replica");
         self.release_replica(group).await;
         halted.dec_by(replica.has_halted().into());
         if replica.is_damaged() {

@@ -1,7 +1,7 @@
-//! Reads all rows of all replicas of the node, a little at a time, so that rot is found while others are whole.
+//! Reads all local tables in small steps, to find corruption while other replicas are still healthy.
 //!
-//! Nothing is held between two steps but a key, so no file grows for it, and each rests again as after any use. Not
-//! here: what becomes of a replica that has rot (`mending`). The one thing to know: it halts none.
+//! It holds only a key between steps, so it neither makes a file grow nor keeps it in memory. It never halts a
+//! replica; [`control::repair`] acts on its findings.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,20 +14,20 @@ use crate::observe::codes;
 use crate::observe::metrics::LogMetrics;
 use crate::partition::replica::ReplicaHandle;
 
-/// What one step reads. A checkpoint may wait for as much.
+/// Bytes read per step. A checkpoint may have to wait for one step.
 const STEP_BYTES: usize = 512 << 10;
-/// Between two steps; a hundredth of the interval where that is less.
+/// The pause between steps, or a hundredth of the interval if that is less.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// So long after the start the first pass begins at the latest: a node that is started each day has one too.
+/// The longest delay before the first pass, so that a node restarted daily is scrubbed too.
 const FIRST_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
-/// See the file's header.
+/// The progress of the current pass.
 #[derive(Debug)]
 pub(in crate::node) struct Scrubber {
     seats: ReplicaRegistry,
     metrics: LogMetrics,
     interval: Duration,
-    /// Replicas that this pass is not through with, and from which key on the last of them is to be read.
+    /// The replicas still to scrub. The last one is in progress.
     left: Vec<Arc<ReplicaHandle>>,
     from: Vec<u8>,
     /// When the next step is due, by the monotonic clock.
@@ -35,7 +35,7 @@ pub(in crate::node) struct Scrubber {
 }
 
 impl Scrubber {
-    /// One that waits `interval` between two passes; zero: it makes none.
+    /// `interval` is the time between passes; zero disables scrubbing.
     pub(in crate::node) fn new(
         seats: ReplicaRegistry,
         metrics: LogMetrics,
@@ -46,7 +46,7 @@ impl Scrubber {
         Self { seats, metrics, interval, left: Vec::new(), from: Vec::new(), due_at }
     }
 
-    /// Takes a step if one is due, and says when the next is.
+    /// Takes a step if one is due, and returns when the next one is.
     pub(in crate::node) fn step(&mut self, clock: &dyn Clock) -> Duration {
         if clock.monotonic() < self.due_at {
             return self.due_at;
@@ -75,7 +75,7 @@ impl Scrubber {
         self.due_at
     }
 
-    /// From where to go on in this replica's rows. The first damage ends that: no key behind it can be trusted to lead on.
+    /// Returns the key to continue from. Stops at the first corruption, because later keys cannot be trusted.
     fn read(&self, seat: &ReplicaHandle, from: Vec<u8>) -> Option<Vec<u8>> {
         let tables = seat.tables().filter(|_| !seat.has_halted())?;
         let (hub, partition) = (seat.hub.0, seat.partition.0);
@@ -83,11 +83,11 @@ impl Scrubber {
             Found::More(next) => return Some(next),
             Found::Whole => seat.scrubbed(false),
             Found::Unread(error) => {
-                tracing::warn!(code = error.code(), hub, partition, %error, "rows are left for the next pass");
+                tracing::warn!(code = error.code(), hub, partition, %error, "scrub postponed to the next pass");
             }
             Found::Rot(error) => {
                 let code = codes::ROWS_ROTTED.id;
-                tracing::warn!(code, hub, partition, %error, "rows that nobody has asked for are damaged");
+                tracing::warn!(code, hub, partition, %error, "background scrub found corrupt rows");
                 seat.scrubbed(true);
                 self.count();
             }
@@ -95,7 +95,7 @@ impl Scrubber {
         None
     }
 
-    /// Says how many replicas have rot. To be called now and then: they go without a word.
+    /// Updates the gauge of corrupt replicas. Call it periodically: replicas are removed without notice.
     pub(in crate::node) fn count(&self) {
         let rotted = self.seats.all().iter().filter(|(seat, _)| seat.has_rot()).count();
         self.metrics.rotted.set(i64::try_from(rotted).unwrap_or(i64::MAX));
@@ -105,21 +105,21 @@ impl Scrubber {
 /// What one step has found in a replica's rows.
 #[derive(Debug)]
 pub enum Found {
-    /// Nothing yet; the next goes on from this key.
+    /// No corruption so far. Continue from this key.
     More(Vec<u8>),
-    /// Nothing, and that was the last.
+    /// No corruption, and no rows left.
     Whole,
-    /// Damage.
+    /// The tables are corrupt.
     Rot(storage::Error),
-    /// They cannot be read now, and may be whole.
+    /// The tables cannot be read now, but may be intact.
     Unread(storage::Error),
 }
 
-/// Reads as many rows from a key on as one step does.
+/// Reads one step's worth of rows, starting at `from`.
 pub fn scrub(tables: &Tables, from: Vec<u8>) -> Found {
     match tables.scrub_from(&from, STEP_BYTES) {
         Ok(next) => next.map_or(Found::Whole, Found::More),
-        // A file that rests is written to when it is opened.
+        // Reopening an idle file writes to it.
         Err(storage::Error::Full { .. }) => Found::More(from),
         Err(error) if error.is_damage() => Found::Rot(error),
         Err(error) => Found::Unread(error),

@@ -1,6 +1,4 @@
-//! A node that stops on purpose hands over what it leads, so that nobody has to notice that it is gone.
-//!
-//! Not here: the hand-over itself (`replication`), and when a node stops (`serve`).
+//! Transfers leadership before a graceful shutdown, so that no group waits for an election timeout.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,13 +10,12 @@ use crate::partition::messages::Event;
 use crate::transport::frame::{Kind, Leaving};
 use crate::transport::links::Lane;
 
-/// How long others have to take over.
+/// How long to wait for the transfers.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Asks another replica of each partition that is led here to lead, and waits until none is led here,
-    /// or a moment. Before and after that it says that this node leaves: what its site owns goes to another at
-    /// once, also where the catalog is led by one who hears of it only then.
+    /// Transfers every local leadership and waits briefly. Announces the shutdown both before and after, so that the
+    /// site's hubs fail over immediately even under a new catalog leader.
     pub async fn hand_over(&self) {
         let connected = self.hearing.connected();
         self.say_leaving(&connected);
@@ -37,14 +34,14 @@ impl Node {
             }
         };
         if tokio::time::timeout(HAND_OVER_MAX, left).await.is_err() {
-            tracing::info!("some partitions had no other replica that could take over at once");
+            tracing::info!("could not transfer the leadership of every partition in time");
         }
         self.say_leaving(&connected);
     }
 
     fn say_leaving(&self, to: &BTreeSet<NodeId>) {
         for node in to {
-            // Whoever misses it notices the silence.
+            // A node that misses this detects the failure by timeout.
             let _sent = self.gateway().links().send(*node, Lane::Urgent, Kind::Leaving(Leaving {}));
         }
     }

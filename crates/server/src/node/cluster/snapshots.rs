@@ -1,9 +1,9 @@
-//! The thread that carries rows between replicas: reads this node's for others, writes theirs.
+//! The thread that sends and receives snapshots.
 //!
-//! A copy goes in parts, of which only a few are on their way at once, so that a slow receiver costs
-//! no memory. A sender that hears nothing asks, behind all that it has sent, and sends again what was lost: a copy
-//! outlives a broken session. One whose sender or receiver is gone is begun again by the leader, which says with every
-//! tick who needs one. Not here: who needs rows and when they count (`partition`), the files (`storage::tables::snapshot`).
+//! A snapshot travels in parts, with only a few in flight, so a slow receiver costs no memory. A sender without
+//! acknowledgements sends a probe after its parts and resends the lost ones, so a transfer survives a broken session.
+//! If either side is gone, the leader restarts the transfer: it requests missing snapshots at every tick. `partition`
+//! installs snapshots, and `storage::tables::snapshot` handles the files.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -28,25 +28,24 @@ use crate::partition::replica::ReplicaHandle;
 use crate::transport::frame::{self, Kind, Row, RowsTaken, SnapshotBegin, SnapshotEnd};
 use crate::transport::links::Lane;
 
-/// Bytes of rows in one part, about; one row may be larger.
+/// The approximate size of a part. A single row may be larger.
 const PART_BYTES: usize = 256 << 10;
-/// Parts on their way to one receiver: they come while it writes those before.
+/// Parts in flight per receiver, so that transfer and writing overlap.
 const PARTS_AHEAD: usize = 12;
-/// Long copies on their way to one node. More would each take longer, and all of their leaders hold the log meanwhile.
+/// Concurrent large snapshots per receiving node. More would each take longer, and delay their leaders' compaction.
 const LONG_COPIES_MAX: usize = 2;
-/// A copy of which nothing is heard for so long is given up.
+/// A transfer without progress for this long is aborted.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// How often that is looked at, while there are copies; and a silent receiver asked.
+/// How often to check for timeouts and probe unresponsive receivers.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A replica is sent no other copy for so long after one: it may not be able to take any yet.
+/// The pause between snapshots for one replica, which may not be ready for another yet.
 const REST: Duration = Duration::from_secs(1);
 
-/// Rows cannot be read for another replica. If they are damaged, where the partition itself may never read, another voter
-/// is to lead, and has them copied; this one is replaced after that. It does not halt: its vote may be needed until then,
-/// and no bad row is used.
+/// Handles a failure to read a snapshot. If the tables are corrupt, another voter takes over and sends it, and this
+/// replica is replaced afterwards. It does not halt: its vote may be needed, and no corrupt row is used.
 fn make_way(seats: &ReplicaRegistry, seat: &ReplicaHandle, members: &Membership, why: &Halt) {
     let code = why.storage().map_or(codes::UNAVAILABLE.id, storage::Error::code);
-    tracing::error!(code, error = %why, "rows cannot be read for another replica");
+    tracing::error!(code, error = %why, "cannot read a snapshot for another replica");
     if !why.is_damage() {
         return;
     }
@@ -63,7 +62,7 @@ struct Sending {
     send: OutgoingSnapshot,
     /// The next part.
     next: u32,
-    /// Those before it that were not taken yet, in order.
+    /// Unacknowledged parts, in order.
     ahead: VecDeque<frame::Rows>,
     ended: bool,
     heard: Duration,
@@ -83,17 +82,17 @@ struct Receiving {
     heard: Duration,
 }
 
-/// A replica that is sent nothing for a while.
+/// A replica whose next snapshot is delayed.
 #[derive(Debug)]
 struct Resting {
     until: Duration,
     seat: Arc<ReplicaHandle>,
     to: u64,
-    /// Its node, if it only waits for one of the long copies that go there to end.
+    /// Its node, if it is only waiting for a large transfer to that node to end.
     behind: Option<NodeId>,
 }
 
-/// See the file's header.
+/// All incoming and outgoing transfers of a node.
 #[derive(Debug)]
 pub(crate) struct SnapshotTransfers {
     mailbox: Mailbox<SnapshotJob>,
@@ -101,7 +100,7 @@ pub(crate) struct SnapshotTransfers {
     room: SpaceShortages,
     clock: Arc<dyn Clock>,
     sending: BTreeMap<u64, Sending>,
-    /// Who has rested longest comes first.
+    /// Oldest first.
     resting: Vec<Resting>,
     receiving: BTreeMap<(HubId, PartitionId), Receiving>,
     copies: u64,
@@ -148,7 +147,7 @@ impl SnapshotTransfers {
         let Some(node) = send.seat.node_of(send.to) else { return send.seat.end_carrying(send.to) };
         let long = self.sending.values().filter(|other| other.node == node && other.send.is_long());
         if send.is_long() && long.count() >= LONG_COPIES_MAX {
-            // It is asked for again, with newer rows.
+            // The leader will request a newer snapshot.
             return self.rest(send.seat, send.to, Some(node));
         }
         self.copies += 1;
@@ -159,13 +158,13 @@ impl SnapshotTransfers {
         self.send_on(copy);
     }
 
-    /// Sends what may be on its way.
+    /// Sends parts until the window is full.
     fn send_on(&mut self, copy: u64) {
         let Some(sending) = self.sending.get_mut(&copy) else { return };
         while !sending.ended && sending.ahead.len() < PARTS_AHEAD {
             match sending.part(copy) {
                 Ok(part) => {
-                    // Rows are not held for a node that is not there to begin with.
+                    // Do not hold a snapshot for a node that is unreachable from the start.
                     if !sending.post(part.clone()) && part.begin.is_some() {
                         return self.end(copy);
                     }
@@ -185,7 +184,7 @@ impl SnapshotTransfers {
             return;
         };
         sending.heard = heard;
-        // Not before the first part is taken: one that takes none is offered a copy every second.
+        // Log only once the first part is accepted: a replica that refuses is offered a snapshot every second.
         if !taken.refused && sending.ahead.front().is_some_and(|part| part.begin.is_some()) {
             let OutgoingSnapshot { seat, to, rows, .. } = &sending.send;
             tracing::info!(
@@ -194,7 +193,7 @@ impl SnapshotTransfers {
                 replica = to,
                 node = from.0,
                 rows = rows.totals().rows,
-                "a replica is brought up to date with a copy of all rows"
+                "sending a snapshot to a replica"
             );
         }
         sending.ahead.retain(|part| part.part > taken.part);
@@ -266,34 +265,29 @@ impl SnapshotTransfers {
         let put = receiving.file.put(rows);
         let put = put.and_then(|()| part.digest.map_or(Ok(()), |sent| receiving.file.check(sent)));
         if let Err(error) = &put {
-            tracing::warn!(code = error.code(), %error, "a copy of another replica's rows cannot be written");
+            tracing::warn!(code = error.code(), %error, "cannot write an incoming snapshot");
             self.drop_received(place);
             self.room.failed(&seat, error);
         } else if let Some(end) = part.end {
             self.whole(place, &end);
         }
-        // The sender need not know what became of a copy: it is asked for again where it is needed.
+        // If this is lost, the leader requests another snapshot when needed.
         let _lost = seat.links.send(from, Lane::Urgent, answer(put.is_err()));
     }
 
-    /// All parts are there: the partition decides whether they count.
+    /// Hands a complete snapshot to the replica, which decides whether to install it.
     fn whole(&mut self, place: (HubId, PartitionId), end: &SnapshotEnd) {
         let Some(receiving) = self.receiving.remove(&place) else { return };
         let Receiving { seat, address, file, applied, members, .. } = receiving;
         let index = applied.index;
         match file.finish(applied, Totals { rows: end.rows, digest: end.digest }) {
             Ok(tables) => {
-                tracing::info!(
-                    hub = place.0.0,
-                    partition = place.1.0,
-                    index,
-                    "another replica's rows are here"
-                );
+                tracing::info!(hub = place.0.0, partition = place.1.0, index, "received a snapshot");
                 self.room.fitted(&seat);
                 address.send(Event::Brought { tables: Arc::new(tables), members });
             }
             Err(error) => {
-                tracing::warn!(code = error.code(), %error, "a copy of another replica's rows is not whole");
+                tracing::warn!(code = error.code(), %error, "incoming snapshot is incomplete");
                 seat.discard_brought();
                 self.room.failed(&seat, &error);
             }
@@ -341,7 +335,7 @@ impl SnapshotTransfers {
                 code = codes::UNAVAILABLE.id,
                 hub = place.0.0,
                 partition = place.1.0,
-                "a copy of another replica's rows has stopped coming; it will be sent again"
+                "incoming snapshot timed out; the leader will resend it"
             );
             self.drop_received(place);
         }
@@ -349,14 +343,14 @@ impl SnapshotTransfers {
 }
 
 impl OutgoingSnapshot {
-    /// Whether it is more than may be on its way at once.
+    /// Whether the snapshot exceeds one window.
     fn is_long(&self) -> bool {
         self.rows.bytes().is_none_or(|bytes| bytes > (PARTS_AHEAD * PART_BYTES) as u64)
     }
 }
 
 impl Sending {
-    /// `false`: there is no session, or no room in it. That shows when the receiver is asked.
+    /// `false` if there is no session or its queue is full. The next probe detects the loss.
     fn post(&self, part: frame::Rows) -> bool {
         self.send.seat.links.send(self.node, Lane::Bulk, Kind::Rows(part))
     }
@@ -385,7 +379,7 @@ impl Sending {
 }
 
 impl Receiving {
-    /// `None`: other rows are about to take the place of this replica's, it has halted or forked, or there is no room.
+    /// `None` if the replica is installing another snapshot, has halted or forked, or lacks disk space.
     fn begin(
         from: NodeId,
         copy: u64,
@@ -395,7 +389,7 @@ impl Receiving {
     ) -> Option<Self> {
         let members = Membership::decode(begin.members.clone())?;
         let applied = Applied { index: begin.index, term: begin.term, meta: begin.meta.clone() };
-        // This thread waits for no runner: the seat says what has come of it, a few parts later.
+        // This thread never waits for a runner. The replica handle shows the result a few parts later.
         drop(address.compare(applied.clone()));
         if !room.admits(seat, begin.bytes) || !seat.begin_bringing() {
             return None;
@@ -406,7 +400,7 @@ impl Receiving {
                 Some(Self { from, copy, seat, address, file, applied, members, next: 0, heard })
             }
             Err(error) => {
-                tracing::warn!(code = error.code(), %error, "a copy of another replica's rows cannot be begun");
+                tracing::warn!(code = error.code(), %error, "cannot start receiving a snapshot");
                 seat.discard_brought();
                 room.failed(seat, &error);
                 None

@@ -1,8 +1,8 @@
-//! Notices that this node has stalled, or that its disk or its links are slow, and lets others lead meanwhile.
+//! Detects that this node has stalled or has a slow disk or slow links, and gives up leadership meanwhile.
 //!
-//! A disk that hangs gives no error, and its node goes on answering others: nobody would miss it. So whoever may wait
-//! for the disk has a pulse, and this task, which never does, looks at them. Not here: what a replica does about it
-//! (`partition::replica::leadership`), and other nodes (`peer_handler`).
+//! A hanging disk returns no error and its node still responds to peers, so failure detection misses it. Every task
+//! or thread that may block on the disk therefore has a pulse, which this task checks without touching the disk.
+//! `partition::replica::leadership` has the replicas' reaction.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -47,7 +47,7 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
 }
 
 impl Node {
-    /// Runs the one task that follows the catalog. It renews the node's lease too, and at times waits for the disk.
+    /// Runs the reconciler's task under the watchdog, because it can block on the disk.
     pub async fn watch_following(&self, following: impl Future<Output = ()>) {
         let mut following = pin!(following);
         poll_fn(|context| self.hearing.following.step(|| following.as_mut().poll(context))).await;
@@ -57,7 +57,7 @@ impl Node {
         let was_slow = shown.set(is_slow.into()) != 0;
         match (was_slow, is_slow) {
             (false, true) => tracing::warn!(code = what.id, "{}, time after time", what.title),
-            (true, false) => tracing::info!(over = what.id, "what was slow has not been for a while"),
+            (true, false) => tracing::info!(over = what.id, "node is no longer slow"),
             (false, false) | (true, true) => return,
         }
         self.tell_heard();
@@ -67,17 +67,17 @@ impl Node {
         let is_stalled = !who.is_empty();
         let was_stalled = self.metrics.log.stalled.set(is_stalled.into()) != 0;
         if is_stalled || was_stalled {
-            // With each look, since a replica may have been opened meanwhile; the end is said once.
+            // Repeat a stall at every check, for newly opened replicas. Its end is sent once.
             let send = if is_stalled { Address::send_unless_flooded } else { Address::send };
             self.seats.all().iter().for_each(|(_, address)| send(address, Event::Stalled(is_stalled)));
             self.tell_heard();
         }
-        // Last, since these lines may go to the same disk.
+        // Log last, because the log may be on the same disk.
         match (was_stalled, is_stalled) {
             (false, true) => {
                 tracing::error!(code = codes::STALLED.id, who = who.join(", "), "the node has stalled")
             }
-            (true, false) => tracing::info!("the node goes on after it had stalled"),
+            (true, false) => tracing::info!("node recovered from a stall"),
             (false, false) | (true, true) => {}
         }
     }

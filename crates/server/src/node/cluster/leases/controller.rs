@@ -1,12 +1,12 @@
-//! What the node that leads the catalog does about leases: the next step of each, from its record alone.
+//! Advances app leases on the catalog leader. Each step follows from the lease's record alone.
 //!
 //! ```text
-//! on its way --> leaders go to the site --> every partition commits the epoch --> it is granted
-//! the site of an owner is gone --> another site that is there gets the lease, or it is noted that none can
+//! moving --> leaders move to the site --> every partition commits the epoch --> granted
+//! owner's site is down --> fail over to a live site, or record that none qualifies
 //! ```
 //!
-//! A step that fails or is lost is done again: raising a partition twice, or granting twice, changes
-//! nothing. Not here: which step that is (`steps`), and what the catalog allows (`engine::catalog`).
+//! Raising an epoch and granting a lease are idempotent, so a failed or lost step is repeated. `steps` chooses the
+//! step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,14 +28,14 @@ use crate::observe::codes;
 use crate::partition::clock::timestamp;
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 
-/// After so long without an answer of every partition it is looked again whether the move is still wanted.
+/// How long to wait for all partitions before checking that the move is still wanted.
 const RAISE_WAIT: Duration = Duration::from_secs(2);
-/// The same where nobody leads one of them. That may last, and the next steps of all other leases wait as long.
+/// The shorter wait if a partition has no leader, because all other leases wait as well.
 const RAISE_WAIT_UNLED: Duration = Duration::from_millis(400);
 
-/// Open activities and timers of a partition that are counted: it has other things to do.
+/// Limits the open activities and timers counted per partition, to bound the load.
 const OPEN_MAX: u32 = 1_000;
-/// So long a lease is not granted, though its hub is at work, to count what is under way.
+/// How long counting open work may delay the grant. The hub already runs meanwhile.
 const COUNT_WAIT: Duration = Duration::from_millis(500);
 
 impl Node {
@@ -69,7 +69,7 @@ impl Node {
                 let fails_over = matches!(step, Step::Move(_, LeaseCause::Failover));
                 (step, if fails_over { known.heirs(&lease) } else { Vec::new() })
             };
-            // After a loss there may be many at once, and when the site was last heard says more.
+            // Failovers come in bulk, and their pause is better measured from the site's last contact.
             if lease.moving.as_ref().is_some_and(|moving| moving.cause() != LeaseCause::Failover) {
                 pauses.entry(hub.id()).or_insert_with(|| Pause::watch(&hub, &self.platform.clock));
             } else {
@@ -80,7 +80,7 @@ impl Node {
                 due.push((hub, lease, step, heirs, silent));
             }
         }
-        // All at once: no hub waits for another's commit, nor for a partition of it that does not answer.
+        // Concurrently, so that no hub waits for another's commit or unresponsive partition.
         let pauses = &*pauses;
         let taken = due.iter().map(|(hub, lease, step, heirs, silent)| {
             self.take_lease_step(hub, lease, (step, heirs.as_slice()), (pauses.get(&hub.id()), *silent))
@@ -112,16 +112,16 @@ impl Node {
         self.metrics.leases.messages.inc();
         match self.change_layout(audited(steps::BY, catalog::Command::MoveLease(command))).await {
             Ok(catalog::Reply::Lease(lease)) => {
-                tracing::info!(hub = lease.hub, from = lease.owner, to, ?cause, "a lease is on its way");
+                tracing::info!(hub = lease.hub, from = lease.owner, to, ?cause, "lease move started");
                 self.catalog_moved();
             }
-            // Somebody else has changed it: there is another look at once.
-            Ok(refused) => tracing::debug!(hub = lease.hub, ?refused, "a lease was not moved"),
-            Err(why) => tracing::debug!(hub = lease.hub, %why, "a lease was not moved"),
+            // The lease has changed concurrently. Another pass follows immediately.
+            Ok(refused) => tracing::debug!(hub = lease.hub, ?refused, "cannot move a lease"),
+            Err(why) => tracing::debug!(hub = lease.hub, %why, "cannot move a lease"),
         }
     }
 
-    /// Writes down that a hub stays at a site that is gone, or that the site is back.
+    /// Records that the owner's site is down and keeps the hub, or that it is back.
     async fn note_owner(&self, lease: &Lease, is_gone: bool) {
         let note = steps::note(lease, is_gone);
         self.metrics.leases.messages.inc();
@@ -132,28 +132,28 @@ impl Node {
                         code = codes::LEASE_UNOWNED.id,
                         hub,
                         owner,
-                        "nobody brings a task hub forward"
+                        "task hub is stalled: its owner site is down"
                     );
                 } else {
-                    tracing::info!(hub, owner, "the site that owns a task hub is back");
+                    tracing::info!(hub, owner, "the owner site of a task hub is back");
                 }
                 self.catalog_moved();
             }
             refused => {
-                tracing::debug!(hub = lease.hub, ?refused, "nobody wrote down what became of an owner")
+                tracing::debug!(hub = lease.hub, ?refused, "cannot record the owner site's status")
             }
         }
     }
 
-    /// Raises every partition to the epoch of a move, and says when all have it.
-    /// `pause`: what readers see of it, and how long the owner has been silent.
+    /// Raises every partition to the move's epoch, then grants the lease. `pause` holds the read probe and how long
+    /// the owner has been unresponsive.
     async fn carry(
         &self,
         hub: &Arc<Hub>,
         lease: &Lease,
         (moving, pause, silent): (&LeaseMove, Option<&Pause>, Duration),
     ) {
-        // The grant too.
+        // Includes the grant.
         self.metrics.leases.messages.inc_by(u64::from(hub.partitions()) + 1);
         let is_led = (0..hub.partitions()).all(|at| self.leader_of((hub.id(), PartitionId(at))).is_some());
         let patience = if is_led { RAISE_WAIT } else { RAISE_WAIT_UNLED };
@@ -183,8 +183,8 @@ impl Node {
                 );
                 self.catalog_moved();
             }
-            Ok(refused) => tracing::debug!(hub = lease.hub, ?refused, "a lease was not granted"),
-            Err(why) => tracing::debug!(hub = lease.hub, %why, "a lease was not granted"),
+            Ok(refused) => tracing::debug!(hub = lease.hub, ?refused, "cannot grant a lease"),
+            Err(why) => tracing::debug!(hub = lease.hub, %why, "cannot grant a lease"),
         }
     }
 
@@ -201,8 +201,7 @@ impl Node {
     }
 }
 
-/// What is under way in a hub that has its new owner, and how far each log is; `None`: some partition did not say
-/// so.
+/// The hub's open work and log positions under its new owner. `None` if a partition did not respond.
 async fn open_work(hub: &Hub) -> Option<(OpenWork, Vec<LogPosition>)> {
     let counts = || WorkerCoverage { open_max: OPEN_MAX, ..WorkerCoverage::default() };
     let asked = hub.partition_ids();
@@ -251,7 +250,7 @@ mod tests {
         member.has_voters(1).await;
         let (node, layout) = (Arc::clone(&member.node), Layout::default());
         node.create_hub("later", (1, catalog::Mode::Conservative), "ann").await.expect("it is created");
-        // A lease that nobody wrote down is sent to where it is.
+        // An implicit lease is recorded by moving it to its current owner.
         let implied =
             |hub: &Arc<Hub>| Lease { hub: hub.id().0, owner: "none".to_owned(), ..Lease::default() };
         let (mut watch, mut pauses) = (Watch::default(), Pauses::new());

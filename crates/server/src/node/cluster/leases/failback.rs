@@ -1,8 +1,7 @@
-//! Hubs go back to the site that they prefer, by themselves, through the gates of their policies.
+//! Automatic failback: returns hubs to their preferred site once the gates of their policy are open.
 //!
-//! Not here: the gates (`engine::catalog::may_return`). What follows is the hand-over that a person would ask
-//! for, and can be given up like that. Every node watches for how long sites have been there, so that a new
-//! leader of the catalog does not begin to count. Only that leader asks anybody.
+//! `engine::catalog::may_return` defines the gates. A failback is an ordinary handover and can be aborted like one.
+//! Every node tracks site uptime, so a new catalog leader need not start counting. Only that leader sends probes.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,23 +28,23 @@ use crate::partition::clock::timestamp;
 use crate::webhook::post::Outcome;
 use crate::webhook::post::{self, Post};
 
-/// How often it is looked whether sites are there. A shorter gap is none.
+/// The sampling interval for site liveness. Shorter outages go unnoticed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Before anybody is asked again about a hub that does not go back yet.
+/// The minimum time between checks of a blocked failback.
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// How long whoever says whether a site is fine may take.
+/// The timeout of the health probe.
 const HEALTH_WAIT: Duration = Duration::from_secs(5);
-/// After so long a hub stays where it is: as by hand.
+/// The handover's timeout, as for a manual one.
 const SECONDS_MAX: u32 = 30;
 
-/// Sends hubs back for as long as it is polled.
+/// Runs the failback controller. Never returns.
 pub(in crate::node::cluster) async fn run(node: Arc<Node>) {
     let (there, seen) = watch::channel(BTreeMap::new());
-    // Apart, since asking takes seconds in which a site may go and come.
+    // Separate loops, because a site can fail and return during one check.
     tokio::join!(watch_sites(&node, there), send_hubs_back(&node, seen));
 }
 
-/// Says of each site that is there since when it has been.
+/// Publishes since when each live site has been up.
 async fn watch_sites(node: &Node, there: watch::Sender<BTreeMap<String, Duration>>) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
@@ -61,10 +60,10 @@ async fn watch_sites(node: &Node, there: watch::Sender<BTreeMap<String, Duration
 }
 
 async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, Duration>>) {
-    // When each may be asked about again; never while it is.
+    // The earliest next check of each hub; never while one is in progress.
     let mut asked: BTreeMap<HubId, Duration> = BTreeMap::new();
     let mut closed: BTreeMap<HubId, Gate> = BTreeMap::new();
-    // Each at its own pace: one may take minutes.
+    // Checks run independently, because one can take minutes.
     let mut under_way = FuturesUnordered::new();
     loop {
         let looked: Option<(Option<Gate>, Arc<Hub>, Duration)> = tokio::select! {
@@ -75,7 +74,7 @@ async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, 
         let now = node.platform.clock.monotonic();
         if let Some((gate, hub, began)) = looked {
             note_gate(&mut closed, &hub, gate);
-            // It rests for as long again as it took: a look at very many instances is not cheap.
+            // Pause for as long as the check took: scanning many instances is expensive.
             asked.insert(hub.id(), now + now.saturating_sub(began) + ASK_EVERY);
         } else if node.leads_catalog() {
             let there = seen.borrow_and_update().clone();
@@ -98,24 +97,24 @@ async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, 
     }
 }
 
-/// Says which gate keeps a hub where it is, when that is another than before.
+/// Logs the gate that blocks a failback, when it changes.
 fn note_gate(closed: &mut BTreeMap<HubId, Gate>, hub: &Hub, gate: Option<Gate>) {
     let Some(gate) = gate else {
         closed.remove(&hub.id());
         return;
     };
     if closed.insert(hub.id(), gate) != Some(gate) {
-        tracing::info!(hub = hub.name(), %gate, "a task hub does not go back yet");
+        tracing::info!(hub = hub.name(), %gate, "failback is blocked");
     }
 }
 
-/// Whether nothing but an approval may be missing.
+/// Whether every gate except approval is open.
 fn is_open(lease: &Lease, at: Timestamp, facts: &ReturnFacts) -> bool {
     matches!(may_return(lease, at, facts), Ok(_) | Err(Gate::Approval))
 }
 
 impl Node {
-    /// The lease of a hub that may go back as far as can be seen without asking anybody, and what is known.
+    /// The lease and the local facts, if the gates that need no query are open.
     fn ready(
         &self,
         hub: &Hub,
@@ -128,14 +127,14 @@ impl Node {
         let at = timestamp(self.clock().wall());
         let is_ready = match may_return(&lease, at, &facts) {
             Ok(_) => true,
-            // What has been proposed waits for a person.
+            // A proposed failback waits for an operator.
             Err(Gate::Approval) => lease.returning.as_ref().is_none_or(|proposed| !proposed.is_open(at)),
             Err(_) => false,
         };
         is_ready.then_some((lease, facts))
     }
 
-    /// What is known once the partitions are asked, when, and those with more open instances than were looked at.
+    /// Queries the partitions. Returns the facts, their time, and the partitions that were only partly scanned.
     async fn ask_around(
         &self,
         hub: &Arc<Hub>,
@@ -148,20 +147,20 @@ impl Node {
         let mut facts = ReturnFacts { returns: returns_of_lease(&changes, site, at), ..*facts };
         let layout = Arc::clone(&self.known.borrow());
         let prospect = self.prospect(hub, &layout, Party { site, app: &lease.app }).await;
-        // Its replicas there may have been replaced elsewhere while it was gone: then it lacks everything.
+        // The site's replicas may have been replaced during its outage. It then lacks the whole log.
         let has_rows = |at| !replicas_at(&layout, (hub, PartitionId(at)), site).is_empty();
         facts.behind = if (0..hub.partitions()).any(has_rows) { prospect.behind } else { u64::MAX };
         let is_served = prospect.has_workers && prospect.untaken.is_empty() && prospect.silent.is_empty();
         facts.objection = (!is_served).then_some(Gate::Workers);
-        // Whoever says whether the site is fine is asked only if it matters.
+        // Send the health probe only if the other gates are open.
         if is_open(lease, at, &facts) {
             facts.objection = (!is_healthy(hub, lease, site).await).then_some(Gate::Health);
         }
         Some((facts, at, prospect.partial))
     }
 
-    /// Sends a hub back if every gate is open, or proposes it where only an approval is missing. The first gate
-    /// that is closed, if one is.
+    /// Starts the failback if every gate is open, or proposes it if only approval is missing. Returns the first
+    /// closed gate, if any.
     async fn send_back(
         &self,
         hub: &Arc<Hub>,
@@ -175,7 +174,7 @@ impl Node {
             if !takes_all(hub, &partial, Party { site, app: &lease.app }).await {
                 return Some(Gate::Workers);
             }
-            // That may have taken minutes.
+            // The check may have taken minutes.
             let Some(since) = seen.borrow().get(site).copied() else { return Some(Gate::Stable) };
             facts.heard_for = self.platform.clock.monotonic().saturating_sub(since);
             (facts, at, _) = self.ask_around(hub, lease, &facts).await?;
@@ -202,25 +201,25 @@ impl Node {
             Ok(catalog::Reply::Lease(now)) => {
                 let (from, hub) = (&now.owner, hub.name());
                 if now.moving.is_some() {
-                    tracing::info!(hub, from, to = site, "a task hub goes back");
+                    tracing::info!(hub, from, to = site, "failback started");
                 } else {
                     tracing::warn!(
                         code = codes::RETURN_NOT_APPROVED.id,
                         hub,
                         from,
                         to = site,
-                        "a task hub waits for approval to go back"
+                        "failback awaits approval"
                     );
                 }
                 self.catalog_moved();
             }
-            refused => tracing::debug!(hub = hub.name(), ?refused, "a task hub does not go back"),
+            refused => tracing::debug!(hub = hub.name(), ?refused, "cannot start failback"),
         }
         None
     }
 }
 
-/// Whether the one who is to be asked says that a site is fine, if there is one.
+/// Calls the policy's health probe, if it has one.
 async fn is_healthy(hub: &Hub, lease: &Lease, site: &str) -> bool {
     let ask = lease.policy.fail_back.as_ref().map_or("", |wanted| &wanted.ask);
     if ask.is_empty() {
@@ -234,7 +233,7 @@ async fn is_healthy(hub: &Hub, lease: &Lease, site: &str) -> bool {
     match post::send(&connections, Post { url, headers, body, permit: None }, HEALTH_WAIT).await {
         Outcome::Taken => true,
         Outcome::Refused(why) | Outcome::Failed(why) => {
-            tracing::debug!(hub = hub.name(), ask, why, "a site is not said to be fine");
+            tracing::debug!(hub = hub.name(), ask, why, "site health probe failed");
             false
         }
     }

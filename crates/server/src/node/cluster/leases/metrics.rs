@@ -1,7 +1,7 @@
-//! Leases as this node sees them when its metrics are read.
+//! App lease metrics, computed at scrape time.
 //!
-//! Every node says what it hears, so that the loss of one hides nothing. Only who leads a hub's first
-//! partition says who owns the hub, so that the sum over a cluster is one.
+//! Every node exports its own view, so losing a node hides nothing. Only the leader of a hub's first partition
+//! exports the owner, so that the sum over the cluster is one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,10 +25,10 @@ impl Node {
         let sites: BTreeSet<String> = sites.chain([self.gateway().site().to_owned()]).collect();
         let now = timestamp(self.clock().wall());
         let see = |hub: &Arc<Hub>| {
-            // What a node has heard before it was cut off would keep alerts firing for a hub that is well again.
+            // An isolated node's stale lease would keep alerts firing for a hub that has recovered.
             let lease = hub.lease().borrow().clone().filter(|_| self.gateway().serves());
             let seen = lease.map(|lease| seen(hub, &lease, (&sites, now)));
-            // As after a start without a majority, when it matters most that nobody leads.
+            // For example after a start without quorum, when leaderless partitions matter most.
             let unheard =
                 || LeaseSeen { hub: hub.name().to_owned(), is_unheard: true, ..LeaseSeen::default() };
             let is_led = |id: &PartitionId| hub.route(*id).is_some_and(|route| route.is_led());
@@ -70,7 +70,7 @@ fn seen(hub: &Hub, lease: &Lease, (sites, now): (&BTreeSet<String>, Timestamp)) 
     }
 }
 
-/// Since when a hub waits for an owner that could bring it forward; one that every site brings forward never does.
+/// Since when a hub has lacked a live owner. Never for a hub that every site may run.
 fn unowned_since(lease: &Lease) -> Option<Timestamp> {
     let fails_over = lease.moving.as_ref().filter(|moving| moving.cause() == LeaseCause::Failover);
     let since = lease.unowned_since.or_else(|| fails_over.map(|moving| moving.began));

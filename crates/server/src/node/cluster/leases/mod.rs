@@ -1,11 +1,8 @@
-//! Hubs go with their leases: every node tells its replicas who owns them, and hands leadership to the
-//! owner's site.
+//! App leases: every node tells its replicas their hub's owner, and moves leaders to the owner's site.
 //!
-//! The node that leads the catalog does more (`controller`): it carries moves on, and begins one when the
-//! site of an owner is gone ([`sites`]). Nothing is remembered but when something was last seen or asked, so
-//! whoever leads the catalog next goes on. What is to be done is decided in [`steps`], where nobody is asked
-//! and nothing waits. Not here: what the catalog allows (`engine::catalog`), and what a partition does with a
-//! new owner (`partition::owner`).
+//! The catalog leader also advances moves (`controller`) and starts a failover when an owner's site is down
+//! ([`sites`]). Only timestamps are kept in memory, so the next leader can continue. [`steps`] makes the decisions,
+//! without I/O. `engine::catalog` validates them, and `partition::owner` applies a new owner.
 
 mod controller;
 pub(super) mod failback;
@@ -35,8 +32,8 @@ use crate::node::layout::Layout;
 use crate::partition::messages::{Event, Query, QueryResult, Unavailable};
 use crate::partition::runner::handle::BatchGuard;
 
-/// Keeps the leases of a node without others until `stop`: nobody can take a hub from it, but one may be
-/// handed over to another app.
+/// Manages the leases of a single-node deployment until `stop`. It has no failover, but a hub can be handed over to
+/// another app.
 pub async fn run_alone(node: Arc<Node>, stop: impl Future<Output = ()>) {
     tokio::select! {
         biased;
@@ -45,11 +42,11 @@ pub async fn run_alone(node: Arc<Node>, stop: impl Future<Output = ()>) {
     }
 }
 
-/// How often it is looked at leases although nobody said that one has changed.
+/// The time between passes when no change is announced.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// While one moves, on the node that carries it on; and on all while one has to.
+/// The interval on the node that advances a move, and on all nodes while a move is due.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// Keeps leases, and what depends on them, for as long as it is polled.
+/// Runs lease passes. Never returns.
 pub(super) async fn run(node: Arc<Node>) {
     let (mut watch, mut pauses) = (Watch::default(), Pauses::new());
     let mut is_news = true;
@@ -60,7 +57,7 @@ pub(super) async fn run(node: Arc<Node>) {
             Ok(()) if watch.is_left(node.platform.clock.monotonic()) => LOOK_AGAIN,
             Ok(()) => LOOK_EVERY,
             Err(why) => {
-                tracing::debug!(%why, "the catalog does not say who owns the task hubs");
+                tracing::debug!(%why, "cannot read app leases from the catalog");
                 LOOK_EVERY
             }
         };
@@ -69,7 +66,7 @@ pub(super) async fn run(node: Arc<Node>) {
     }
 }
 
-/// A node without others, as it would stand in the catalog.
+/// The catalog entry that a single-node deployment would have.
 fn alone(id: NodeId, site: &str) -> NodeView {
     NodeView {
         id,
@@ -88,8 +85,8 @@ fn alone(id: NodeId, site: &str) -> NodeView {
 }
 
 impl Node {
-    /// While all nodes are there and no lease moves, the catalog is asked only where there `is_news`. Who follows it
-    /// says so every two seconds in any case.
+    /// One pass. While all nodes are up and no lease is moving, it queries the catalog only if `is_news`. The
+    /// reconciler sets that at least every two seconds.
     async fn look_at_leases(
         &self,
         watch: &mut Watch,
@@ -115,7 +112,7 @@ impl Node {
         } else {
             watch.leases().to_vec()
         };
-        // That may have taken until the catalog had a majority again: who was silent before is part of it.
+        // The query may have waited for a quorum, which includes nodes that were unresponsive before.
         let (seen, now) = (self.seen(&layout), self.platform.clock.monotonic());
         watch.look(&seen, now);
         if watch.heard(leases, now) {
@@ -132,13 +129,13 @@ impl Node {
         Ok(())
     }
 
-    /// The sites as this node hears them now.
+    /// This node's current view of the sites.
     fn seen<'a>(&self, layout: &'a Layout) -> SiteView<'a> {
         let (connected, left) = self.hearing.there();
         SiteView::new(&layout.nodes, connected.into_iter().chain([self.gateway().me()]), &left)
     }
 
-    /// Whether a lease is on its way that can get there: that of a deleted hub waits until it is brought back.
+    /// Whether a move can make progress. That of a deleted hub waits until the hub is restored.
     fn moves_any(&self, leases: &[Lease]) -> bool {
         leases.iter().any(|lease| lease.moving.is_some() && self.open_hub_of(HubId(lease.hub)).is_some())
     }
@@ -147,7 +144,7 @@ impl Node {
         self.catalog.route.at_home(|_| ()).is_some()
     }
 
-    /// Who owns which hub, as the catalog says.
+    /// Reads all app leases from the catalog.
     pub async fn leases(&self) -> Result<Vec<Lease>, Unavailable> {
         self.metrics.leases.messages.inc();
         match self.ask_catalog(Query::Leases).await? {
@@ -156,7 +153,7 @@ impl Node {
         }
     }
 
-    /// Says to the replicas here who owns them, and to dispatch what others may run.
+    /// Passes each hub's owner to the local replicas, and its policy to dispatch.
     fn tell_owners(&self, leases: &[Lease]) {
         let leases: BTreeMap<HubId, &Lease> = leases.iter().map(|lease| (HubId(lease.hub), lease)).collect();
         let _gathering = BatchGuard::begin();
@@ -172,7 +169,7 @@ impl Node {
         }
     }
 
-    /// The node that leads a partition, as far as this one hears.
+    /// The node that leads a partition, as far as this node knows.
     pub(super) fn leader_of(&self, group: (HubId, PartitionId)) -> Option<NodeId> {
         let route = self.gateway().route(group);
         route.at_home(|_| self.gateway().me()).or_else(|| route.is_at())

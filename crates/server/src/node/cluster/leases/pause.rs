@@ -1,6 +1,6 @@
-//! How long clients wait while a lease moves: every partition is read again and again, as they would.
+//! Measures the pause that clients see during a handover, by reading every partition repeatedly.
 //!
-//! Not here: a failover, which is felt from when the site was last heard.
+//! The pause of a failover is measured from the site's last contact instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use tokio::task::JoinSet;
 use crate::node::Hub;
 use crate::partition::messages::Query;
 
-/// Between two reads of a partition.
+/// The time between two reads of a partition.
 const READ_EVERY: Duration = Duration::from_millis(10);
 
-/// The moves that this node carries on.
+/// The probes of the moves that this node advances.
 pub(super) type Pauses = BTreeMap<HubId, Pause>;
 
-/// Reads until it is dropped.
+/// A read probe that runs until dropped.
 #[derive(Debug)]
 pub(super) struct Pause {
     longest: Arc<AtomicU64>,
@@ -35,7 +35,7 @@ impl Pause {
             readers.spawn(async move {
                 loop {
                     let asked = clock.monotonic();
-                    // Whoever gets no answer waits as well.
+                    // A failed read counts as waiting time too.
                     drop(hub.question(partition, Query::Meta).await);
                     let waited = u64::try_from((clock.monotonic() - asked).as_millis()).unwrap_or(u64::MAX);
                     longest.fetch_max(waited, Ordering::Relaxed);
@@ -46,7 +46,7 @@ impl Pause {
         Self { longest, _readers: readers }
     }
 
-    /// The longest that one read took.
+    /// The longest duration of one read.
     pub(super) fn longest(&self) -> Duration {
         Duration::from_millis(self.longest.load(Ordering::Relaxed))
     }

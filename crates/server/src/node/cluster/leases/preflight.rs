@@ -1,6 +1,6 @@
-//! What a task hub would find with another owner, as the leaders of its partitions say.
+//! Handover preflight: asks partition leaders how a task hub would fare under another owner.
 //!
-//! Not here: whether that speaks against a move (`ingress::http::leases`).
+//! The admin layer decides which findings block a move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,42 +19,42 @@ use crate::node::layout::Layout;
 use crate::node::{Hub, Node};
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 
-/// How long a partition may take to answer one question. It is asked many, each of them some round trips.
+/// The timeout of one query. A preflight sends many, each taking several round trips.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
-/// A leader hears of workers a moment after it begins to lead: a "no" is asked for again, so often, after so long.
+/// Retry count and delay for a negative result: a new leader learns of workers only after a moment.
 const AGAIN: (u32, Duration) = (5, Duration::from_millis(200));
-/// Not after so long: what was said last is then no word of a moment ago.
+/// No retry after this long, because the leader is then no longer new.
 const AGAIN_WITHIN: Duration = Duration::from_secs(10);
-/// Open instances of a partition that are looked at, in pages.
+/// The most pages of open instances to scan per partition.
 const PAGES_MAX: usize = 16;
 const PAGE: usize = 256;
-/// How long it may take to look at all open instances of a partition.
+/// The timeout for scanning all open instances of a partition.
 const ALL_WAIT: Duration = Duration::from_secs(120);
-/// How long the choice of a site waits for a leader that does not say where workers are.
+/// How long the choice of a site waits for leaders to report their workers.
 const WORKERS_WAIT: Duration = Duration::from_secs(1);
-/// Before leaders that know of no worker are asked once more: they may just have been elected. Short, since the next
-/// steps of all leases wait as long.
+/// The delay before asking leaders without workers again, in case they are newly elected. Short, because all leases
+/// wait for it.
 const WORKERS_AGAIN: Duration = Duration::from_millis(100);
 
-/// See the file's header.
+/// The findings about a prospective owner.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Preflight {
-    /// Work that no worker there takes.
+    /// Work that none of its workers accepts.
     pub untaken: BTreeSet<Needed>,
-    /// Whether any worker is connected there.
+    /// Whether it has a connected worker.
     pub has_workers: bool,
-    /// Activities that workers have now.
+    /// Activities in flight.
     pub activities: u64,
-    /// Entries that the replicas there lack, of the partition that lacks most.
+    /// The largest replication lag at its site, in entries.
     pub behind: u64,
     /// Partitions that did not answer.
     pub silent: BTreeSet<PartitionId>,
-    /// Partitions with more open instances than were looked at.
+    /// Partitions with more open instances than were scanned.
     pub partial: BTreeSet<PartitionId>,
 }
 
 impl Node {
-    /// Asks all partitions of a hub what they would find with another owner.
+    /// Runs the preflight on all partitions of a hub.
     pub async fn prospect(&self, hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
         let until = self.clock().monotonic() + AGAIN_WITHIN;
         let mut prospect = ask_all(hub, layout, to).await;
@@ -82,7 +82,7 @@ impl Node {
                     self.ask_for_workers(hub, sites, app, &mut found).await;
                 }
             };
-            // What has been said by then counts.
+            // On timeout, use the responses received so far.
             let _late = tokio::time::timeout(WORKERS_WAIT, asked).await;
         }
         sites.iter().find(|site| found.contains(site.as_str())).or(sites.first()).cloned()
@@ -90,7 +90,7 @@ impl Node {
 
     /// Adds the sites at which a leader sees workers, until the first of them is among these.
     async fn ask_for_workers(&self, hub: &Hub, sites: &[String], app: &str, found: &mut BTreeSet<String>) {
-        // Partitions on one node see the same workers, and one that nobody leads is not waited for.
+        // Partitions on one node see the same workers. Leaderless partitions are skipped.
         let leaders: BTreeMap<NodeId, PartitionId> = hub
             .partition_ids()
             .filter_map(|partition| Some((self.leader_of((hub.id(), partition))?, partition)))
@@ -163,7 +163,8 @@ pub(super) fn replicas_at(layout: &Layout, (hub, partition): (&Hub, PartitionId)
     replicas.iter().filter(|replica| is_there(replica.node)).map(|replica| replica.replica).collect()
 }
 
-/// Asks one partition, which is told which orchestrations it has open; whether there are more. `None`: it does not answer.
+/// Checks one partition against its open orchestrations, and returns whether some were left unscanned. `None` if it
+/// does not respond.
 async fn ask(
     hub: &Hub,
     partition: PartitionId,

@@ -1,7 +1,7 @@
-//! Which sites are there, and since when one is silent.
+//! Site liveness. The caller supplies the time.
 //!
-//! A site is there while one of its nodes is heard that did not say that it leaves. Silence tells when to
-//! try another owner, never who may write: that is the epochs' business. Pure: it is told the time.
+//! A site is live while one of its nodes is reachable and has not announced a shutdown. Timeouts only decide when to
+//! try another owner; epochs decide who may write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,17 +9,17 @@ use std::time::Duration;
 use engine::catalog::{NodeState, NodeView};
 use engine::id::NodeId;
 
-/// What can be seen of the sites at one moment. A witness makes no site: it cannot lead anything.
+/// The sites at one moment. Witnesses do not count, because they cannot lead.
 #[derive(Debug)]
 pub struct SiteView<'a> {
-    /// Nodes that are heard, by site.
+    /// Reachable nodes, by site.
     there: BTreeMap<&'a str, Vec<&'a NodeView>>,
-    /// Sites with nodes all of which have said that they leave.
+    /// Sites whose nodes have all announced a shutdown.
     left: BTreeSet<&'a str>,
 }
 
 impl<'a> SiteView<'a> {
-    /// Of all nodes, those that are heard, and of these or others those that said that they leave.
+    /// Takes all nodes, the reachable ones, and those that have announced a shutdown.
     pub fn new(nodes: &'a [NodeView], heard: impl Iterator<Item = NodeId>, left: &BTreeSet<NodeId>) -> Self {
         let heard: BTreeSet<NodeId> = heard.filter(|node| !left.contains(node)).collect();
         let mut there: BTreeMap<&str, Vec<&NodeView>> = BTreeMap::new();
@@ -38,13 +38,13 @@ impl<'a> SiteView<'a> {
         nodes.filter(|node| node.state == NodeState::Active).map(|node| node.id)
     }
 
-    /// The sites that are there.
+    /// The live sites.
     pub fn sites(&self) -> impl DoubleEndedIterator<Item = &'a str> {
         self.there.keys().copied()
     }
 }
 
-/// Since when sites are silent.
+/// Tracks since when sites have been unresponsive.
 #[derive(Debug, Default)]
 pub struct SiteLiveness {
     since: BTreeMap<String, Duration>,
@@ -52,7 +52,7 @@ pub struct SiteLiveness {
 }
 
 impl SiteLiveness {
-    /// Looks whether these sites are there at `now`.
+    /// Records whether these sites are live at `now`.
     pub fn look<'a>(&mut self, seen: &SiteView<'_>, sites: impl Iterator<Item = &'a str>, now: Duration) {
         let silent: BTreeSet<&str> = sites.filter(|site| !seen.there.contains_key(site)).collect();
         self.since.retain(|site, _| silent.contains(site.as_str()));
@@ -62,18 +62,18 @@ impl SiteLiveness {
         self.left = seen.left.iter().map(|site| (*site).to_owned()).collect();
     }
 
-    /// Since when nobody has heard a site that was looked for.
+    /// Since when a tracked site has been unresponsive.
     pub(super) fn since(&self, site: &str) -> Option<Duration> {
         self.since.get(site).copied()
     }
 
-    /// Whether a site that was looked for has left, and not long ago.
+    /// Whether a tracked site shut down within `lately`.
     pub(super) fn has_left(&self, now: Duration, lately: Duration) -> bool {
         let mut left = self.left.iter().filter_map(|site| self.since.get(site));
         left.any(|since| *since + lately > now)
     }
 
-    /// Whether a site is gone: its last node has said that it leaves, or nobody has heard one for so long.
+    /// Whether a site has shut down, or has been unresponsive for `silence_max`.
     pub fn is_gone(&self, site: &str, now: Duration, silence_max: Duration) -> bool {
         let since = self.since.get(site);
         since.is_some_and(|since| self.left.contains(site) || *since + silence_max <= now)

@@ -1,6 +1,4 @@
-//! Which site owns a hub, and what there is to know for whoever wants to move it.
-//!
-//! Not here: carrying a move on (`super::controller`), and what may become of a lease (`engine::catalog`).
+//! Reads and changes app leases for the admin API.
 
 use std::collections::BTreeSet;
 
@@ -12,23 +10,23 @@ use crate::node::hub::mismatch;
 use crate::node::layout::{Layout, drained};
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 
-/// A hub's lease and what can be seen of its surroundings from one node.
+/// A hub's lease and the cluster around it, as seen from one node.
 #[derive(Debug, Clone)]
 pub struct LeaseStatus {
-    /// The lease.
+    /// The catalog's current record.
     pub lease: Lease,
-    /// The cluster.
+    /// The cluster's nodes and placements.
     pub layout: Layout,
-    /// Nodes that this one hears, itself included.
+    /// Reachable nodes, including this one.
     pub up: BTreeSet<NodeId>,
     /// The site of this node.
     pub here: String,
-    /// Sites that no hub is to go to, of those that are not deleted.
+    /// Sites that are drained for every hub that is not deleted.
     pub drained: Vec<String>,
 }
 
 impl LeaseStatus {
-    /// See [`catalog::UndeleteHub::drained`]; none while some node would pass over them.
+    /// See [`catalog::UndeleteHub::drained`]. Empty while an older node would ignore the field.
     pub fn drained_for_undelete(&self) -> Vec<String> {
         if self.layout.charter.edition() >= catalog::UNDELETE_DRAINED_SINCE {
             self.drained.clone()
@@ -39,8 +37,8 @@ impl LeaseStatus {
 }
 
 impl Node {
-    /// A hub's lease, and then the newest changes of it, the oldest first: a move that the lease does not
-    /// show any more is among them.
+    /// Reads a hub's lease, then its recent changes, oldest first. In that order, a move that has just completed
+    /// appears in the changes.
     pub async fn lease_and_changes(&self, hub: HubId) -> Result<(Lease, Vec<LeaseChange>), Unavailable> {
         self.metrics.leases.messages.inc();
         let QueryResult::Leases(leases) = self.ask_catalog(Query::Lease { hub }).await? else {
@@ -53,14 +51,14 @@ impl Node {
         }
     }
 
-    /// Changes a lease; whoever leads the catalog hears of it at once.
+    /// Proposes a lease change, and notifies the catalog leader immediately.
     pub async fn change_lease(&self, command: catalog::Command) -> Result<catalog::Reply, Unavailable> {
         let reply = self.change_layout(command).await?;
         self.catalog_moved();
         Ok(reply)
     }
 
-    /// What there is to know before a hub's lease moves; `None`: there is no such hub.
+    /// `None` if the hub does not exist.
     pub async fn sight_of_lease(&self, hub: &str) -> Result<Option<LeaseStatus>, Unavailable> {
         let (layout, leases) = (self.layout().await?, self.leases().await?);
         let id = layout.hubs.iter().find(|view| view.name == hub).map(|view| view.id.0);

@@ -1,8 +1,7 @@
-//! What is to be done about leases now, from what one node knows: no clock, no waiting, nobody is asked.
+//! Decides the next step of each app lease, without I/O or clocks.
 //!
-//! [`Watch`] is all that is remembered: when something was last seen or asked. The node's loop (`super`,
-//! `controller`) and the simulation do what it says. Not here: which steps the catalog allows
-//! (`engine::catalog`), and who is gone (`sites`).
+//! [`Watch`] holds all the state. The server (`controller`) and the simulator execute the steps, and
+//! `engine::catalog` validates them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,62 +17,61 @@ use super::sites::{SiteLiveness, SiteView};
 use crate::node::layout::Layout;
 use crate::partition::mutants;
 
-/// How often replicas are told again what they were told.
+/// How often unchanged owners are resent to the replicas.
 const TELL_EVERY: Duration = Duration::from_secs(2);
-/// How long partitions may take to be led at the site that a lease goes to, before they are raised
-/// wherever they are led.
+/// How long to wait for leaders to move to the target site before raising the epoch wherever they are.
 const LEADERS_WAIT: Duration = Duration::from_secs(1);
-/// Partitions may elect leaders for so long before a hub whose site is gone counts as one that nobody can take.
+/// How long to wait for elections before concluding that no site can take a hub.
 const HEIR_WAIT: Duration = Duration::from_millis(1_500);
-/// Who wants what nobody asked for.
+/// The actor recorded for automatic changes.
 pub(in crate::node) const BY: &str = "outlast";
 
 /// What a node knows of a hub and its cluster at one moment.
 pub struct Known<'a> {
-    /// The hub.
+    /// The hub whose lease is decided.
     pub hub: HubId,
     /// How many partitions it has.
     pub partitions: u32,
-    /// What the catalog said last.
+    /// The last layout read from the catalog.
     pub layout: &'a Layout,
-    /// The sites that are there.
+    /// The live sites.
     pub seen: &'a SiteView<'a>,
-    /// The node that leads a partition, as far as this one hears.
+    /// The known leader of a partition.
     pub leader_of: &'a dyn Fn(PartitionId) -> Option<NodeId>,
     /// Whether workers of the hub are known to be at a site.
     pub has_workers_at: &'a dyn Fn(&str) -> bool,
 }
 
-/// What was seen and asked, and when, by the node's own clock.
+/// The lease controller's state. Times are by the node's monotonic clock.
 #[derive(Debug, Default)]
 pub struct Watch {
     silence: SiteLiveness,
     leases: Vec<Lease>,
     told_at: Option<Duration>,
     leaders: Leaders,
-    /// Moves that this node carries on, by their epoch, and since when.
+    /// The epoch and start time of each move that this node advances.
     carried: BTreeMap<HubId, (u64, Duration)>,
-    /// Hubs whose site is gone, or that to which they go, while no other can or may have them, and since when.
+    /// Since when a hub's owner or target site has been down with no eligible alternative.
     heirless: BTreeMap<HubId, Duration>,
 }
 
-/// What is to be done about a lease now.
+/// The next step for a lease.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing, or not yet.
+    /// Do nothing for now.
     Rest,
-    /// It goes to this site.
+    /// Start a move to this site.
     Move(String, LeaseCause),
-    /// Its move goes on: every partition is raised to its epoch, and then it is granted.
+    /// Continue the move: raise every partition to its epoch, then grant the lease.
     Carry,
-    /// It is written down that the owner's site is gone and no other can or may have the hub, or that it is back.
+    /// Record that the owner's site is down with no eligible alternative, or that it is back.
     Note {
-        /// Whether it is gone.
+        /// False if the site is back.
         is_gone: bool,
     },
 }
 
-/// The next step of a lease; `is_gone`: whether a site is; `heir`: the best other site than this one.
+/// `is_gone` tells whether a site is down. `heir` returns the best site other than the given one.
 fn next_step(
     lease: &Lease,
     at: Timestamp,
@@ -83,7 +81,7 @@ fn next_step(
     let fail_over = |from: &str| heir(from).map(|to| Step::Move(to, LeaseCause::Failover));
     let is_noted = lease.unowned_since.is_some();
     match &lease.moving {
-        // What nobody wrote down would change with the site of the first node.
+        // An implicit lease would change with the first node's site, so record it.
         None if lease.version == 0 && !lease.owner.is_empty() => {
             Step::Move(lease.owner.clone(), LeaseCause::Renewed)
         }
@@ -107,13 +105,13 @@ fn next_step(
 }
 
 impl Watch {
-    /// Takes note of the sites that are there.
+    /// Records which sites are live.
     pub fn look(&mut self, seen: &SiteView<'_>, now: Duration) {
         let sites = self.leases.iter().flat_map(|lease| [lease.owner.as_str(), lease.given().1.site]);
         self.silence.look(seen, sites, now);
     }
 
-    /// Takes note of what the catalog says; whether the replicas here are to be told.
+    /// Records the catalog's leases, and returns whether to send them to the local replicas.
     pub fn heard(&mut self, leases: Vec<Lease>, now: Duration) -> bool {
         let tells = leases != self.leases || self.told_at.is_none_or(|at| at + TELL_EVERY <= now);
         if tells {
@@ -123,28 +121,27 @@ impl Watch {
         tells
     }
 
-    /// What the catalog said last.
+    /// The leases last read from the catalog.
     pub fn leases(&self) -> &[Lease] {
         &self.leases
     }
 
-    /// How long nobody has heard a site at which a lease is, or to which one goes; zero: it is heard.
+    /// How long an owner or target site has been unresponsive; zero if it is live.
     pub fn silent_for(&self, site: &str, now: Duration) -> Duration {
         self.silence.since(site).map_or(Duration::ZERO, |since| now.saturating_sub(since))
     }
 
-    /// Whether the owner of some hub has just left: another may have it as soon as its partitions are led.
+    /// Whether an owner has just shut down. Its hubs can fail over as soon as their partitions have leaders.
     pub fn is_left(&self, now: Duration) -> bool {
         self.silence.has_left(now, HEIR_WAIT)
     }
 
-    /// Who leads what, and who was asked to hand over.
+    /// The leader balancer's state.
     pub fn leaders(&mut self) -> &mut Leaders {
         &mut self.leaders
     }
 
-    /// The next step of a hub's lease; `at` is what the wall clock says, `silence_max` holds where its policy says
-    /// nothing.
+    /// The next step of a hub's lease. `at` is wall-clock time; `silence_max` is the default failover timeout.
     pub fn next(
         &mut self,
         lease: &Lease,
@@ -154,7 +151,7 @@ impl Watch {
     ) -> Step {
         let silence_max = lease.policy.silence_max().unwrap_or(silence_max);
         let is_gone = |site: &str| self.silence.is_gone(site, now, silence_max);
-        // A majority of some partitions may be lost with the site: the others do not wait for ever.
+        // Some partitions may have lost their quorum with the site. The others must not wait forever.
         let since = self.heirless.get(&known.hub);
         let has_waited =
             lease.unowned_since.is_some() || since.is_some_and(|since| *since + HEIR_WAIT <= now);
@@ -191,7 +188,7 @@ impl std::fmt::Debug for Known<'_> {
     }
 }
 
-/// How many partitions must be led for a hub to go elsewhere.
+/// How many partitions need a leader before a hub can fail over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Led {
     All,
@@ -203,8 +200,8 @@ impl Known<'_> {
         (0..self.partitions).map(PartitionId)
     }
 
-    /// The best site for the hub but one: where its workers are known to be, then the preferred one, then
-    /// where most of its replicas are. None while too few partitions are led: nothing could go on there.
+    /// The best site except `but`: by known workers, then preference, then number of replicas. `None` while too few
+    /// partitions have a leader.
     fn heir(&self, but: &str, policy: &LeasePolicy, led: Led) -> Option<String> {
         let is_led = |partition| (self.leader_of)(partition).is_some();
         let goes_on = match led {
@@ -220,7 +217,7 @@ impl Known<'_> {
         };
         let may = |site: &str| site != but && !policy.drained.iter().any(|drained| drained == site);
         let others = self.seen.sites().filter(|site| may(site) && self.seen.at(site).next().is_some());
-        // Of equals the first by name.
+        // Ties go to the first name.
         others.rev().max_by_key(worth).map(str::to_owned)
     }
 
@@ -243,7 +240,7 @@ impl Known<'_> {
         })
     }
 
-    /// Whether a partition has a replica at a site that is there.
+    /// Whether a partition has a replica at this site, and the site is live.
     fn has_replica_at(&self, partition: PartitionId, site: &str) -> bool {
         let placement = self.layout.placement(self.hub, partition);
         placement.is_some_and(|placement| {
@@ -252,19 +249,19 @@ impl Known<'_> {
     }
 }
 
-/// What came of raising the partitions of a hub, the best first.
+/// The result of raising a hub's partitions to an epoch, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Raised {
     /// Each has the epoch, durably.
     All,
     /// Some did not answer.
     Some,
-    /// Some have a higher one.
+    /// Some already have a higher epoch.
     Over,
 }
 
 impl Raised {
-    /// What a partition's answer says, if there is one.
+    /// Classifies one partition's reply.
     pub fn by(answer: Option<&Reply>) -> Self {
         match answer {
             Some(Reply::Done) => Self::All,
@@ -283,18 +280,18 @@ pub fn raise(lease: &Lease, moving: &LeaseMove) -> RaiseEpoch {
     RaiseEpoch { lease: moving.epoch, owner, app, ..RaiseEpoch::default() }
 }
 
-/// Ends a move whose epoch every partition has.
+/// The command that completes a move once every partition has its epoch.
 pub fn grant(lease: &Lease, moving: &LeaseMove) -> GrantLease {
     let LeaseMove { epoch, to, app, .. } = moving.clone();
     GrantLease { hub: lease.hub, epoch, to, app, ..GrantLease::default() }
 }
 
-/// Says that a lease stays at a site that is gone, or that its site is back.
+/// The command for [`Step::Note`].
 pub fn note(lease: &Lease, is_gone: bool) -> NoteOwner {
     NoteOwner { hub: lease.hub, version: lease.version, is_gone }
 }
 
-/// Sends a lease to a site, with an epoch above the one that some partition is known to have.
+/// The command that starts a move, with an epoch above the highest known in any partition.
 pub fn send(lease: &Lease, to: String, cause: LeaseCause, epoch_known: u64) -> MoveLease {
     MoveLease {
         hub: lease.hub,

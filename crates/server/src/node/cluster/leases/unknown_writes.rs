@@ -1,8 +1,7 @@
-//! Writes whose callers were told that nobody knows what came of them, until the receipt of a change of owner
-//! names them.
+//! Collects writes whose outcome is unknown, and adds them to the receipt of the next change of owner.
 //!
-//! Whoever looks after a loss sees in the receipt what to look at. Every node tells of those that it answered
-//! itself. Not here: when an outcome is not known (`peers::route`), and the receipt (`engine::catalog`).
+//! The receipt tells an operator what to check after a site loss. Each node reports the writes that it handled
+//! itself. `peers::route` decides when an outcome is unknown.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,10 +15,10 @@ use crate::node::queued;
 use crate::node::{Hub, Node};
 use crate::partition::clock::timestamp;
 
-/// What is older has nothing to do with a change that comes now.
+/// Older writes are unrelated to a change of owner that happens now.
 const KEPT_FOR: Duration = Duration::from_secs(15 * 60);
 
-/// Those of one hub that one node has answered, the newest.
+/// The most recent such writes of one hub on this node.
 #[derive(Debug)]
 pub struct UnknownWrites {
     node: NodeId,
@@ -29,14 +28,14 @@ pub struct UnknownWrites {
 
 #[derive(Debug, Clone, PartialEq)]
 struct Inner {
-    /// The lease's epoch when it was asked.
+    /// The lease epoch in which the write began.
     epoch: u64,
-    /// By the monotonic clock.
+    /// When the caller got the error, by the monotonic clock.
     told: Duration,
     write: UnknownWrite,
 }
 
-/// A client's write on its way: what it is called, and the epoch that it began in.
+/// A client write in flight: its operation and the epoch in which it began.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Begun {
     verb: &'static str,
@@ -44,7 +43,7 @@ pub(crate) struct Begun {
 }
 
 impl UnknownWrites {
-    /// With none.
+    /// Creates an empty list.
     pub fn new(node: NodeId, clock: Arc<dyn Clock>) -> Self {
         Self { node, clock, kept: Mutex::default() }
     }
@@ -53,7 +52,7 @@ impl UnknownWrites {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Somebody was told that nobody knows what came of his write.
+    /// Records a write whose outcome is unknown to its caller.
     pub(crate) fn note(&self, Begun { verb, epoch }: Begun, instance: &InstanceId) {
         let write = UnknownWrite {
             verb: verb.to_owned(),
@@ -84,7 +83,7 @@ impl UnknownWrites {
 }
 
 impl Hub {
-    /// What is to be remembered of a command while its outcome is awaited; `None`: no client waits for it.
+    /// Tracks a command while it is in flight. `None` if it is not a client write.
     pub(in crate::node) fn begun(&self, command: &Command) -> Option<Begun> {
         let epoch = || self.links.lease.borrow().as_ref().map_or(0, |lease| lease.epoch);
         queued::verb(command).map(|verb| Begun { verb, epoch: epoch() })
@@ -92,7 +91,7 @@ impl Hub {
 }
 
 impl Node {
-    /// Adds to the receipts of epochs that have ended what was left unsettled in them.
+    /// Adds the writes of ended epochs to those epochs' receipts.
     pub(super) async fn tell_unsettled(&self) {
         for hub in self.open_hub_list() {
             let Some(epoch) = hub.links.lease.borrow().as_ref().map(|lease| lease.epoch) else { continue };
@@ -103,11 +102,11 @@ impl Node {
                 let command = RecordUnknownWrites { hub: hub.id().0, epoch: *epoch, writes };
                 match self.change_layout(catalog::Command::RecordUnknownWrites(command)).await {
                     Ok(catalog::Reply::Refused(why)) => {
-                        tracing::debug!(hub = hub.name(), ?why, "no receipt takes unsettled writes");
+                        tracing::debug!(hub = hub.name(), ?why, "no receipt for writes with unknown outcome");
                     }
                     Ok(_) => {}
                     Err(why) => {
-                        tracing::debug!(hub = hub.name(), %why, "unsettled writes are told again later");
+                        tracing::debug!(hub = hub.name(), %why, "cannot record writes with unknown outcome; retrying");
                         hub.unsettled().keep(ended);
                         break;
                     }

@@ -1,6 +1,4 @@
-//! A node whose disk has room for its log, and not for the rows of a partition.
-//!
-//! Not here: disks that have no room for the log (`leader_balance`).
+//! Tests of a node with disk space for its WAL but not for a partition's snapshot.
 
 use super::repair::begin_large;
 use super::*;

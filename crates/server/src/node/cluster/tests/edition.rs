@@ -1,6 +1,4 @@
-//! What a data directory says of the cluster's edition, and who may open it.
-//!
-//! Not here: when the edition rises (`editions`), and real programs of two editions (`cargo xtask upgrade`).
+//! Tests of the cluster version recorded in a data directory. `cargo xtask upgrade` covers mixed binaries.
 
 use engine::catalog::EDITION;
 use platform::fault::SimDisk;

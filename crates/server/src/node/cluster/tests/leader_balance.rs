@@ -1,6 +1,4 @@
-//! Leaders of a hub are on different nodes after a while, and where a person wants them at once.
-//!
-//! Not here: who should lead (`engine::catalog::placement`), and what clients see of it (`it: cluster`).
+//! Tests of leader balancing and of manual leadership transfer.
 
 use engine::id::HubId;
 

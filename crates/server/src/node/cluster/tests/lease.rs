@@ -1,6 +1,4 @@
-//! Three sites, a worker at two of them: the owner's works, whoever that is.
-//!
-//! Not here: each step of a lease (`leases`), and real processes (`it: sites`).
+//! Tests of the app lease with three sites and workers at two: only the owner's worker receives work.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

@@ -1,6 +1,4 @@
-//! Nodes that are lost for good: others take the places of their replicas, and the next loss is survived.
-//!
-//! Not here: when a node is lost (`engine::catalog::placement`), and real processes (`it: cluster`).
+//! Tests of permanent node loss: replicas are replaced, and the cluster survives the next loss.
 
 use replication::ReplicaId;
 

@@ -1,5 +1,4 @@
-//! Several nodes in one process, over lines that can be cut: a cluster grows from one node, and goes on
-//! when a node is gone.
+//! Tests of several nodes in one process, over links that can be cut: growth from one node, and node failure.
 
 mod disk_space;
 mod edition;

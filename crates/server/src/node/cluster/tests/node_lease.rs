@@ -1,6 +1,4 @@
-//! Nodes that hear too few seeds, and seeds whose catalog stands still.
-//!
-//! Not here: every order of questions and answers (`engine: models::serving`), and real processes (`it: seeds`).
+//! Tests of the node lease with too few reachable seed nodes, and with a stalled catalog.
 
 use engine::id::Lineage;
 

@@ -1,4 +1,4 @@
-//! Disks that rot under one node of three: it has its replicas again, from the others.
+//! Tests of disk corruption on one node of three, whose replicas are rebuilt from the others.
 
 use std::path::Path;
 

@@ -1,6 +1,4 @@
-//! A node that is put back to a copy of the time when its replicas were their partitions' only ones.
-//!
-//! Not here: copies of replicas that had company, and of the catalog's only one (`repair`).
+//! Tests of a node restored from a copy taken when it held its partitions' only replicas.
 
 use engine::catalog::{PlaceReplicas, SetReplication};
 

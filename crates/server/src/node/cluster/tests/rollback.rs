@@ -1,4 +1,4 @@
-//! Two nodes of three are put back to before a hub was made, and people work on with them.
+//! Tests of two nodes of three that are restored to before a hub was created, and then accept changes.
 
 use platform::Disk as _;
 use platform::fault::SimDisk;

@@ -1,6 +1,4 @@
-//! Workers of a cluster: their items come from whoever leads, also when one of them is gone.
-//!
-//! Not here: one leader and a node without replicas, over gRPC (`ingress`).
+//! Tests that workers receive work from every leader, also after a node fails.
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU32, Ordering};
