@@ -22,7 +22,7 @@ use crate::node::Node;
 use crate::node::layout::Layout;
 use crate::node::opening::CATALOG;
 use crate::observe::codes;
-use crate::observe::pulse::RoundTrips;
+use crate::observe::pulse::{Pulse, RoundTrips};
 use crate::partition::clock::{AgreedClock, AgreedTime};
 use crate::partition::messages::Event;
 use crate::partition::mutants;
@@ -53,6 +53,8 @@ pub(crate) struct Leasing {
     /// Wakes the renewal task.
     moved: Notify,
     opening: Mutex<()>,
+    /// Lets the watchdog detect a renewal task that is blocked on the disk.
+    pub(super) pulse: Pulse,
 }
 
 #[derive(Debug)]
@@ -110,6 +112,7 @@ impl Leasing {
             inside,
             moved: Notify::new(),
             opening: Mutex::default(),
+            pulse: Pulse::default(),
         }
     }
 
@@ -321,7 +324,7 @@ impl Node {
         let mut served = false;
         loop {
             if leasing.seeds().contains(&self.gateway().me()) {
-                self.keep_histories();
+                leasing.pulse.step(|| self.keep_histories());
             }
             self.give_up_histories().await;
             leasing.ask();

@@ -20,8 +20,12 @@ use crate::partition::messages::Event;
 /// Watches the node until `stop`. To be run as a task of its own.
 pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
     let runners = node.runners.iter().map(|runner| ("a runner", runner.pulse()));
-    let pulses =
-        [("the log", node.log.pulse()), ("following the catalog", &node.hearing.following)].into_iter();
+    let pulses = [
+        ("the log", node.log.pulse()),
+        ("the reconciler", &node.hearing.following),
+        ("node lease renewal", &node.hearing.leasing.pulse),
+    ]
+    .into_iter();
     let mut watched: Vec<_> = pulses.chain(runners).map(|(who, pulse)| (who, pulse.watched())).collect();
     let mut looks = tokio::time::interval(node.config.storage.stall_after / LOOKS);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -56,7 +60,7 @@ impl Node {
     fn tell_slow(&self, what: &codes::Code, shown: &Gauge, is_slow: bool) {
         let was_slow = shown.set(is_slow.into()) != 0;
         match (was_slow, is_slow) {
-            (false, true) => tracing::warn!(code = what.id, "{}, time after time", what.title),
+            (false, true) => tracing::warn!(code = what.id, "{} (repeatedly)", what.title),
             (true, false) => tracing::info!(over = what.id, "node is no longer slow"),
             (false, false) | (true, true) => return,
         }

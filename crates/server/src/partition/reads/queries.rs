@@ -16,6 +16,7 @@ use engine::partition::view::{
     InstancesFilter, InstancesPage, LockedEntity, Meta,
 };
 use engine::time::Timestamp;
+use prost::Message as _;
 
 use crate::dispatch::WorkerCoverage;
 use crate::partition::replica::freshness::AsOf;

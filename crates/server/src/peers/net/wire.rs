@@ -8,8 +8,6 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use crate::transport::frame::FRAME_BYTES_MAX;
-
 /// The longest message of a greeting: names and texts are short.
 pub(in crate::peers) const GREETING_BYTES_MAX: usize = 8 << 10;
 /// What is asked of the stream at once.
