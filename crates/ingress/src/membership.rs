@@ -22,7 +22,6 @@ use server::peers::gateway::Gateway;
 use server::peers::identity::admission::{Admits, Admitted, Asks, Joins};
 use server::peers::identity::files::{Files, NodeRecord};
 use server::peers::identity::renewal::Renewing;
-use server::peers::net::Connector;
 use server::peers::net::{Connector, Sessions, Settings, Start};
 use server::transport::frame::Frame;
 use server::transport::links::{Carrier, FrameHandler, Lane, Links, Peer};

@@ -3,5 +3,5 @@
 //! Used for lifecycle events (`events`) and for the readiness probe before a failback.
 
 pub mod envelope;
-pub(crate) mod post;
+pub mod post;
 pub mod signature;

@@ -23,7 +23,7 @@ mod rollback;
 mod settled;
 mod sites;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::slice::from_ref;
 use std::sync::Arc;
 

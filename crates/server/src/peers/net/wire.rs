@@ -176,6 +176,7 @@ impl Incoming {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::transport::frame::FRAME_BYTES_MAX;
 
     #[test]
     fn messages_are_taken_however_they_are_cut() {

@@ -547,7 +547,7 @@ async fn an_only_replica_with_rot_in_a_row_that_nobody_reads_says_so_and_goes_on
     tokio::time::timeout(PATIENCE, found).await.expect("it is found");
     let standing = crate::health::standing(first.node.config(), &metrics);
     assert!(standing.iter().any(|it| it.code.id == "OL-S014"), "{standing:?}");
-    first.node.mend(&first.node.layout().await.expect("an answer")).await;
+    Driver::new(&first.node, None).round().await.expect("the catalog answers");
     // Whoever leads says so, after all that it was told before.
     first.has_voters(1).await;
     assert_eq!((metrics.log.rotted.get(), metrics.partitions.halted.get()), (1, 0));
