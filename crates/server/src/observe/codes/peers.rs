@@ -3,169 +3,169 @@
 //! Of a refusal both nodes log the same code, and each says which side it was.
 
 super::codes! { PEER_CODES
-    Warning PEER_UNREACHABLE "OL-5001" "a node of the cluster cannot be reached" {
-        "This node knows another one and its address, and no connection came about. The message has the address and the reason."
-        "Nothing is lost. Partitions go on as long as a majority of their replicas reach each other; this node tries again at least every two seconds."
-        "Look whether the other node runs, whether the address is right as seen from this machine (if all nodes have moved: `peers.moved`), and whether a firewall lets its peer port (`peers.listen`) through. If the port answers, the path may lose large packets only: try `ping -M do -s 1472`, and lower the MTU."
+    Warning PEER_UNREACHABLE "OL-5001" "peer is unreachable" {
+        "This node could not connect to another node. The message includes the address and the cause."
+        "No data is lost. Partitions stay available while they have a quorum. This node retries at least every two seconds."
+        "Check that the peer is running, that its address is correct from this machine (set `peers.moved` if all nodes have moved), and that firewalls allow its peer port (`peers.listen`). If the port responds, the path may drop large packets: test with `ping -M do -s 1472` and lower the MTU."
     }
-    Warning PEER_LOST "OL-5002" "the session with a node has ended" {
-        "The connection to another node broke, or nothing was heard over it for `peers.silence_max`."
-        "Nothing is lost: what was on its way is sent again or asked for again. A new session is tried at once."
-        "If the other node was stopped: nothing. Otherwise look at its log and at the network between the two."
+    Warning PEER_LOST "OL-5002" "peer connection was lost" {
+        "The connection to another node broke, or received nothing for `peers.failure_timeout`."
+        "No data is lost. The node reconnects immediately and retries messages that were in flight."
+        "If the peer was not stopped on purpose, check its log and the network between the two nodes."
     }
-    Warning PEER_DETOUR "OL-5003" "a node is reached through another one" {
-        "Two nodes do not reach each other, and a third hears both: it carries what they say, which stays encrypted between the two."
-        "Everything goes on, with a longer way between the two. The straight way is tried again every few seconds and taken when it is there."
-        "Look at the network between the two nodes: a route, a firewall, an MTU that is too large for a tunnel, or an address (`peers.advertise`) that is right for some and wrong for others."
+    Warning PEER_DETOUR "OL-5003" "peer traffic is relayed through another node" {
+        "Two nodes cannot connect directly, so a third relays their traffic, which stays encrypted end to end."
+        "The cluster keeps working, with higher latency between the two nodes. They retry the direct connection every few seconds."
+        "Check routes, firewalls and tunnel MTUs between the two nodes, and that `peers.advertise` is reachable from every node."
     }
-    Warning LINKS_SLOW "OL-5004" "the links of a node are slow" {
-        "Five times in a row, most of the nodes that hold the catalog have taken half a second or more to answer this one."
-        "Nothing is lost. It lets others lead, where they are a majority without it and the site that owns the hub has one of them. Workers and clients that are connected to it stay slow."
-        "Look at its network: lost packets, a link that has fallen back to a lower rate or is full; and whether its processors are overloaded. `outlast node drain NAME` moves its replicas away."
+    Warning LINKS_SLOW "OL-5004" "node's network links are slow" {
+        "A majority of seed nodes took half a second or more to respond to this node, five times in a row."
+        "No data is lost. The node transfers leadership where the other replicas form a quorum and one is at the hub's owner site. Workers and clients connected to this node remain slow."
+        "Check for packet loss, a degraded or saturated link, and CPU overload. `outlast node drain NAME` moves the node's replicas away."
     }
-    Warning REPLICA_IN_DOUBT "OL-5005" "a replica cannot tell whether it has all that it acknowledged" {
-        "Its node stopped in the middle of a write to the log, which looks the same as a last write that has rotted; or the replica was begun anew."
-        "Until a leader has brought it up to date, an election that needs its vote needs more than a majority: all three of three, four of five."
-        "Nothing, if its partition gets a leader. Otherwise bring back the nodes of the other replicas. Only if one is lost for good: stop this node, run `outlast doctor --end-doubt`, which says what that risks, and start it again."
+    Warning REPLICA_IN_DOUBT "OL-5005" "replica is recovering: its log tail is unverified" {
+        "The replica may have lost acknowledged entries. Either its node stopped during a WAL write, which is indistinguishable from corruption of the last record, or the replica was wiped."
+        "Until a leader brings it up to date, a Raft election that needs its vote needs a larger quorum: three of three, or four of five."
+        "No action is needed if the partition elects a leader. Otherwise restore the other replicas' nodes. Only if one is permanently lost: (1) stop this node; (2) run `outlast doctor --force-end-recovery`, which explains the risk; (3) start the node."
     }
-    Error PEER_NOT_TRUSTED "OL-5010" "the certificate of a node is not of this cluster's authority" {
-        "Two nodes met, and the certificate of one of them was not signed by the authority that the other one trusts; or it showed none."
-        "They do not speak with each other. Nothing was changed."
-        "The nodes belong to different clusters, or one has files of another in `DATA_DIR/cluster`. Correct the address that leads to the wrong cluster, or join the node to this one. After `outlast cluster new-authority`, every node has to take it."
+    Error PEER_NOT_TRUSTED "OL-5010" "peer certificate is not signed by the cluster CA" {
+        "In a peer handshake, a node presented no certificate, or one not signed by the CA that the other node trusts."
+        "The connection was rejected. Nothing was changed."
+        "Check whether the nodes belong to different clusters, or `DATA_DIR/cluster` holds another cluster's files. Correct the address, or join the node to this cluster. After `outlast cluster create-ca`, run `outlast cluster install-ca` on every node."
     }
-    Error PEER_CLOCK "OL-5011" "a certificate is not good at this time" {
-        "The certificate of a node is expired or not valid yet, by the clock of the node that looked at it."
-        "The two nodes do not speak with each other. Nothing was changed."
-        "Where it has expired, see that a node with the authority's key (`DATA_DIR/cluster/ca.key`) runs and can be reached: the other one gets a new certificate from it within seconds, and they meet again by themselves. Otherwise check the clock on both machines: certificates are good from a week before they are made, for ten years."
+    Error PEER_CLOCK "OL-5011" "peer certificate is expired or not yet valid" {
+        "A node's certificate is outside its validity period, according to the clock of the verifying node."
+        "The connection was rejected. Nothing was changed."
+        "If the certificate has expired, make sure a node with the CA key (`DATA_DIR/cluster/ca.key`) is running and reachable; renewal and reconnection then take seconds. Otherwise check both clocks: certificates are valid from a week before they are issued, for ten years."
     }
-    Error PEER_OTHER_CLUSTER "OL-5012" "a node belongs to another cluster" {
-        "Two nodes met whose cluster ids differ. The message has both."
-        "They do not speak with each other. Nothing was changed."
-        "Correct the address that leads to the wrong cluster. A data directory of one cluster cannot be moved to another."
+    Error PEER_OTHER_CLUSTER "OL-5012" "peer belongs to another cluster" {
+        "Two nodes with different cluster ids tried to connect. The message includes both ids."
+        "The connection was rejected. Nothing was changed."
+        "Correct the address that points to the wrong cluster. A data directory cannot be moved between clusters."
     }
-    Error PEER_OTHER_NODE "OL-5013" "another node answered than was meant" {
-        "A node says that it has one number, and its certificate or its address in the catalog says another one. Or a node that joins has reached another one than made its token."
-        "The two nodes do not speak with each other. Nothing was changed."
-        "Correct the node's address (`peers.advertise`), or put back its own files into `DATA_DIR/cluster`. To join, make a token on a node that is reached at its address."
+    Error PEER_OTHER_NODE "OL-5013" "peer has an unexpected node id" {
+        "A node's id does not match its certificate or the catalog's entry for its address. Alternatively, a joining node reached a node other than the one that issued its token."
+        "The connection was rejected. Nothing was changed."
+        "Correct the node's address (`peers.advertise`), or restore its own files in `DATA_DIR/cluster`. To join, create the token on a node that is reachable at its advertised address."
     }
-    Error PEER_VERSION "OL-5014" "two nodes have no version of the protocol in common" {
-        "Two nodes of one cluster met whose programs are too far apart. The message has the versions of both."
-        "They do not speak with each other. Nothing was changed; partitions go on as long as a majority of their replicas understand each other."
-        "Bring the older node to a later version of the program. Versions next to each other work together."
+    Error PEER_VERSION "OL-5014" "peer protocol versions are incompatible" {
+        "Two nodes run releases that share no peer protocol version. The message includes both versions."
+        "The connection was rejected. Partitions stay available while a quorum of their replicas can communicate."
+        "Upgrade the older node. Adjacent releases are compatible."
     }
-    Error PEER_TWICE "OL-5015" "two processes say that they are the same node" {
-        "A node has a session with one process of another node, and a second process with the same identity came; or two nodes have met one of them each."
-        "The second one is refused for as long as the first lives. Where two nodes have met one each, that of the node with the higher number is refused for as long as the other is heard. Nothing was changed. After a crash of the machine this can be seen for a moment, until the first session is given up."
-        "If two are running, stop the one with the copied data directory and never start it again: a copy has promised things that the other does not know of. Give it an empty data directory and let it join as a new node."
+    Error PEER_TWICE "OL-5015" "duplicate node identity" {
+        "Two processes with the same node identity connected to one peer, or each to a different peer."
+        "The second process is rejected while the first is alive. If they connected to different peers, the one connected to the higher node id is rejected while the other is reachable. Nothing was changed. This can appear briefly after a machine crash, until the old session times out."
+        "If two processes are running, stop the one with the copied data directory and never restart it: each copy is unaware of the other's Raft votes and acknowledgements. Join that machine as a new node with an empty data directory."
     }
-    Error PEER_NONSENSE "OL-5016" "somebody does not speak the protocol between nodes" {
-        "Bytes came to or from the peer port that no node says: another protocol, a message that is too long, or one that cannot be read."
+    Error PEER_NONSENSE "OL-5016" "invalid data on a peer connection" {
+        "A peer connection carried another protocol, or an oversized or malformed message."
         "That connection was closed. Nothing was changed."
-        "Look who connects to the peer port: a scanner, a health check or a wrong address. Only nodes belong there."
+        "Check what connects to the peer port, such as a scanner, health check or misconfigured client. Only cluster nodes should use it."
     }
-    Error PEER_REMOVED "OL-5017" "a node that was removed wants to take part" {
-        "A node connected that was taken out of the cluster for good. Its number is never used again."
-        "The others do not speak with it. It is not ready, and queues no writes. Nothing was changed."
-        "See by `outlast node queued list` whether it has queued a write before it knew, and give that to another node. Stop it. To use the machine again, give it an empty data directory and let it join as a new node."
+    Error PEER_REMOVED "OL-5017" "removed node tried to connect" {
+        "A node that was permanently removed from the cluster connected. Node ids are never reused."
+        "Peers reject the node. It reports not ready and queues no writes. Nothing was changed."
+        "On the removed node, check `outlast node queued list` and resubmit any pending writes to another node, then stop it. To reuse the machine, join it as a new node with an empty data directory."
     }
-    Warning PEER_MISUNDERSTOOD "OL-5018" "what another node says makes no sense here" {
-        "A node of this cluster sent a question, an answer or a worker's filter that this node cannot read. The log line names the node and the reason."
-        "The session goes on. Such a question is refused, such an answer counts as lost, and such a worker gets no work from this node."
-        "Compare the versions of the two nodes. If they are the same, or next to each other, this is a defect to report."
+    Warning PEER_MISUNDERSTOOD "OL-5018" "peer message cannot be decoded" {
+        "A peer sent a request, response or worker filter that this node cannot decode. The log line names the peer and the cause."
+        "The connection stays open. The request is rejected, the response is treated as lost, or the worker receives no work from this node."
+        "Compare the two nodes' releases. If they are the same or adjacent, report a bug."
     }
-    Error JOIN_TOKEN_INVALID "OL-5020" "a join token is not good" {
-        "A node asked to join with a token that is mistyped, was never made here, or has been used by another node."
-        "It was not let in. Nothing was changed."
-        "Make a new one with `outlast cluster token` in the data directory of a node that has the authority's key; each token is for one node."
+    Error JOIN_TOKEN_INVALID "OL-5020" "join token is invalid" {
+        "The token is mistyped, was not issued by this cluster, or was already used by another node."
+        "The node was not admitted. Nothing was changed."
+        "Create a token with `outlast cluster token` on a node that has the CA key. Each token admits one node."
     }
-    Error JOIN_TOKEN_EXPIRED "OL-5021" "a join token has expired" {
-        "A node asked to join with a token whose time is over, by the clock of the node that looked at it."
-        "It was not let in. Nothing was changed."
-        "Make a new one with `outlast cluster token`, and check the clocks of both machines if it should still be good."
+    Error JOIN_TOKEN_EXPIRED "OL-5021" "join token has expired" {
+        "The token has expired according to the clock of the node that checked it."
+        "The node was not admitted. Nothing was changed."
+        "Create a token with `outlast cluster token`. If the old one should still be valid, check both machines' clocks."
     }
-    Error IDENTITY_EXISTS "OL-5022" "the data directory belongs to a cluster already" {
-        "`outlast cluster init` or `--join` was given a data directory whose node is part of a cluster. The message names both."
-        "Nothing was changed. The directory stays what it is."
-        "To start the node as it is, leave out `--join`. To make a new node, use an empty data directory: an identity is never used twice."
-    }
-    Error IDENTITY_UNUSABLE "OL-5023" "the identity of the node cannot be used" {
-        "A file in `DATA_DIR/cluster` is missing, damaged, or does not fit the others. The message names it."
-        "Nothing was started or changed."
-        "Put the file back from a backup of the same directory. Where only a key or certificate is gone, `outlast cluster new-authority` and then `outlast cluster take-authority` on every node, on one or two with `--keep-key`, make new ones. Otherwise join with an empty data directory and under another name, then `outlast node decommission --force` the old one. Only on a node that founded its cluster and never had others may `cluster` and `log/owner` be removed instead."
-    }
-    Error NO_IDENTITY "OL-5024" "the data directory belongs to no cluster" {
-        "A command about a cluster was given the data directory of a node that is in none, or that does not have the authority's key."
+    Error IDENTITY_EXISTS "OL-5022" "data directory already belongs to a cluster" {
+        "`outlast cluster init` or `--join` was given the data directory of a cluster member. The message names the node and the cluster."
         "Nothing was changed."
-        "Name the node's directory with `--data DIR`. If there is no cluster yet, `outlast cluster init` makes the node in it the first one; tokens are made where that was done. If that node is lost, put a copy of its `cluster/ca.key` here; without a copy, `outlast cluster new-authority` makes another."
+        "To start the existing node, omit `--join`. To create a new node, use an empty data directory; identities are never reused."
     }
-    Error JOIN_REFUSED "OL-5025" "the cluster did not let the node in" {
-        "The token was good, and the node was not admitted: its name is taken or not allowed, its address cannot be one, or the catalog did not answer. The message says which."
-        "Nothing was changed that a repeat would not find again; the token is still good for this node."
-        "Correct what the message names and join again with the same token."
+    Error IDENTITY_UNUSABLE "OL-5023" "node identity is missing or corrupt" {
+        "A file in `DATA_DIR/cluster` is missing, corrupt or inconsistent with the others. The message names it."
+        "Nothing was started or changed."
+        "Restore the file from a backup of the same directory. If only a key or certificate is lost, run `outlast cluster create-ca`, then `outlast cluster install-ca` on every node (with `--keep-key` on one or two). Otherwise join under a new name with an empty data directory, then remove the old node with `outlast node decommission --force`. Only on a founding node that never had peers can you delete `cluster` and `log/owner` instead."
     }
-    Error JOIN_DATA_EXISTS "OL-5026" "the data directory holds the data of another life" {
-        "`--join` was given a data directory in which a node has already run by itself."
-        "Nothing was changed. What is in it would contradict what the cluster keeps."
-        "Join with an empty data directory. To keep the data, let it become a cluster of its own: `outlast cluster init`."
+    Error NO_IDENTITY "OL-5024" "data directory has no cluster identity or CA key" {
+        "A cluster command was given the data directory of a node that is not in a cluster or does not have the CA key."
+        "Nothing was changed."
+        "Select the node's directory with `--data DIR`. If no cluster exists, create one with `outlast cluster init`, and create join tokens on that node. If that node is lost, copy a backup of its `cluster/ca.key` here, or create a new CA with `outlast cluster create-ca`."
     }
-    Error DATA_GONE "OL-5027" "the data of a node is gone and its identity is still there" {
-        "`DATA_DIR/cluster` says that the node has run, and the node log beside it does not exist or is not the one that it ran with: a disk was wiped or replaced, or files were moved."
-        "The node did not start. With an empty log it would take part as if it had never promised anything, and what others rely on could be lost."
-        "If the data is elsewhere, put it back. Otherwise join with an empty data directory and under another name (the address may stay), then `outlast node decommission --force` the old one."
+    Error JOIN_REFUSED "OL-5025" "cluster rejected the joining node" {
+        "The token is valid, but the node's name is taken or invalid, its address is invalid, or the catalog did not respond. The message gives the reason."
+        "The join is safe to retry, and the token remains valid for this node."
+        "Fix the cause and join again with the same token."
     }
-    Error CATALOG_OLDER "OL-5029" "the catalog that answers is older than one that was heard before" {
-        "A node leads the catalog whose data directory was put back from an older copy, or most of the catalog's nodes were. The log line names it."
-        "This node follows nothing that it says: no task hub and no replica is removed, and no change is sent there. A task hub whose number was given to another is closed here until the next start. It goes on by itself when a catalog answers that has all that it has heard."
-        "If it is one node, stop it: the others elect one that has everything. Then join it anew, with an empty data directory and under another name. If most were put back, this node may have the only copy of what they lack: stop it, copy its data directory, and see \"Nodes are put back to copies\" in docs/howto/run-a-cluster.md."
+    Error JOIN_DATA_EXISTS "OL-5026" "cannot join: the data directory contains data of a standalone node" {
+        "`--join` was given a data directory that a single-node deployment has used."
+        "Nothing was changed. The existing data would conflict with the cluster's."
+        "Join with an empty data directory. To keep the data, make it a new cluster with `outlast cluster init`."
     }
-    Error NODE_REFUSED "OL-5030" "the catalog does not take what a node says of itself" {
-        "A node has told the catalog its name, address and domains, and the catalog said no: another node has the name, the node was removed, or something is not allowed. The log line says which."
-        "The node runs as the catalog knew it before; others may not reach it where it is now."
-        "Correct the setting that the log line names and start the node again. A node that was removed joins anew with an empty data directory."
+    Error DATA_GONE "OL-5027" "node has an identity but its WAL is missing or replaced" {
+        "`DATA_DIR/cluster` shows that the node has run before, but its write-ahead log (WAL) is missing or is a different one. A disk was wiped or replaced, or files were moved."
+        "The node did not start. Rejoining without its Raft votes and log could lose committed data."
+        "If the files were moved, move them back. Otherwise join under a new name with an empty data directory (the address can stay), then remove the old node with `outlast node decommission --force`."
     }
-    Warning CATALOG_SILENT "OL-5031" "the catalog is not heard" {
-        "No leader of the catalog answers this node: too many of the nodes that hold it are down, or cannot be reached from here."
-        "Hubs go on as they are; none can be created or changed, and no node can join. What is shown of hubs is what was heard last, with the time of that."
-        "`outlast node list` and the log say which nodes have no session with this one. Bring them back, or the network."
+    Error CATALOG_OLDER "OL-5029" "catalog rollback detected" {
+        "The catalog is older than a version this node has already seen: its leader, or a majority of seed nodes, was restored from an older copy. The log line names the leader."
+        "This node ignores that catalog: it removes no task hubs or replicas and sends it no changes. A task hub whose id was reassigned is closed here until the next restart. The node resumes automatically when an up-to-date catalog responds."
+        "If one node was restored, stop it so that the others elect an up-to-date leader, then join it under a new name with an empty data directory. If a majority were restored, this node may hold the only copy of the lost data: stop it, copy its data directory, and follow docs/operations/runbooks/restored-from-old-copy.md."
+    }
+    Error NODE_REFUSED "OL-5030" "catalog rejected the node's registration" {
+        "The catalog rejected the node's name, address or domains: the name is taken, the node was removed, or a value is invalid. The log line gives the reason."
+        "The catalog keeps the previous registration, so peers may not reach the node at its current address."
+        "Correct the setting named in the log and restart the node. A removed node must join again with an empty data directory."
+    }
+    Warning CATALOG_SILENT "OL-5031" "catalog is unavailable" {
+        "No catalog leader responds: a quorum of seed nodes is down or unreachable from this node."
+        "Existing task hubs keep running while node leases last (OL-4009). Hubs cannot be created or changed, and nodes cannot join. Hub details come from a cache and show when it was last updated."
+        "Find the disconnected nodes with `outlast node list` or in the log, then restore them or the network."
     }
     Warning PARTITION_LEADERLESS "OL-5032" "partitions have no leader" {
-        "This node hears of nobody who leads some partitions of a hub: an election is under way, or too many of their replicas are down."
-        "Requests for these partitions wait 15 seconds for a leader, or up to 45 where their deadline allows, and are refused then, with nothing changed. Nothing acknowledged is lost."
-        "An election takes a second or two. If it lasts, `outlast partition list HUB` says on which nodes the replicas are: a majority of them has to be up, with room on their disks; one more where a node has logged `OL-5005`."
+        "This node knows no Raft leader for some partitions of a task hub. An election is in progress, or they have lost quorum."
+        "Requests for these partitions wait 15 seconds (up to 45 if their deadline allows) and are then rejected without effect. No acknowledged data is lost."
+        "An election takes a second or two. If this persists, find the replicas with `outlast partition list HUB`. A quorum must be running with free disk space, plus one more replica if a node has logged `OL-5005`."
     }
-    Warning NODE_SILENT "OL-5033" "a node is silent" {
-        "No node of the cluster hears it: it is down, or cut off. A node whose log has failed (OL-S001) or stalled (OL-S016) counts as silent too, though it answers."
-        "Its replicas are missing until it is back. After `placement.replace_after` others take their place where there are nodes for them; not while half of all nodes or more are silent."
-        "Start it again, or mend its network or disk. If it is gone for good, wait until its replicas are replaced (of three nodes, only once another has joined: `outlast cluster plan` says what has nowhere to go), then `outlast node remove --force`."
+    Warning NODE_SILENT "OL-5033" "node is unresponsive" {
+        "No peer can reach the node: it is down or isolated. A node whose WAL has failed (OL-S001) or stalled (OL-S016) also counts as unresponsive, even if it is reachable."
+        "Its replicas are unavailable. After `placement.replace_after`, they are rebuilt on other eligible nodes, unless at least half of all nodes are unresponsive."
+        "Restart the node, or repair its network or disk. If it is permanently lost, wait for its replicas to be replaced, then run `outlast node remove --force`. A three-node cluster needs a new node first; `outlast cluster plan` lists replicas without a destination."
     }
-    Warning CATALOG_NOT_KEPT "OL-5034" "what the catalog says is not kept" {
-        "The node keeps what it heard last of task hubs and nodes in `DATA_DIR/cluster/catalog`, for a start at which the catalog has no majority. The file cannot be written, or is damaged."
-        "Nothing is wrong now. At such a start this node would open no task hub until the catalog is heard."
-        "Look at the disk. The file is written again with the next change of the catalog, and at the next start."
+    Warning CATALOG_NOT_KEPT "OL-5034" "catalog cache is unwritable or corrupt" {
+        "The node caches task hubs and nodes in `DATA_DIR/cluster/catalog` so that it can start while the catalog has no quorum. This file cannot be written or is corrupt."
+        "There is no immediate effect. After a restart, the node would open no task hubs until it reaches the catalog."
+        "Check the disk. The node rewrites the file at the next catalog change and at startup."
     }
-    Error EDITION_NOT_NOTED "OL-5039" "the cluster's edition cannot be noted" {
-        "All nodes know a later edition. A node notes that in `DATA_DIR/log/format` before it takes anything of that edition, so that no older version opens its data. The file cannot be written."
-        "Nothing is lost. The node's replicas take no part in their groups until it can."
-        "Look at the disk, and make room if it is full. A node of a cluster goes on by itself; one alone works meanwhile, and tries again at its next start."
+    Error EDITION_NOT_NOTED "OL-5039" "cluster version cannot be persisted" {
+        "All nodes support a newer cluster version, but this node cannot write it to `DATA_DIR/log/format`. It must do so before accepting newer entries, to stop older releases from opening its data."
+        "No data is lost. The node's replicas stay out of their Raft groups until the write succeeds."
+        "Check the disk, and free space if it is full. A cluster member resumes automatically. A single-node deployment keeps working and retries at its next start."
     }
-    Warning LEASE_UNOWNED "OL-5040" "nobody brings a task hub forward" {
-        "The site that owns the task hub is gone, and it stays there: its failover is paused, or no other site can have it now."
-        "Its orchestrations and entities wait. Nothing is lost, and clients may go on starting and signalling."
-        "Bring the site back, or hand the task hub over: `outlast lease handover HUB --to SITE`. `outlast lease show HUB` says until when it stays."
+    Warning LEASE_UNOWNED "OL-5040" "task hub is stalled: its owner site is down and it has not failed over" {
+        "The site that owns the task hub is down, and failover is paused or no other site is eligible."
+        "Orchestrations and entities make no progress. No data is lost, and clients can still start instances and send signals."
+        "Restore the site, or run `outlast lease handover HUB --to SITE`. `outlast lease show HUB` shows how long failover is paused."
     }
-    Warning OWNED_BY_EVERY_SITE "OL-5041" "workers of every site are given a task hub's work" {
-        "The task hub's policy is `every_site`: nothing keeps workers of different sites apart."
-        "Whoever connects to it, anywhere, gets orchestrations and activities, a test machine too."
-        "If that is not wanted: `outlast lease ownership HUB one-site`."
+    Warning OWNED_BY_EVERY_SITE "OL-5041" "task hub dispatches work to every site" {
+        "The task hub's ownership policy is `every_site`, so work is not restricted to one site."
+        "Any worker that connects from any site, including a test machine, receives orchestrations and activities."
+        "To restrict work to one site, run `outlast lease ownership HUB one-site`."
     }
-    Warning SITE_DRAINED "OL-5045" "a site is not to have a task hub" {
-        "The site was drained, for maintenance perhaps: the task hub does not go there, also when the site that owns it is lost."
-        "Everything goes on, with one site less to turn to."
-        "When the work there is done: `outlast lease resume SITE`."
+    Warning SITE_DRAINED "OL-5045" "site is drained" {
+        "The site was drained, for example for maintenance. The task hub will not move there, even if its owner site fails."
+        "The hub works normally, with one failover target fewer."
+        "When the site is ready, run `outlast lease resume SITE`."
     }
-    Warning RETURN_NOT_APPROVED "OL-5046" "a task hub waits for approval to go back" {
-        "The site that the task hub prefers is fine again, and its policy asks for a person's approval before it goes there."
-        "Everything goes on where the task hub is now."
-        "Look with `outlast lease show HUB`, then `outlast lease approve HUB`."
+    Warning RETURN_NOT_APPROVED "OL-5046" "task hub failback is awaiting approval" {
+        "The task hub's preferred site is healthy again, and its policy requires approval before failback."
+        "The hub keeps running at its current site."
+        "Review `outlast lease show HUB`, then run `outlast lease approve HUB`."
     }
 }

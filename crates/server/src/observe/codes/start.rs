@@ -3,119 +3,119 @@
 //! Not here: what a disk does wrong (`storage`).
 
 super::codes! { START_CODES
-    Error PORT_IN_USE "OL-1001" "an address is in use" {
-        "The node could not listen on an address from its settings, because another process listens there. The message names the address, its setting and, where the system tells, the process."
-        "The node did not start. Nothing was changed, and the other process goes on."
-        "Stop the other process, or choose another address: the message names the setting, and `outlast dev` has `--grpc` and `--http` for it. Two nodes on one machine need different addresses and different data directories."
-    }
-    Error BIND_REFUSED "OL-1002" "an address that others can reach was refused" {
-        "A listen address is not a loopback address, and there is neither a certificate (`tls.certificate`) nor `security.insecure`. Or it is one of `grpc.listen_guarded` or `http.listen_guarded`, for which only a certificate will do."
-        "The node did not start. Whoever can reach the address could read and change everything: nothing is encrypted and nobody is asked who they are."
-        "Give it a certificate (`tls.certificate`, `tls.key`): then everybody who connects proves who he is; docs/operations/tls-and-authentication.md shows how. Unless it is an address of `listen_guarded`, there are two other ways. Listen on 127.0.0.1 or [::1]. Or, if the network in front of this machine lets only the right callers through, set `security.insecure = true`."
-    }
-    Error DATA_DIR_IN_USE "OL-1003" "the data directory is in use" {
-        "Another process holds the lock on the data directory. The message names its process id where the system tells it."
-        "The node did not start. Two processes on one data directory would destroy it, so the second one never opens it."
-        "Stop the process that has it, or give this one another directory (`--data DIR`, `node.data_dir`). The lock goes away with its process; do not delete the lock file."
-    }
-    Error DATA_DIR_UNUSABLE "OL-1004" "the data directory cannot be used" {
-        "The data directory cannot be created, opened or written. The message carries the system's reason."
-        "The node did not start and nothing was changed."
-        "Check that the path is right, that the user the node runs as may write there, and that the file system is mounted read-write. Where too many files are open, raise `ulimit -Hn`: each replica needs one. Where a file is too large, raise `ulimit -f`; where no thread starts, `ulimit -u` or the service's `TasksMax`."
-    }
-    Error CONFIG_UNREADABLE "OL-1010" "the configuration file cannot be read" {
-        "The file given with `--config` does not exist or cannot be read."
-        "The node did not start. No other file is tried in its place."
-        "Check the path and its permissions; `outlast config show` shows what would be in force without a file."
-    }
-    Error CONFIG_SYNTAX "OL-1011" "the configuration file is not TOML" {
-        "The configuration file cannot be parsed at the line that the message names."
-        "The node did not start; no setting of the file was used."
-        "Correct the line. Texts need quotes: `listen = \"127.0.0.1:4001\"`."
-    }
-    Error CONFIG_UNKNOWN "OL-1012" "there is no such setting" {
-        "A key of the file, a variable `OUTLAST_SECTION__KEY` or a flag names a setting that does not exist."
-        "The node did not start: a misspelt setting that is silently ignored would be found out at the worst time."
-        "Correct the name; the message proposes the nearest one. All settings are in docs/reference/configuration.md."
-    }
-    Error CONFIG_VALUE "OL-1013" "a setting has a value that is not allowed" {
-        "A value cannot be read or is outside its range. The message names the place, the setting and the range."
-        "The node did not start."
-        "Choose a value within the range. Sizes and times need a unit: `64MiB`, `5s`."
-    }
-    Error CONFIG_CONTRADICTION "OL-1014" "settings contradict each other" {
-        "Each value for itself is allowed, but not all of them together. The message says which and why."
-        "The node did not start."
-        "Change one of the settings that the message names; `outlast config show --origin` says where each comes from."
-    }
-    Error ADDRESS_UNUSABLE "OL-1015" "an address cannot be opened" {
-        "The system refused to listen on an address from the settings, for another reason than that it is taken. The message carries the reason."
+    Error PORT_IN_USE "OL-1001" "listen address is already in use" {
+        "Another process is listening on a configured address. The message names the address, its setting and, if known, the process."
         "The node did not start. Nothing was changed."
-        "Check that this machine has the address, and that the user the node runs as may use the port (those below 1024 need a right)."
+        "Stop the other process, or change the setting named in the message (`--grpc` or `--http` for `outlast dev`). Two nodes on one machine need different addresses and data directories."
     }
-    Error TLS_UNUSABLE "OL-1016" "the certificate cannot be used" {
-        "A file of `tls.certificate`, `tls.key` or `tls.client_authority` cannot be read, is no PEM, or the key does not belong to the certificate. The message says which and why."
-        "The node did not start: without a certificate nobody could be sure whom he speaks with."
-        "Correct the file or the setting. `outlast cluster certificate` makes one that fits."
+    Error BIND_REFUSED "OL-1002" "listen address requires TLS" {
+        "A listen address is not a trusted loopback address, and neither `tls.certificate` nor `security.insecure` is set. Addresses in `grpc.listen_tls` and `http.listen_tls` always require a certificate."
+        "The node did not start. Without TLS and authentication, anyone who can reach the address could read and change all data."
+        "Set `tls.certificate` and `tls.key`, which also enables authentication; see docs/operations/tls-and-authentication.md. Except for `listen_tls` addresses, you can instead listen on 127.0.0.1 or [::1], or set `security.insecure = true` if the network admits only trusted callers."
     }
-    Warning SETTING_NAMES_NO_HUB "OL-1017" "a setting names a task hub that does not exist" {
-        "`hubs.retention`, `events.hubs` or an `[events.NAME]` of this node names a task hub, and the cluster has others but none of that name. Capitals count."
-        "If the name has a slip, the hub that was meant goes without the setting: its events are neither kept nor sent. While a name that is no hub's has a longer retention than `*`, nothing is purged by `*`."
-        "Compare with `outlast hub list`; correct the setting and start the node again, or create the hub."
+    Error DATA_DIR_IN_USE "OL-1003" "data directory is locked by another process" {
+        "Another process holds the lock on the data directory. The message includes its process id, if known."
+        "The node did not start, because two processes sharing a data directory would corrupt it."
+        "Stop the other process, or use another directory (`--data DIR`, `node.data_dir`). Do not delete the lock file: the lock is released when its process exits."
     }
-    Warning PORT_SKIPPED "OL-1020" "a convenience address is taken" {
-        "An address of `grpc.listen_if_free` is in use by another process."
-        "The node runs without it; clients reach it at the addresses of `grpc.listen`."
-        "Nothing, unless a program expects the node at this address: then free it and start the node again."
+    Error DATA_DIR_UNUSABLE "OL-1004" "data directory is not usable" {
+        "The data directory cannot be created, opened or written. The message includes the operating system error."
+        "The node did not start and nothing was changed."
+        "Check the path, that the node's user may write to it, and that the file system is mounted read-write. If too many files are open, raise `ulimit -Hn`: each replica needs one. If a file is too large, raise `ulimit -f`. If a thread cannot start, raise `ulimit -u` or the service's `TasksMax`."
     }
-    Warning INSECURE "OL-1021" "this node is open to others" {
-        "`security.insecure` is set and the node listens without a certificate on an address that others can reach."
-        "Whoever reaches it can read and change everything in it. Traffic can be read on the way."
-        "Set `tls.certificate`, or make sure that only the right callers can reach the address, or listen on loopback."
+    Error CONFIG_UNREADABLE "OL-1010" "configuration file cannot be read" {
+        "The file given with `--config` does not exist or cannot be read."
+        "The node did not start. It does not fall back to another file."
+        "Check the path and its permissions. `outlast config show` lists the settings that apply without a file."
     }
-    Warning ACCEPT_FAILED "OL-1022" "connections cannot be accepted" {
-        "The system has no memory for another connection, or only the file descriptors are left that the node keeps for its data."
-        "Connections that are open go on; new ones wait or are closed until there is room."
-        "Raise the hard limit of open files (`ulimit -Hn`, `LimitNOFILE=`), and look for clients that open connections without end."
+    Error CONFIG_SYNTAX "OL-1011" "configuration file is not valid TOML" {
+        "The configuration file has a syntax error at the line named in the message."
+        "The node did not start."
+        "Correct the line. Strings need quotes: `listen = \"127.0.0.1:4001\"`."
     }
-    Error LISTENER_ENDED "OL-1023" "a listener has ended" {
-        "An address stopped taking connections although the node was not told to stop. The message carries the reason."
-        "Nothing is lost. Nobody reaches the node at this address until it is started again."
-        "Look at the reason, then restart the node."
+    Error CONFIG_UNKNOWN "OL-1012" "unknown setting" {
+        "A key in the configuration file, an `OUTLAST_SECTION__KEY` variable or a flag names a setting that does not exist."
+        "The node did not start, so that a misspelled setting cannot go unnoticed."
+        "Correct the name; the message suggests the closest match. docs/reference/configuration.md lists all settings."
     }
-    Error TLS_NOT_RELOADED "OL-1024" "a new certificate was not taken" {
-        "A file of `tls.certificate`, `tls.key` or `tls.client_authority` has changed, and what is in it cannot be used. The message says why."
-        "The old certificate goes on, until it expires or the node is started again."
-        "Correct the file; it is looked at again as soon as it changes."
+    Error CONFIG_VALUE "OL-1013" "setting has an invalid value" {
+        "A value cannot be parsed or is out of range. The message names its source, the setting and the allowed range."
+        "The node did not start."
+        "Use a value within the range. Sizes and durations need a unit: `64MiB`, `5s`."
     }
-    Warning CERTIFICATE_ENDS "OL-1025" "a certificate ends soon" {
-        "A certificate that this node shows ends within 30 days, or has ended. The message says which, and when."
-        "Until then everything goes on. Afterwards other nodes do not speak with this one (`cluster/node.pem`), or clients and workers do not (`tls.certificate`). Nodes do not mind the end of the authority's own (`cluster/ca.pem`), programs that trust it do."
-        "For clients: put a new one in its place, it is taken at once; `outlast cluster certificate` makes one. Nodes have theirs signed anew in its last year by a node with the authority's key (`DATA_DIR/cluster/ca.key`): start one, and see that the others reach it."
+    Error CONFIG_CONTRADICTION "OL-1014" "settings conflict" {
+        "Each value is valid, but the combination is not. The message names the settings and the conflict."
+        "The node did not start."
+        "Change one of the settings named in the message. `outlast config show --origin` shows the source of each value."
     }
-    Error TASK_ENDED "OL-1026" "the node has stopped for a bug" {
-        "Something that has to run for as long as the node does has ended by a mistake in Outlast. The message says what it said."
-        "Nothing is lost. The node has handed over what it led and stopped, since it could not be relied on any more."
-        "Start it again, and report the last lines of its log."
+    Error ADDRESS_UNUSABLE "OL-1015" "listen address cannot be bound" {
+        "The operating system refused to bind a configured address, for a reason other than the address being in use. The message includes the error."
+        "The node did not start. Nothing was changed."
+        "Check that the address belongs to this machine and that the node's user may bind the port. Ports below 1024 are privileged."
     }
-    Warning CLOCK_JUMPED "OL-1030" "the clock jumped" {
-        "The wall clock moved against the monotonic clock by more than half a second."
-        "Nothing is lost. A jump ahead is not followed, so timers do not fire early; after a jump back, time goes a tenth slower until the clock has caught up."
-        "Look at time synchronisation on this machine (chrony, systemd-timesyncd, a suspended virtual machine). If the new time is right, restart the node."
+    Error TLS_UNUSABLE "OL-1016" "TLS certificate or key is invalid" {
+        "The file in `tls.certificate`, `tls.key` or `tls.client_ca` is unreadable or not PEM, or the key does not match the certificate. The message names the file and the cause."
+        "The node did not start."
+        "Correct the file or the setting. `outlast cluster certificate` issues a matching certificate and key."
     }
-    Warning DRAIN_TIMED_OUT "OL-1031" "the node stopped before all work had drained" {
-        "Requests or work items were still open when `node.drain_timeout` ended."
-        "Nothing acknowledged is lost: open work items are handed out again after the start. Callers whose requests were cut off do not know their outcome."
-        "Nothing. Raise `node.drain_timeout` if turns and requests of this installation need longer."
+    Warning SETTING_NAMES_NO_HUB "OL-1017" "setting refers to an unknown task hub" {
+        "`hubs.retention`, `events.hubs` or an `[events.NAME]` section on this node names a task hub that is not among the cluster's hubs. Names are case-sensitive."
+        "If the name is misspelled, the setting does not apply to the intended hub, so its events are neither stored nor delivered. While an unknown name has a longer retention than `*`, the `*` rule purges nothing."
+        "Compare the name with `outlast hub list`. Correct the setting and restart the node, or create the hub."
     }
-    Error CLOCK_WRONG "OL-1032" "the clock is wrong" {
-        "More than half of the nodes that hold the catalog agree on the time, and the wall clock of this machine shows another, by more than a second."
-        "Nothing is lost. Timers, schedules and the times in histories go by what those nodes say. Log lines and certificates still go by this machine's clock."
-        "Look at time synchronisation on this machine (chrony, systemd-timesyncd, a suspended virtual machine). Nothing has to be restarted."
+    Warning PORT_SKIPPED "OL-1020" "optional listen address is in use" {
+        "Another process is listening on an address in `grpc.listen_if_free`."
+        "The node runs without that address. Clients can connect to the addresses in `grpc.listen`."
+        "If a program expects the node at this address, free the address and restart the node. Otherwise no action is needed."
     }
-    Warning LINES_LOST "OL-1033" "log lines were lost" {
-        "Standard error took nothing for a while, and more lines came than are kept for it. The message says how many."
-        "Only these lines are lost. The node has worked on, and the audit log is whole."
-        "Look at what reads the node's standard error, or at the disk that it goes to."
+    Warning INSECURE "OL-1021" "node is exposed without TLS or authentication" {
+        "`security.insecure` is set, and the node listens without a certificate on an address that other machines can reach."
+        "Anyone who can reach the address can read and change all data. Traffic is not encrypted."
+        "Set `tls.certificate`, restrict the address to trusted callers, or listen on loopback."
+    }
+    Warning ACCEPT_FAILED "OL-1022" "node cannot accept connections" {
+        "The system has no memory for another connection, or the only file descriptors left are those reserved for the node's data."
+        "Open connections keep working. New connections wait or are closed until resources are available."
+        "Raise the hard limit on open files (`ulimit -Hn`, `LimitNOFILE=`), and check for clients that leak connections."
+    }
+    Error LISTENER_ENDED "OL-1023" "listener stopped unexpectedly" {
+        "A listener stopped accepting connections while the node was running. The message includes the cause."
+        "No data is lost. The node is unreachable at this address until it restarts."
+        "Fix the cause given in the message, then restart the node."
+    }
+    Error TLS_NOT_RELOADED "OL-1024" "TLS certificate reload failed" {
+        "The file in `tls.certificate`, `tls.key` or `tls.client_ca` changed, and its new contents are invalid. The message includes the cause."
+        "The previous certificate keeps working until it expires or the node restarts."
+        "Correct the file. The node reloads it as soon as it changes."
+    }
+    Warning CERTIFICATE_ENDS "OL-1025" "certificate expires soon" {
+        "A certificate that this node presents expires within 30 days or has expired. The message names the certificate and the date."
+        "After it expires, peers (`cluster/node.pem`) or clients and workers (`tls.certificate`) reject this node. Nodes ignore the expiry of the CA certificate (`cluster/ca.pem`), but other programs that trust it do not."
+        "For `tls.certificate`, replace the file, for example with `outlast cluster certificate`; the node reloads it immediately. Node certificates are renewed automatically in their last year by a node that has the CA key (`DATA_DIR/cluster/ca.key`): make sure one is running and reachable."
+    }
+    Error TASK_ENDED "OL-1026" "node stopped: a critical background task failed" {
+        "A task that must run for the node's lifetime ended because of a bug in Outlast. The message includes its error."
+        "No data is lost. The node transferred leadership of its partitions and shut down."
+        "Restart the node, and report the bug with the last lines of its log."
+    }
+    Warning CLOCK_JUMPED "OL-1030" "system clock jumped" {
+        "The wall clock moved by more than half a second relative to the monotonic clock."
+        "No data is lost. The node ignores a forward jump, so timers do not fire early. After a backward jump, its time runs 10% slower until the wall clock catches up."
+        "Check time synchronisation on this machine (chrony, systemd-timesyncd, a suspended virtual machine). If the new time is correct, restart the node."
+    }
+    Warning DRAIN_TIMED_OUT "OL-1031" "shutdown timed out with work in flight" {
+        "Requests or work items were still in flight when `node.drain_timeout` expired."
+        "No acknowledged data is lost: unfinished work items are redelivered after the restart. The outcome of interrupted requests is unknown to their callers."
+        "Raise `node.drain_timeout` if your turns and requests need more time. Otherwise no action is needed."
+    }
+    Error CLOCK_WRONG "OL-1032" "system clock differs from cluster time" {
+        "A quorum of seed nodes agrees on the time, and this machine's wall clock differs from it by more than a second."
+        "No data is lost. Timers, schedules and history timestamps use cluster time. Log lines and certificate checks still use this machine's clock."
+        "Check time synchronisation on this machine (chrony, systemd-timesyncd, a suspended virtual machine). No restart is needed."
+    }
+    Warning LINES_LOST "OL-1033" "log lines were dropped" {
+        "Writes to standard error blocked, and the log buffer overflowed. The message gives the number of dropped lines."
+        "Only those lines are lost. The node kept working, and the audit log is complete."
+        "Check the process or disk that receives the node's standard error."
     }
 }
