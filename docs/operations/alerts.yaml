@@ -1,6 +1,6 @@
-# Alert rules for Prometheus. Take what you need; times are proposals. Set `job` to how you call your nodes.
-# Every node says what it hears, so each rule works whichever nodes are left.
-# `summary` says what is wrong, `next` where to look; `outlast explain CODE` tells more.
+# Prometheus alert rules. Adjust the thresholds, and set `job` to the name of your scrape job.
+# Every node reports its own view of the cluster, so the rules work with whichever nodes survive.
+# `summary` describes the problem and `next` the first step. `outlast explain CODE` has the details.
 groups:
   - name: outlast-owners
     rules:
@@ -8,27 +8,27 @@ groups:
         expr: max by (hub) (outlast_lease_unowned_seconds) > 20
         labels: { severity: critical }
         annotations:
-          summary: "Nobody brings task hub {{ $labels.hub }} forward: the site that owns it is gone"
+          summary: "Task hub {{ $labels.hub }} is stalled: its owner site is down and it has not failed over"
           next: "outlast lease show {{ $labels.hub }}; outlast explain OL-5040"
       - alert: OutlastHubOfTwoOwners
         expr: sum by (hub) (outlast_hub_owner) > 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Two nodes say that they lead the first partition of task hub {{ $labels.hub }}, or two sites own it"
+          summary: "Task hub {{ $labels.hub }} reports two owner sites, or two leaders of its first partition"
           next: "outlast partition list {{ $labels.hub }}; only one of them can commit anything"
       - alert: OutlastLeaseMovesTooLong
         expr: max by (hub) (outlast_lease_moving_seconds) > 60
         labels: { severity: warning }
         annotations:
-          summary: "The lease of task hub {{ $labels.hub }} has not arrived for {{ $value }} seconds"
-          next: "outlast status: some partition has no leader; outlast lease give-up {{ $labels.hub }} sends it back"
+          summary: "The handover or failover of task hub {{ $labels.hub }} has been in progress for {{ $value }} seconds"
+          next: "Check outlast status for partitions without a leader; cancel with outlast lease abort {{ $labels.hub }}"
       - alert: OutlastHubChangesOwnerOften
         expr: max by (hub) (changes(outlast_lease_epoch[1h])) > 6
         labels: { severity: warning }
         annotations:
-          summary: "Task hub {{ $labels.hub }} was given a new lease {{ $value }} times within an hour"
-          next: "outlast lease history {{ $labels.hub }}; outlast lease pause-failover keeps it where it is"
+          summary: "The app lease of task hub {{ $labels.hub }} changed {{ $value }} times in an hour"
+          next: "outlast lease history {{ $labels.hub }}; outlast lease pause-failover keeps the current owner"
   - name: outlast-nodes
     rules:
       - alert: OutlastNodeDown
@@ -36,94 +36,94 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          next: "Its log, and outlast node list at another node"
+          summary: "{{ $labels.instance }} cannot be scraped"
+          next: "Check its log, and run outlast node list against another node"
       - alert: OutlastNodeSilent
         expr: max(outlast_nodes_silent) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} nodes are not heard by others: they are down, or the network between nodes is"
+          summary: "{{ $value }} nodes are unresponsive: they are down or isolated from their peers"
           next: "outlast node list"
       - alert: OutlastPartitionWithoutLeader
         expr: min by (hub) (outlast_partitions_without_leader) > 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "No node knows a leader for {{ $value }} partitions of task hub {{ $labels.hub }}"
+          summary: "{{ $value }} partitions of task hub {{ $labels.hub }} have no Raft leader"
           next: "outlast partition list {{ $labels.hub }}; outlast explain OL-5032"
       - alert: OutlastWitnessFull
         expr: outlast_partitions_witness_full > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The witness {{ $labels.instance }} is full for {{ $value }} partitions, which take no new work without it"
+          summary: "Witness {{ $labels.instance }} is full for {{ $value }} partitions, which reject new work if they need it for quorum"
           next: "outlast node list; outlast explain OL-4011"
       - alert: OutlastPartitionHalted
         expr: outlast_partitions_halted > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} have stopped for safety"
+          summary: "{{ $value }} partitions on {{ $labels.instance }} halted to protect their data"
           next: "outlast explain OL-4005"
       - alert: OutlastReplicasDiffer
         expr: outlast_partitions_disputed > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} replicas of {{ $labels.instance }} differ from another, and nobody knows which is right"
+          summary: "{{ $value }} replicas on {{ $labels.instance }} have a state mismatch that no majority can resolve"
           next: "outlast explain OL-4013"
       - alert: OutlastCatalogOlder
         expr: outlast_catalog_older > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The catalog has lost what {{ $labels.instance }} has heard of it, and is not followed there"
+          summary: "{{ $labels.instance }} detected a catalog rollback and is ignoring the catalog"
           next: "outlast explain OL-5029"
       - alert: OutlastRowsRotted
         expr: outlast_tables_rotted > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} table files of {{ $labels.instance }} have damaged rows, and are not replaced"
+          summary: "{{ $value }} table files on {{ $labels.instance }} have corrupt rows and have not been replaced"
           next: "outlast explain OL-S014"
       - alert: OutlastLogPoisoned
         expr: outlast_log_poisoned > 0
         labels: { severity: critical }
         annotations:
-          summary: "A disk did not keep what {{ $labels.instance }} wrote; the node takes nothing any more"
-          next: "Look at the disk, then start the node again"
+          summary: "A WAL sync failed on {{ $labels.instance }}; the node accepts no more writes"
+          next: "Check the disk, then restart the node; outlast explain OL-S001"
       - alert: OutlastStalled
         expr: outlast_stalled > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} stands still; most likely its disk does not answer"
+          summary: "{{ $labels.instance }} is stalled, probably by a hung disk"
           next: "outlast explain OL-S016"
       - alert: OutlastDiskSlow
         expr: outlast_disk_slow > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.instance }} takes half a second or more for each sync"
+          summary: "The disk of {{ $labels.instance }} is slow: WAL syncs or checkpoints are lagging"
           next: "outlast explain OL-S008"
       - alert: OutlastLinksSlow
         expr: outlast_links_slow > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Most nodes take half a second or more to answer {{ $labels.instance }}"
+          summary: "Round trips from {{ $labels.instance }} to most seed nodes take half a second or more"
           next: "outlast explain OL-5004"
       - alert: OutlastDiskFull
         expr: outlast_disk_full > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} refuses new work for want of disk space"
-          next: "Make room; it goes on by itself"
+          summary: "{{ $labels.instance }} is rejecting new work because its disk is full"
+          next: "Free disk space; outlast explain OL-S004"
       - alert: OutlastCertificateEnds
         expr: outlast_certificate_ends_timestamp_seconds - time() < 30 * 86400
         labels: { severity: warning }
         annotations:
-          summary: "A certificate of {{ $labels.instance }} ({{ $labels.certificate }}) ends in {{ $value | humanizeDuration }}"
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           next: "outlast status; outlast explain OL-1025"
   - name: outlast-work
     rules:
@@ -132,56 +132,56 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} work items ({{ $labels.kind }}) of task hub {{ $labels.hub }} wait for a worker that takes their name and version"
-          next: "outlast status names them"
+          summary: "{{ $value }} work items ({{ $labels.kind }}) in task hub {{ $labels.hub }} have no worker for their name and version"
+          next: "outlast status; outlast explain OL-3005"
       - alert: OutlastInstancesStuck
         expr: max by (hub) (outlast_instances_stuck) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} instances of task hub {{ $labels.hub }} are stuck: no worker can take their next turn"
+          summary: "{{ $value }} instances in task hub {{ $labels.hub }} are stuck: their next turn cannot be delivered to any worker"
           next: "outlast instance list --status stuck --hub {{ $labels.hub }}; outlast explain OL-3009"
       - alert: OutlastEntitiesStuck
         expr: max by (hub) (outlast_entities_stuck) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} entities of task hub {{ $labels.hub }} are stuck: no worker can run them, and calls of them fail"
+          summary: "{{ $value }} entities in task hub {{ $labels.hub }} are stuck: no worker can run them, and calls to them fail"
           next: "outlast entity list --stuck --hub {{ $labels.hub }}; outlast explain OL-3016"
       - alert: OutlastLocksTroubled
         expr: max by (hub, trouble) (outlast_entity_locks_troubled) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} locks of task hub {{ $labels.hub }} would never be given back ({{ $labels.trouble }}): whatever wants their entities waits"
+          summary: "{{ $value }} entity locks in task hub {{ $labels.hub }} cannot be released ({{ $labels.trouble }}) and are blocking their entities"
           next: "outlast entity list --locked --hub {{ $labels.hub }}; outlast explain OL-3014 (orphaned), OL-3015 (deadlock)"
       - alert: OutlastWriteUndecided
         expr: outlast_writes_undecided > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} queued writes on {{ $labels.instance }} may have been carried out: somebody has to decide, and later ones for the same instances wait"
+          summary: "{{ $value }} queued writes on {{ $labels.instance }} have an unknown outcome and block their instances' later writes until resent or dropped"
           next: "outlast node queued list; outlast explain OL-4032"
       - alert: OutlastWritesQueuedLong
         expr: outlast_writes_queued > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} writes wait on the disk of {{ $labels.instance }}, some maybe for ten minutes: a partition is not led"
+          summary: "The write queue on {{ $labels.instance }} has not emptied for ten minutes ({{ $value }} writes): a partition has no leader"
           next: "outlast node queued list; outlast status"
       - alert: OutlastWebhookFails
         expr: sum by (hub) (rate(outlast_lifecycle_posts_failed_total[5m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "A receiver of the events of task hub {{ $labels.hub }} does not take them"
+          summary: "Webhook deliveries for task hub {{ $labels.hub }} are failing"
           next: "outlast events subscriptions --hub {{ $labels.hub }}"
       - alert: OutlastEventsMissed
         expr: sum by (hub) (increase(outlast_lifecycle_events_total{result="missed"}[10m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "A receiver is so far behind that it has missed events of task hub {{ $labels.hub }}"
+          summary: "A webhook receiver fell behind and missed events from task hub {{ $labels.hub }}"
           next: "outlast events subscriptions --hub {{ $labels.hub }}; outlast explain OL-3025"
       - alert: OutlastWebhookRefuses
         expr: sum by (hub) (increase(outlast_lifecycle_events_total{result="refused"}[10m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "A receiver refused events of task hub {{ $labels.hub }}; they are kept"
-          next: "outlast events dead SUBSCRIPTION --hub {{ $labels.hub }}"
+          summary: "A webhook receiver rejected events from task hub {{ $labels.hub }}; they are now dead letters"
+          next: "outlast events dead-letters SUBSCRIPTION --hub {{ $labels.hub }}"

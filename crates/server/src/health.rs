@@ -1,7 +1,6 @@
-//! What is wrong with the node now: derived from its settings and gauges, kept nowhere.
+//! Derives the node's current health conditions from its settings and gauges.
 //!
-//! `outlast status` shows it. Not here: whether the node is ready (the node itself says), and
-//! events that have passed (`log`).
+//! `outlast status` shows them. Readiness is reported separately, by the node.
 
 use std::time::Duration;
 
@@ -10,71 +9,68 @@ use crate::observe::codes::{self, Code};
 use crate::observe::metrics::{Certificate, Metrics};
 use crate::observe::rfc3339;
 
-/// Something that holds now and that an operator should know.
+/// An ongoing condition that needs an operator's attention.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Condition {
-    /// Its entry in the register of codes.
+    /// The error code.
     pub code: &'static Code,
-    /// What it is about.
+    /// Names the affected resource.
     pub detail: String,
 }
 
-/// Everything that holds now, the worst first.
+/// All current conditions, most severe first.
 pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Condition> {
     let mut found = Vec::new();
     let mut add = |code, detail: String| found.push(Condition { code, detail });
     let directory = config.node.data_dir.display();
     if metrics.log.poisoned.get() != 0 {
-        add(&codes::LOG_POISONED, format!("the log in {directory} takes no more records"));
+        add(&codes::LOG_POISONED, format!("the WAL in {directory} accepts no more writes"));
     }
     if metrics.log.stalled.get() != 0 {
-        add(&codes::STALLED, format!("the node stands still, most likely for the disk of {directory}"));
+        add(&codes::STALLED, format!("the node is stalled, probably by the disk of {directory}"));
     }
     let halted = metrics.partitions.halted.get();
     if halted > 0 {
-        add(&codes::PARTITION_HALTED, format!("{halted} partitions of this node have stopped"));
+        add(&codes::PARTITION_HALTED, format!("{halted} partitions on this node have halted"));
     }
     if metrics.partitions.catalog_older.get() != 0 {
-        add(
-            &codes::CATALOG_OLDER,
-            "the catalog has lost what this node has heard of it, and is not followed".to_owned(),
-        );
+        add(&codes::CATALOG_OLDER, "the catalog was rolled back, so this node is ignoring it".to_owned());
     }
     let disputed = metrics.partitions.disputed.get();
     if disputed > 0 {
         add(
             &codes::ROWS_DISPUTED,
-            format!("{disputed} replicas of this node differ from another; its log names them"),
+            format!("{disputed} replicas on this node have a state mismatch; see its log"),
         );
     }
     let full = metrics.partitions.witnesses_full.get();
     if full > 0 {
-        add(&codes::WITNESS_FULL, format!("{full} partitions wait for a replica that lags, or soon will"));
+        add(&codes::WITNESS_FULL, format!("the witness log of {full} partitions is full or nearly full"));
     }
     if metrics.log.disk_full.get() != 0 {
-        add(&codes::DISK_FULL, format!("the disk of {directory} has no room for new work"));
+        add(&codes::DISK_FULL, format!("the disk of {directory} is too full to accept new work"));
     }
     let rotted = metrics.log.rotted.get();
     if rotted > 0 {
-        add(&codes::ROWS_ROTTED, format!("{rotted} table files in {directory} have rot; the log names them"));
+        add(&codes::ROWS_ROTTED, format!("{rotted} table files in {directory} are corrupt; see the log"));
     }
     if let Some(open) = open_to_others(config) {
-        add(&codes::INSECURE, format!("others can reach {open} without encryption or proof"));
+        add(&codes::INSECURE, format!("listening on {open} without TLS or authentication"));
     }
     found
 }
 
-/// Certificates that have ended or soon will.
+/// Certificates that have expired or expire soon.
 pub fn ending(metrics: &Metrics, now: Duration) -> Vec<Condition> {
     let told = |(whose, at): (Certificate, Duration)| {
-        let how = if at <= now { "has ended" } else { "ends" };
+        let how = if at <= now { "has expired" } else { "expires" };
         let detail = format!("{} {how}: {}", whose.place(), rfc3339::since_1970(at));
         Condition { code: &codes::CERTIFICATE_ENDS, detail }
     };
     metrics.certificates.soon(now).into_iter().map(told).collect()
 }
 
-/// The addresses that others can reach without a proof, if there are any.
+/// Addresses exposed without authentication, if any.
 pub fn open_to_others(config: &Config) -> Option<String> {
     let listens = config.grpc.listen.iter().chain(&config.grpc.listen_if_free).chain(&config.http.listen);
     let open: Vec<String> =
@@ -96,7 +92,7 @@ mod tests {
         let told = |now| ending(&metrics, day(now)).into_iter().map(|it| it.detail).collect::<Vec<_>>();
         assert_eq!(told(938), Vec::<String>::new());
         let clients = "the certificate for clients and workers (tls.certificate)";
-        assert_eq!(told(939), [format!("{clients} ends: 1972-08-27T00:00:00.000Z")]);
+        assert_eq!(told(939), [format!("{clients} expires: 1972-08-27T00:00:00.000Z")]);
         assert_eq!(told(970).len(), 2);
         assert!(told(970)[1].starts_with(&format!("{clients} has ended")), "{:?}", told(970));
         let line = "outlast_certificate_ends_timestamp_seconds{certificate=\"clients\"} 83721600";

@@ -1,7 +1,6 @@
-//! A configuration file as a list of keys with their text and line.
+//! Parses a TOML configuration file into keys, values and line numbers.
 //!
-//! Values become the text that a variable would hold, so that one parser serves all sources.
-//! Not here: what the keys mean (`load`).
+//! Values are converted to environment variable syntax, so that one parser serves all sources.
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -14,13 +13,13 @@ use crate::observe::codes;
 pub(super) struct Line {
     /// `section.name`.
     pub key: String,
-    /// As it would stand in a variable, or what is there instead of a value.
+    /// The value in environment variable syntax, or the name of its unsupported TOML type.
     pub text: Result<String, &'static str>,
     /// Counted from 1.
     pub line: usize,
 }
 
-/// Reads a file's text.
+/// Parses `text`. `name` identifies the file in errors.
 pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Line>, Problem> {
     let table = DeTable::parse(text).map_err(|error| {
         let line = error.span().map_or(1, |span| line_of(text, span.start));
@@ -39,7 +38,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Line>, Problem> {
         for (key, value) in inner {
             let name = format!("{}.{}", section.get_ref(), key.get_ref());
             match value.get_ref() {
-                // Only subscriptions are nested; a name that is none is told as an unknown setting.
+                // Only subscriptions are nested. The loader reports other nested keys as unknown.
                 DeValue::Table(fields) => {
                     lines.extend(fields.iter().map(|(field, value)| {
                         line(text, format!("{name}.{}", field.get_ref()), field, value)

@@ -1,6 +1,6 @@
-//! `[hubs]`: what task hubs are like, and what is done with their ids.
+//! `[hubs]`: task hub defaults, id reuse and retention.
 //!
-//! Not here: what each field means, which the rows of `settings` say.
+//! The table in `settings` documents each field.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,12 +30,12 @@ pub struct Hubs {
     pub create_on_use: bool,
 }
 
-/// What becomes of a start under the id of a finished instance, where the start does not say.
+/// Default policy for starting an orchestration with the id of a finished instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IdReusePolicy {
-    /// It is refused.
+    /// Reject the start.
     Reject,
-    /// It replaces the finished one.
+    /// Replace the finished instance.
     ReplaceFinished,
 }
 
@@ -57,37 +57,37 @@ impl Hubs {
     }
 }
 
-/// For how long task hubs keep instances that have ended, by name or `*`; `None`: for ever.
+/// Retention of finished instances, by hub name or `*`. `None` means forever.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Retention(BTreeMap<String, Option<Duration>>);
 
 impl Retention {
-    /// That of one hub; `None`: it keeps everything.
+    /// The retention period of a hub, or `None` if it is unlimited.
     pub fn of(&self, hub: &str) -> Option<Duration> {
         self.0.get(hub).or_else(|| self.0.get("*")).copied().flatten()
     }
 
-    /// A name that none of these hubs has, and that is kept for longer than `hub`, which goes by `*`: with a slip in
-    /// the name, it may be the one that was meant.
+    /// If `hub` falls under `*`, finds a rule with longer retention that names no existing hub. That name may
+    /// be a misspelling of `hub`, which makes purging unsafe.
     pub fn slip(&self, hub: &str, is_hub: impl Fn(&str) -> bool) -> Option<&str> {
         let keep = self.of(hub).filter(|_| !self.0.contains_key(hub))?;
         let longer = self.0.iter().filter(|(_, named)| named.is_none_or(|named| named > keep));
         longer.map(|(name, _)| name.as_str()).find(|name| !is_hub(name))
     }
 
-    /// The hubs that are named, and `*`.
+    /// Hub names that have a rule, including `*`.
     pub fn names(&self) -> impl Iterator<Item = &String> {
         self.0.keys()
     }
 
-    /// Reads the setting, or says what is wrong with each of its texts.
+    /// Parses the setting and records a problem for each invalid rule.
     pub(super) fn build((value, origin): &(Value, Origin), problems: &mut Vec<Problem>) -> Self {
         let mut retention = Self::default();
         let Value::Texts(texts) = value else { return retention };
         for text in texts {
             if let Err(why) = retention.add(text) {
                 let detail = format!(
-                    "hubs.retention: {why}; allowed: `HUB=TIME` or `*=TIME`, from 1h on or `forever`"
+                    "hubs.retention: {why}; allowed: `HUB=TIME` or `*=TIME`, with at least 1h or `forever`"
                 );
                 problems.push(Problem { code: &codes::CONFIG_VALUE, place: origin.to_string(), detail });
             }

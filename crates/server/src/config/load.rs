@@ -1,7 +1,7 @@
-//! Who wins: flag, then environment, then file, then default; and where each value came from.
+//! Merges configuration sources by precedence: flag, environment, file, default.
 //!
-//! Everything wrong is collected and told at once. An unknown key is an error, because a misspelt
-//! setting that is silently ignored is found out at the worst time.
+//! All problems are reported together. An unknown key is an error, so that a misspelled setting cannot go
+//! unnoticed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +18,7 @@ use crate::observe::codes;
 /// Where a value came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// Nobody said anything.
+    /// No source set the value.
     Default,
     /// A file.
     File {
@@ -49,25 +49,25 @@ impl fmt::Display for Origin {
 pub struct Shown {
     /// `section.name`.
     pub key: &'static str,
-    /// The value in force.
+    /// The effective value.
     pub value: String,
     /// Where it came from.
     pub origin: Origin,
 }
 
-/// A configuration without problems.
+/// A validated configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Loaded {
-    /// For the node.
+    /// The typed settings.
     pub config: Config,
     /// All settings in the order of the reference page.
     pub shown: Vec<Shown>,
 }
 
-/// A value as a source has it, or what is there instead.
+/// An unparsed value, or the name of its unsupported TOML type.
 type Text = Result<String, &'static str>;
 
-/// Collects sources, then decides.
+/// Collects configuration sources and merges them.
 #[derive(Debug)]
 pub struct Loader {
     profile: Profile,
@@ -82,7 +82,7 @@ impl Loader {
         Self { profile, ranks: Default::default(), problems: Vec::new() }
     }
 
-    /// Adds a file's text; `name` is what errors call it.
+    /// Adds a file's text. `name` identifies the file in errors.
     #[must_use]
     pub fn file(mut self, name: &str, text: &str) -> Self {
         match file::parse(name, text) {
@@ -119,7 +119,7 @@ impl Loader {
         self
     }
 
-    /// Decides, or tells everything that is wrong.
+    /// Merges and validates the sources, returning every problem found.
     pub fn load(mut self) -> Result<Loaded, Problems> {
         let mut values: BTreeMap<&'static str, (Value, Origin)> = BTreeMap::new();
         for setting in SETTINGS {
@@ -127,6 +127,7 @@ impl Loader {
                 .expect("a test checks that each default is within its bounds");
             values.insert(setting.key, (value, Origin::Default));
         }
+        self.problems.extend(self.ranks.iter().flat_map(|source| alias_conflicts(source)));
         let mut subscriptions: BTreeMap<String, subscriptions::Fields> = BTreeMap::new();
         for (key, text, origin) in self.ranks.into_iter().flatten() {
             if let Some((name, field)) = subscriptions::split(&key) {
@@ -154,6 +155,24 @@ impl Loader {
     }
 }
 
+/// Finds settings to which one source gives different values under the key and under the alias.
+fn alias_conflicts(source: &[(String, Text, Origin)]) -> impl Iterator<Item = Problem> {
+    let parsed = move |name: &str| {
+        let (key, text, origin) = source.iter().rfind(|(key, ..)| key == name)?;
+        set(key, text.clone(), origin).ok().map(|(_, value)| (value, origin))
+    };
+    SETTINGS.iter().filter_map(move |setting| {
+        let (key, alias) = (setting.key, setting.alias()?);
+        let (value, origin) = parsed(key)?;
+        let (alias_value, alias_origin) = parsed(alias)?;
+        (value != alias_value).then(|| Problem {
+            code: &codes::CONFIG_CONTRADICTION,
+            place: alias_origin.to_string(),
+            detail: format!("{alias} is an alias of {key}, which {origin} sets to another value; remove one"),
+        })
+    })
+}
+
 fn set(
     key: &str,
     text: Result<String, &'static str>,
@@ -162,12 +181,12 @@ fn set(
     let setting = Setting::find(key).ok_or_else(|| unknown(key, origin))?;
     let parsed = match text {
         Ok(text) => Value::parse(setting.kind, &text),
-        Err(what) => Err(format!("{what} is no value for it")),
+        Err(what) => Err(format!("{what} is not a valid value")),
     };
     parsed.map(|value| (setting.key, value)).map_err(|detail| Problem {
         code: &codes::CONFIG_VALUE,
         place: origin.to_string(),
-        detail: format!("{}: {detail}; allowed: {}", setting.key, setting.kind),
+        detail: format!("{key}: {detail}; allowed: {}", setting.kind),
     })
 }
 
@@ -176,26 +195,26 @@ fn unknown(key: &str, origin: &Origin) -> Problem {
     Problem {
         code: &codes::CONFIG_UNKNOWN,
         place: origin.to_string(),
-        detail: format!("there is no setting `{key}`{near}"),
+        detail: format!("unknown setting `{key}`{near}"),
     }
 }
 
-/// The setting that a variable names but for its underscores: `HUBS_PARTITIONS`, or without a section
-/// `DATA_DIR`. A single word may be anybody's: `OUTLAST_TIMEOUT` is left to other programs.
+/// Finds the setting intended by a variable with a single underscore (`HUBS_PARTITIONS`) or no section
+/// (`DATA_DIR`). Single words such as `OUTLAST_TIMEOUT` are left to other programs.
 fn meant(rest: &str) -> Option<&'static Setting> {
     let rest = rest.to_lowercase();
-    let is_meant = |setting: &&Setting| {
-        let name = setting.key.split_once('.').map_or("", |(_, name)| name);
-        setting.key.replace('.', "_") == rest || (name == rest && name.contains('_'))
+    let is_meant = |key: &str| {
+        let name = key.split_once('.').map_or("", |(_, name)| name);
+        key.replace('.', "_") == rest || (name == rest && name.contains('_'))
     };
-    SETTINGS.iter().find(is_meant)
+    SETTINGS.iter().find(|setting| setting.names().any(is_meant))
 }
 
 fn misspelt(variable: &str, meant: &Setting) -> Problem {
     Problem {
         code: &codes::CONFIG_UNKNOWN,
         place: variable.to_owned(),
-        detail: format!("this sets nothing; did you mean `{}`?", meant.variable()),
+        detail: format!("unknown variable; did you mean `{}`?", meant.variable()),
     }
 }
 
@@ -229,6 +248,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::config::settings::variable_for;
 
     fn problems(loader: Loader) -> Vec<String> {
         loader.load().expect_err("it is wrong").0.iter().map(ToString::to_string).collect()
@@ -262,11 +282,54 @@ mod tests {
         assert_eq!(
             problems(Loader::new(Profile::Serve).file("o.toml", file)),
             [
-                "OL-1012: o.toml:2: there is no setting `http.listn`; did you mean `http.listen`?",
+                "OL-1012: o.toml:2: unknown setting `http.listn`; did you mean `http.listen`?",
                 "OL-1013: o.toml:5: hubs.partitions: `0` is too small; allowed: 1 to 1024",
-                "OL-1013: o.toml:6: hubs.create_on_use: a number with a decimal point is no value for it; \
+                "OL-1013: o.toml:6: hubs.create_on_use: a number with a decimal point is not a valid value; \
                  allowed: true or false",
             ]
+        );
+    }
+
+    #[test]
+    fn renamed_settings_accept_their_released_keys_and_variables() {
+        let tls = "tls.certificate = '/a.pem'\ntls.key = '/a.key'";
+        let loader = || Loader::new(Profile::Serve).file("tls.toml", tls);
+        let config = |loader: Loader| loader.load().expect("valid settings").config;
+        for (key, alias, value) in [
+            ("grpc.listen_tls", "grpc.listen_guarded", "127.0.0.1:7"),
+            ("http.listen_tls", "http.listen_guarded", "127.0.0.1:7"),
+            ("peers.failure_timeout", "peers.silence_max", "7s"),
+            ("lease.failover_timeout", "lease.silence_max", "7s"),
+            ("tls.client_ca", "tls.client_authority", "/ca.pem"),
+        ] {
+            let expected = config(loader().flag("test", key, value));
+            assert_ne!(expected, config(loader()), "{key} has no effect");
+            for name in [key, alias] {
+                assert_eq!(config(loader().file("o.toml", &format!("{name} = '{value}'"))), expected);
+                assert_eq!(config(loader().environment([(variable_for(name), value.to_owned())])), expected);
+            }
+        }
+    }
+
+    #[test]
+    fn an_alias_in_the_environment_overrides_the_key_in_the_file() {
+        let loader = Loader::new(Profile::Serve)
+            .file("o.toml", "peers.failure_timeout = '3s'")
+            .environment([("OUTLAST_PEERS__SILENCE_MAX".to_owned(), "7s".to_owned())]);
+        assert_eq!(loader.load().expect("valid settings").config.peers.silence_max, Duration::from_secs(7));
+    }
+
+    #[test]
+    fn a_key_and_its_alias_must_agree_within_one_source() {
+        let both = |value: &str| {
+            let file = format!("[peers]\nfailure_timeout = '3s'\nsilence_max = '{value}'");
+            Loader::new(Profile::Serve).file("o.toml", &file)
+        };
+        assert!(both("3000ms").load().is_ok());
+        assert_eq!(
+            problems(both("4s")),
+            ["OL-1014: o.toml:3: peers.silence_max is an alias of peers.failure_timeout, \
+              which o.toml:2 sets to another value; remove one"]
         );
     }
 
@@ -278,9 +341,7 @@ mod tests {
         ]);
         assert_eq!(
             problems(loader),
-            [
-                "OL-1012: OUTLAST_HTTP__LISTENN: there is no setting `http.listenn`; did you mean `http.listen`?"
-            ]
+            ["OL-1012: OUTLAST_HTTP__LISTENN: unknown setting `http.listenn`; did you mean `http.listen`?"]
         );
     }
 
@@ -292,8 +353,8 @@ mod tests {
         assert_eq!(
             problems(loader),
             [
-                "OL-1012: OUTLAST_HUBS_PARTITIONS: this sets nothing; did you mean `OUTLAST_HUBS__PARTITIONS`?",
-                "OL-1012: OUTLAST_DATA_DIR: this sets nothing; did you mean `OUTLAST_NODE__DATA_DIR`?",
+                "OL-1012: OUTLAST_HUBS_PARTITIONS: unknown variable; did you mean `OUTLAST_HUBS__PARTITIONS`?",
+                "OL-1012: OUTLAST_DATA_DIR: unknown variable; did you mean `OUTLAST_NODE__DATA_DIR`?",
             ]
         );
     }

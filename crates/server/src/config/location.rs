@@ -1,12 +1,12 @@
-//! Where a node says that it is.
+//! `[location]`: the node's place in the cluster topology.
 //!
-//! Not here: what is placed there (`engine::catalog::placement`).
+//! `engine::catalog::placement` uses it to spread replicas.
 
 use std::collections::BTreeMap;
 
 use engine::catalog;
 
-/// `[location]`: where a node is, as the cluster's catalog keeps it; empty where it is not known.
+/// The location that the node registers in the catalog. Unset fields are empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Location {
     /// `location.fault_domain`
@@ -20,23 +20,23 @@ pub struct Location {
 }
 
 impl Location {
-    /// The first part that is not allowed: its setting, and what it should be.
+    /// The first invalid setting and the reason.
     pub(super) fn complaint(&self) -> Option<(&'static str, String)> {
         let name = "at most 64 letters, digits, '-', '_' and '.'";
         let is_name = |text: &str| text.is_empty() || catalog::is_node_name(text);
         if !catalog::is_domain_path(&self.fault_domain) {
             let text = &self.fault_domain;
-            return Some(("location.fault_domain", format!("{text:?} is no path like /region/zone/rack")));
+            return Some(("location.fault_domain", format!("{text:?} is not a path like /region/zone/rack")));
         }
         if !catalog::are_labels(&self.labels) {
             let labels: Vec<_> = self.labels.iter().map(|(name, text)| format!("{name}={text}")).collect();
             let told = format!(
-                "{labels:?} are not up to 64 of NAME=TEXT, with names of {name} and texts of 256 bytes"
+                "{labels:?} must be at most 64 NAME=TEXT labels, with names of {name} and values of at most 256 bytes"
             );
             return Some(("location.labels", told));
         }
         let flat = [("location.upgrade_domain", &self.upgrade_domain), ("location.site", &self.site)];
         let (key, text) = flat.into_iter().find(|(_, text)| !is_name(text))?;
-        Some((key, format!("{text:?} is no name of {name}")))
+        Some((key, format!("{text:?} must have {name}")))
     }
 }

@@ -1,8 +1,7 @@
-//! Every setting of a node: one table, one file, one variable and one flag each.
+//! Node configuration from a file, environment variables and flags.
 //!
-//! `settings` is the table, `value` the kinds a value can have, `file` reads TOML, `load` decides
-//! who wins (flag, then environment, then file, then default) and keeps where each value came
-//! from, `reference` writes `docs/reference/configuration.md`. The typed result is [`Config`].
+//! `settings` declares the settings, `value` parses values, `file` parses TOML, `load` applies precedence,
+//! and `reference` generates `docs/reference/configuration.md`. The result is a [`Config`].
 //!
 //! Not here: reading files or the environment (the binary hands both over as text), and limits
 //! that all replicas must agree on (`engine::limits`).

@@ -1,6 +1,6 @@
-//! `[peers]`: where a node listens for the others, and how they reach each other.
+//! `[peers]`: listen, advertised and proxy addresses for traffic between nodes.
 //!
-//! Not here: the addresses that a node has heard of (`peers::identity::files`).
+//! Addresses learned from the cluster are stored by `peers::identity::files`.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use engine::catalog::is_address;
 use engine::id::NodeId;
 
-/// Where nodes listen for each other unless told otherwise.
+/// Default peer port.
 const PEERS_PORT: u16 = 4003;
 
 /// `[peers]`
@@ -23,7 +23,7 @@ pub struct Peers {
     pub(super) moved: Vec<String>,
     /// `peers.proxy`
     pub proxy: Option<String>,
-    /// `peers.silence_max`
+    /// `peers.failure_timeout`
     pub silence_max: Duration,
 }
 
@@ -38,12 +38,12 @@ pub fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
-/// A host that is a number, in brackets or not.
+/// Parses an IP address, with or without brackets.
 fn number_of(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
 
-/// Whether `HOST:PORT` is one to listen at everywhere, and none to be reached at.
+/// Whether `HOST:PORT` is a wildcard address, which can be bound but not advertised.
 pub(crate) fn is_unspecified(address: &str) -> bool {
     number_of(host_of(address)).is_some_and(|number| number.is_unspecified())
 }
@@ -64,35 +64,36 @@ impl Peers {
         self.moved.iter().filter_map(|text| node_at(text)).collect()
     }
 
-    /// The settings that are wrong, and why.
+    /// Invalid settings and the reasons.
     pub(super) fn complaints(&self) -> impl Iterator<Item = (&'static str, String)> {
         let single = [("peers.advertise", &self.advertise), ("peers.proxy", &self.proxy)];
         let single = single.into_iter().filter_map(|(key, address)| {
             let wrong = address.as_ref().filter(|address| !is_address(address))?;
-            Some((key, format!("{wrong:?} is no address HOST:PORT")))
+            Some((key, format!("{wrong:?} is not a HOST:PORT address")))
         });
         let moved = self.moved.iter().filter(|text| node_at(text).is_none());
         let nowhere = self.advertise.as_deref().filter(|address| is_unspecified(address));
-        let nowhere = nowhere
-            .map(|address| ("peers.advertise", format!("no other machine reaches a node at {address}")));
+        let nowhere = nowhere.map(|address| {
+            ("peers.advertise", format!("{address} is a wildcard; use an address that peers can reach"))
+        });
         single.chain(nowhere).chain(
             moved.map(|wrong| ("peers.moved", format!("{wrong:?} is not ID=HOST:PORT, with a number as ID"))),
         )
     }
 
-    /// Where a node of a cluster listens for others; `own`: the address it has there, `HOST:PORT`.
+    /// Peer listen addresses for a cluster member that advertises `own` (`HOST:PORT`).
     pub fn listen_as(&self, own: &str) -> Vec<SocketAddr> {
         if !self.listen.is_empty() {
             return self.listen.clone();
         }
         let (host, port) = own.rsplit_once(':').unwrap_or((own, ""));
-        // A name may lead to any address of this machine, or to one that is translated on the way.
+        // A name may resolve to any local interface, or to a NAT address.
         let from = if host.eq_ignore_ascii_case("localhost") { [127, 0, 0, 1] } else { [0, 0, 0, 0] };
         let by_name = SocketAddr::from((from, port.parse().unwrap_or(PEERS_PORT)));
         vec![own.parse().unwrap_or(by_name)]
     }
 
-    /// Where others reach a node: `wanted`, else as the settings say.
+    /// The address to advertise: `wanted` if given, otherwise derived from the settings.
     pub fn address(&self, wanted: Option<&str>) -> String {
         let here = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let listen = match self.listen.first() {

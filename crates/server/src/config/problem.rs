@@ -1,4 +1,4 @@
-//! What is wrong with a configuration: all of it at once, each with its place and its code.
+//! Configuration errors, each with its source and error code.
 //!
 //! Not here: printing. The binary shows [`Problems`] and exits with the usage code; nothing has
 //! been opened or created by then.
@@ -7,10 +7,10 @@ use std::fmt;
 
 use crate::observe::codes::Code;
 
-/// One thing wrong.
+/// One configuration error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// Its entry in the register of codes.
+    /// The error code.
     pub code: &'static Code,
     /// Which file and line, variable or flag.
     pub place: String,

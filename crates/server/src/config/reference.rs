@@ -2,19 +2,22 @@
 //!
 //! A test compares the page in the repository with this; `UPDATE_DOCS=1` lets the test rewrite it.
 
-use super::settings::{SETTINGS, Setting};
+use super::settings::{SETTINGS, Setting, variable_for};
 
 const HEAD: &str = "# Settings
 
-<!-- Written from `crates/server/src/config/settings.rs`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-server fresh` writes it again. -->
+<!-- Generated from `crates/server/src/config/settings.rs`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-server fresh` regenerates it. -->
 
-One TOML file (`outlast serve --config FILE`), one environment variable for each setting, flags for the most used ones.
-A flag wins over a variable, a variable over the file, the file over the default. `outlast config show --origin` says where each value came from.
-An unknown setting or a value outside its range is an error that names file, line and range; nothing is started then.
-A size is written with its unit (`64MiB`), a length of time too (`500ms`, `5s`, `7d`). In a variable, several values are separated by commas.
+Configure a node with a TOML file (`outlast serve --config FILE`), environment variables or, for common settings, flags.
+Flags override variables, which override the file. `outlast config show --origin` shows the source of each value.
+An unknown setting or an invalid value prevents startup, with an error that gives the file, line and allowed range.
+Sizes (`64MiB`) and durations (`500ms`, `5s`, `7d`) need a unit. In a variable, separate list items with commas.
+
+Some settings also accept an alias, which is the only name that older releases know. Keep the alias in any configuration that an older binary reads.
+One source cannot give the two names different values. `outlast config show -o json` lists both, and marks the alias with `alias_of`.
 ";
 
-/// The page as it belongs to the repository.
+/// Renders the page as Markdown.
 pub fn reference_page() -> String {
     let mut page = HEAD.to_owned();
     let mut section = "";
@@ -33,8 +36,10 @@ fn entry(setting: &Setting) -> String {
     let shown = |text: &str| if text.is_empty() { "none".to_owned() } else { format!("`{text}`") };
     let dev =
         setting.default_dev.map_or_else(String::new, |dev| format!(" ({} in `dev` and `demo`)", shown(dev)));
+    let alias =
+        setting.alias().map_or_else(String::new, |key| format!(" · alias `{key}`, `{}`", variable_for(key)));
     format!(
-        "\n### `{}`\n\n{}\n\nDefault {}{dev} · {} · `{}` · since {}\n",
+        "\n### `{}`\n\n{}\n\nDefault {}{dev} · {} · `{}` · since {}{alias}\n",
         setting.key,
         setting.doc,
         shown(setting.default),

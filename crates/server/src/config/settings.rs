@@ -1,8 +1,8 @@
 //! The table of settings. A new one is a row here and a field in `typed`; the environment
 //! variable, the bounds check, `outlast config show` and the reference page follow from the row.
 //!
-//! The doc line of a row is its documentation: say what it does and when one would change it.
-//! Rows are grouped by section and never renamed after a release.
+//! A description says what the setting does and when to change it. Rows are grouped by section. A setting
+//! that is renamed after a release keeps its old key in `ALIASES`.
 
 use super::value::Kind;
 
@@ -12,6 +12,15 @@ const GIB: u64 = 1 << 30;
 const SECOND: u64 = 1_000;
 const MINUTE: u64 = 60 * SECOND;
 const HOUR: u64 = 60 * MINUTE;
+
+/// Renamed settings, as (current key, earlier key).
+const ALIASES: &[(&str, &str)] = &[
+    ("grpc.listen_tls", "grpc.listen_guarded"),
+    ("http.listen_tls", "http.listen_guarded"),
+    ("peers.failure_timeout", "peers.silence_max"),
+    ("lease.failover_timeout", "lease.silence_max"),
+    ("tls.client_ca", "tls.client_authority"),
+];
 
 /// Which defaults apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +40,7 @@ pub struct Setting {
     pub kind: Kind,
     /// The default, written as in the environment variable.
     pub default: &'static str,
-    /// The default of `dev` and `demo` where it is another.
+    /// The default for `dev` and `demo`, if it differs.
     pub default_dev: Option<&'static str>,
     /// What it does, for the reference page.
     pub doc: &'static str,
@@ -42,7 +51,17 @@ pub struct Setting {
 impl Setting {
     /// The environment variable that sets it.
     pub fn variable(&self) -> String {
-        format!("OUTLAST_{}", self.key.replace('.', "__").to_uppercase())
+        variable_for(self.key)
+    }
+
+    /// The key that earlier releases used, which every source still accepts.
+    pub fn alias(&self) -> Option<&'static str> {
+        ALIASES.iter().find(|(key, _)| *key == self.key).map(|(_, alias)| *alias)
+    }
+
+    /// The key, followed by the alias if there is one.
+    pub(super) fn names(&self) -> impl Iterator<Item = &'static str> {
+        std::iter::once(self.key).chain(self.alias())
     }
 
     /// The default under a profile.
@@ -53,10 +72,15 @@ impl Setting {
         }
     }
 
-    /// The row of a key.
+    /// Looks up a setting by its key or alias.
     pub fn find(key: &str) -> Option<&'static Setting> {
-        SETTINGS.iter().find(|setting| setting.key == key)
+        SETTINGS.iter().find(|setting| setting.names().any(|name| name == key))
     }
+}
+
+/// The environment variable for a key or alias.
+pub(super) fn variable_for(key: &str) -> String {
+    format!("OUTLAST_{}", key.replace('.', "__").to_uppercase())
 }
 
 const fn setting(key: &'static str, kind: Kind, default: &'static str, doc: &'static str) -> Setting {
@@ -78,7 +102,7 @@ pub const SETTINGS: &[Setting] = &[
             "node.data_dir",
             Kind::Path,
             "/var/lib/outlast",
-            "Where the node keeps everything. One process at a time; put it on a disk whose fsync tells the truth.",
+            "Directory for all of the node's data. Only one process can use it at a time. The disk must honour fsync.",
         ),
         ".outlast",
     ),
@@ -86,65 +110,65 @@ pub const SETTINGS: &[Setting] = &[
         "node.drain_timeout",
         span(0, 10 * MINUTE),
         "10s",
-        "How long a stopping node lets requests in flight and turns handed to workers finish. What is not finished by then is offered again after the start; nothing acknowledged is lost.",
+        "How long shutdown waits for requests and orchestration turns in flight. Unfinished work is redelivered after the restart; no acknowledged data is lost.",
     ),
     setting(
         "node.witness",
         Kind::Flag,
         "false",
-        "Whether this node is a witness: it votes on what task hubs do and keeps their log, but no state, and runs nothing. With two sites that have everything and a witness at a third place, either site may be lost. It counts when the node joins, and for good.",
+        "Run this node as a witness: it votes in task hubs' Raft groups and stores their logs, but holds no state and dispatches no work. Two full sites and a witness at a third can survive the loss of either site. Fixed when the node joins.",
     ),
     setting(
         "node.catch_up_bytes_max",
         Kind::Bytes { min: MIB, max: 64 * GIB },
         "256MiB",
-        "How much of a partition's log its leader holds in memory while another replica is sent a copy of its rows. Where more is written in that time, the copy is too old when it arrives and is sent again: raise this if the log tells of one copy after another for the same replica.",
+        "Raft log that a partition leader retains in memory while it sends a snapshot to a replica. If more is written during the transfer, the replica needs another snapshot. Raise this if the log shows repeated snapshots for one replica.",
     ),
     setting(
         "node.witness_bytes_max",
         Kind::Bytes { min: MIB, max: 64 * GIB },
         "256MiB",
-        "How much of a partition's log a witness holds in memory for a site that lags or is down. At three quarters of it the witness says so (OL-4011), and the partition takes no new work until the site is back or replaced. At all of it the witness acknowledges no more commands.",
+        "Raft log that a witness retains in memory, per partition, for a site that is lagging or down. At 75% the witness reports OL-4011, and the partition accepts no new work until the site recovers or is replaced. At 100% the witness stops acknowledging commands.",
     ),
     setting(
         "grpc.listen",
         Kind::Addresses,
         "127.0.0.1:4001",
-        "Addresses for SDK workers and clients. The start fails if one of them is taken.",
+        "Listen addresses for SDK workers and clients. Startup fails if one is in use.",
     ),
     in_dev(
         setting(
             "grpc.listen_if_free",
             Kind::Addresses,
             "",
-            "Further gRPC addresses that are only a notice when they are taken. The emulator's port 8080 in `dev` and `demo`, so that its samples run unchanged.",
+            "Optional gRPC addresses, skipped with a warning if they are in use. `dev` and `demo` use the Durable Task Scheduler emulator's port, 8080, so that its samples run unchanged.",
         ),
         "127.0.0.1:8080",
     ),
     setting(
-        "grpc.listen_guarded",
+        "grpc.listen_tls",
         Kind::Addresses,
         "",
-        "Further gRPC addresses, which ask for TLS and a proof even at loopback: for a proxy or a tunnel on this machine. The start fails without `tls.certificate`, or if one of them is taken.",
+        "Additional gRPC addresses that require TLS and authentication even on loopback, for use behind a local proxy or tunnel. Startup fails without `tls.certificate`, or if one is in use.",
     ),
     setting(
         "grpc.message_bytes_max",
         Kind::Bytes { min: 17 * MIB, max: 32 * MIB },
         "17MiB",
-        "The largest message that is read from a client or worker. It must hold one turn's answer, which is at most 16 MiB.",
+        "Maximum size of a message from a client or worker. It must fit one turn's response, which can be up to 16 MiB.",
     ),
     setting(
         "grpc.keepalive",
         span(SECOND, 10 * MINUTE),
         "30s",
-        "How often a silent connection is asked whether it is still there. A worker that does not answer loses its work items to another one.",
+        "Interval between keepalive pings on an idle connection. If a worker does not respond, its work items are reassigned.",
     ),
     in_dev(
         setting(
             "grpc.reflection",
             Kind::Flag,
             "false",
-            "Whether the gRPC reflection service answers. Useful with tools such as grpcurl.",
+            "Enable gRPC server reflection, for tools such as grpcurl.",
         ),
         "true",
     ),
@@ -152,152 +176,152 @@ pub const SETTINGS: &[Setting] = &[
         "http.listen",
         Kind::Addresses,
         "127.0.0.1:4002",
-        "Addresses for the HTTP API, metrics and health. The start fails if one of them is taken.",
+        "Listen addresses for the HTTP API, metrics and health checks. Startup fails if one is in use.",
     ),
     setting(
-        "http.listen_guarded",
+        "http.listen_tls",
         Kind::Addresses,
         "",
-        "Further HTTP addresses, which ask for TLS and a proof even at loopback: for a proxy or a tunnel on this machine. The start fails without `tls.certificate`, or if one of them is taken.",
+        "Additional HTTP addresses that require TLS and authentication even on loopback, for use behind a local proxy or tunnel. Startup fails without `tls.certificate`, or if one is in use.",
     ),
     setting(
         "http.body_bytes_max",
         Kind::Bytes { min: 64 * KIB, max: 32 * MIB },
         "16MiB",
-        "The largest request body that is read. A value in it is at most 10 MiB.",
+        "Maximum size of a request body. Each payload in it is limited to 10 MiB.",
     ),
     setting(
         "http.hosts_allowed",
         Kind::Texts,
         "",
-        "Host names, besides `localhost` and loopback addresses, that a request may be addressed to. It keeps web pages in a browser on this machine from talking to the node.",
+        "Names accepted in the `Host` header, in addition to `localhost` and loopback addresses. The check prevents DNS rebinding attacks from web pages opened on this machine.",
     ),
     setting(
         "http.wait_max",
         span(SECOND, 10 * MINUTE),
         "60s",
-        "The longest time one request may wait for an instance to finish. Clients repeat the request.",
+        "Maximum time that one request waits for an instance to finish. Clients repeat the request to wait longer.",
     ),
     setting(
         "location.fault_domain",
         Kind::Text,
         "none",
-        "What fails together with this node, from the outside in, such as `/region/zone/rack`: up to eight names, each with `/` before it. Replicas of a partition are spread over these at each level. `none`: nobody knows, and all nodes that do not know count as one domain.",
+        "The node's fault domain, as a path of up to eight levels from largest to smallest, such as `/region/zone/rack`. A partition's replicas are spread at every level. All nodes with `none` count as one domain.",
     ),
     setting(
         "location.upgrade_domain",
         Kind::Text,
         "none",
-        "What is upgraded together with this node. Replicas are spread over these where fault domains leave a choice. `none`: it is upgraded alone.",
+        "The group of nodes that are upgraded together with this one. Replicas are spread across upgrade domains where fault domains allow. With `none`, the node is its own upgrade domain.",
     ),
     setting(
         "location.site",
         Kind::Text,
         "none",
-        "The place this node is in. No site gets a majority of a partition's replicas where the nodes allow it. `none`: it does not count for any.",
+        "The site that this node belongs to. Where possible, no site gets a quorum of a partition's replicas. With `none`, placement counts the node towards no site.",
     ),
     setting(
         "location.labels",
         Kind::Texts,
         "",
-        "What else you want to know of this node, each as `NAME=TEXT`, such as `disk=nvme`. `outlast node list -o wide` shows them; nothing is decided by them.",
+        "Informational labels as `NAME=TEXT`, such as `disk=nvme`. `outlast node list -o wide` shows them; they do not affect placement.",
     ),
     setting(
         "peers.listen",
         Kind::Addresses,
         "",
-        "Addresses for other nodes of the cluster. Always encrypted, and only nodes of the same cluster are heard. Empty: a node that belongs to a cluster listens at the address it was given there, if that is a number, and for a name on all IPv4 addresses of this machine, at its port; other nodes none.",
+        "Listen addresses for other nodes of the cluster, always with mutual TLS. If empty, a cluster member listens on its advertised IP address and port, or on that port of all IPv4 interfaces if it advertises a host name. A standalone node then opens no peer port.",
     ),
     setting(
         "peers.advertise",
         Kind::Text,
         "auto",
-        "`HOST:PORT` at which other nodes reach this one. `auto`: the one that it had last, at first that with which it joined. Set it when a node has moved, and to take back a wrong one.",
+        "`HOST:PORT` at which other nodes reach this one. `auto` keeps the previous address, initially the one used to join. Set it after moving a node, or to correct a wrong address.",
     ),
     setting(
         "peers.moved",
         Kind::Texts,
         "",
-        "Where other nodes are now, each as `ID=HOST:PORT` with its id from `outlast node list`. Needed only when all have moved at once, so that none finds another. It counts from a start until the catalog is heard.",
+        "New addresses of other nodes as `ID=HOST:PORT`, with ids from `outlast node list`. Needed only when all nodes have moved at once and cannot find each other. Applies from startup until the node reaches the catalog.",
     ),
     setting(
         "peers.proxy",
         Kind::Text,
         "none",
-        "`HOST:PORT` of an HTTP proxy (`CONNECT`) through which this node reaches the others, also to join. What nodes say stays encrypted from end to end. `none`: they are reached straight.",
+        "`HOST:PORT` of an HTTP `CONNECT` proxy for outgoing peer connections, including joins. Traffic stays encrypted end to end. `none` connects directly.",
     ),
     setting(
-        "peers.silence_max",
+        "peers.failure_timeout",
         span(200, MINUTE),
         "2s",
-        "After how long without a word another node is given up, and the session with it made anew. Shorter notices a dead machine sooner; longer bears a network that stalls.",
+        "How long a peer may send nothing before this node closes the connection and reconnects. A shorter timeout detects failures sooner; a longer one tolerates network stalls.",
     ),
     setting(
-        "lease.silence_max",
+        "lease.failover_timeout",
         span(SECOND, 10 * MINUTE),
         "10s",
-        "How long no node of the site that owns a task hub may be heard before another site takes the hub over. A site that is heard keeps its hubs for as long as it likes, and one that stops on purpose gives them away at once. The same on all nodes.",
+        "How long all nodes at a task hub's owner site must be unresponsive before the hub fails over. It does not limit how long a healthy site owns a hub, and a site that shuts down cleanly hands over immediately. Use the same value on all nodes.",
     ),
     setting(
         "serving.lease",
         span(SECOND, 10 * MINUTE),
         "30s",
-        "How long a node goes on to serve while it hears no majority of the seeds, the nodes that hold the catalog. Then it leads no partition until it hears them again. Longer bears a longer loss of the seeds; shorter makes it known sooner that a node which nobody hears does nothing any more. What the seeds' own settings say counts.",
+        "Duration of the node lease: how long a node keeps serving without reaching a quorum of seed nodes, which host the catalog. After that, it leads no partitions until the lease is renewed. A longer lease tolerates longer seed node outages; a shorter one fences an isolated node sooner. The value on the seed nodes applies.",
     ),
     setting(
         "serving.renew",
         span(100, MINUTE),
         "2s",
-        "How often a node asks the seeds whether it may go on to serve. At least three times within `serving.lease`.",
+        "Interval between node lease renewals. At least three renewals must fit in `serving.lease`.",
     ),
     setting(
         "serving.margin",
         span(1, MINUTE),
         "500ms",
-        "By how much less this node's clock may advance within `serving.lease` than those of the seeds. At least a thousandth of it.",
+        "Allowance for this node's clock running slower than the seed nodes' clocks over one `serving.lease`. Must be at least 0.1% of the lease.",
     ),
     setting(
         "placement.replace_after",
         span(SECOND, 30 * 24 * HOUR),
         "10m",
-        "How long no node may hear another one before its replicas are made anew on others. Nothing is replaced while half of all nodes or more are silent. Longer, where machines are away for longer and come back; the same on all nodes.",
+        "How long a node must be unresponsive before its replicas are rebuilt on other nodes. No replicas are replaced while at least half of all nodes are unresponsive. Raise it if machines routinely return after longer outages. Use the same value on all nodes.",
     ),
     setting(
         "placement.discard_forked",
         Kind::Flag,
         "false",
-        "Whether a replica that is replaced, moved or rebuilt is removed from this node although it has acknowledged steps that the others have lost (OL-4013). For one start, after the data directory was copied.",
+        "Allow this node to delete a replaced, moved or rebuilt replica even if it holds acknowledged writes that the other replicas lost (OL-4013). Copy the data directory first, and set this for one start only.",
     ),
     setting(
         "hubs.partitions",
         Kind::Count { min: 1, max: 1_024 },
         "8",
-        "Partitions of a task hub created from now on. Fixed for the hub's life: more let a hub spread over more cores and nodes.",
+        "Number of partitions for new task hubs, fixed when a hub is created. More partitions let a hub use more cores and nodes.",
     ),
     setting(
         "hubs.mode",
         Kind::Choice(&["conservative", "speculative"]),
         "conservative",
-        "When activities of a task hub created from now on may run. `speculative`: before the turn that asked for them is durable, which saves a commit a step; after a failure an activity may have run that history does not know. Fixed for the hub's life.",
+        "When activities of new task hubs may start, fixed when a hub is created. `conservative` waits until the scheduling turn is committed. `speculative` does not, which saves one commit of latency per step, but after a failure an activity may have run without appearing in the history.",
     ),
     setting(
         "hubs.id_reuse_policy",
         Kind::Choice(&["reject", "replace_finished"]),
         "reject",
-        "What an entity's start, or a client's over gRPC, does where its id is that of a finished instance and it brings no policy of its own. `reject`: the client is refused, the entity's start dropped (OL-3018). `replace_finished`: the finished one is replaced, as with Microsoft's scheduler and Durable Functions. The same on all nodes.",
+        "Default policy when an entity or a gRPC client starts an orchestration with the id of a finished instance. `reject` returns an error to the client and drops the entity's start (OL-3018). `replace_finished` replaces the instance, as the Durable Task Scheduler and Durable Functions do. Use the same value on all nodes.",
     ),
     setting(
         "hubs.retention",
         Kind::Texts,
         "",
-        "For how long task hubs keep instances that have ended, each as `HUB=TIME`, such as `orders=30d`: in hours or days, from `1h` on, or `forever`. `*` is every hub that is not named. Older instances are purged, and gone for good; a hub of which nothing is said keeps everything. The same on all nodes.",
+        "How long task hubs retain finished instances, as `HUB=TIME`, such as `orders=30d`. Give hours or days (at least `1h`), or `forever`. `*` matches all hubs not listed. Older instances are purged permanently; a hub without a rule retains everything. Use the same value on all nodes.",
     ),
     in_dev(
         setting(
             "hubs.create_on_use",
             Kind::Flag,
             "false",
-            "Whether a task hub that does not exist is created when it is first named. Otherwise the answer is not found.",
+            "Create a task hub when a request first names it, instead of returning not found.",
         ),
         "true",
     ),
@@ -305,146 +329,146 @@ pub const SETTINGS: &[Setting] = &[
         "log.format",
         Kind::Choice(&["auto", "human", "json"]),
         "auto",
-        "How log lines look. `auto`: for people where standard error is a terminal, JSON lines otherwise.",
+        "Log format. `auto` selects `human` if standard error is a terminal, and JSON lines otherwise.",
     ),
     setting(
         "log.level",
         Kind::Text,
         "info",
-        "Which log lines are written: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as `info,server::dispatch=debug,ingress=debug`. Of warnings with one code, few are written after 512 in a minute; `left_out` counts the others.",
+        "Minimum log level (`error`, `warn`, `info`, `debug`, `trace`), or a filter such as `info,server::dispatch=debug,ingress=debug`. Warnings are sampled after 512 with the same code in a minute; the `left_out` field counts those suppressed.",
     ),
     setting(
         "log.color",
         Kind::Choice(&["auto", "always", "never"]),
         "auto",
-        "Whether log lines for people have colours. `auto`: where standard error is a terminal and `NO_COLOR` is not set.",
+        "Colour in the `human` log format. `auto` enables it if standard error is a terminal and `NO_COLOR` is not set.",
     ),
     setting(
         "runner.threads",
         Kind::Count { min: 0, max: 256 },
         "0",
-        "Threads that run partitions. 0: one for every two cores of the machine, at most 8.",
+        "Number of threads that run partitions. 0 uses one per two cores, up to 8.",
     ),
     setting(
         "storage.cache_bytes",
         Kind::Bytes { min: MIB, max: 64 * GIB },
         "16MiB",
-        "Memory for rows and pages of all partitions of the node together. What does not fit is read again when it is needed; instances that wait need none of it. More helps where many instances work at once.",
+        "Size of the row and page cache shared by all partitions on the node. Idle instances need no cache. Raise it if many instances are active at once.",
     ),
     setting(
         "storage.checkpoint_interval",
         span(SECOND, HOUR),
         "5s",
-        "How long until committed rows are made durable in the tables. A restart replays what came after the last checkpoint.",
+        "Interval between checkpoints, which persist committed rows to the table files. A restart replays the log since the last checkpoint.",
     ),
     setting(
         "storage.checkpoint_bytes",
         Kind::Bytes { min: MIB, max: 16 * GIB },
         "8MiB",
-        "Memory for changed rows of all partitions of the node together that are not in the tables yet: when it is used up, checkpoints come early. At 16 times as much busy partitions let commands wait for them, and at 48 times entries of other nodes. Their log entries are read again by a restart.",
+        "Size of modified rows, across all partitions on the node, that triggers an early checkpoint. At 16 times this size, busy partitions delay new commands; at 48 times, they also delay entries from other nodes. A restart replays the log entries for these rows.",
     ),
     setting(
         "storage.segment_bytes",
         Kind::Bytes { min: MIB, max: 4 * GIB },
         "64MiB",
-        "Size of one file of the node log. Files are allocated ahead and used again.",
+        "Size of each write-ahead log (WAL) segment. Segments are preallocated and reused.",
     ),
     setting(
         "storage.scrub_interval",
         span(0, 365 * 24 * HOUR),
         "24h",
-        "How long the node waits after it has read all its rows to find rot, until it does so again. It reads half a MiB a second, more where this is below 100s, and begins an hour after its start at the latest. 0s: never.",
+        "Pause between background scrubs, which read all rows to detect corruption. A scrub reads 0.5 MiB per second, or faster if the interval is below 100s. The first begins within an hour of startup. `0s` disables scrubbing.",
     ),
     setting(
         "storage.stall_after",
         span(SECOND, HOUR),
         "5s",
-        "After so long in one write, sync or other step the node has stalled (OL-S016), and lets others lead. Calls are held for 15 seconds, and the change of leaders takes up to four more than this.",
+        "How long one write, sync or other step may take before the node counts as stalled (OL-S016) and yields leadership. Changing leaders takes up to four more seconds; requests wait 15 seconds for a leader.",
     ),
     setting(
         "work.activity_timeout",
         span(0, 7 * 24 * HOUR),
         "0s",
-        "After so long without an answer an activity is handed out again, although its worker is still connected; `0s`: never. The first run is not stopped and keeps its slot, and the first answer counts. The same on all nodes.",
+        "Redeliver an activity after this long without a result, even if its worker is still connected. `0s` disables the timeout. The first attempt keeps running and occupies its slot, and the first result wins. Use the same value on all nodes.",
     ),
     setting(
         "work.item_bytes_max",
         Kind::Bytes { min: 4 * MIB, max: 256 * MIB },
         "4MiB",
-        "The largest work item that workers are sent: history and values together. The published SDKs accept 4 MiB in one message unless they are told otherwise; raise it together with that. A worker that is connected to another node than the leader's is sent at most 39 MiB. The same on all nodes: a leader with less fails the activities that are larger.",
+        "Maximum size of a work item, including history and payloads. Microsoft's SDKs accept 4 MiB by default, so raise their limit together with this one. A worker connected to a node other than the partition leader receives at most 39 MiB. Use the same value on all nodes: a leader with a lower limit fails larger activities.",
     ),
     setting(
         "work.redeliveries_max",
         Kind::Count { min: 1, max: 1_000 },
         "10",
-        "How often a work item is handed out, the first time included, to workers that go away with it. Beyond it an instance or an entity is held as stuck, an activity fails, with the reason. The same on all nodes.",
+        "Maximum deliveries of a work item, including the first, to workers that disconnect without completing it. After that, an instance or entity is marked stuck, and an activity fails with the reason. Use the same value on all nodes.",
     ),
     setting(
         "work.termination_wait",
         span(0, 10 * MINUTE),
         "5s",
-        "How long a terminated instance may wait for its worker to confirm before it ends without.",
+        "How long to wait for a worker to confirm a termination before ending the instance anyway.",
     ),
     setting(
         "events.hubs",
         Kind::Texts,
         "",
-        "Task hubs that keep lifecycle events for `GET /api/v1/hubs/{hub}/events` although nobody is subscribed; `*`: all. Hubs with a subscription (`[events.NAME]`) always do.",
+        "Task hubs that store lifecycle events for `GET /api/v1/hubs/{hub}/events` without a subscription; `*` matches all. Hubs with a subscription (`[events.NAME]`) always store them.",
     ),
     setting(
         "events.retired",
         Kind::Texts,
         "",
-        "Subscriptions that are over: what waits for them and their dead letters are forgotten. One that is only left out keeps both, for a node that knows it.",
+        "Subscriptions to delete, along with their backlog and dead letters. Merely removing a subscription's section retains both, because another node may still have it configured.",
     ),
     setting(
         "events.keep",
         Kind::Count { min: 100, max: 10_000_000 },
         "100000",
-        "Lifecycle events that a partition keeps. A receiver that is further behind misses the oldest ones. The same on all nodes.",
+        "Lifecycle events retained per partition. A receiver that falls further behind misses the oldest events. Use the same value on all nodes.",
     ),
     setting(
         "events.posts_max",
         Kind::Count { min: 1, max: 1_024 },
         "32",
-        "Posts of lifecycle events that a node has under way at once, for each subscription.",
+        "Maximum concurrent webhook requests per subscription on each node.",
     ),
     setting(
         "events.timeout",
         span(100, 2 * MINUTE),
         "15s",
-        "How long a receiver may take to answer a post before it is repeated.",
+        "How long to wait for a webhook response before retrying.",
     ),
     setting(
         "events.retry_for",
         span(SECOND, 14 * 24 * HOUR),
         "24h",
-        "How long an event is posted again and again, with growing pauses of at most a minute, before it is put aside as a letter and the next one is sent.",
+        "How long to retry an event, with backoff of up to a minute, before it becomes a dead letter and the next event is sent.",
     ),
     setting(
         "tls.certificate",
         Kind::Path,
         "none",
-        "File with the certificate that clients, workers and operators see, PEM, its own first. With it, addresses that other machines can reach are encrypted and ask everybody for a proof. Read again when it changes.",
+        "PEM file with the certificate chain presented to clients, workers and operators, leaf first. When set, non-loopback addresses require TLS and authentication. Reloaded when it changes.",
     ),
-    setting("tls.key", Kind::Path, "none", "File with the private key of `tls.certificate`, PEM."),
+    setting("tls.key", Kind::Path, "none", "PEM file with the private key for `tls.certificate`."),
     setting(
-        "tls.client_authority",
+        "tls.client_ca",
         Kind::Path,
         "none",
-        "File with the authorities, PEM, whose certificates are a proof of who calls. `none`: tokens are the only proof.",
+        "PEM file with the CA certificates that verify client certificates (mutual TLS). With `none`, callers can authenticate only with tokens.",
     ),
     setting(
         "security.trust_loopback",
         Kind::Flag,
         "true",
-        "Whether whoever can reach a loopback address may do everything, without encryption or proof; never at those of `grpc.listen_guarded` and `http.listen_guarded`. `false` where others have accounts on this machine; create a security-admin's credential first, or nobody gets in.",
+        "Grant full access on loopback addresses without TLS or authentication, except those in `grpc.listen_tls` and `http.listen_tls`. Set it to `false` on shared machines, but create a security-admin credential first to avoid locking yourself out.",
     ),
     setting(
         "security.insecure",
         Kind::Flag,
         "false",
-        "Accept addresses that other machines can reach without `tls.certificate`: nothing is encrypted and nobody is asked who they are. A warning is logged every minute for as long as such an address is open.",
+        "Allow non-loopback addresses without `tls.certificate`, and so without encryption or authentication. The node logs a warning every minute while such an address is open.",
     ),
 ];
 
@@ -467,8 +491,8 @@ mod tests {
 
     #[test]
     fn keys_are_unique_and_grouped_by_section() {
-        let keys: BTreeSet<_> = SETTINGS.iter().map(|setting| setting.key).collect();
-        assert_eq!(keys.len(), SETTINGS.len());
+        let keys: BTreeSet<_> = SETTINGS.iter().flat_map(Setting::names).collect();
+        assert_eq!(keys.len(), SETTINGS.len() + ALIASES.len());
         let mut sections: Vec<&str> =
             SETTINGS.iter().filter_map(|setting| setting.key.split('.').next()).collect();
         sections.dedup();

@@ -1,8 +1,6 @@
-//! Who is told of lifecycle events: `[events.NAME]` of the file, or variables
-//! `OUTLAST_EVENTS__NAME__SECRET` and the like.
+//! Webhook subscriptions: `[events.NAME]` sections and variables such as `OUTLAST_EVENTS__NAME__SECRET`.
 //!
-//! Not here: the settings of `[events]` itself (`settings`). Everything wrong is told at once, with
-//! its place.
+//! The settings of `[events]` itself are declared in `settings`.
 
 use std::collections::BTreeMap;
 
@@ -15,39 +13,39 @@ use crate::observe::codes;
 use crate::webhook::envelope::{self, Format};
 use crate::webhook::signature::Secret;
 
-/// Subscriptions of one file: each is a courier for every partition of its hub.
+/// Bounded because each subscription runs a sender for every partition of its hub.
 const SUBSCRIPTIONS_MAX: usize = 16;
 
 /// One receiver of a hub's lifecycle events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subscription {
-    /// Its name, under which its progress is kept.
+    /// Identifies the subscription's stored delivery progress.
     pub name: String,
     /// The task hub.
     pub hub: String,
     /// Where events are posted.
     pub url: Uri,
-    /// Signs them.
+    /// Key for webhook signatures.
     pub secret: Secret,
-    /// Events that are wanted; none named: all.
+    /// Event types to deliver. Empty means all.
     pub wanted: Vec<Lifecycle>,
-    /// How they look.
+    /// Envelope format.
     pub format: Format,
-    /// How many go into one post.
+    /// Maximum events per request.
     pub batch: usize,
 }
 
-/// What a source says: texts by field.
+/// Unparsed values by field name.
 pub(super) type Fields = BTreeMap<String, (Result<String, &'static str>, Origin)>;
 
 const FIELDS: [&str; 6] = ["hub", "url", "secret", "types", "format", "batch"];
 
-/// Whether a key belongs to a subscription, and to which field.
+/// Splits a subscription key into its name and field.
 pub(super) fn split(key: &str) -> Option<(&str, &str)> {
     key.strip_prefix("events.")?.split_once('.')
 }
 
-/// Builds the subscriptions, or says what is wrong with each.
+/// Builds the subscriptions and records a problem for each invalid field.
 pub(super) fn build(sources: BTreeMap<String, Fields>, problems: &mut Vec<Problem>) -> Vec<Subscription> {
     let mut subscriptions = Vec::new();
     for (count, (name, fields)) in sources.into_iter().enumerate() {
@@ -79,12 +77,12 @@ fn is_name(name: &str) -> bool {
 
 fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Option<Subscription> {
     for field in fields.keys().filter(|field| !FIELDS.contains(&field.as_str())) {
-        wrong(field, format!("there is no such setting; allowed: {}", FIELDS.join(", ")));
+        wrong(field, format!("unknown setting; allowed: {}", FIELDS.join(", ")));
     }
     let mut text = |field: &str| match fields.get(field) {
         Some((Ok(text), _)) => Some(text.clone()),
         Some((Err(what), _)) => {
-            wrong(field, format!("{what} is no value for it"));
+            wrong(field, format!("{what} is not a valid value"));
             None
         }
         None => None,
@@ -96,16 +94,13 @@ fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Opt
             wrong(field, detail.to_owned());
         }
     };
-    let url = url.as_deref().map_or(Err("is missing: where events are posted"), parse_url);
+    let url = url.as_deref().map_or(Err("the webhook URL is required"), parse_url);
     let secret = secret.as_deref().map_or(Err(SECRET), |text| Secret::parse(text).ok_or(SECRET));
     let wanted = types.as_deref().map_or(Ok(Vec::new()), parse_types);
     let format = format.as_deref().map_or(Ok(Format::CloudEvents), parse_format);
     let batch = batch.as_deref().map_or(Ok(1), parse_batch);
     let hub = hub.unwrap_or_else(|| "default".to_owned());
-    check(
-        "hub",
-        if engine::catalog::is_hub_name(&hub) { Ok(()) } else { Err("no task hub can have this name") },
-    );
+    check("hub", if engine::catalog::is_hub_name(&hub) { Ok(()) } else { Err("invalid task hub name") });
     check("url", url.as_ref().map(drop).map_err(|why| *why));
     check("secret", secret.as_ref().map(drop).map_err(|why| *why));
     check("types", wanted.as_ref().map(drop).map_err(|why| *why));
@@ -125,19 +120,19 @@ fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Opt
 const SECRET: &str =
     "must be `whsec_` and 24 to 64 bytes in base 64; make one with `openssl rand -base64 32`";
 
-/// Where something may be posted. Plain HTTP to this machine only: it would leave it readable and forgeable
-/// otherwise.
+/// Parses a receiver URL. Plain HTTP is allowed only on loopback, because it can be read and forged in
+/// transit.
 pub fn parse_url(text: &str) -> Result<Uri, &'static str> {
-    let url: Uri = text.parse().map_err(|_| "is no URL")?;
+    let url: Uri = text.parse().map_err(|_| "is not a valid URL")?;
     let authority = url.authority().map_or("", |authority| authority.as_str());
     if authority.contains('@') {
-        return Err("has a user or a password, which would not be sent");
+        return Err("must not contain a user name or password");
     }
     if url.port_u16().is_none()
         && Some(authority.trim_end_matches(':')) != url.host()
         && !authority.is_empty()
     {
-        return Err("has no port from 0 to 65535");
+        return Err("must have a port from 0 to 65535");
     }
     match url.scheme_str() {
         Some("https") => return Ok(url),
@@ -147,7 +142,7 @@ pub fn parse_url(text: &str) -> Result<Uri, &'static str> {
     if url.host().is_some_and(super::peers::is_loopback) {
         Ok(url)
     } else {
-        Err("plain http may go to this machine only, localhost or a loopback address: use https")
+        Err("plain http is allowed only for localhost or a loopback address; use https")
     }
 }
 
@@ -206,16 +201,13 @@ mod tests {
         let found = Loader::new(Profile::Serve).file("o.toml", file).load().expect_err("it is wrong").0;
         let found: Vec<String> = found.iter().map(ToString::to_string).collect();
         assert_eq!(found.len(), 4, "{found:?}");
-        assert!(
-            found[0].starts_with("OL-1013: o.toml:4: events.mail.secrte: there is no such setting"),
-            "{found:?}"
-        );
+        assert!(found[0].starts_with("OL-1013: o.toml:4: events.mail.secrte: unknown setting"), "{found:?}");
         assert!(found[1].contains("o.toml:2: events.mail.url: must begin with https://"), "{found:?}");
         assert!(found[2].contains("events.mail.secret: must be `whsec_`"), "{found:?}");
         assert!(found[3].contains("events.mail.types: allowed: started"), "{found:?}");
         let outside = "[events.mail]\nurl = \"http://10.0.0.1/\"\nsecret = \"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\"\n";
         let found = Loader::new(Profile::Serve).file("o.toml", outside).load().expect_err("it is wrong").0;
-        assert!(found[0].detail.contains("plain http may go to this machine only"), "{found:?}");
+        assert!(found[0].detail.contains("plain http is allowed only for localhost"), "{found:?}");
     }
 
     #[test]
@@ -231,7 +223,7 @@ mod tests {
         }
         let file = format!("[events.mail]\nhub = \"no hub!\"\nurl = \"https://a/\"\nsecret = \"{SECRET}\"\n");
         let found = Loader::new(Profile::Serve).file("o.toml", &file).load().expect_err("it is wrong").0;
-        assert!(found[0].to_string().contains("events.mail.hub: no task hub"), "{found:?}");
+        assert!(found[0].to_string().contains("events.mail.hub: invalid task hub"), "{found:?}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The settings as the node uses them, and the checks over more than one of them.
+//! Typed settings, and validation that spans several of them.
 //!
 //! Built from the table's values, so that a field here and its row in `settings` cannot disagree
 //! about bounds. Not here: defaults, parsing, precedence.
@@ -21,12 +21,12 @@ use super::value::Value;
 use crate::observe::codes;
 use crate::observe::log_settings::{Color, Format, Log};
 
-/// A question or its answer may get lost, and the next one too.
+/// Lets the node lease survive two lost renewals.
 const RENEWALS_MIN: u32 = 3;
-/// One clock may gain a thousandth on another; most gain less than a tenth of that.
+/// Assumed bound on clock drift: 1 in 1,000. Typical drift is under a tenth of that.
 const CLOCKS_DIFFER: u32 = 1_000;
 
-/// Everything a node is told. See the rows of `settings` for what each field means.
+/// A node's configuration. The table in `settings` documents each field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// `[node]`
@@ -37,7 +37,7 @@ pub struct Config {
     pub grpc: Grpc,
     /// `[http]`
     pub http: Http,
-    /// `grpc.listen_guarded` and `http.listen_guarded`
+    /// `grpc.listen_tls` and `http.listen_tls`
     pub guarded: Guarded,
     /// `[peers]`
     pub peers: Peers,
@@ -67,12 +67,12 @@ pub struct Config {
     pub insecure: bool,
 }
 
-/// What is asked of whoever can reach a loopback address.
+/// Authentication policy for loopback addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loopback {
-    /// Nothing: he may do everything.
+    /// Callers have full access without credentials.
     Trusted,
-    /// The same as of others.
+    /// Callers authenticate as on any other address.
     AsOthers,
 }
 
@@ -83,7 +83,7 @@ pub struct Tls {
     pub certificate: PathBuf,
     /// `tls.key`
     pub key: PathBuf,
-    /// `tls.client_authority`
+    /// `tls.client_ca`
     pub client_authority: Option<PathBuf>,
 }
 
@@ -130,14 +130,14 @@ pub struct Http {
     pub wait_max: Duration,
 }
 
-/// `[lease]`: when a task hub goes to another site.
+/// `[lease]`: app lease failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lease {
-    /// `lease.silence_max`
+    /// `lease.failover_timeout`
     pub silence_max: Duration,
 }
 
-/// `[serving]`: how long a node acts for its partitions without the seeds.
+/// `[serving]`: node lease timing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Serving {
     /// `serving.lease`
@@ -149,20 +149,17 @@ pub struct Serving {
 }
 
 impl Serving {
-    /// What does not fit together.
+    /// The first conflicting setting and the reason.
     fn complaint(&self) -> Option<(&'static str, &'static str)> {
         let renewed_late = self.renew * RENEWALS_MIN + self.margin > self.lease;
         let trusts_clocks = self.margin * CLOCKS_DIFFER < self.lease;
-        let late = (
-            "serving.renew",
-            "a lease has to be asked for three times before it is over, with serving.margin",
-        );
-        let trust = ("serving.margin", "no clock is so good: at least a thousandth of serving.lease");
+        let late = ("serving.renew", "three renewals plus serving.margin must fit in serving.lease");
+        let trust = ("serving.margin", "must be at least 0.1% of serving.lease to cover clock drift");
         renewed_late.then_some(late).or(trusts_clocks.then_some(trust))
     }
 }
 
-/// `[placement]`: where replicas are.
+/// `[placement]`: replica replacement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
     /// `placement.replace_after`
@@ -191,12 +188,12 @@ pub struct Events {
 }
 
 impl Events {
-    /// Whether a hub keeps its events although nobody may be subscribed to them.
+    /// Whether a hub stores lifecycle events even without a subscription.
     pub fn keeps(&self, hub: &str) -> bool {
         self.hubs.iter().any(|kept| kept == hub || kept == "*")
     }
 
-    /// The feed that a hub is to have, if any.
+    /// The event feed configured for a hub, if any.
     pub fn feed_of(&self, hub: &str) -> Option<ConfigureFeed> {
         let of_hub = self.subscriptions.iter().filter(|known| known.hub == hub);
         let subscriptions: Vec<String> = of_hub.map(|known| known.name.clone()).collect();
@@ -204,7 +201,7 @@ impl Events {
             .then_some(ConfigureFeed { keep: self.keep, subscriptions })
     }
 
-    /// Whether these settings say what is to become of a subscription of a hub. One of that name for another hub does not.
+    /// Whether the subscription is configured for this hub, or retired.
     pub fn names(&self, hub: &str, subscription: &str) -> bool {
         let of_hub = self.subscriptions.iter().filter(|known| known.hub == hub);
         of_hub.map(|known| &known.name).chain(&self.retired).any(|name| name == subscription)
@@ -214,7 +211,7 @@ impl Events {
 /// `[runner]`
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Runner {
-    /// `runner.threads`; 0: by the machine's cores.
+    /// `runner.threads`; 0 derives the count from the number of cores.
     pub threads: usize,
 }
 
@@ -286,9 +283,9 @@ impl Config {
                 advertise: Some(read.text("peers.advertise")).filter(|address| address != "auto"),
                 moved: read.texts("peers.moved"),
                 proxy: Some(read.place("peers.proxy")).filter(|proxy| !proxy.is_empty()),
-                silence_max: read.time("peers.silence_max"),
+                silence_max: read.time("peers.failure_timeout"),
             },
-            lease: Lease { silence_max: read.time("lease.silence_max") },
+            lease: Lease { silence_max: read.time("lease.failover_timeout") },
             serving: read_serving(&read),
             placement: read_placement(&read),
             hubs: Hubs::read(&read),
@@ -313,7 +310,7 @@ impl Config {
             tls: read.file("tls.certificate").map(|certificate| Tls {
                 certificate,
                 key: read.file("tls.key").unwrap_or_default(),
-                client_authority: read.file("tls.client_authority"),
+                client_authority: read.file("tls.client_ca"),
             }),
             loopback: match read.flag("security.trust_loopback") {
                 true => Loopback::Trusted,
@@ -323,12 +320,12 @@ impl Config {
         }
     }
 
-    /// Whether whoever connects to an address that is not of [`Guarded`] is asked for a proof, over TLS.
+    /// Whether a listen address outside [`Guarded`] requires TLS and authentication.
     pub fn asks_for_proof(&self, address: &SocketAddr) -> bool {
         self.tls.is_some() && !self.is_trusted(address)
     }
 
-    /// Whether whoever can reach an address may do everything, and should not be able to.
+    /// Whether an untrusted listen address grants access without authentication.
     pub fn is_exposed(&self, address: &SocketAddr) -> bool {
         self.tls.is_none() && !self.is_trusted(address)
     }
@@ -337,7 +334,7 @@ impl Config {
         self.loopback == Loopback::Trusted && address.ip().is_loopback()
     }
 
-    /// What is wrong although each value for itself is allowed.
+    /// Finds invalid combinations of settings.
     pub(super) fn check(&self, origin: impl Fn(&str) -> Origin) -> Vec<Problem> {
         let listens = [
             ("grpc.listen", &self.grpc.listen),
@@ -395,12 +392,12 @@ fn refused_bind(key: &str, address: SocketAddr) -> String {
     let instead = match address.ip().is_loopback() {
         true => "leave security.trust_loopback on",
         false => {
-            "use a loopback address, or set security.insecure = true if the network in front of this machine protects it"
+            "use a loopback address, or set security.insecure = true if the network admits only trusted callers"
         }
     };
     format!(
-        "refusing to listen on {address} ({key}): others could reach it, nothing is encrypted and nobody is \
-         asked who they are; nothing was started. set tls.certificate and tls.key, or {instead}"
+        "refusing to listen on {address} ({key}): it would be exposed without TLS or \
+         authentication; set tls.certificate and tls.key, or {instead}"
     )
 }
 
@@ -457,7 +454,7 @@ impl Read<'_> {
         }
     }
 
-    /// A text that may be nothing.
+    /// An optional string, empty if unset.
     fn place(&self, key: &'static str) -> String {
         Some(self.text(key)).filter(|text| text != "none").unwrap_or_default()
     }
@@ -521,7 +518,7 @@ impl Read<'_> {
 
 /// Reached only by a mistake between this file and the table, which every test of the loader shows.
 fn wrong<T>(key: &str, value: &Value) -> T {
-    panic!("setting {key} is read as another kind than its row has: {value:?}")
+    panic!("setting {key} is read with a type that differs from its declaration: {value:?}")
 }
 
 #[cfg(test)]
@@ -559,7 +556,7 @@ mod tests {
         }
         for key in ["peers.advertise", "peers.proxy"] {
             let wrong = Loader::new(Profile::Serve).flag("test", key, "host").load();
-            assert!(wrong.expect_err("no port").to_string().contains("no address HOST:PORT"));
+            assert!(wrong.expect_err("no port").to_string().contains("not a HOST:PORT address"));
         }
         assert!(Loader::new(Profile::Serve).flag("test", "peers.advertise", "[::]:4003").load().is_err());
     }

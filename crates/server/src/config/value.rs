@@ -1,7 +1,7 @@
-//! What a setting's value can be, parsed from text and shown again in the same form.
+//! Parsing and formatting of setting values.
 //!
-//! A duration and a size always carry their unit in text (`5s`, `64MiB`), so that nobody has to
-//! guess. Parsing checks the bounds: a [`Value`] is always one that its setting allows.
+//! Durations and sizes carry a unit (`5s`, `64MiB`). Parsing checks bounds, so a [`Value`] is always valid
+//! for its setting.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -24,23 +24,23 @@ pub enum Kind {
     Choice(&'static [&'static str]),
     /// A plain number.
     Count {
-        /// Smallest.
+        /// Inclusive lower bound.
         min: u64,
-        /// Largest.
+        /// Inclusive upper bound.
         max: u64,
     },
     /// A size in bytes, written with a unit.
     Bytes {
-        /// Smallest.
+        /// Inclusive lower bound.
         min: u64,
-        /// Largest.
+        /// Inclusive upper bound.
         max: u64,
     },
     /// A length of time, written with a unit; bounds in milliseconds.
     Duration {
-        /// Smallest.
+        /// Inclusive lower bound.
         min: u64,
-        /// Largest.
+        /// Inclusive upper bound.
         max: u64,
     },
 }
@@ -54,10 +54,10 @@ impl fmt::Display for Kind {
     /// The allowed range, as an error and the reference page name it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Text => f.write_str("text"),
-            Self::Texts => f.write_str("texts"),
+            Self::Text => f.write_str("string"),
+            Self::Texts => f.write_str("list of strings"),
             Self::Path => f.write_str("path"),
-            Self::Addresses => f.write_str("addresses IP:PORT"),
+            Self::Addresses => f.write_str("list of IP:PORT addresses"),
             Self::Flag => f.write_str("true or false"),
             Self::Choice(words) => write!(f, "one of {}", words.join(", ")),
             Self::Count { min, max } => write!(f, "{min} to {max}"),
@@ -92,17 +92,17 @@ impl Value {
     pub fn parse(kind: Kind, text: &str) -> Result<Self, String> {
         let text = text.trim();
         match kind {
-            Kind::Text | Kind::Path if text.is_empty() => Err("it is empty".to_owned()),
+            Kind::Text | Kind::Path if text.is_empty() => Err("the value is empty".to_owned()),
             Kind::Text | Kind::Path => Ok(Self::Text(text.to_owned())),
             Kind::Texts => Ok(Self::Texts(items(text).map(str::to_owned).collect())),
             Kind::Addresses => items(text).map(parse_address).collect::<Result<_, _>>().map(Self::Addresses),
             Kind::Flag => match text {
                 "true" => Ok(Self::Flag(true)),
                 "false" => Ok(Self::Flag(false)),
-                other => Err(format!("`{other}` is neither")),
+                other => Err(format!("`{other}` is not a boolean")),
             },
             Kind::Choice(words) if words.contains(&text) => Ok(Self::Text(text.to_owned())),
-            Kind::Choice(_) => Err(format!("`{text}` is none of them")),
+            Kind::Choice(_) => Err(format!("`{text}` is not a valid choice")),
             Kind::Count { min, max } => {
                 let count = text.parse().map_err(|_| format!("`{text}` is not a whole number"))?;
                 within(count, min, max, text).map(Self::Count)
@@ -144,7 +144,7 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
 fn parse_address(text: &str) -> Result<SocketAddr, String> {
     let numeric = text.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}"));
     let numeric = numeric.as_deref().unwrap_or(text);
-    numeric.parse().map_err(|_| format!("`{text}` is no address like 127.0.0.1:4001"))
+    numeric.parse().map_err(|_| format!("`{text}` is not an address like 127.0.0.1:4001"))
 }
 
 fn within(number: u64, min: u64, max: u64, text: &str) -> Result<u64, String> {

@@ -1,29 +1,28 @@
-//! Warnings of one code come only so often. Whoever collects lines drops those of a process that writes too many, and
-//! with them the one that would have said what happened.
+//! Rate-limits warnings per code.
 //!
-//! Not here: lines that nobody takes (`relay`).
+//! Log collectors drop lines from a noisy process, which could hide the line that explains a failure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// So many warnings of one code are written in a [`WINDOW`]; after them, those whose count is a power of two.
+/// Warnings logged per code in a [`WINDOW`]. Beyond it, only those whose count is a power of two are logged.
 const WARNINGS_MAX: u64 = 512;
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// By code, of which the register has a few hundred.
+/// Counters by code, bounded by the size of the error catalogue.
 #[derive(Debug, Default)]
 pub(super) struct Floods(BTreeMap<String, Flood>);
 
 #[derive(Debug, Default)]
 struct Flood {
-    /// When the window began, by the wall clock, and how many have come in it.
+    /// Wall-clock start of the current window.
     since: Duration,
     count: u64,
     left_out: u64,
 }
 
 impl Floods {
-    /// How many were left out before this warning; `None`: it is left out too.
+    /// Returns the number of warnings suppressed before this one, or `None` to suppress it too.
     pub(super) fn admit(&mut self, code: &str, now: Duration) -> Option<u64> {
         let flood = self.0.entry(code.to_owned()).or_default();
         if now.abs_diff(flood.since) >= WINDOW {

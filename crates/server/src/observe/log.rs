@@ -1,11 +1,9 @@
-//! Log lines: for people on a terminal, one JSON object a line otherwise, always to standard error.
+//! Writes logs to standard error, as human-readable text or JSON lines.
 //!
-//! Each warning and error carries a `code` of the register. Control characters never reach the
-//! terminal: names and messages of callers appear in lines. Fields of the spans around an event
-//! (hub, partition, instance) are part of its line.
+//! Each warning and error carries a `code`. Control characters are escaped, because lines include
+//! caller-supplied text. Each line includes the fields of its enclosing spans (hub, partition, instance).
 //!
-//! Not here: deciding what is worth a line. A fault is logged where it is handled; a refusal is an
-//! answer, not an error.
+//! Log a fault where it is handled. A rejected request is a normal response and is not logged as an error.
 
 use std::fmt;
 use std::io::Write as _;
@@ -34,30 +32,30 @@ pub enum Output {
     Piped,
     /// A terminal.
     Terminal,
-    /// A terminal of somebody who set `NO_COLOR`.
+    /// A terminal with `NO_COLOR` set.
     TerminalWithoutColor,
 }
 
-/// The wall clock since 1970, for the time on each line.
+/// Supplies the Unix time for each line.
 pub type WallClock = Box<dyn Fn() -> Duration + Send + Sync>;
 
-/// Why lines are not set up.
+/// Failure to initialise logging.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// `log.level` is not a filter.
     #[error(
-        "log.level: `{0}` is no level (`error`, `warn`, `info`, `debug`, `trace`) and no filter such as `info,server=debug`"
+        "log.level: `{0}` is neither a level (`error`, `warn`, `info`, `debug`, `trace`) nor a filter such as `info,server=debug`"
     )]
     Level(String),
-    /// Lines already go somewhere.
-    #[error("the log is set up already")]
+    /// A global subscriber is already installed.
+    #[error("logging is already initialised")]
     Twice,
-    /// The system gives no thread for them.
-    #[error("start the thread for log lines: {0}")]
+    /// The writer thread could not be started.
+    #[error("cannot start the logging thread: {0}")]
     Thread(#[from] std::io::Error),
 }
 
-/// Sets up the lines of the whole process; once.
+/// Installs the process-wide subscriber. Call once.
 pub fn install(config: &Log, output: Output, clock: WallClock) -> Result<(), Error> {
     let filter = filter(&config.level).ok_or_else(|| Error::Level(config.level.clone()))?;
     let lines = Lines {
@@ -70,7 +68,7 @@ pub fn install(config: &Log, output: Output, clock: WallClock) -> Result<(), Err
     tracing::subscriber::set_global_default(subscriber).map_err(|_| Error::Twice)
 }
 
-/// A word by itself has to be a level. It would be taken for the name of a module, and nothing else be written.
+/// Rejects a bare word that is not a level: it would parse as a module name and suppress all other logs.
 fn filter(text: &str) -> Option<EnvFilter> {
     let is_meant = |part: &str| part.contains('=') || part.trim().parse::<LevelFilter>().is_ok();
     EnvFilter::try_new(text).ok().filter(|_| text.split(',').all(is_meant))
@@ -150,7 +148,7 @@ where
             fields.0.extend((left_out > 0).then(|| ("left_out".to_owned(), left_out.into())));
         }
         let line = self.line(*event.metadata().level(), event.metadata().target(), fields);
-        // A log that cannot be written must not stop the work that it tells about.
+        // A logging failure must not stop the node.
         let _unwritten = self.output.make_writer().write_all(line.as_bytes());
     }
 }
@@ -229,7 +227,7 @@ fn push_safely(line: &mut String, text: &str) {
     }
 }
 
-/// A longer text is cut: some are a caller's, who must not fill the disk of the log.
+/// Longer fields are truncated, so that caller-supplied text cannot fill the log disk.
 const FIELD_CHARS_MAX: usize = 4_096;
 
 /// An event's or span's fields, ordered by name.

@@ -1,9 +1,6 @@
-//! What people and machines can see of a node: codes, log lines, metrics, health.
+//! Observability: error codes, logs, metrics and stall detection.
 //!
-//! `codes` is the register behind every error and warning, `log` writes lines, `metrics` holds the
-//! counters that the rooms increment, `pulse` who stands still.
-//!
-//! Not here: serving any of it (`ingress::http`). Nothing is sent anywhere that was not configured.
+//! `ingress::http` serves the metrics. The node sends no telemetry unless configured to.
 
 pub mod codes;
 mod floods;

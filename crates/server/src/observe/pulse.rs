@@ -1,8 +1,7 @@
-//! Tells from outside that a thread or task stands still in one step, as it does when a disk does not answer; and
-//! that a disk or a link limps.
+//! Detects stalled threads and tasks, slow disks and slow network links.
 //!
-//! Looks are counted, not seconds: a process that was paused as a whole has not stalled. Not here: who is watched, and
-//! what follows (`node::cluster::watchdog`).
+//! Detection counts watchdog polls instead of elapsed time, so pausing the whole process is not a stall.
+//! `node::cluster::watchdog` polls and reacts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,16 +10,16 @@ use std::time::Duration;
 
 use engine::id::NodeId;
 
-/// After so many looks that find the same step again, it has stalled.
+/// Consecutive polls without progress that count as a stall.
 pub const LOOKS: u32 = 5;
-/// A disk or a link is slow when so many syncs or round trips in a row take so long. Any has a few such,
-/// and one that hangs has one.
+/// Consecutive slow syncs or round trips that mark a disk or link as slow. Isolated outliers are normal, and
+/// a hang produces only one.
 const SLOW_ANSWERS: u32 = 5;
 const SLOW_ANSWER: Duration = Duration::from_millis(500);
-/// It counts as slow for so many looks after the last of them: leaders are not to go back and forth.
+/// Polls for which the slow state persists, to keep leadership from flapping.
 const SLOW_FOR_LOOKS: u32 = 12 * LOOKS;
 
-/// Of somebody who does one step at a time. Clones are the same pulse. Invariant: odd during a step.
+/// Progress counter of a sequential task, shared between clones. Invariant: odd during a step.
 #[derive(Debug, Clone, Default)]
 pub struct Pulse(Arc<AtomicU64>);
 
@@ -33,18 +32,18 @@ impl Pulse {
         outcome
     }
 
-    /// The step that is under way gets on.
+    /// Records progress within the current step.
     pub fn beat(&self) {
         self.0.fetch_add(2, Ordering::Relaxed);
     }
 
-    /// Begins to watch it.
+    /// Creates an observer of this counter.
     pub fn watched(&self) -> Watched {
         Watched { pulse: self.clone(), seen: 0, again: 0 }
     }
 }
 
-/// A pulse, and what was seen of it.
+/// A progress counter and its last observed value.
 #[derive(Debug)]
 pub struct Watched {
     pulse: Pulse,
@@ -53,7 +52,7 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// Looks once more; whether it has stalled.
+    /// Polls once and returns whether the task has stalled.
     pub fn look(&mut self) -> bool {
         let now = self.pulse.0.load(Ordering::Relaxed);
         let is_same_step = std::mem::replace(&mut self.seen, now) == now && now % 2 == 1;
@@ -62,7 +61,7 @@ impl Watched {
     }
 }
 
-/// Whether a disk or a link answers, but slowly. One notes its answers, and another looks.
+/// Detects a disk or link that responds slowly. One thread records latencies and another polls.
 #[derive(Debug, Default)]
 pub struct Limp {
     slow_answers: AtomicU32,
@@ -70,7 +69,7 @@ pub struct Limp {
 }
 
 impl Limp {
-    /// A sync or a round trip has ended.
+    /// Records the latency of a sync or round trip.
     pub fn answered(&self, took: Duration) {
         if took < SLOW_ANSWER {
             self.slow_answers.store(0, Ordering::Relaxed);
@@ -79,28 +78,29 @@ impl Limp {
         }
     }
 
-    /// It is slow now, by whatever sign.
+    /// Marks the resource as slow regardless of recorded latencies.
     pub fn shows(&self) {
         self.looks_left.store(SLOW_FOR_LOOKS, Ordering::Relaxed);
     }
 
-    /// Looks once more; whether it counts as slow.
+    /// Polls once and returns whether the resource is slow.
     pub fn look(&self) -> bool {
         self.looks_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 }
 
-/// Whether this node's links are slow, by how long seeds take to answer it.
+/// Detects slow local links from round-trip times to seed nodes.
 #[derive(Debug, Default)]
 pub(crate) struct RoundTrips(BTreeMap<NodeId, Limp>);
 
 impl RoundTrips {
-    /// Another node, a seed, has answered.
+    /// Records a round trip to another seed node.
     pub(crate) fn answered(&mut self, seed: NodeId, took: Duration) {
         self.0.entry(seed).or_default().answered(took);
     }
 
-    /// Looks once more; whether the links to most seeds are slow. Of fewer, or of one alone, it may be their fault.
+    /// Polls once and returns whether links to most seed nodes are slow. If only one or a minority are, the
+    /// fault may be at their end.
     pub(crate) fn look(&mut self, seeds: &BTreeSet<NodeId>) -> bool {
         self.0.retain(|seed, _| seeds.contains(seed));
         self.0.values().filter(|link| link.look()).count() > (seeds.len() / 2).max(1)
@@ -131,7 +131,7 @@ mod tests {
             [(1, 1, false), (3, 1, false), (3, 2, true), (9, 4, false), (9, 5, true)]
         {
             let mut trips = RoundTrips::default();
-            // One is a seed no more.
+            // One node is no longer a seed node.
             for node in (0..=slow).map(NodeId) {
                 (0..SLOW_ANSWERS).for_each(|_| trips.answered(node, SLOW_ANSWER));
             }

@@ -1,7 +1,7 @@
-//! Carries log lines to an output that may stop taking them: a pipe that nobody reads, a file on a disk that hangs.
+//! Writes log lines to an output that may block, such as an unread pipe or a hung disk.
 //!
-//! Whoever has a line waits until it is written, so that the last ones before an abort are there; but not for long, and
-//! then nobody does until the output has caught up. Not here: what a line says (`log`).
+//! A caller waits briefly for its line to be written, so that the last lines before an abort are not lost.
+//! After a timeout, callers stop waiting until the output catches up.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use super::codes;
 
-/// Lines that wait for the output; more are lost, and counted.
+/// Buffer capacity. Further lines are dropped and counted.
 const LINES_MAX: usize = 4_096;
-/// How long a line's author waits: less than it takes to miss a leader.
+/// How long a caller waits for its line. Shorter than the election timeout.
 const PATIENCE: Duration = Duration::from_millis(200);
 
-/// Its text, and who is told that it is written.
+/// A line and the channel that confirms it was written.
 type Line = (Vec<u8>, SyncSender<()>);
 
-/// See the file's header. Each write is one line.
+/// Handle to the writer thread. Each write is one line.
 #[derive(Debug)]
 pub(super) struct Relay {
     lines: SyncSender<Line>,
@@ -33,7 +33,7 @@ struct Backlog {
 }
 
 impl Relay {
-    /// Starts its thread, which ends with it.
+    /// Starts the writer thread, which exits when the relay is dropped.
     pub(super) fn to(output: impl Write + Send + 'static) -> io::Result<Self> {
         let ((lines, waiting), backlog) = (sync_channel(LINES_MAX), Arc::<Backlog>::default());
         let relay = Self { lines, backlog: Arc::clone(&backlog) };
@@ -47,12 +47,12 @@ impl Relay {
 fn run(mut output: impl Write, waiting: &Receiver<Line>, backlog: &Backlog) {
     while let Ok(first) = waiting.recv() {
         for (line, written) in std::iter::once(first).chain(waiting.try_iter()) {
-            // There is nowhere to say that it failed, and its author may have gone on.
+            // A write error cannot be logged, and the caller may have stopped waiting.
             let _lost = (output.write_all(&line), written.send(()));
         }
         let lines = backlog.lost.swap(0, Ordering::Relaxed);
         if lines > 0 {
-            tracing::warn!(code = codes::LINES_LOST.id, lines, "standard error took no lines for a while");
+            tracing::warn!(code = codes::LINES_LOST.id, lines, "log lines dropped: standard error blocked");
         }
         backlog.is_behind.store(false, Ordering::Relaxed);
     }

@@ -6,19 +6,18 @@ use std::time::Duration;
 
 use jiff::fmt::temporal::Pieces;
 
-/// A wall clock's reading, to the millisecond.
+/// Formats a Unix time with millisecond precision.
 pub fn since_1970(wall: Duration) -> String {
     let seconds = i64::try_from(wall.as_secs()).unwrap_or(i64::MAX);
     format_with(seconds, i32::try_from(wall.subsec_millis()).unwrap_or(0) * 1_000_000, 3)
 }
 
-/// A point in time to the microsecond; outside the years -9999 to 9999 the nearest that can be
-/// written.
+/// Formats a timestamp with microsecond precision, clamped to the years -9999 to 9999.
 pub fn format(seconds: i64, nanos: i32) -> String {
     format_with(seconds, nanos / 1_000 * 1_000, 6)
 }
 
-/// The same to the nanosecond.
+/// Formats a timestamp with nanosecond precision.
 pub fn format_exact(seconds: i64, nanos: i32) -> String {
     format_with(seconds, nanos, 9)
 }
@@ -29,8 +28,8 @@ fn format_with(seconds: i64, nanos: i32, digits: usize) -> String {
     format!("{time:.digits$}")
 }
 
-/// Reads a time with its offset; `None` if it is none. The last 26 hours of the year 9999, by which .NET and Python say
-/// "never", are the last time that can be written.
+/// Parses a timestamp with an offset. The last 26 hours of the year 9999, which .NET and Python use for
+/// "never", are clamped to the latest representable time.
 pub fn parse(text: &str) -> Option<(i64, i32)> {
     let is_last = |it: &Pieces<'_>| it.date().year() == 9999 && it.time().is_some() && it.offset().is_some();
     let last = || Pieces::parse(text).ok().filter(is_last).map(|_| jiff::Timestamp::MAX);
@@ -44,9 +43,9 @@ fn split(time: jiff::Timestamp) -> Option<(i64, i32)> {
     Some((seconds, i32::try_from(nanos.rem_euclid(1_000_000_000)).ok()?))
 }
 
-/// Reads a date, or a date and a time, as UTC; `None` if it is none.
+/// Parses a date, or a date and time, as UTC.
 pub fn parse_civil(text: &str) -> Option<(i64, i32)> {
-    // The library would pass over the name of a zone.
+    // `jiff` would ignore a time zone name.
     let civil: jiff::civil::DateTime = text.parse().ok().filter(|_| !text.contains('['))?;
     let nearest = if civil.year() < 0 { jiff::Timestamp::MIN } else { jiff::Timestamp::MAX };
     split(jiff::tz::Offset::UTC.to_timestamp(civil).unwrap_or(nearest))

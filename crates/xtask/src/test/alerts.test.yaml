@@ -1,4 +1,4 @@
-# Do the alerts fire when they should, and only then? For `promtool test rules`; `ALERTS` is where the rules are.
+# Tests for `promtool test rules`. xtask replaces `ALERTS` with the path of the rule file.
 rule_files: [ALERTS]
 evaluation_interval: 10s
 tests:
@@ -21,9 +21,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: "1 nodes are not heard by others: they are down, or the network between nodes is"
+              summary: "1 nodes are unresponsive: they are down or isolated from their peers"
               next: outlast node list
-  - name: nobody can take a hub
+  - name: no site can take over a hub
     interval: 10s
     input_series:
       - series: outlast_lease_unowned_seconds{hub="orders", instance="east"}
@@ -35,9 +35,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, hub: orders }
             exp_annotations:
-              summary: "Nobody brings task hub orders forward: the site that owns it is gone"
+              summary: "Task hub orders is stalled: its owner site is down and it has not failed over"
               next: outlast lease show orders; outlast explain OL-5040
-  - name: two say that they are the owner
+  - name: two sites report ownership
     interval: 10s
     input_series:
       - series: outlast_hub_owner{hub="orders", site="west", instance="west"}
@@ -51,7 +51,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, hub: orders }
             exp_annotations:
-              summary: Two nodes say that they lead the first partition of task hub orders, or two sites own it
+              summary: "Task hub orders reports two owner sites, or two leaders of its first partition"
               next: outlast partition list orders; only one of them can commit anything
   - name: no worker can take an instance
     interval: 10s
@@ -67,7 +67,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, hub: orders }
             exp_annotations:
-              summary: "1 instances of task hub orders are stuck: no worker can take their next turn"
+              summary: "1 instances in task hub orders are stuck: their next turn cannot be delivered to any worker"
               next: outlast instance list --status stuck --hub orders; outlast explain OL-3009
   - name: no worker can run an entity
     interval: 10s
@@ -83,9 +83,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, hub: orders }
             exp_annotations:
-              summary: "1 entities of task hub orders are stuck: no worker can run them, and calls of them fail"
+              summary: "1 entities in task hub orders are stuck: no worker can run them, and calls to them fail"
               next: outlast entity list --stuck --hub orders; outlast explain OL-3016
-  - name: a deadlock stays, and an orphaned lock passes
+  - name: a deadlock persists and an orphaned lock clears
     interval: 10s
     input_series:
       - series: outlast_entity_locks_troubled{hub="orders", trouble="deadlock", instance="east"}
@@ -101,9 +101,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, hub: orders, trouble: deadlock }
             exp_annotations:
-              summary: "2 locks of task hub orders would never be given back (deadlock): whatever wants their entities waits"
+              summary: "2 entity locks in task hub orders cannot be released (deadlock) and are blocking their entities"
               next: outlast entity list --locked --hub orders; outlast explain OL-3014 (orphaned), OL-3015 (deadlock)
-  - name: writes are queued while a partition has no leader, and one may have been carried out
+  - name: writes are queued while a partition has no leader, and one has an unknown outcome
     interval: 10s
     input_series:
       - series: outlast_writes_queued{instance="east"}
@@ -118,14 +118,14 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: east }
             exp_annotations:
-              summary: "1 queued writes on east may have been carried out: somebody has to decide, and later ones for the same instances wait"
+              summary: "1 queued writes on east have an unknown outcome and block their instances' later writes until resent or dropped"
               next: outlast node queued list; outlast explain OL-4032
       - eval_time: 11m
         alertname: OutlastWritesQueuedLong
         exp_alerts:
           - exp_labels: { severity: warning, instance: east }
             exp_annotations:
-              summary: "3 writes wait on the disk of east, some maybe for ten minutes: a partition is not led"
+              summary: "The write queue on east has not emptied for ten minutes (3 writes): a partition has no leader"
               next: outlast node queued list; outlast status
   - name: a witness fills up while a site is down
     interval: 10s
@@ -139,5 +139,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: third }
             exp_annotations:
-              summary: "The witness third is full for 2 partitions, which take no new work without it"
+              summary: "Witness third is full for 2 partitions, which reject new work if they need it for quorum"
               next: outlast node list; outlast explain OL-4011

@@ -1,4 +1,4 @@
-//! `OL-4xxx`: the node could not do it now, or cannot say whether it did.
+//! `OL-4xxx`: unavailability and unknown outcomes.
 //!
 //! The difference between 4001 and 4002 is the one that matters to callers: after the first,
 //! nothing happened; after the second, something may have.

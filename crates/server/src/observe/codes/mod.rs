@@ -1,11 +1,10 @@
-//! The register of codes: each error and warning that an operator or caller can meet has one.
+//! The catalogue of error and warning codes.
 //!
-//! A code is for ever: it is never reused or renumbered, so that a search for it finds the right
-//! page years later. `OL-1xxx` start and settings, `OL-2xxx` requests, `OL-3xxx` work and workers,
-//! `OL-4xxx` availability, `OL-5xxx` between nodes, `OL-9xxx` explanations, `OL-Sxxx` storage.
+//! Codes are never reused or renumbered. `OL-1xxx`: startup and settings; `OL-2xxx`: requests; `OL-3xxx`:
+//! work and workers; `OL-4xxx`: availability; `OL-5xxx`: peers; `OL-9xxx`: help topics; `OL-Sxxx`: storage.
 //!
-//! To add one: a constant with all four texts in the file of its group; the register, `outlast
-//! explain` and `docs/reference/errors.md` follow.
+//! To add a code, write its title (object and condition), cause, effect and next step in its group's file.
+//! `outlast explain` and `docs/reference/errors.md` are generated from these entries.
 
 mod availability;
 mod peers;
@@ -28,31 +27,31 @@ pub use work::*;
 /// The reference page's place in the repository.
 pub const REFERENCE_PATH: &str = "docs/reference/errors.md";
 
-/// How much a code weighs.
+/// Severity of a code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Weight {
-    /// A request was refused or the node did not start or go on.
+    /// A request was rejected, or the node failed to start or continue.
     Error,
-    /// Something an operator should know; the node goes on.
+    /// Needs an operator's attention, but the node keeps running.
     Warning,
-    /// Not an event: something that people ask about.
+    /// A help topic, never logged or returned.
     Topic,
 }
 
-/// One entry of the register.
+/// One entry of the catalogue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Code {
-    /// `OL-1234`; of a topic also its [`Code::name`].
+    /// Stable identifier, such as `OL-1234`.
     pub id: &'static str,
-    /// Words that `outlast explain` accepts for it, in capitals.
+    /// Symbolic name. `outlast explain` accepts it, so it must not change.
     pub name: &'static str,
-    /// How much it weighs.
+    /// Whether this is an error, a warning or a help topic.
     pub weight: Weight,
     /// One line, no full stop.
     pub title: &'static str,
-    /// What happened.
+    /// The cause.
     pub happened: &'static str,
-    /// What it means for work and data; what did not happen.
+    /// The effect on work and data.
     pub means: &'static str,
     /// What to do next.
     pub next: &'static str,

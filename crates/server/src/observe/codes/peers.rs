@@ -1,6 +1,6 @@
 //! `OL-5xxx`: between the nodes of a cluster.
 //!
-//! Of a refusal both nodes log the same code, and each says which side it was.
+//! When a handshake fails, both nodes log the same code and which side rejected it.
 
 super::codes! { PEER_CODES
     Warning PEER_UNREACHABLE "OL-5001" "peer is unreachable" {

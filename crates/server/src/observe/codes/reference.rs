@@ -1,4 +1,4 @@
-//! The reference page of codes, written from the register.
+//! Generates the reference page of error codes.
 //!
 //! A test compares the page in the repository with this; `UPDATE_DOCS=1` lets the test rewrite it.
 
@@ -6,13 +6,13 @@ use super::{Weight, all};
 
 const HEAD: &str = "# Errors, warnings and explanations
 
-<!-- Written from `crates/server/src/observe/codes/`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-server fresh` writes it again. -->
+<!-- Generated from `crates/server/src/observe/codes/`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-server fresh` regenerates it. -->
 
-Every error and warning carries one of these codes: in the log (`code`), in HTTP answers (`code`), in gRPC status details, on the command line.
+Every error and warning carries one of these codes: in the log (`code`), in HTTP responses (`code`), in gRPC status details and on the command line.
 `outlast explain CODE` prints the same text. A code is never reused.
 ";
 
-/// The page as it belongs to the repository.
+/// Renders the page as Markdown.
 pub fn reference_page() -> String {
     let mut page = HEAD.to_owned();
     for code in all() {

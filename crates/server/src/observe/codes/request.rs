@@ -1,6 +1,6 @@
 //! `OL-2xxx`: a request was refused, and nothing changed.
 //!
-//! These are normal answers, the same on HTTP and gRPC; they are not logged as errors.
+//! These are normal responses, identical on HTTP and gRPC, and are not logged as errors.
 
 super::codes! { REQUEST_CODES
     Error HUB_NOT_FOUND "OL-2001" "task hub not found" {

@@ -1,6 +1,6 @@
 //! `OL-1xxx`: settings, starting, stopping, this machine.
 //!
-//! Not here: what a disk does wrong (`storage`).
+//! Disk faults are in `storage`.
 
 super::codes! { START_CODES
     Error PORT_IN_USE "OL-1001" "listen address is already in use" {

@@ -1,4 +1,4 @@
-//! `OL-Sxxx`: what disks do, and what the node does about it.
+//! `OL-Sxxx`: storage faults.
 //!
 //! The rule behind all of them: data that cannot be trusted is refused, never repaired by guessing.
 

@@ -1,6 +1,6 @@
-//! `OL-9xxx`: what people ask about, explained under a name.
+//! `OL-9xxx`: help topics for `outlast explain`.
 //!
-//! Not here: anything that happens. No log line or answer carries one of these codes.
+//! No log line or response carries these codes.
 
 super::codes! { TOPIC_CODES
     Topic AT_LEAST_ONCE "OL-9001" "orchestration steps are recorded exactly once; activities run at least once" {

@@ -1,6 +1,6 @@
-//! When the certificates that a node shows end.
+//! Expiry times of the node's certificates.
 //!
-//! Not here: reading them (`peers::identity::validity`), and having them signed anew (`peers::identity::renewing`).
+//! `peers::identity` parses and renews the certificates.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -8,22 +8,22 @@ use std::time::Duration;
 
 use super::Gauges;
 
-/// So long before a certificate ends, somebody should know.
+/// How long before expiry the node starts warning.
 const WARN_BEFORE: Duration = Duration::from_secs(30 * 86_400);
 
-/// Whose certificate.
+/// The role of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Certificate {
-    /// What the node shows to other nodes.
+    /// Presented to peers.
     Node,
-    /// That of the cluster's authority.
+    /// The cluster CA certificate.
     Authority,
-    /// What clients and workers see.
+    /// Presented to clients and workers.
     Clients,
 }
 
 impl Certificate {
-    /// What the label says.
+    /// Value of the `certificate` label.
     fn label(self) -> &'static str {
         match self {
             Self::Node => "node",
@@ -32,17 +32,17 @@ impl Certificate {
         }
     }
 
-    /// Where it is.
+    /// Names the certificate and its file in messages.
     pub fn place(self) -> &'static str {
         match self {
-            Self::Node => "the certificate that this node shows to others (cluster/node.pem)",
-            Self::Authority => "the certificate of the cluster's authority (cluster/ca.pem)",
+            Self::Node => "the node's peer certificate (cluster/node.pem)",
+            Self::Authority => "the cluster CA certificate (cluster/ca.pem)",
             Self::Clients => "the certificate for clients and workers (tls.certificate)",
         }
     }
 }
 
-/// See the file's header.
+/// Expiry gauges, and the same times for health checks.
 #[derive(Debug, Default)]
 pub struct CertificateMetrics {
     pub(super) ends: Gauges,
@@ -50,7 +50,7 @@ pub struct CertificateMetrics {
 }
 
 impl CertificateMetrics {
-    /// Notes when one ends, since 1970.
+    /// Records a certificate's expiry as Unix time.
     pub fn ends(&self, whose: Certificate, at: Option<Duration>) {
         let Some(at) = at else { return };
         let labels = vec![("certificate", whose.label().to_owned())];
@@ -58,12 +58,12 @@ impl CertificateMetrics {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(whose, at);
     }
 
-    /// Whether one has ended or soon will.
+    /// Whether the certificate has expired or expires soon.
     pub fn is_soon(&self, whose: Certificate, now: Duration) -> bool {
         self.soon(now).iter().any(|(found, _)| *found == whose)
     }
 
-    /// Those that have ended or soon will, and when.
+    /// Certificates that have expired or expire soon, with their expiry times.
     pub fn soon(&self, now: Duration) -> Vec<(Certificate, Duration)> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         known.iter().filter(|(_, at)| **at <= now + WARN_BEFORE).map(|(whose, at)| (*whose, *at)).collect()

@@ -1,7 +1,7 @@
-//! What is counted per task hub: one family each, and the handles of one hub.
+//! Per-hub metric families and handles.
 //!
-//! Not here: names and help (`register`). The instances gauge is no handle: it is set from the
-//! partitions' counts before each scrape.
+//! Names and help texts are in `register`. The instance gauge has no handle: it is set from the partitions'
+//! counts before each scrape.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -10,7 +10,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use super::register::{self, Register};
 use super::{Counters, Gauges, Histograms};
 
-/// Of one task hub: get it once with [`Metrics::hub`] and keep it.
+/// Metric handles of one task hub. Get them once with [`Metrics::hub`] and reuse them.
 #[derive(Debug, Clone)]
 pub struct HubMetrics {
     /// Instances created.
@@ -23,7 +23,7 @@ pub struct HubMetrics {
     pub terminated: Counter,
     /// Instances removed.
     pub purged: Counter,
-    /// Of these, the ones that `hubs.retention` has removed.
+    /// Instances purged by `hubs.retention`, also counted in `purged`.
     pub expired: Counter,
     /// External events accepted.
     pub events_raised: Counter,
@@ -51,11 +51,11 @@ pub struct HubMetrics {
     pub turns_waiting: Gauge,
     /// Activities that wait for a worker.
     pub activities_waiting: Gauge,
-    /// Turns that wait for a worker of which none is connected.
+    /// Pending turns with no matching worker.
     pub turns_without_worker: Gauge,
-    /// Activities that wait for a worker of which none is connected.
+    /// Pending activities with no matching worker.
     pub activities_without_worker: Gauge,
-    /// Entity batches that wait for a worker of which none is connected.
+    /// Pending entity batches with no matching worker.
     pub batches_without_worker: Gauge,
     /// Entity batches that wait for a worker.
     pub batches_waiting: Gauge,
@@ -65,25 +65,25 @@ pub struct HubMetrics {
     pub activities_in_flight: Gauge,
     /// Entity batches that workers have.
     pub batches_in_flight: Gauge,
-    /// Work items handed out again because their worker went away.
+    /// Work items redelivered after their worker disconnected.
     pub redelivered: Counter,
-    /// Bytes of work items, and of the pasts that workers read themselves.
+    /// Bytes of work items and streamed histories.
     pub work_bytes: Counter,
-    /// Of these, bytes of history that went out as they are stored.
+    /// The part of `work_bytes` that is history sent without re-encoding.
     pub history_bytes: Counter,
     /// New events in turns.
     pub events_handed_out: Counter,
-    /// Answers that were ignored because their work item was not the worker's any more.
+    /// Responses ignored because the work item was no longer assigned to the worker.
     pub stale_answers: Counter,
     /// Open worker streams.
     pub workers: Gauge,
-    /// Workers that were sent away because another app owns the hub.
+    /// Workers rejected because another app owns the hub.
     pub workers_refused: Counter,
     /// Lifecycle events that a receiver has taken.
     pub events_delivered: Counter,
     /// Lifecycle events that a receiver refused.
     pub events_refused: Counter,
-    /// Lifecycle events that were forgotten before a receiver was given them.
+    /// Lifecycle events discarded before delivery.
     pub events_missed: Counter,
     /// Posts of lifecycle events that failed and are repeated.
     pub posts_failed: Counter,
@@ -211,7 +211,7 @@ impl HubFamilies {
         }
     }
 
-    /// Forgets the series of a hub that is no more; handles of it that are still held count for nobody.
+    /// Removes a hub's series. Remaining handles are no longer exported.
     pub(super) fn forget(&self, hub: &str) {
         let counters = [
             &self.started,

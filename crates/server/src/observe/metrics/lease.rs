@@ -1,6 +1,6 @@
-//! Gauges of leases: set anew before each scrape, and gone with their hub or site.
+//! App lease gauges.
 //!
-//! Not here: what is seen (`node::cluster::leases::metrics`).
+//! They are refreshed before each scrape, and removed with their hub or site.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -20,14 +20,14 @@ pub struct LeaseMetrics {
     pub(super) behind: Gauges,
     pub(super) leaderless: Gauges,
     pub(super) work: Gauges,
-    /// Nodes that this one does not hear.
+    /// Nodes that this node considers unresponsive.
     pub silent: Gauge,
-    /// What this node asked the catalog and partitions about leases, and told them.
+    /// App lease requests sent to the catalog and partitions.
     pub messages: Counter,
     shown: Mutex<Shown>,
 }
 
-/// The time series that there are.
+/// The currently exported series.
 #[derive(Debug, Default)]
 struct Shown {
     hubs: BTreeSet<String>,
@@ -35,20 +35,20 @@ struct Shown {
     work: BTreeSet<Labels>,
 }
 
-/// What is to be shown of a hub.
+/// Gauge values for one hub.
 #[derive(Debug, Clone, Default)]
 pub struct LeaseSeen {
     /// The hub.
     pub hub: String,
-    /// The catalog has not told of its lease, or too long ago: nothing but `leaderless` is known.
+    /// The catalog's lease data is missing or stale, so only `leaderless` is valid.
     pub is_unheard: bool,
-    /// Every site and whether it owns the hub; none where another node says so.
+    /// Each site and whether it owns the hub. Empty if another node reports ownership.
     pub sites: Vec<(String, bool)>,
     /// The epoch.
     pub epoch: u64,
     /// Seconds without an owner.
     pub unowned: u64,
-    /// Seconds on its way.
+    /// Seconds since the current move began.
     pub moving: u64,
     /// Partitions led here with an older epoch.
     pub behind: u64,
@@ -56,13 +56,13 @@ pub struct LeaseSeen {
     pub leaderless: u64,
     /// The app that owns the hub, or "".
     pub app: String,
-    /// What workers at each site may have of the work of partitions that are led here.
+    /// Work items available to each site, in partitions that this node leads.
     /// Counts of turns, activities and entity batches, in that order.
     pub work: Vec<(String, [usize; 3])>,
 }
 
 impl LeaseMetrics {
-    /// Shows this and nothing else.
+    /// Replaces all exported series.
     pub fn show(&self, all: &[LeaseSeen]) {
         let of_hubs = [&self.leaderless, &self.epoch, &self.unowned, &self.moving, &self.behind];
         let mut now = Shown::default();

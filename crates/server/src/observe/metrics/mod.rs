@@ -1,8 +1,7 @@
-//! Counters, gauges and histograms of a node: plain atomic handles that the rooms increment, and
-//! one registry that `/metrics` writes out.
+//! The node's counters, gauges and histograms, and the registry behind `/metrics`.
 //!
-//! A handle is an `Arc` of an atomic: clone it once, increment it for nothing. Labels are hub,
-//! status, kind, method and route only; never an instance id, because labels must stay few.
+//! A handle is an `Arc` of an atomic: clone it once and update it cheaply. Labels must have low cardinality,
+//! so never use an instance id.
 //!
 //! To add one: a field and a `register` line with unit and help; `docs/reference/metrics.md`
 //! follows.
@@ -46,19 +45,19 @@ pub struct Metrics {
     registry: Registry,
     described: Vec<Described>,
     hubs: HubFamilies,
-    /// The node log and the tables.
+    /// WAL and table metrics.
     pub log: LogMetrics,
     /// Partitions and their leadership.
     pub partitions: PartitionMetrics,
-    /// Requests.
+    /// HTTP and gRPC metrics.
     pub requests: RequestMetrics,
     /// Who owns which hub.
     pub leases: LeaseMetrics,
-    /// Certificates that this node shows.
+    /// Certificate expiry times.
     pub certificates: CertificateMetrics,
 }
 
-/// Of the node log and the tables of all partitions.
+/// Metrics of the WAL and of all partitions' tables.
 #[derive(Debug, Clone, Default)]
 pub struct LogMetrics {
     /// Entries that became durable.
@@ -91,32 +90,32 @@ pub struct LogMetrics {
     pub cached_bytes: Gauge,
     /// Bytes of changed rows that are not in the tables yet.
     pub unstored_bytes: Gauge,
-    /// When the scrubber was last through with all table files, in seconds since 1970.
+    /// Unix time of the last completed scrub, in seconds.
     pub scrubbed_at: Gauge,
-    /// Table files in which it has found damage.
+    /// Table files in which a scrub found corruption.
     pub rotted: Gauge,
 }
 
-/// Of the node's partitions.
+/// Metrics summed over the node's partitions.
 #[derive(Debug, Clone, Default)]
 pub struct PartitionMetrics {
     /// Partitions open on this node.
     pub open: Gauge,
     /// Partitions stopped for safety.
     pub halted: Gauge,
-    /// 1 while others had better lead them, since the links of this node are slow.
+    /// 1 while this node yields leadership because its links are slow.
     pub links_slow: Gauge,
     /// Witnesses that take no more of their partition's log.
     pub witnesses_full: Gauge,
-    /// Replicas that differ from another, where no majority says which is right.
+    /// Replicas with a state mismatch that no majority can resolve.
     pub disputed: Gauge,
-    /// Replicas that cannot tell whether they have all that they acknowledged.
+    /// Recovering replicas, which may have lost acknowledged entries.
     pub in_doubt: Gauge,
-    /// 1 while the catalog that answers lacks what this node has heard before.
+    /// 1 while this node detects a catalog rollback.
     pub catalog_older: Gauge,
     /// Clients' writes that wait here for a leader.
     pub queued: Gauge,
-    /// Those about which somebody has to decide.
+    /// Queued writes with an unknown outcome.
     pub undecided: Gauge,
     /// Times a partition of this node got a new leader.
     pub leader_changes: Counter,
@@ -124,7 +123,7 @@ pub struct PartitionMetrics {
     pub messages_sent: Counter,
     /// Messages to other replicas.
     pub replica_messages: Counter,
-    /// Bytes of rows that replicas here were sent as copies.
+    /// Snapshot bytes received.
     pub copied_bytes: Counter,
     /// Rows read from tables.
     pub rows_read: Counter,
@@ -141,13 +140,13 @@ impl Default for SyncHistogram {
 }
 
 impl SyncHistogram {
-    /// Counts one time.
+    /// Records one duration.
     pub fn observe(&self, time: std::time::Duration) {
         self.0.observe(time.as_secs_f64());
     }
 }
 
-/// Of HTTP and gRPC.
+/// HTTP and gRPC request metrics.
 #[derive(Debug, Clone)]
 pub struct RequestMetrics {
     http: Counters,
@@ -172,8 +171,7 @@ impl RequestMetrics {
 }
 
 impl Metrics {
-    /// A registry with everything in it. `version` is the program's; `started` is the wall clock
-    /// since 1970.
+    /// Registers all metrics. `version` is the binary's version and `started` is a Unix time.
     pub fn new(version: &str, started: std::time::Duration) -> Self {
         let mut register = Register::new();
         register.build(version, started);
@@ -201,7 +199,7 @@ impl Metrics {
         self.hubs.of(name)
     }
 
-    /// Forgets what was counted of a hub that is no more.
+    /// Removes the series of a removed hub.
     pub fn forget_hub(&self, name: &str) {
         self.hubs.forget(name);
     }

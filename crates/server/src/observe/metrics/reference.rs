@@ -8,17 +8,17 @@ use super::Metrics;
 
 const HEAD: &str = "# Metrics
 
-<!-- Written from `crates/server/src/observe/metrics/`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-server fresh` writes it again. -->
+<!-- Generated from `crates/server/src/observe/metrics/`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-server fresh` regenerates it. -->
 
-`http://localhost:4002/metrics`, as OpenMetrics where the scraper asks for it and in the classic Prometheus text format otherwise.
+Each node serves `http://localhost:4002/metrics`, as OpenMetrics if the scraper requests it and in the Prometheus text format otherwise.
 Units are seconds and bytes. No label holds an instance id, so the number of time series depends on hubs and routes only.
 A time series with labels appears with its first value.
 
-| metric | kind | labels | what it says |
+| Metric | Type | Labels | Description |
 |---|---|---|---|
 ";
 
-/// The page as it belongs to the repository.
+/// Renders the page as Markdown.
 pub fn reference_page() -> String {
     let metrics = Metrics::new("", Duration::ZERO);
     let mut page = HEAD.to_owned();
@@ -43,7 +43,7 @@ mod tests {
         docs::assert_fresh(super::super::REFERENCE_PATH, &reference_page());
     }
 
-    /// Whether the rules parse and fire is looked at with Prometheus' own tool: `cargo xtask test alerts`.
+    /// `cargo xtask test alerts` checks with `promtool` that the rules parse and fire.
     #[test]
     fn alert_rules_name_metrics_and_labels_that_exist() {
         let metrics = Metrics::new("", Duration::ZERO);
@@ -60,7 +60,7 @@ mod tests {
                 found.unwrap_or_else(|| panic!("{name}: there is no metric {word}"))
             });
             let labels: BTreeSet<&str> = of.flat_map(|metric| metric.labels.split(", ")).collect();
-            // Whoever scrapes adds two.
+            // Prometheus adds these two labels.
             let is_known = |label: &str| labels.contains(label) || ["instance", "job"].contains(&label);
             let between = |text: &'static str, end: char| {
                 let parts = rule.split(text).skip(1).filter_map(move |part| part.split_once(end));

@@ -96,33 +96,53 @@ impl Register {
 
     pub(super) fn build(&mut self, version: &str, started: Duration) {
         let info = Info::new(vec![("version".to_owned(), version.to_owned())]);
-        self.add("build", "version", "The program that runs", info);
+        self.add("build", "version", "Version of the running binary", info);
         let started = i64::try_from(started.as_secs()).unwrap_or(i64::MAX);
-        self.seconds("up_since_timestamp", "", "When the node started, since 1970", ConstGauge::new(started));
+        self.seconds(
+            "up_since_timestamp",
+            "",
+            "Unix time at which the node started",
+            ConstGauge::new(started),
+        );
     }
 
     pub(super) fn hubs(&mut self, hubs: &HubFamilies) {
         self.add("instances", "hub, status", "Instances by status", hubs.instances.clone());
-        self.add("instances_stuck", "hub", "Instances that no worker can take", hubs.stuck.clone());
-        self.add("entities_stuck", "hub", "Entities that no worker can run", hubs.stuck_entities.clone());
+        self.add(
+            "instances_stuck",
+            "hub",
+            "Instances whose next turn cannot be delivered to any worker",
+            hubs.stuck.clone(),
+        );
+        self.add(
+            "entities_stuck",
+            "hub",
+            "Entities whose operations cannot be delivered to any worker",
+            hubs.stuck_entities.clone(),
+        );
         self.add(
             "entity_locks_troubled",
             "hub, trouble",
-            "Locks that would never be given back: `orphaned`, or in a `deadlock`",
+            "Entity locks that cannot be released: `orphaned` or `deadlock`",
             hubs.troubled_locks.clone(),
         );
         self.add("instances_started", "hub", "Instances created", hubs.started.clone());
         self.add(
             "instances_completed",
             "hub, status",
-            "Instances ended, by final status",
+            "Instances finished, by final status",
             hubs.ended.clone(),
         );
-        self.add("instances_purged", "hub", "Instances removed", hubs.purged.clone());
-        self.add("instances_expired", "hub", "Instances removed for their age", hubs.expired.clone());
+        self.add("instances_purged", "hub", "Instances purged", hubs.purged.clone());
+        self.add("instances_expired", "hub", "Instances purged by retention", hubs.expired.clone());
         self.add("events_raised", "hub", "External events accepted", hubs.events.clone());
-        self.add("lifecycle_events", "hub, result", "Events told to receivers", hubs.deliveries.clone());
-        self.add("lifecycle_posts_failed", "hub", "Posts that are repeated", hubs.posts_failed.clone());
+        self.add(
+            "lifecycle_events",
+            "hub, result",
+            "Webhook events, by delivery result",
+            hubs.deliveries.clone(),
+        );
+        self.add("lifecycle_posts_failed", "hub", "Webhook requests that failed", hubs.posts_failed.clone());
         self.add(
             "orchestration_turns",
             "hub",
@@ -132,25 +152,25 @@ impl Register {
         self.seconds(
             "orchestration_turn_duration",
             "hub",
-            "From handing a turn to a worker to its answer",
+            "Time from dispatching a turn to the worker's response",
             hubs.turn_seconds.clone(),
         );
         self.add(
             "activity_executions",
             "hub, result",
-            "Activities answered by workers",
+            "Activity results received from workers",
             hubs.activities.clone(),
         );
         self.seconds(
             "activity_duration",
             "hub",
-            "From handing an activity to a worker to its answer",
+            "Time from dispatching an activity to the worker's response",
             hubs.activity_seconds.clone(),
         );
         self.seconds(
             "activity_schedule_to_start",
             "hub",
-            "From scheduling an activity to handing it to a worker",
+            "Time from scheduling an activity to dispatching it",
             hubs.activity_wait_seconds.clone(),
         );
         self.entities(hubs);
@@ -164,54 +184,49 @@ impl Register {
     }
 
     fn work(&mut self, hubs: &HubFamilies) {
-        self.add(
-            "work_items_pending",
-            "hub, kind",
-            "Work items that wait for a worker",
-            hubs.waiting.clone(),
-        );
+        self.add("work_items_pending", "hub, kind", "Work items waiting for a worker", hubs.waiting.clone());
         self.add(
             "work_items_without_worker",
             "hub, kind",
-            "Work items of which no connected worker takes the name and version",
+            "Work items whose name and version no connected worker handles",
             hubs.without_worker.clone(),
         );
-        self.add("work_items_in_flight", "hub, kind", "Work items that workers have", hubs.in_flight.clone());
+        self.add("work_items_in_flight", "hub, kind", "Work items held by workers", hubs.in_flight.clone());
         self.add(
             "work_items_redelivered",
             "hub",
-            "Work items handed out again because their worker went away",
+            "Work items redelivered after their worker disconnected",
             hubs.redelivered.clone(),
         );
         self.add(
             "work_items_stale",
             "hub",
-            "Answers ignored because the work item was not the worker's any more",
+            "Responses ignored because the work item was no longer assigned to the worker",
             hubs.stale.clone(),
         );
         self.bytes(
             "work_items_sent",
             "hub",
-            "Work items, and the pasts that workers read themselves",
+            "Bytes of work items and streamed histories sent to workers",
             hubs.work_bytes.clone(),
         );
         self.bytes(
             "work_items_history_sent",
             "hub",
-            "Of these, history that went out as it is stored",
+            "Bytes of history sent to workers without re-encoding",
             hubs.history_bytes.clone(),
         );
         self.add(
             "work_items_new_events",
             "hub",
-            "New events in turns, each encoded once: when it arrived",
+            "New history events delivered in turns",
             hubs.events_handed_out.clone(),
         );
         self.add("workers_connected", "hub", "Open worker streams", hubs.workers.clone());
         self.add(
             "workers_refused",
             "hub",
-            "Workers sent away because another app owns the task hub",
+            "Workers rejected because another app owns the task hub",
             hubs.workers_refused.clone(),
         );
     }
@@ -220,25 +235,25 @@ impl Register {
         self.add(
             "entity_operations",
             "hub",
-            "Entity operations done by workers, failed ones too",
+            "Entity operations executed, including failures",
             hubs.operations.clone(),
         );
         self.add("entity_batches", "hub", "Entity batches accepted from workers", hubs.batches.clone());
         self.seconds(
             "entity_batch_duration",
             "hub",
-            "From handing a batch to a worker to its answer",
+            "Time from dispatching an entity batch to the worker's response",
             hubs.batch_seconds.clone(),
         );
     }
 
     pub(super) fn log(&mut self, log: &LogMetrics) {
-        self.add("commits", "", "Log entries that became durable", log.commits.clone());
-        self.add("log_syncs", "", "Syncs of the node log; one serves all that wait", log.syncs.clone());
-        self.seconds("log_sync_duration", "", "Time of one sync of the node log", log.sync_seconds.0.clone());
-        self.bytes("log_written", "", "Appended to the node log", log.bytes.clone());
-        self.add("log_frames", "", "Frames appended to the node log", log.frames.clone());
-        self.add("log_segments", "", "Files of the node log", log.segments.clone());
+        self.add("commits", "", "Raft log entries made durable", log.commits.clone());
+        self.add("log_syncs", "", "WAL syncs; each covers all pending writes", log.syncs.clone());
+        self.seconds("log_sync_duration", "", "Duration of a WAL sync", log.sync_seconds.0.clone());
+        self.bytes("log_written", "", "Bytes appended to the WAL", log.bytes.clone());
+        self.add("log_frames", "", "Frames appended to the WAL", log.frames.clone());
+        self.add("log_segments", "", "WAL segment files", log.segments.clone());
         self.add(
             "log_poisoned",
             "",
@@ -248,76 +263,75 @@ impl Register {
         self.add(
             "disk_full",
             "",
-            "1 while new work is refused for want of disk space",
+            "1 while new work is rejected because the disk is full",
             log.disk_full.clone(),
         );
-        self.add(
-            "stalled",
-            "",
-            "1 while the node stands still, as for a disk that hangs",
-            log.stalled.clone(),
-        );
-        self.add("disk_slow", "", "1 while sync after sync is slow", log.disk_slow.clone());
-        self.add("checkpoints", "", "Checkpoints of partitions' tables", log.checkpoints.clone());
+        self.add("stalled", "", "1 while the node is stalled, usually by a hung disk", log.stalled.clone());
+        self.add("disk_slow", "", "1 while the disk is persistently slow", log.disk_slow.clone());
+        self.add("checkpoints", "", "Partition checkpoints written", log.checkpoints.clone());
         self.add("table_rows_written", "", "Rows written to tables", log.rows.clone());
-        self.bytes("table_written", "", "Written to tables", log.row_bytes.clone());
-        self.bytes("rows_cached", "", "Rows in memory", log.cached_bytes.clone());
+        self.bytes("table_written", "", "Bytes written to table files", log.row_bytes.clone());
+        self.bytes("rows_cached", "", "Bytes of rows cached in memory", log.cached_bytes.clone());
         self.bytes(
             "rows_unstored",
             "",
-            "Changed rows that are not in the tables yet",
+            "Bytes of modified rows awaiting a checkpoint",
             log.unstored_bytes.clone(),
         );
-        let scrubbed =
-            "When all table files were last looked through for rot, since 1970; 0: not since the start";
+        let scrubbed = "Unix time of the last completed scrub; 0 if there has been none since startup";
         self.seconds("tables_scrubbed_timestamp", "", scrubbed, log.scrubbed_at.clone());
-        self.add("tables_rotted", "", "Table files in which damaged rows were found", log.rotted.clone());
+        self.add("tables_rotted", "", "Table files in which a scrub found corrupt rows", log.rotted.clone());
     }
 
     pub(super) fn partitions(&mut self, partitions: &PartitionMetrics) {
         self.add("partitions_open", "", "Partitions open on this node", partitions.open.clone());
-        self.add("partitions_halted", "", "Partitions stopped for safety", partitions.halted.clone());
-        self.add("links_slow", "", "1 while most seeds answer slowly", partitions.links_slow.clone());
-        let full = "Witnesses that hold as much of their partition's log as they may";
+        self.add("partitions_halted", "", "Partitions halted to protect data", partitions.halted.clone());
+        self.add(
+            "links_slow",
+            "",
+            "1 while links to most seed nodes are slow",
+            partitions.links_slow.clone(),
+        );
+        let full = "Witness replicas that have reached their Raft log limit";
         self.add("partitions_witness_full", "", full, partitions.witnesses_full.clone());
-        let disputed = "Replicas that differ from another, where no majority says which is right";
+        let disputed = "Replicas with a state mismatch that no majority can resolve";
         self.add("partitions_disputed", "", disputed, partitions.disputed.clone());
-        let in_doubt = "Replicas that cannot tell whether they have all that they acknowledged";
+        let in_doubt = "Recovering replicas, which may have lost acknowledged log entries";
         self.add("partitions_in_doubt", "", in_doubt, partitions.in_doubt.clone());
-        let older = "1 while the catalog that answers lacks what this node has heard before";
+        let older = "1 while this node detects a catalog rollback";
         self.add("catalog_older", "", older, partitions.catalog_older.clone());
-        let queued = "Clients' writes that this node has queued until their partitions are led";
+        let queued = "Client writes queued on this node until their partitions have leaders";
         self.add("writes_queued", "", queued, partitions.queued.clone());
-        let undecided = "Queued writes that may have been carried out: somebody has to decide";
+        let undecided = "Queued writes with an unknown outcome, which an operator must resend or drop";
         self.add("writes_undecided", "", undecided, partitions.undecided.clone());
         self.add(
             "leader_changes",
             "",
-            "Times a partition of this node got a new leader",
+            "Raft leader changes seen by this node's partitions",
             partitions.leader_changes.clone(),
         );
         self.add(
             "messages_sent",
             "",
-            "Messages between partitions sent, repeats included",
+            "Messages sent between partitions, including retries",
             partitions.messages_sent.clone(),
         );
         self.add(
             "replica_messages_sent",
             "",
-            "Messages to replicas on other nodes: entries, answers and heartbeats",
+            "Raft messages sent to other nodes: appends, responses and heartbeats",
             partitions.replica_messages.clone(),
         );
         self.bytes(
             "replica_copied",
             "",
-            "Rows that came from other nodes, for replicas that are new or too far behind",
+            "Snapshot bytes received for new or lagging replicas",
             partitions.copied_bytes.clone(),
         );
         self.add(
             "table_rows_read",
             "",
-            "Rows read from tables because they were not in memory",
+            "Rows read from table files after a cache miss",
             partitions.rows_read.clone(),
         );
     }
@@ -326,7 +340,7 @@ impl Register {
         self.seconds(
             "certificate_ends_timestamp",
             "certificate",
-            "When a certificate ends that the node shows, since 1970: to other nodes (`node`, `authority`), or to `clients`",
+            "Unix time at which a certificate expires: `node` (peer connections), `authority` (cluster CA) or `clients`",
             certificates.ends.clone(),
         );
     }
@@ -335,71 +349,71 @@ impl Register {
         self.add(
             "hub_owner",
             "hub, site",
-            "1 for the site that owns the task hub, 0 for the others. Only the node that leads the hub's first partition says so: the sum over a cluster is 1",
+            "1 for the site that owns the task hub, 0 for the others. Reported only by the leader of the hub's first partition, so the cluster-wide sum is 1",
             leases.owner.clone(),
         );
         self.add(
             "lease_epoch",
             "hub",
-            "The epoch of the task hub's lease, as each node hears",
+            "Epoch of the task hub's app lease, as seen by this node",
             leases.epoch.clone(),
         );
         self.seconds(
             "lease_unowned",
             "hub",
-            "How long the task hub's owner has been gone without another in its place, as each node hears; 0: it has one",
+            "How long the owner site has been down without a failover, as seen by this node; 0 if the hub has a live owner",
             leases.unowned.clone(),
         );
         self.seconds(
             "lease_moving",
             "hub",
-            "How long the lease has been on its way to a site, as each node hears; 0: it is at rest",
+            "Duration of the handover or failover in progress, as seen by this node; 0 if there is none",
             leases.moving.clone(),
         );
         self.add(
             "lease_partitions_behind",
             "hub",
-            "Partitions led by this node that do not have the lease's epoch yet",
+            "Partitions led by this node that have not applied the current lease epoch",
             leases.behind.clone(),
         );
         self.add(
             "partitions_without_leader",
             "hub",
-            "Partitions of which this node knows no leader",
+            "Partitions with no leader known to this node",
             leases.leaderless.clone(),
         );
         self.add(
             "lease_messages",
             "",
-            "What this node asked the catalog and partitions about leases, and told them. Does not grow with workers or work",
+            "App lease requests sent to the catalog and partitions. Independent of the number of workers and work items",
             leases.messages.clone(),
         );
         self.add(
             "work_at_site",
             "hub, site, app, kind",
-            "Turns, activities and entity batches, waiting or with a worker, that workers at the site may have: 0 where they stand by. What an autoscaler should go by, summed over all nodes",
+            "Pending and running work items available to the site's workers; 0 at standby sites. Sum over all nodes to drive an autoscaler",
             leases.work.clone(),
         );
         self.add(
             "nodes_silent",
             "",
-            "Nodes of the cluster that this one does not hear",
+            "Cluster nodes that this node considers unresponsive",
             leases.silent.clone(),
         );
     }
 
     pub(super) fn requests(&mut self, requests: &RequestMetrics) {
-        self.add("http_requests", "method, route, status", "HTTP answers", requests.http.clone());
+        self.add("http_requests", "method, route, status", "HTTP requests handled", requests.http.clone());
         self.seconds(
             "http_request_duration",
             "method, route",
-            "Time to an HTTP answer, waiting included",
+            "HTTP request latency, including long polls",
             requests.http_seconds.clone(),
         );
         self.add(
             "grpc_server_handled",
             "method, code",
-            "gRPC calls answered, streams when they end",
+            "Completed gRPC calls and streams",
             requests.grpc.clone(),
         );
     }
