@@ -1,6 +1,6 @@
-//! Approval: a person answers, or time runs out.
+//! Human interaction: wait for an approval event, with a timeout.
 //!
-//! Neither costs anything while it is waited for: `cargo run --example approval`.
+//! Waiting occupies no worker. Run with `cargo run --example approval`.
 
 #![expect(clippy::print_stdout, reason = "a sample shows what it does")]
 

@@ -1,6 +1,6 @@
-//! Entity counter with lock: two counters, and moves between them that nobody sees half done.
+//! Entities and locks: transfer between two counters in a critical section.
 //!
-//! The guard gives the locks back on every way out: `cargo run --example counter`.
+//! Dropping the guard releases the locks. Run with `cargo run --example counter`.
 
 #![expect(clippy::print_stdout, reason = "a sample shows what it does")]
 

@@ -1,6 +1,6 @@
-//! Fan-out: ten activities side by side, and a sum when the last one is done.
+//! Fan-out/fan-in: run ten activities in parallel and sum their results.
 //!
-//! The results come in any order; the sum is the same: `cargo run --example fan_out`.
+//! Run with `cargo run --example fan_out`.
 
 #![expect(clippy::print_stdout, reason = "a sample shows what it does")]
 

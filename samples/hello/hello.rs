@@ -1,6 +1,6 @@
-//! Hello chain: three activities, one after the other.
+//! Function chaining: run three activities in sequence.
 //!
-//! What is done stays done, whatever dies in between: `cargo run --example hello`.
+//! Recorded results survive crashes. Run with `cargo run --example hello`.
 
 #![expect(clippy::print_stdout, reason = "a sample shows what it does")]
 

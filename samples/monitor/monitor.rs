@@ -1,6 +1,6 @@
-//! Eternal monitor: look, wait, begin anew.
+//! Monitor: poll, sleep, and continue as new.
 //!
-//! Each look has an empty history, so it may go on for years: `cargo run --example monitor`.
+//! Each iteration resets the history, so it can run indefinitely. Run with `cargo run --example monitor`.
 
 #![expect(clippy::print_stdout, reason = "a sample shows what it does")]
 

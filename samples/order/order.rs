@@ -1,7 +1,7 @@
-//! Order fulfilment: reserve, charge with retries, wait for the packers, ship parcel by parcel, write.
+//! Order fulfilment: reserve stock, charge with retries, wait for packing, ship each parcel, and notify.
 //!
-//! Kill the server at any moment: the order goes on where it was, and the card is charged once, because
-//! the bank is given the same key at every attempt: `cargo run --example order`.
+//! The order resumes after a server crash. Every charge attempt has the same idempotency key, so the bank can
+//! deduplicate them. Run with `cargo run --example order`.
 
 #![expect(clippy::print_stdout, reason = "a sample shows what it does")]
 
@@ -35,7 +35,7 @@ async fn reserve(_: ActivityContext, order: Order) -> Result<String, Failure> {
     Ok(format!("reserved on shelf-{}", order.number))
 }
 
-/// A real one hands `ctx.idempotency_key()` to the bank.
+/// A real implementation would pass `ctx.idempotency_key()` to the bank.
 #[activity]
 async fn charge(ctx: ActivityContext, order: Order) -> Result<String, Bank> {
     match ctx.attempt() {

@@ -1,6 +1,6 @@
-//! Saga: book step by step; when a step fails for good, undo what was done, last first.
+//! Saga: book step by step, and compensate in reverse order if a step fails permanently.
 //!
-//! The error is an enum, and the caller matches on it: `cargo run --example saga`.
+//! The orchestration matches on a typed error. Run with `cargo run --example saga`.
 
 #![expect(clippy::print_stdout, reason = "a sample shows what it does")]
 

@@ -1,8 +1,8 @@
-//! Methods become the operations of an entity, in two halves.
+//! Expands `#[entity]` into a caller interface and a worker implementation.
 //!
-//! The interface is for callers: a name and a struct of the same methods, `…Operations`, which does whatever its
-//! `Via` does with a call. The code is for workers: `perform`, which finds the method by name. A trait gives the
-//! first, an `impl` of that trait the second, and a state's own `impl` block both.
+//! The interface is the entity's name and an `…Operations` proxy that forwards each method to a `Via`. The
+//! implementation is `perform`, which dispatches by operation name. A trait yields the interface, an `impl`
+//! of that trait yields the implementation, and an inherent `impl` yields both.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
@@ -32,7 +32,7 @@ pub(crate) fn expand(options: &Name, item: &Item) -> syn::Result<TokenStream> {
             Some((_, path, _)) => of_trait_for_state(options, item, path),
             None => of_state(options, item),
         },
-        other => Err(Error::new_spanned(other, "an entity is a trait or an `impl` block")),
+        other => Err(Error::new_spanned(other, "#[entity] requires a trait or an `impl` block")),
     }
 }
 
@@ -54,10 +54,8 @@ fn of_trait(options: &Name, item: &ItemTrait) -> syn::Result<TokenStream> {
         TraitItem::Fn(method) if method.sig.receiver().is_some() && method.default.is_none() => {
             operation(&method.attrs, &item.vis, &method.sig)
         }
-        // A worker finds the operations in the state's `impl` block, so all must be there.
-        other => {
-            Err(Error::new_spanned(other, "an entity's trait has only methods, and these without a body"))
-        }
+        // Dispatch is generated from the `impl` block, so it would miss default methods.
+        other => Err(Error::new_spanned(other, "an entity trait may contain only methods without bodies")),
     });
     let operations = declared.collect::<syn::Result<Vec<_>>>()?;
     let (ident, vis) = (&item.ident, &item.vis);
@@ -67,7 +65,7 @@ fn of_trait(options: &Name, item: &ItemTrait) -> syn::Result<TokenStream> {
         if let TraitItem::Fn(method) = declared
             && method.sig.asyncness.is_some()
         {
-            // Or there would be no `dyn Interface`.
+            // Keeps the trait dyn-compatible.
             method.sig.generics.make_where_clause().predicates.push(parse_quote!(Self: Sized));
         }
     }
@@ -82,7 +80,7 @@ fn of_trait(options: &Name, item: &ItemTrait) -> syn::Result<TokenStream> {
 /// `impl Interface for State`.
 fn of_trait_for_state(options: &Name, item: &ItemImpl, path: &Path) -> syn::Result<TokenStream> {
     if let Some(name) = options.given() {
-        return Err(Error::new_spanned(name, "the name is given at the trait, where callers see it"));
+        return Err(Error::new_spanned(name, "set `name` on the trait, not on its implementation"));
     }
     let state = state(item)?;
     let code = code(&state, &quote!(<Self as #path>), &operations(item)?);
@@ -103,7 +101,7 @@ fn of_trait_for_state(options: &Name, item: &ItemImpl, path: &Path) -> syn::Resu
     })
 }
 
-/// The half for callers, who know it as the type `known_as`.
+/// Generates the caller interface for the type `known_as`.
 fn interface(
     options: &Name,
     ident: &Ident,
@@ -113,11 +111,11 @@ fn interface(
 ) -> syn::Result<TokenStream> {
     let name = options.or(&ident.to_string()).to_lowercase();
     if name.contains('@') {
-        return Err(Error::new_spanned(ident, "an entity's name has no `@`"));
+        return Err(Error::new_spanned(ident, "an entity name must not contain `@`"));
     }
     let remote = format_ident!("{ident}Operations");
     let asking = operations.iter().map(ask);
-    let about = format!("The operations of the entity `{name}`, for whoever calls it.");
+    let about = format!("Proxy for calling or signalling the entity `{name}`.");
     Ok(quote! {
         impl ::outlast_sdk::EntityInterface for #known_as {
             const NAME: &'static str = #name;
@@ -140,7 +138,7 @@ fn interface(
     })
 }
 
-/// The half for workers; the methods are those of `owner`.
+/// Generates the dispatch to the methods of `owner`.
 fn code(state: &Ident, owner: &TokenStream, operations: &[Operation<'_>]) -> TokenStream {
     let performing = operations.iter().map(|operation| perform(owner, operation));
     quote! {
@@ -169,7 +167,7 @@ fn state(item: &ItemImpl) -> syn::Result<Ident> {
     {
         return Ok(name.clone());
     }
-    Err(Error::new_spanned(&item.self_ty, "an `impl` block of a plain type, which is the entity's state"))
+    Err(Error::new_spanned(&item.self_ty, "expected the name of the entity's state type"))
 }
 
 fn operations(item: &ItemImpl) -> syn::Result<Vec<Operation<'_>>> {
@@ -200,7 +198,7 @@ fn operation<'a>(
         return Err(Error::new_spanned(&signature.generics, "an operation cannot be generic"));
     }
     if let Some(receiver) = signature.receiver().filter(|receiver| !is_borrowed(receiver)) {
-        return Err(Error::new_spanned(receiver, "an operation takes `&self` or `&mut self`"));
+        return Err(Error::new_spanned(receiver, "an operation must take `&self` or `&mut self`"));
     }
     let mut inputs = Vec::new();
     let mut names = Vec::new();
@@ -273,7 +271,7 @@ fn perform(owner: &TokenStream, operation: &Operation<'_>) -> TokenStream {
     }
 }
 
-/// The method for callers.
+/// Generates the proxy method.
 fn ask(operation: &Operation<'_>) -> TokenStream {
     let (vis, ident) = (operation.vis, &operation.signature.ident);
     let name = unraw(ident);

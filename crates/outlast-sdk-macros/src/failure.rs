@@ -1,8 +1,7 @@
 //! `derive(Failure)`: an error enum to and from a `Failure`.
 //!
-//! A variant's kind is `Enum::Variant`, its fields are properties, and the field that caused it is the
-//! failure's cause. What comes back with another kind, or with fields that do not fit, is the variant
-//! that holds a `Failure`.
+//! A variant's kind is `Enum::Variant`, its fields become properties, and its source becomes the cause. An
+//! unknown kind or mismatched fields convert to the catch-all variant that holds a `Failure`.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
@@ -10,28 +9,28 @@ use syn::{Attribute, Data, DeriveInput, Error, Field, Fields, Ident, LitStr, Typ
 
 use crate::function::unraw;
 
-/// What a variant says about itself.
+/// A variant and its parsed attributes.
 struct Shape<'a> {
     variant: &'a Variant,
     kind: String,
     non_retriable: bool,
-    /// It holds whatever is none of the others.
+    /// Whether this is the catch-all variant.
     is_other: bool,
 }
 
 pub(crate) fn expand(item: &DeriveInput) -> syn::Result<TokenStream> {
     let Data::Enum(data) = &item.data else {
-        return Err(Error::new_spanned(&item.ident, "derive(Failure) is for enums"));
+        return Err(Error::new_spanned(&item.ident, "derive(Failure) supports only enums"));
     };
     if !item.generics.params.is_empty() {
-        return Err(Error::new_spanned(&item.generics, "an error that crosses the wire cannot be generic"));
+        return Err(Error::new_spanned(&item.generics, "derive(Failure) does not support generics"));
     }
     let name = &item.ident;
     let shapes = data.variants.iter().map(|variant| shape(name, variant)).collect::<syn::Result<Vec<_>>>()?;
     let mut others = shapes.iter().filter(|shape| shape.is_other);
     let (Some(other), None) = (others.next(), others.next()) else {
-        let why = "exactly one variant holds a `Failure`, such as `Other(Failure)`: code can also panic, \
-                   be missing or be ended from outside";
+        let why = "exactly one variant must hold a `Failure`, such as `Other(Failure)`: code can also panic, \
+                   be unregistered or be terminated";
         return Err(Error::new_spanned(name, why));
     };
     let other = &other.variant.ident;
@@ -79,7 +78,7 @@ fn shape<'a>(name: &Ident, variant: &'a Variant) -> syn::Result<Shape<'a>> {
             } else if meta.path.is_ident("non_retriable") {
                 shape.non_retriable = true;
             } else {
-                return Err(meta.error("`kind = \"…\"` or `non_retriable`"));
+                return Err(meta.error("expected `kind = \"…\"` or `non_retriable`"));
             }
             Ok(())
         })?;
@@ -91,7 +90,7 @@ fn shape<'a>(name: &Ident, variant: &'a Variant) -> syn::Result<Shape<'a>> {
             .flat_map(|field| &field.attrs)
             .find(|attribute| attribute.path().is_ident("from"))
     {
-        return Err(Error::new_spanned(from, "derive(Failure) writes this conversion: take `#[from]` away"));
+        return Err(Error::new_spanned(from, "derive(Failure) generates this conversion; remove `#[from]`"));
     }
     Ok(shape)
 }
@@ -143,7 +142,7 @@ fn into_failure(name: &Ident, shape: &Shape<'_>) -> syn::Result<TokenStream> {
     let kind = &shape.kind;
     let non_retriable = shape.non_retriable.then(|| quote!(.non_retriable()));
     if fields.iter().filter(|(_, _, _, field)| is_cause(field)).count() > 1 {
-        return Err(Error::new_spanned(shape.variant, "an error has one cause"));
+        return Err(Error::new_spanned(shape.variant, "a variant can have only one cause"));
     }
     let parts = fields.iter().map(|(_, local, on_wire, field)| {
         if is_cause(field) { quote!(.caused_by(#local)) } else { quote!(.with_field(#on_wire, &#local)) }

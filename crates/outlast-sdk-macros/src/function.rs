@@ -1,8 +1,7 @@
-//! An `async fn` becomes a definition: a type of its name that carries name, types and code, and a
-//! function of its name that gives the definition.
+//! Expands an `async fn` into a definition type and a function of the same name that returns it.
 //!
-//! It is a function, not a unit struct, because `let order = …` may shadow a function and nothing else
-//! that has a name. The code itself stays what it was, as the type's associated function `run`.
+//! A function is used instead of a unit struct because `let order = …` can shadow only a function. The
+//! original body becomes the type's associated function `run`.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
@@ -10,7 +9,7 @@ use syn::{Attribute, Error, FnArg, ItemFn, ReturnType, Type};
 
 use crate::options::Name;
 
-/// What the function is to be.
+/// The attribute being expanded.
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
     Orchestration,
@@ -52,7 +51,7 @@ pub(crate) fn expand(kind: Kind, options: &Name, item: &ItemFn) -> syn::Result<T
         Kind::Activity => (quote!(ActivityDefinition), quote!(ActivityContext), quote!(+ Send)),
     };
     let ReturnType::Type(_, returned) = &item.sig.output else {
-        return Err(Error::new_spanned(&item.sig, "returns a `Result`: the output, or why there is none"));
+        return Err(Error::new_spanned(&item.sig, "must return a `Result`"));
     };
     let (vis, struct_name) = (&item.vis, &item.sig.ident);
     let name = options.or(&unraw(struct_name));
@@ -111,8 +110,8 @@ fn check(kind: Kind, item: &ItemFn) -> syn::Result<()> {
     }
     if item.sig.inputs.is_empty() {
         let context = match kind {
-            Kind::Orchestration => "the first parameter is `ctx: Context`",
-            Kind::Activity => "the first parameter is `ctx: ActivityContext`",
+            Kind::Orchestration => "the first parameter must be `ctx: Context`",
+            Kind::Activity => "the first parameter must be `ctx: ActivityContext`",
         };
         return refuse(&item.sig, context);
     }
@@ -124,10 +123,7 @@ fn inputs(item: &ItemFn) -> syn::Result<Inputs<'_>> {
     for argument in &item.sig.inputs {
         match argument {
             FnArg::Receiver(receiver) => {
-                return Err(Error::new_spanned(
-                    receiver,
-                    "a free function: state is in its context and input",
-                ));
+                return Err(Error::new_spanned(receiver, "must be a free function, without `self`"));
             }
             FnArg::Typed(typed) => types.push(typed.ty.as_ref()),
         }
@@ -137,10 +133,10 @@ fn inputs(item: &ItemFn) -> syn::Result<Inputs<'_>> {
     Ok(inputs)
 }
 
-/// Inputs are read from JSON, so nobody is there to borrow from.
+/// Rejects borrowed inputs, since inputs are deserialized into owned values.
 pub(crate) fn owned(inputs: &Inputs<'_>) -> syn::Result<()> {
     match inputs.0.iter().find(|input| matches!(input, Type::Reference(_))) {
-        Some(borrowed) => Err(Error::new_spanned(borrowed, "inputs are owned, such as `String` for `&str`")),
+        Some(borrowed) => Err(Error::new_spanned(borrowed, "inputs must be owned: use `String`, not `&str`")),
         None => Ok(()),
     }
 }
@@ -149,7 +145,7 @@ fn attributes(item: &ItemFn, wanted: impl Fn(&syn::Path) -> bool) -> Vec<&Attrib
     item.attrs.iter().filter(|attribute| wanted(attribute.path())).collect()
 }
 
-/// A name as others see it: `r#type` is `type`.
+/// Strips the raw identifier prefix: `r#type` becomes `type`.
 pub(crate) fn unraw(name: &syn::Ident) -> String {
     name.to_string().trim_start_matches("r#").to_owned()
 }

@@ -1,11 +1,10 @@
-//! The macros of `outlast-sdk`, which exports them again and explains them with examples.
+//! Procedural macros for `outlast-sdk`, which re-exports them and has examples.
 //!
 //! - `function`: an `async fn` becomes a definition that can be called, registered and started;
 //! - `entity`: the methods of a state or a trait become operations;
 //! - `failure`: an error enum that keeps its variant and fields across the wire.
 //!
-//! Not here: anything that runs. What a macro writes is a thin layer over the SDK's traits, so that
-//! whatever it does can be done by hand.
+//! The macros only implement the SDK's traits, which you can also implement manually.
 
 #![deny(missing_docs)]
 
@@ -21,8 +20,8 @@ use function::Kind;
 
 /// Makes an `async fn(ctx: Context, input…) -> Result<Output, Error>` an orchestration.
 ///
-/// The name becomes what is called, registered and started; the code is its associated function `run`.
-/// `#[orchestration(name = "…")]` gives it another name in the task hub.
+/// Use the function's name to register, start or call it. Its body becomes the associated function `run`.
+/// `#[orchestration(name = "…")]` overrides its name in the task hub.
 #[proc_macro_attribute]
 pub fn orchestration(options: TokenStream, item: TokenStream) -> TokenStream {
     function(Kind::Orchestration, options, item)
@@ -30,8 +29,8 @@ pub fn orchestration(options: TokenStream, item: TokenStream) -> TokenStream {
 
 /// Makes an `async fn(ctx: ActivityContext, input…) -> Result<Output, Error>` an activity.
 ///
-/// The name becomes what is called and registered; the code is its associated function `run`.
-/// `#[activity(name = "…")]` gives it another name in the task hub.
+/// Use the function's name to register or call it. Its body becomes the associated function `run`.
+/// `#[activity(name = "…")]` overrides its name in the task hub.
 #[proc_macro_attribute]
 pub fn activity(options: TokenStream, item: TokenStream) -> TokenStream {
     function(Kind::Activity, options, item)
@@ -45,12 +44,12 @@ fn function(kind: Kind, options: TokenStream, item: TokenStream) -> TokenStream 
 
 /// Makes the methods of an `impl` block the operations of an entity, whose state is the type itself.
 ///
-/// The state needs `Default`, `Serialize` and `Deserialize`. `#[entity(name = "…")]` gives it another
-/// name in the task hub than the type's in lower case.
+/// The state must implement `Default`, `Serialize` and `Deserialize`. The entity's name is the type's name in
+/// lower case, unless `#[entity(name = "…")]` overrides it.
 ///
-/// Above a trait it makes the interface alone, which callers name as `dyn Trait`; the name is then the trait's,
-/// or given there. Above `impl Trait for State` it makes the state the entity of that interface. Such a trait
-/// has only methods, without bodies, and is at least as visible as its states.
+/// On a trait, the macro defines only the name and interface, which callers refer to as `dyn Trait`. On
+/// `impl Trait for State`, it makes `State` implement that entity. The trait may contain only methods without
+/// bodies, and must be at least as visible as its states.
 #[proc_macro_attribute]
 pub fn entity(options: TokenStream, item: TokenStream) -> TokenStream {
     let options = parse_macro_input!(options as options::Name);
@@ -58,11 +57,11 @@ pub fn entity(options: TokenStream, item: TokenStream) -> TokenStream {
     entity::expand(&options, &item).unwrap_or_else(|error| error.to_compile_error()).into()
 }
 
-/// Lets an error enum cross the wire: variants become kinds, fields become properties, and back.
+/// Converts an error enum to and from `Failure`: variants map to kinds, and fields to properties.
 ///
-/// One variant holds a `Failure`: whatever else can go wrong. A variant may be marked
-/// `#[failure(kind = "…")]`, `#[failure(non_retriable)]`; a field that is the cause of the error
-/// is marked `#[failure(cause)]`, or `#[from]` or `#[source]` as `thiserror` reads them.
+/// Exactly one variant must hold a `Failure`, as the catch-all. Variants accept `#[failure(kind = "…")]` and
+/// `#[failure(non_retriable)]`. Mark a source error with `#[failure(cause)]`, or with `thiserror`'s `#[from]`
+/// or `#[source]`.
 #[proc_macro_derive(Failure, attributes(failure))]
 pub fn failure(item: TokenStream) -> TokenStream {
     let item = parse_macro_input!(item as syn::DeriveInput);

@@ -1,4 +1,4 @@
-//! What stands in the parentheses of an attribute: `name = "…"`, or nothing.
+//! Parses the optional `name = "…"` argument of an attribute.
 //!
 //! Not here: attributes inside items, which each macro reads itself.
 
@@ -21,7 +21,7 @@ impl Parse for Name {
         let name: LitStr = input.parse()?;
         input.parse::<Option<Token![,]>>()?;
         if name.value().is_empty() || !input.is_empty() {
-            return Err(syn::Error::new(name.span(), "one name that is not empty"));
+            return Err(syn::Error::new(name.span(), "expected one non-empty name"));
         }
         Ok(Self(Some(name)))
     }

@@ -1,7 +1,7 @@
-//! Every kind of step once: activities side by side, retries, a timer, an event, a child, a new generation.
+//! Demonstrates parallel activities, retries, a timer, an event, a sub-orchestration and continue-as-new.
 //!
-//! Run it against any server: `cargo run -p outlast-sdk --example greet -- http://localhost:4001`.
-//! It prints what came out, and fails when that is not what it should be.
+//! Run it with `cargo run -p outlast-sdk --example greet -- http://localhost:4001`. It prints the output and
+//! fails if that is wrong.
 
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 

@@ -1,8 +1,8 @@
-//! One program at a time: of all copies that run this, one writes the report, and another takes over if it dies.
+//! Leader election with a singleton: one process writes the report, and another takes over if it dies.
 //!
-//! Run it twice against any server: `cargo run -p outlast-sdk --example nightly -- http://localhost:4002`. The
-//! second waits until the first has ended. The number goes with whatever is written, so that a copy that slept
-//! and believes that it still holds the singleton can be told from the one that does.
+//! Run `cargo run -p outlast-sdk --example nightly -- http://localhost:4002` twice. The second process waits
+//! for the first to exit. Each write carries the fencing token, which distinguishes the current holder from a
+//! paused former one.
 
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
@@ -12,7 +12,7 @@ use outlast_sdk::{Held, TaskHub};
 
 const SPAN: Duration = Duration::from_secs(15);
 
-/// Writes a line a second, each with the number that fences older writers.
+/// Writes one line per second, with the fencing token.
 async fn report(held: &Held) {
     for line in 1..=20 {
         println!("line {line}, written by number {}", held.number());

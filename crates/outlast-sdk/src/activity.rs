@@ -1,7 +1,6 @@
-//! Activities: the steps of an orchestration that touch the outside world.
+//! Activities: the steps of an orchestration that have side effects.
 //!
-//! An activity runs at least once; its context gives what it needs to make that look like once. Not here:
-//! how work reaches it (`worker`).
+//! An activity runs at least once. Its context provides an idempotency key for deduplication.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -16,13 +15,13 @@ use crate::failure::Failure;
 use crate::orchestration::retry::{TAG_ATTEMPT, TAG_BEGUN, TAG_FIRST_TASK};
 use crate::resources::Resources;
 
-/// A running activity, and what comes of it as JSON text.
+/// A running activity, which resolves to its JSON output.
 pub(crate) type Running = Pin<Box<dyn Future<Output = Result<String, Failure>> + Send>>;
 
 /// Starts an activity's code on a context and the JSON text of its input.
 pub(crate) type Function = Box<dyn Fn(ActivityContext, Option<String>) -> Running + Send + Sync>;
 
-/// Which step of which orchestration an activity is, and what its worker has for it.
+/// Identifies an activity call and gives access to the worker's resources.
 ///
 /// ```
 /// # use outlast_sdk::{activity, ActivityContext, Failure};
@@ -37,9 +36,9 @@ pub(crate) type Function = Box<dyn Fn(ActivityContext, Option<String>) -> Runnin
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ActivityContext {
-    /// The id of the orchestration that called.
+    /// Instance id of the calling orchestration.
     pub instance_id: String,
-    /// The id of its execution, which a rewind changes; [`idempotency_key`](Self::idempotency_key) stays.
+    /// Execution id of the caller. A rewind changes it, unlike [`idempotency_key`](Self::idempotency_key).
     pub execution_id: String,
     /// The number of the task within the execution.
     pub task_id: i32,
@@ -49,7 +48,7 @@ pub struct ActivityContext {
     pub tags: BTreeMap<String, String>,
     /// The W3C `traceparent` of the call, if it is part of a trace: [`Start::trace_context`](crate::Start::trace_context).
     pub traceparent: Option<String>,
-    /// The `tracestate` that goes with it, if any.
+    /// The accompanying W3C `tracestate`, if any.
     pub tracestate: Option<String>,
     pub(crate) resources: Resources,
 }
@@ -70,7 +69,7 @@ impl ActivityContext {
         }
     }
 
-    /// Something the worker was given with [`Worker::resource`](crate::Worker::resource).
+    /// Returns a resource registered with [`Worker::resource`](crate::Worker::resource).
     ///
     /// ```
     /// # use outlast_sdk::ActivityContext;
@@ -81,15 +80,15 @@ impl ActivityContext {
     /// ```
     ///
     /// # Panics
-    /// The worker was given nothing of that type.
+    /// If no resource of this type is registered.
     pub fn resource<T: Send + Sync + 'static>(&self) -> Arc<T> {
         self.resources.get()
     }
 
-    /// A key that is the same every time this step runs: delivered again, tried again by a policy, or after a rewind.
+    /// Returns a key that is stable across redeliveries, retries and rewinds of this call.
     ///
-    /// Give it to whatever charges cards or sends letters, so that twice is once. (Retries and rewinds share it
-    /// as far as the server carries the tags of a call, which Outlast does.)
+    /// Pass it to external services, such as a payment provider, so that they can deduplicate requests.
+    /// Stability across retries and rewinds requires a server that preserves call tags, as Outlast does.
     ///
     /// ```
     /// # async fn book(key: String) {}
@@ -105,9 +104,10 @@ impl ActivityContext {
         format!("{}:{}:{task}", self.instance_id, self.execution_id)
     }
 
-    /// Which attempt of a [`Retry`](crate::Retry) policy this is, from 1; `None` without a policy.
+    /// Returns the attempt number under a [`Retry`](crate::Retry) policy, starting at 1, or `None` without a
+    /// policy.
     ///
-    /// A repeated delivery of one attempt has the same number: only the policy counts.
+    /// Redelivery does not increase the number.
     ///
     /// ```
     /// # fn example(ctx: outlast_sdk::ActivityContext) {
@@ -119,7 +119,7 @@ impl ActivityContext {
     }
 }
 
-/// A future whose panic is its output.
+/// Catches panics of the wrapped future.
 pub(crate) struct Guarded<'a, T>(pub(crate) Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>);
 
 impl<T> Future for Guarded<'_, T> {

@@ -1,7 +1,6 @@
-//! What an activity or orchestration is to those who call it: a name and the types that go in and out.
+//! Typed definitions of activities and orchestrations.
 //!
-//! The macros write these traits for functions; [`Named`] is for code that lives elsewhere, in another
-//! program or another language. Not here: how a call is made (`Context`) or served (`Worker`).
+//! The macros implement these traits for functions. [`Named`] describes code in another program or language.
 
 use std::fmt;
 use std::future::Future;
@@ -14,11 +13,12 @@ use crate::activity::ActivityContext;
 use crate::failure::Failure;
 use crate::orchestration::context::Context;
 
-/// What a function is in the task hub: its name and its types.
+/// The name and types of an activity or orchestration.
 ///
-/// [`#[activity]`](macro@crate::activity) and [`#[orchestration]`](macro@crate::orchestration) write it for a
-/// type of the function's name. An error type can be made from any [`Failure`], because code can also panic,
-/// be missing, or be ended from outside; [`derive(Failure)`](derive@crate::Failure) sees to that.
+/// [`#[activity]`](macro@crate::activity) and [`#[orchestration]`](macro@crate::orchestration) implement it
+/// for a type named after the function. The error type must convert from any [`Failure`], because the code
+/// can also panic, be unregistered or be terminated. [`derive(Failure)`](derive@crate::Failure) provides that
+/// conversion.
 ///
 /// ```
 /// # use outlast_sdk::{activity, ActivityContext, Definition, Failure};
@@ -31,11 +31,11 @@ use crate::orchestration::context::Context;
 pub trait Definition: 'static {
     /// Its name in the task hub.
     const NAME: &'static str;
-    /// What it takes.
+    /// The input, serialized as JSON.
     type Input: Serialize + DeserializeOwned + 'static;
-    /// What it gives.
+    /// The output, serialized as JSON.
     type Output: Serialize + DeserializeOwned + 'static;
-    /// Why it may give nothing.
+    /// The error, transmitted as a [`Failure`].
     type Error: Into<Failure> + From<Failure> + 'static;
 }
 
@@ -60,7 +60,7 @@ pub trait Definition: 'static {
 /// let worker = Worker::new("http://localhost:4001").activity(|| Hello);
 /// ```
 pub trait ActivityDefinition: Definition {
-    /// Runs it once.
+    /// Runs one attempt of the activity.
     fn run(
         ctx: ActivityContext,
         input: Self::Input,
@@ -88,12 +88,12 @@ pub trait ActivityDefinition: Definition {
 /// let worker = Worker::new("http://localhost:4001").orchestration(|| Answer);
 /// ```
 pub trait OrchestrationDefinition: Definition {
-    /// Runs it from its beginning.
+    /// Runs the orchestration from the beginning.
     fn run(ctx: Context, input: Self::Input) -> impl Future<Output = Result<Self::Output, Self::Error>>;
 }
 
-/// A name in the task hub, with what goes in and what comes out: a function that gives a [`Definition`],
-/// or a [`Named`].
+/// A callable name with input, output and error types: either a function that returns a [`Definition`], or a
+/// [`Named`].
 ///
 /// ```
 /// # use outlast_sdk::{activity, ActivityContext, Failure, Named, Signature};
@@ -103,11 +103,11 @@ pub trait OrchestrationDefinition: Definition {
 /// assert_eq!((hello.name(), RESIZE.name()), ("hello", "resize_image"));
 /// ```
 pub trait Signature: Copy {
-    /// What it takes.
+    /// The input, serialized as JSON.
     type Input: Serialize + DeserializeOwned + 'static;
-    /// What it gives.
+    /// The output, serialized as JSON.
     type Output: Serialize + DeserializeOwned + 'static;
-    /// Why it may give nothing.
+    /// The error, transmitted as a [`Failure`].
     type Error: Into<Failure> + From<Failure> + 'static;
 
     /// Its name in the task hub.
@@ -124,7 +124,7 @@ impl<F: Fn() -> D + Copy, D: Definition> Signature for F {
     }
 }
 
-/// Something that [`Context::call`] can call.
+/// An activity that [`Context::call`] can schedule.
 ///
 /// ```
 /// # use outlast_sdk::{Activity, Context, Failure};
@@ -135,13 +135,13 @@ impl<F: Fn() -> D + Copy, D: Definition> Signature for F {
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an activity",
-    note = "write `#[activity]` above its function, or declare it with `Named` where its code is elsewhere"
+    note = "write `#[activity]` above its function, or declare it with `Named` if it is implemented elsewhere"
 )]
 pub trait Activity: Signature {}
 
 impl<F: Fn() -> D + Copy, D: ActivityDefinition> Activity for F {}
 
-/// Something that a client starts and [`Context::sub_orchestration`] calls.
+/// An orchestration that a client or [`Context::sub_orchestration`] can start.
 ///
 /// ```
 /// # use outlast_sdk::{Client, Error, Orchestration};
@@ -154,13 +154,13 @@ impl<F: Fn() -> D + Copy, D: ActivityDefinition> Activity for F {}
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an orchestration",
-    note = "write `#[orchestration]` above its function, or declare it with `Named` where its code is elsewhere"
+    note = "write `#[orchestration]` above its function, or declare it with `Named` if it is implemented elsewhere"
 )]
 pub trait Orchestration: Signature {}
 
 impl<F: Fn() -> D + Copy, D: OrchestrationDefinition> Orchestration for F {}
 
-/// An activity whose code is here, so that a worker can run it.
+/// An activity implemented in this program, which a worker can register.
 ///
 /// ```
 /// # use outlast_sdk::{ActivityCode, Worker};
@@ -170,7 +170,7 @@ impl<F: Fn() -> D + Copy, D: OrchestrationDefinition> Orchestration for F {}
 /// ```
 #[diagnostic::on_unimplemented(message = "there is no activity code in `{Self}`, so no worker can run it")]
 pub trait ActivityCode: Activity + 'static {
-    /// Runs it once.
+    /// Runs one attempt of the activity.
     fn run(
         ctx: ActivityContext,
         input: Self::Input,
@@ -186,7 +186,7 @@ impl<F: Fn() -> D + Copy + 'static, D: ActivityDefinition> ActivityCode for F {
     }
 }
 
-/// An orchestration whose code is here, so that a worker can run it.
+/// An orchestration implemented in this program, which a worker can register.
 ///
 /// ```
 /// # use outlast_sdk::{OrchestrationCode, Worker};
@@ -198,7 +198,7 @@ impl<F: Fn() -> D + Copy + 'static, D: ActivityDefinition> ActivityCode for F {
     message = "there is no orchestration code in `{Self}`, so no worker can run it"
 )]
 pub trait OrchestrationCode: Orchestration + 'static {
-    /// Runs it from its beginning.
+    /// Runs the orchestration from the beginning.
     fn run(ctx: Context, input: Self::Input) -> impl Future<Output = Result<Self::Output, Self::Error>>;
 }
 
@@ -208,7 +208,7 @@ impl<F: Fn() -> D + Copy + 'static, D: OrchestrationDefinition> OrchestrationCod
     }
 }
 
-/// An activity or orchestration whose code is elsewhere: its name, and the types it is known to have.
+/// A typed reference, by name, to an activity or orchestration implemented elsewhere.
 ///
 /// ```
 /// # use outlast_sdk::{Context, Failure, Named, orchestration};
@@ -226,7 +226,7 @@ pub struct Named<I, O, E = Failure> {
 }
 
 impl<I, O, E> Named<I, O, E> {
-    /// Code of that name, somewhere.
+    /// Creates a reference to the given name.
     ///
     /// ```
     /// const RESIZE: outlast_sdk::Named<String, u32> = outlast_sdk::Named::new("resize_image");
@@ -268,7 +268,7 @@ where
 impl<I, O, E> Activity for Named<I, O, E> where Self: Signature {}
 impl<I, O, E> Orchestration for Named<I, O, E> where Self: Signature {}
 
-/// What may be given where a `T` is asked for: a `T`, a `&T`, and `&str` for `String`.
+/// An argument accepted for an input of type `T`: a `T`, a `&T`, or a `&str` for a `String`.
 ///
 /// ```
 /// # use outlast_sdk::{activity, ActivityContext, Context, Failure};
@@ -292,11 +292,11 @@ impl<I, O, E> Orchestration for Named<I, O, E> where Self: Signature {}
 /// # }
 /// ```
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is not what is taken here: a `{T}`, or a reference to one",
+    message = "`{Self}` is not a valid input: expected `{T}` or a reference to one",
     label = "not a `{T}`"
 )]
 pub trait Given<T: ?Sized>: sealed::Sealed<T> {
-    /// The value as it travels.
+    /// Serializes the value as JSON.
     #[doc(hidden)]
     fn write(self) -> Result<String, serde_json::Error>;
 }

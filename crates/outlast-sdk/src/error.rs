@@ -1,13 +1,12 @@
-//! What a call to the server can come back with instead of an answer.
+//! Errors of requests to the server.
 //!
-//! Variants are by what the caller does next. Failures of user code are values, not errors of the
-//! call: see [`Failure`](crate::Failure).
+//! Variants are grouped by how a caller should react. Errors of user code are [`Failure`](crate::Failure)s.
 
 use std::time::Duration;
 
 use tonic::{Code, Status};
 
-/// Why a call to the server brought no answer.
+/// A failed request to the server.
 ///
 /// ```
 /// # use outlast_sdk::{Client, Error};
@@ -29,30 +28,30 @@ pub enum Error {
     /// An instance with that id exists already; nothing was changed.
     #[error("already exists: {0}")]
     AlreadyExists(String),
-    /// The server refuses the request as it is; nothing was changed.
+    /// The request is invalid; nothing was changed.
     #[error("invalid request: {0}")]
     Invalid(String),
-    /// The server refuses because of the state things are in; nothing was changed.
+    /// The request is not allowed in the current state; nothing was changed.
     #[error("refused: {0}")]
     Refused(String),
-    /// The server could not be reached or gave up; whether the call took effect is unknown.
+    /// The server is unreachable or aborted the call; the outcome is unknown.
     #[error("unavailable: {0}")]
     Unavailable(String),
-    /// The answer did not come in time; whether the call took effect is unknown.
-    #[error("no answer within {0:?}")]
+    /// The deadline expired; the outcome is unknown.
+    #[error("no response within {0:?}")]
     TimedOut(Duration),
-    /// A value could not be written or read as JSON.
-    #[error("value is not what was expected: {0}")]
+    /// A value could not be serialized or deserialized as JSON.
+    #[error("JSON conversion failed: {0}")]
     Serialization(#[from] serde_json::Error),
-    /// The address is not one.
+    /// The server address is invalid.
     #[error("invalid address {0}")]
     Address(String),
-    /// The server does not offer this, does not know who asks, or has a fault of its own.
+    /// Another gRPC error, such as an unimplemented method, failed authentication or an internal error.
     #[error("{code}: {message}")]
     Other {
         /// The gRPC code by name.
         code: &'static str,
-        /// What the server says about it.
+        /// The server's error message.
         message: String,
     },
 }
@@ -77,7 +76,7 @@ impl Error {
         }
     }
 
-    /// Whether the call may have taken effect although no answer came.
+    /// Whether the request may have taken effect despite the error.
     ///
     /// ```
     /// # use outlast_sdk::Error;

@@ -1,4 +1,4 @@
-//! External events with a type: one constant for those who raise and those who wait.
+//! Typed external events, shared as a constant between sender and receiver.
 //!
 //! On the wire an event is a name and a JSON value. Not here: raising (`Client`) and waiting (`Context`).
 
@@ -29,7 +29,7 @@ pub struct Event<T> {
 }
 
 impl<T> Event<T> {
-    /// An event of that name. Names are compared without case.
+    /// Declares an event. Names are case-insensitive.
     ///
     /// ```
     /// const PACKED: outlast_sdk::Event<String> = outlast_sdk::Event::new("packed");
@@ -38,7 +38,7 @@ impl<T> Event<T> {
         Self { name: Cow::Borrowed(name), data: PhantomData }
     }
 
-    /// Its name.
+    /// Returns the name as declared.
     ///
     /// ```
     /// assert_eq!(outlast_sdk::Event::<bool>::new("approved").name(), "approved");
@@ -72,20 +72,20 @@ impl<T> From<String> for Event<T> {
     }
 }
 
-/// An event that can be raised with a `D`: an [`Event`] whose data it is, or any name.
+/// An event that can be raised with data of type `D`: a matching [`Event`], or an untyped name.
 ///
 /// ```
 /// # use outlast_sdk::{Client, Error, Event};
 /// # const PACKED: Event<String> = Event::new("packed");
 /// # async fn example(client: Client) -> Result<(), Error> {
 /// client.raise("order-1", PACKED, "ann").await?;
-/// client.raise("order-1", "packed", "ann").await?; // nobody checks that "ann" is what is waited for
+/// client.raise("order-1", "packed", "ann").await?; // the data is not type-checked
 /// # Ok(())
 /// # }
 /// ```
-#[diagnostic::on_unimplemented(message = "`{D}` is not the data of this event")]
+#[diagnostic::on_unimplemented(message = "`{D}` is not this event's data type")]
 pub trait EventWith<D> {
-    /// The name and the data as they travel.
+    /// Returns the name and the data serialized as JSON.
     #[doc(hidden)]
     fn write(self, data: D) -> Result<(String, String), serde_json::Error>;
 }

@@ -1,4 +1,4 @@
-//! How an activity or orchestration says that it did not work, in a form that survives the wire.
+//! Serializable errors of activities, orchestrations and entities.
 //!
 //! A [`Failure`] keeps its kind, message, cause and properties from the worker that raised it to the
 //! client that reads it, through any number of parents. Errors of the connection are not here: see
@@ -9,58 +9,58 @@ use std::fmt;
 
 use outlast_proto::durable_task as pb;
 
-/// The kind of a failure that the SDK raises when user code panics.
+/// Failure kind: user code panicked.
 ///
 /// ```
 /// let is_a_bug = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::PANIC;
 /// ```
 pub const PANIC: &str = "Panic";
-/// The kind of a failure that the SDK raises when code and history disagree.
+/// Failure kind: the orchestration's code does not match its history.
 ///
 /// ```
 /// let needs_the_old_code = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::NON_DETERMINISM;
 /// ```
 pub const NON_DETERMINISM: &str = "NonDeterminism";
-/// The kind of a failure that the SDK raises when an orchestration waits for something of the outside.
+/// Failure kind: the orchestration awaited a non-durable future, such as a Tokio timer or socket.
 ///
 /// ```
 /// let needs_an_activity = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::FOREIGN_AWAIT;
 /// ```
 pub const FOREIGN_AWAIT: &str = "ForeignAwait";
-/// The kind of a failure made of an instance that was ended from outside.
+/// Failure kind: the instance was terminated.
 ///
 /// ```
 /// let was_ended = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::TERMINATED;
 /// ```
 pub const TERMINATED: &str = "Terminated";
-/// The kind of a failure made of [`Elapsed`](crate::Elapsed).
+/// Failure kind: a timeout expired. See [`Elapsed`](crate::Elapsed).
 ///
 /// ```
 /// let took_too_long = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::ELAPSED;
 /// ```
 pub const ELAPSED: &str = "Elapsed";
-/// The kind of a failure that the SDK raises when a lock of entities is used in a way that could block.
+/// Failure kind: entity locks were used in a way that could deadlock.
 ///
 /// ```
 /// let locks_wrongly = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::LOCK_RULES;
 /// ```
 pub const LOCK_RULES: &str = "LockRules";
-/// The kind of a failure that the SDK raises when a value cannot be read or written as JSON.
+/// Failure kind: a value could not be serialized or deserialized as JSON.
 ///
 /// ```
 /// let has_other_types = |failure: &outlast_sdk::Failure| failure.kind == outlast_sdk::SERIALIZATION;
 /// ```
 pub const SERIALIZATION: &str = "Serialization";
 
-/// Causes deeper than this are cut off: a peer may send any depth, our stack is finite.
+/// Deeper causes are truncated, so that a peer cannot overflow the stack.
 const DEPTH_MAX: usize = 32;
-/// Levels of a property that are sent. Each is three on the wire, and a message of more than 100 cannot be read.
+/// Maximum nesting of a property. Each level takes three of the 100 that protobuf decoders allow.
 const PROPERTY_DEPTH_MAX: usize = 16;
 
 /// Why an activity or orchestration failed.
 ///
-/// Every error type that crosses the wire is a `Failure` there; `Failure` itself is the one to use where
-/// nobody decides on the kind. An enum that callers match on gets [`derive(Failure)`](derive@crate::Failure).
+/// All errors are transmitted as a `Failure`. Use it directly if callers do not distinguish errors. For an
+/// enum that callers can match on, use [`derive(Failure)`](derive@crate::Failure).
 ///
 /// ```
 /// # use outlast_sdk::{activity, ActivityContext, Failure};
@@ -76,22 +76,22 @@ const PROPERTY_DEPTH_MAX: usize = 16;
 #[derive(Debug, Clone, PartialEq, Default)]
 #[non_exhaustive]
 pub struct Failure {
-    /// What kind of failure it is: a stable name to decide on, such as `CardDeclined`.
+    /// A stable name that callers can match on, such as `CardDeclined`.
     pub kind: String,
-    /// What happened, for people.
+    /// Human-readable description.
     pub message: String,
-    /// Where it happened, when the language of the worker knows.
+    /// Stack trace, if the worker's SDK provides one.
     pub stack_trace: Option<String>,
     /// The failure that caused this one.
     pub cause: Option<Box<Failure>>,
-    /// Whether trying again is pointless; retry policies stop at it.
+    /// If set, retry policies do not retry this failure.
     pub non_retriable: bool,
-    /// Further facts, by name.
+    /// Structured details, by name.
     pub properties: BTreeMap<String, serde_json::Value>,
 }
 
 impl Failure {
-    /// A failure of the kind with a message.
+    /// Creates a failure with a kind and a message.
     ///
     /// ```
     /// let failure = outlast_sdk::Failure::new("CardDeclined", "no funds");
@@ -101,7 +101,7 @@ impl Failure {
         Self { kind: kind.into(), message: message.into(), ..Self::default() }
     }
 
-    /// A failure made of any error and its sources; the kind is the name of the error's type.
+    /// Converts an error and its sources. The kind is the name of the error's type.
     ///
     /// ```
     /// # use outlast_sdk::Failure;
@@ -114,7 +114,7 @@ impl Failure {
         failure
     }
 
-    /// The same failure, marked as one that another attempt cannot cure.
+    /// Marks the failure as non-retriable.
     ///
     /// ```
     /// # use outlast_sdk::Failure;
@@ -126,7 +126,7 @@ impl Failure {
         self
     }
 
-    /// The same failure with one more fact.
+    /// Adds a property.
     ///
     /// ```
     /// # use outlast_sdk::Failure;
@@ -138,7 +138,7 @@ impl Failure {
         self
     }
 
-    /// The same failure with what caused it.
+    /// Sets the cause.
     ///
     /// ```
     /// # use outlast_sdk::Failure;
@@ -151,7 +151,7 @@ impl Failure {
         self
     }
 
-    /// The same failure with one more fact of any type that can be written as JSON.
+    /// Adds a property from any serializable value.
     ///
     /// ```
     /// # use outlast_sdk::Failure;
@@ -160,7 +160,7 @@ impl Failure {
     /// ```
     #[must_use]
     pub fn with_field<T: serde::Serialize>(mut self, name: &str, value: &T) -> Self {
-        // A `Value` has no room for more than 64 bits; its text has.
+        // A `Value` holds at most 64 bits, so larger integers are kept as text.
         match serde_json::to_value(value).or_else(|_| serde_json::to_string(value).map(Into::into)) {
             Ok(value) => drop(self.properties.insert(name.to_owned(), value)),
             Err(error) => tracing::warn!(name, %error, "a field of an error cannot be written as JSON"),
@@ -168,7 +168,7 @@ impl Failure {
         self
     }
 
-    /// A fact by its name, if it is there and of that type.
+    /// Deserializes a property. Returns `None` if it is missing or has another type.
     ///
     /// ```
     /// # use outlast_sdk::Failure;
@@ -177,13 +177,13 @@ impl Failure {
     /// assert_eq!(failure.field::<String>("cents"), None);
     /// ```
     pub fn field<T: serde::de::DeserializeOwned>(&self, name: &str) -> Option<T> {
-        // A fact that is null and one that is not there are the same on some wires.
+        // Some peers do not distinguish a null property from a missing one.
         let value = self.properties.get(name).cloned().unwrap_or_default();
         let text = match &value {
             serde_json::Value::String(text) => Some(text.clone()),
             _ => None,
         };
-        // A number too great for the wire's doubles travels as its text, and so does what holds one.
+        // A number too large for a double is sent as JSON text, as is any value containing one.
         let whole: Option<serde_json::Value> = text.as_ref().and_then(|text| serde_json::from_str(text).ok());
         if let Some(Ok(field)) = whole.filter(holds_inexact).map(serde_json::from_value::<T>) {
             return Some(field);
@@ -251,13 +251,14 @@ fn from_wire_depth(details: pb::TaskFailureDetails, depth: usize) -> Failure {
     }
 }
 
-/// Were only the great number sent as text, nobody could tell it from the texts beside it.
+/// Sends the whole value as text if it contains an inexact number, which would otherwise be indistinguishable
+/// from neighbouring strings.
 fn property_into_wire(value: serde_json::Value) -> prost_types::Value {
     let value = if holds_inexact(&value) { serde_json::Value::String(value.to_string()) } else { value };
     value_into_wire(value, PROPERTY_DEPTH_MAX)
 }
 
-/// Whether it is a list or an object with a number somewhere in it that no double is.
+/// Whether an array or object contains a number that a double cannot represent.
 fn holds_inexact(value: &serde_json::Value) -> bool {
     use serde_json::Value;
     let is_inexact = |inner: &Value| {
@@ -278,7 +279,7 @@ fn value_into_wire(value: serde_json::Value, depth: usize) -> prost_types::Value
         _ if depth == 0 => Kind::NullValue(0),
         Value::Null => Kind::NullValue(0),
         Value::Bool(value) => Kind::BoolValue(value),
-        // The wire has doubles only; a number that is none is sent as its text rather than changed.
+        // The wire has only doubles, so other numbers are sent as text to avoid rounding.
         Value::Number(value) => {
             exact(&value).map_or_else(|| Kind::StringValue(value.to_string()), Kind::NumberValue)
         }
@@ -293,16 +294,16 @@ fn value_into_wire(value: serde_json::Value, depth: usize) -> prost_types::Value
     prost_types::Value { kind: Some(kind) }
 }
 
-/// The greatest whole number up to which doubles have every one.
+/// Doubles represent every integer up to this value.
 const WHOLE_MAX: u64 = 1 << f64::MANTISSA_DIGITS;
 
-/// The number as a double, unless it would be another one.
+/// Converts to a double if that is lossless.
 fn exact(number: &serde_json::Number) -> Option<f64> {
     let size = number.as_u64().or_else(|| number.as_i64().map(i64::unsigned_abs));
     number.as_f64().filter(|_| number.is_f64() || size.is_some_and(|size| size <= WHOLE_MAX))
 }
 
-/// A double that is a whole number, as one, so that integer fields can read it.
+/// Converts a whole double to an integer, so that integer fields can deserialize it.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_precision_loss,

@@ -1,9 +1,7 @@
-//! The SDK's map; what it is and how to use it stands in `README.md`, which is its front page too.
+//! The Rust SDK for Outlast and other Durable Task servers.
 //!
-//! `definition` and `event` are what both sides know of each other · `orchestration` (context, futures,
-//! replay), `activity` and `entity` are what user code sees · `worker` runs it, `registry` by name, and
-//! `client` asks for it · `testing` is a server in memory · `failure` is of user code, `error` of calls ·
-//! `value` and `time` are how things travel. Not here: anything of the server's inside.
+//! Write orchestrations with [`Context`], run them with a [`Worker`], manage them with a [`Client`], and test
+//! them with [`testing`].
 
 #![doc = ""]
 #![doc = include_str!("../README.md")]
@@ -70,16 +68,16 @@ pub use worker::{Running, Worker};
 #[doc = include_str!("../../../docs/reference/rust-sdk-comparison.md")]
 mod comparison {}
 
-/// What the macros write; not for anybody else.
+/// Support for macro-generated code. Not public API.
 #[doc(hidden)]
 pub mod __private {
     use crate::failure::Failure;
 
-    /// A `Result`, whatever name it goes by.
+    /// Implemented by `Result`, so that macros can see through type aliases.
     pub trait Returned {
-        /// What it is when all is well.
+        /// The `Ok` type.
         type Output;
-        /// What it is otherwise.
+        /// The `Err` type.
         type Error;
     }
 
@@ -88,8 +86,8 @@ pub mod __private {
         type Error = E;
     }
 
-    /// Tells by its type whether an operation can fail: `<Returns<T>>::CAN_FAIL` is the constant of its own
-    /// for a `Result`, and that of [`CannotFail`] for everything else.
+    /// Detects whether an operation is fallible: `<Returns<T>>::CAN_FAIL` resolves to the inherent constant
+    /// for a `Result`, and to [`CannotFail`] otherwise.
     #[derive(Debug)]
     pub struct Returns<T>(pub std::marker::PhantomData<T>);
 
@@ -98,9 +96,9 @@ pub mod __private {
         pub const CAN_FAIL: bool = true;
     }
 
-    /// What is found where a type has no such constant of its own.
+    /// Fallback for return types other than `Result`.
     pub trait CannotFail {
-        /// It is no `Result`.
+        /// Always false.
         const CAN_FAIL: bool = false;
     }
 
@@ -108,12 +106,12 @@ pub mod __private {
 
     /// What an operation returns, as its caller gets it.
     pub trait Outcome<const CAN_FAIL: bool> {
-        /// What it is when all is well.
+        /// The `Ok` type.
         type Output;
-        /// What it is otherwise.
+        /// The `Err` type.
         type Error;
 
-        /// One or the other.
+        /// Normalises the return value to a `Result`.
         fn into_result(self) -> Result<Self::Output, Self::Error>;
     }
 

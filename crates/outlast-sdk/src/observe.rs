@@ -1,4 +1,4 @@
-//! What a worker tells about itself, for metrics.
+//! Worker events for application metrics.
 //!
 //! Not here: log lines, which `tracing` has, and the server's own metrics.
 
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use outlast_proto::durable_task as pb;
 
-/// Something a worker has done: see [`Worker::on_event`](crate::Worker::on_event).
+/// An event passed to the [`Worker::on_event`](crate::Worker::on_event) callback.
 ///
 /// ```
 /// # use outlast_sdk::WorkerEvent;
@@ -27,38 +27,38 @@ use outlast_proto::durable_task as pb;
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub enum WorkerEvent<'a> {
-    /// The server sends work.
+    /// The work item stream is open.
     Connected,
-    /// The server does not, and the worker tries to reach it again.
+    /// The connection failed or was lost. The worker will reconnect.
     Disconnected {
-        /// Why, for people.
+        /// Human-readable cause.
         reason: &'a str,
     },
-    /// An orchestration's code has been run over its history.
+    /// An orchestration turn finished.
     TurnDone {
-        /// Of which instance.
+        /// Id of the orchestration instance.
         instance_id: &'a str,
         /// How many events were replayed.
         replayed: usize,
-        /// How many steps the code asked for.
+        /// Number of actions that the turn produced.
         actions: usize,
         /// How long it took.
         took: Duration,
     },
-    /// An activity has come to its end.
+    /// An activity finished.
     ActivityDone {
-        /// Its name.
+        /// Registered name of the activity.
         name: &'a str,
         /// How long it ran.
         took: Duration,
         /// Whether it failed.
         failed: bool,
     },
-    /// Operations of an entity have been performed.
+    /// An entity batch finished.
     BatchDone {
         /// The entity's name.
         name: &'a str,
-        /// How many operations.
+        /// Number of operations in the batch.
         operations: usize,
         /// How long they took together.
         took: Duration,
@@ -67,7 +67,7 @@ pub enum WorkerEvent<'a> {
 
 type Tell = dyn Fn(&WorkerEvent<'_>) + Send + Sync;
 
-/// Whoever wants to know, if anybody.
+/// The optional event callback.
 #[derive(Clone, Default)]
 pub(crate) struct Observer(Option<Arc<Tell>>);
 
@@ -85,11 +85,11 @@ impl Observer {
     pub(crate) fn tell(&self, event: &WorkerEvent<'_>) {
         let Some(tell) = &self.0 else { return };
         if std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| tell(event))).is_err() {
-            tracing::warn!("who is told of the worker's events has panicked; the work goes on");
+            tracing::warn!("on_event callback panicked; the worker keeps running");
         }
     }
 
-    /// Measures a turn, if anybody wants to know.
+    /// Times a turn if a callback is set.
     pub(crate) fn turn(
         &self,
         request: pb::OrchestratorRequest,

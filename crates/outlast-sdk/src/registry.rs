@@ -24,7 +24,7 @@ use crate::value;
 #[derive(Default)]
 pub(crate) struct Registry {
     pub(crate) orchestrations: BTreeMap<String, orchestration::Function>,
-    /// By orchestration, the versions that are asked for; all of one that is not here.
+    /// Accepted versions by orchestration. No entry means all versions.
     pub(crate) versions: BTreeMap<String, Vec<String>>,
     pub(crate) activities: BTreeMap<String, activity::Function>,
     pub(crate) entities: BTreeMap<String, batch::Function>,
@@ -32,7 +32,7 @@ pub(crate) struct Registry {
     pub(crate) observer: Observer,
     /// Which code has which name.
     pub(crate) codes: BTreeMap<(&'static str, String), TypeId>,
-    /// The first name that was given to two codes: only the later would run.
+    /// The first name registered for two different functions.
     pub(crate) given_twice: Option<String>,
 }
 
@@ -98,13 +98,12 @@ impl Registry {
         self.entities.insert(N::NAME.to_owned(), run);
     }
 
-    /// The same code may be given twice.
+    /// Registering the same function twice is allowed.
     fn note(&mut self, kind: &'static str, name: &str, code: TypeId) {
         let before = self.codes.insert((kind, name.to_owned()), code);
         if before.is_some_and(|before| before != code) {
-            self.given_twice.get_or_insert_with(|| {
-                format!("two {kind} are named '{name}': give one of them a name of its own")
-            });
+            self.given_twice
+                .get_or_insert_with(|| format!("two {kind} are named '{name}': rename one of them"));
         }
     }
 
@@ -127,7 +126,7 @@ fn output<O: Serialize, E: Into<Failure>>(result: Result<O, E>) -> Result<String
     Ok(value::write(&result.map_err(Into::into)?)?)
 }
 
-/// The code was never reached: the input is not what it takes, and will not be next time.
+/// A non-retriable failure for an input that cannot be deserialized.
 fn input_failure(error: &serde_json::Error) -> Failure {
     Failure::new(crate::failure::SERIALIZATION, format!("input is not what the code takes: {error}"))
         .non_retriable()

@@ -1,6 +1,6 @@
 //! What a worker hands to its activities and entities: connections, clients, settings.
 //!
-//! One value of each type. Orchestrations get none, because they must not touch the world.
+//! There is one value per type. Orchestrations have no access, because they must be deterministic.
 
 use std::any::{Any, TypeId, type_name};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
-//! What a server that others can reach wants to see, and what it is recognised by.
+//! Credentials and trusted CA certificates.
 //!
-//! Not here: the connection on which that is shown (`transport`).
+//! `transport` makes the connection that uses them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use tonic::metadata::AsciiMetadataValue;
 
 use crate::error::Error;
 
-/// Who asks, and whom to trust: for a server that is reached by `https`. With it, an address of another machine that
-/// has no scheme is taken for that.
+/// Credentials and TLS trust settings for a server. When they are set, a remote address without a scheme
+/// defaults to `https`.
 ///
 /// ```no_run
 /// # use outlast_sdk::{Access, Client, Worker};
@@ -28,19 +28,19 @@ use crate::error::Error;
 #[derive(Clone)]
 pub struct Access {
     pub(super) proof: AsciiMetadataValue,
-    /// `None`: whom the system trusts.
+    /// `None` uses the system's CA certificates.
     pub(super) authorities: Option<RootCertStore>,
 }
 
 impl fmt::Debug for Access {
-    /// Without the token.
+    /// Omits the token.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Access").finish_non_exhaustive()
     }
 }
 
 impl Access {
-    /// Proves who asks by a token.
+    /// Authenticates with a bearer token.
     ///
     /// ```
     /// let access = outlast_sdk::Access::token("olt_0123456789abcdef")?;
@@ -48,7 +48,7 @@ impl Access {
     /// ```
     ///
     /// # Errors
-    /// The text has characters that no token has.
+    /// The token contains invalid characters.
     pub fn token(text: &str) -> Result<Self, Error> {
         let proof = AsciiMetadataValue::try_from(format!("Bearer {}", text.trim()));
         let mut proof = proof.map_err(|_| Error::Invalid("token".to_owned()))?;
@@ -56,7 +56,8 @@ impl Access {
         Ok(Self { proof, authorities: None })
     }
 
-    /// Trusts the authorities in a PEM text, and no others, to say that a server is the one that is meant.
+    /// Verifies the server against the CA certificates in `pem` instead of the system's. Repeated calls add
+    /// certificates.
     ///
     /// ```no_run
     /// # fn example(access: outlast_sdk::Access) -> Result<(), Box<dyn std::error::Error>> {
@@ -66,9 +67,9 @@ impl Access {
     /// ```
     ///
     /// # Errors
-    /// There is no certificate of an authority in it.
+    /// `pem` contains no certificate, or an invalid one.
     pub fn authority(mut self, pem: &str) -> Result<Self, Error> {
-        let invalid = || Error::Invalid("authority: it is no certificate in PEM".to_owned());
+        let invalid = || Error::Invalid("CA certificate is not valid PEM".to_owned());
         let mut roots = self.authorities.take().unwrap_or_else(RootCertStore::empty);
         for root in CertificateDer::pem_slice_iter(pem.as_bytes()) {
             roots.add(root.map_err(|_| invalid())?).map_err(|_| invalid())?;
@@ -81,11 +82,11 @@ impl Access {
     }
 }
 
-/// How connections are encrypted: trusting these authorities, or those of the system.
+/// Builds the TLS configuration from the given CA certificates, or the system's.
 pub(super) fn tls(authorities: Option<RootCertStore>) -> Arc<ClientConfig> {
     let authorities = authorities.unwrap_or_else(|| {
         let mut roots = RootCertStore::empty();
-        // A system may trust some that are not good any more.
+        // The system store may contain invalid certificates.
         let _counts = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         roots
     });

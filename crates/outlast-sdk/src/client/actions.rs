@@ -1,6 +1,6 @@
-//! What can be done to an instance from outside, besides raising events.
+//! Instance management: suspend, resume, terminate, purge, rewind and restart.
 //!
-//! Each call is made once: only the caller knows whether twice is harmless.
+//! Calls are not retried, because only the caller knows whether that is safe.
 
 use outlast_proto::durable_task as pb;
 use serde::Serialize;
@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::value;
 
 impl Client {
-    /// Suspends an instance: what arrives is kept until it is resumed.
+    /// Suspends an instance. Incoming events are buffered until it resumes.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
@@ -21,7 +21,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// There is no such instance, or the server did not answer.
+    /// The instance does not exist, or the request failed.
     pub async fn suspend(&self, instance_id: &str, reason: &str) -> Result<(), Error> {
         let request =
             pb::SuspendRequest { instance_id: instance_id.to_owned(), reason: Some(reason.to_owned()) };
@@ -40,7 +40,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// There is no such instance, or the server did not answer.
+    /// The instance does not exist, or the request failed.
     pub async fn resume(&self, instance_id: &str, reason: &str) -> Result<(), Error> {
         let request =
             pb::ResumeRequest { instance_id: instance_id.to_owned(), reason: Some(reason.to_owned()) };
@@ -48,7 +48,7 @@ impl Client {
         answer.map(|_| ()).map_err(|status| self.link.error(&status))
     }
 
-    /// Ends an instance and all it has called, with an output given from outside.
+    /// Terminates an instance and its sub-orchestrations with the given output.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
@@ -59,7 +59,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The value cannot be written, or the server did not answer.
+    /// The value cannot be serialized, or the request failed.
     pub async fn terminate<T: Serialize>(&self, instance_id: &str, output: T) -> Result<(), Error> {
         let request = pb::TerminateRequest {
             instance_id: instance_id.to_owned(),
@@ -70,7 +70,7 @@ impl Client {
         answer.map(|_| ()).map_err(|status| self.link.error(&status))
     }
 
-    /// Deletes a finished instance with all it has called; says how many instances that were.
+    /// Purges a finished instance and its sub-orchestrations. Returns the number of instances deleted.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
@@ -81,7 +81,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The server did not answer.
+    /// The request failed.
     pub async fn purge(&self, instance_id: &str) -> Result<u32, Error> {
         Ok(self
             .purge_request(pb::purge_instances_request::Request::InstanceId(instance_id.to_owned()))
@@ -89,7 +89,7 @@ impl Client {
             .0)
     }
 
-    /// How many were deleted, and whether the server has stopped before the end.
+    /// Returns the number deleted, and whether the server stopped early.
     pub(super) async fn purge_request(
         &self,
         which: pb::purge_instances_request::Request,
@@ -101,7 +101,7 @@ impl Client {
         Ok((u32::try_from(answer.deleted_instance_count).unwrap_or(0), answer.is_complete == Some(false)))
     }
 
-    /// Lets a failed instance go on where it failed: the failed steps are forgotten and made again.
+    /// Rewinds a failed instance: its failed steps are removed from the history and run again.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
@@ -112,7 +112,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// There is no such instance, it has not failed, or the server did not answer.
+    /// The instance does not exist, it has not failed, or the request failed.
     pub async fn rewind(&self, instance_id: &str, reason: &str) -> Result<(), Error> {
         let request = pb::RewindInstanceRequest {
             instance_id: instance_id.to_owned(),
@@ -122,7 +122,7 @@ impl Client {
         answer.map(|_| ()).map_err(|status| self.link.error(&status))
     }
 
-    /// Starts an instance that has ended again, with its old input, and gives the id.
+    /// Restarts a finished instance with its original input, and returns the instance id.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
@@ -133,7 +133,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// There is no such instance, it has not ended, or the server did not answer.
+    /// The instance does not exist, it has not ended, or the request failed.
     pub async fn restart(&self, instance_id: &str) -> Result<String, Error> {
         let request = pb::RestartInstanceRequest {
             instance_id: instance_id.to_owned(),

@@ -1,6 +1,6 @@
-//! Entities from outside: signal, read, list.
+//! Client operations on entities: signal, read and list.
 //!
-//! Nobody outside can call an entity and wait for its answer; that is for orchestrations.
+//! Only orchestrations can call an entity and await the result.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::failure::Failure;
 use crate::{time, value};
 
-/// An entity as the server described it.
+/// An entity's state and metadata at the time of a query.
 ///
 /// ```
 /// # use outlast_sdk::EntityState;
@@ -27,15 +27,15 @@ use crate::{time, value};
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct EntityState<N> {
-    /// Which entity.
+    /// The entity's name and key.
     pub id: EntityId,
-    /// Its state; the default one where it has none yet.
+    /// The stored state, or the default if none is stored yet.
     pub state: N,
     /// When it last changed.
     pub updated_at: SystemTime,
     /// The orchestration that holds its lock.
     pub locked_by: Option<String>,
-    /// How many operations wait.
+    /// Number of pending operations.
     pub waiting: u32,
 }
 
@@ -53,7 +53,7 @@ impl<N: Entity> EntityState<N> {
 }
 
 impl Client {
-    /// An entity, to send it operations. Each is sent when it is awaited.
+    /// Returns a proxy for signalling an entity. Each signal is sent when it is awaited.
     ///
     /// ```
     /// # use outlast_sdk::{entity, Client, Error};
@@ -71,7 +71,7 @@ impl Client {
         N::operations(FromClient { client: self.clone(), id: EntityId::of::<N>(key), at: None, trace: None })
     }
 
-    /// The same, not delivered before a time.
+    /// Like [`Self::signal`], but delays delivery until the given time.
     ///
     /// ```
     /// # use outlast_sdk::{entity, Client, Error};
@@ -98,7 +98,7 @@ impl Client {
         })
     }
 
-    /// As [`Self::signal`], and part of a W3C trace, given as the headers `traceparent` and `tracestate` have it.
+    /// Like [`Self::signal`], with a W3C trace context given as `traceparent` and `tracestate` header values.
     ///
     /// ```
     /// # use outlast_sdk::{entity, Client, Error};
@@ -123,7 +123,7 @@ impl Client {
         N::operations(FromClient { client: self.clone(), id: EntityId::of::<N>(key), at: None, trace })
     }
 
-    /// What the server knows of an entity; `None` if there is none.
+    /// Fetches an entity, or `None` if it does not exist.
     ///
     /// ```
     /// # use outlast_sdk::{entity, Client, Error};
@@ -139,7 +139,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// Its state is not of that type, or the server did not answer.
+    /// The state cannot be deserialized, or the request failed.
     pub async fn entity<N: Entity>(&self, key: &str) -> Result<Option<EntityState<N>>, Error> {
         let request =
             pb::GetEntityRequest { instance_id: EntityId::of::<N>(key).to_string(), include_state: true };
@@ -148,7 +148,7 @@ impl Client {
         answer.entity.filter(|_| answer.exists).map(EntityState::from_wire).transpose()
     }
 
-    /// All entities of a type.
+    /// Lists all entities of a type.
     ///
     /// ```
     /// # use outlast_sdk::{entity, Client, Error};
@@ -164,7 +164,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// A state is not of that type, or the server did not answer.
+    /// A state cannot be deserialized, or the request failed.
     pub async fn entities<N: Entity>(&self) -> Result<Vec<EntityState<N>>, Error> {
         let mut found = Vec::new();
         let mut token = None;
@@ -189,7 +189,7 @@ impl Client {
     }
 }
 
-/// Operations that a client sends an entity: [`Client::signal`].
+/// Sends entity operations as client signals. See [`Client::signal`].
 ///
 /// ```
 /// # use outlast_sdk::*;

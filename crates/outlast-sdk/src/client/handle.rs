@@ -1,6 +1,6 @@
-//! One instance whose orchestration is known, and so the type of its end.
+//! Typed handles to orchestration instances.
 //!
-//! Not here: what can be asked of any instance by its id, which is `Client`.
+//! Untyped operations by instance id are on `Client`.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -13,7 +13,7 @@ use super::instance::{Instance, Status};
 use crate::error::Error;
 use crate::failure::{Failure, TERMINATED};
 
-/// An instance that was started, or is known by its id: [`Client::start`], [`Client::handle`].
+/// A typed handle to an instance, from [`Client::start`] or [`Client::handle`].
 ///
 /// ```
 /// # use outlast_sdk::{Client, Error, Named};
@@ -59,7 +59,7 @@ impl<O, E> Handle<O, E> {
         &self.id
     }
 
-    /// What the server knows of it; `None` if it has been purged.
+    /// Fetches the instance, or `None` if it has been purged.
     ///
     /// ```
     /// # use outlast_sdk::{Error, Failure, Handle};
@@ -70,14 +70,14 @@ impl<O, E> Handle<O, E> {
     /// ```
     ///
     /// # Errors
-    /// The server did not answer.
+    /// The request failed.
     pub async fn get(&self) -> Result<Option<Instance>, Error> {
         self.client.get(&self.id).await
     }
 }
 
 impl<O: DeserializeOwned, E: From<Failure>> Handle<O, E> {
-    /// Waits until it has ended in any way.
+    /// Waits until the instance completes, fails or is terminated.
     ///
     /// ```
     /// # use outlast_sdk::{Ended, Error, Failure, Handle};
@@ -93,13 +93,13 @@ impl<O: DeserializeOwned, E: From<Failure>> Handle<O, E> {
     /// ```
     ///
     /// # Errors
-    /// It had not ended in time, its output is not of this type, or the server did not answer.
+    /// The timeout expired, the output cannot be deserialized, or the request failed.
     pub async fn wait(&self, timeout: Duration) -> Result<Ended<O, E>, Error> {
         Ended::of(self.client.wait(&self.id, timeout).await?)
     }
 }
 
-/// How an instance has ended.
+/// The outcome of a finished instance.
 ///
 /// ```
 /// # use outlast_sdk::{Ended, Failure};
@@ -108,16 +108,16 @@ impl<O: DeserializeOwned, E: From<Failure>> Handle<O, E> {
 /// ```
 #[derive(Debug, Clone, PartialEq)]
 pub enum Ended<O, E> {
-    /// With an output.
+    /// The orchestration returned an output.
     Completed(O),
-    /// With an error, of its code or of something else.
+    /// The orchestration returned an error, or the SDK or server failed it.
     Failed(E),
-    /// From outside, with the output given there.
+    /// A client terminated the instance with this output.
     Terminated(Option<serde_json::Value>),
 }
 
 impl<O, E> Ended<O, E> {
-    /// The output, or why there is none.
+    /// Converts the outcome into a `Result`.
     ///
     /// ```
     /// # use outlast_sdk::{Ended, Failure};
@@ -126,7 +126,7 @@ impl<O, E> Ended<O, E> {
     /// ```
     ///
     /// # Errors
-    /// It failed or was terminated.
+    /// The instance failed or was terminated.
     pub fn output(self) -> Result<O, Failure>
     where
         E: Into<Failure>,

@@ -1,6 +1,6 @@
-//! What has happened to an instance, step by step.
+//! Reads an instance's history.
 //!
-//! A [`Step`] shows what people look for; the worker uses the events themselves.
+//! A [`Step`] summarises an event for display. The worker uses the raw events.
 
 use std::time::{Duration, SystemTime};
 
@@ -35,7 +35,7 @@ pub struct Step {
 }
 
 impl Step {
-    /// An event without content, or of a kind younger than this SDK, is nothing to show.
+    /// Returns `None` for an empty event or a kind that this SDK does not know.
     pub(super) fn from_wire(event: pb::HistoryEvent) -> Option<Self> {
         let at = event.timestamp.as_ref().map_or(SystemTime::UNIX_EPOCH, time::to_system);
         let scheduled = Some(event.event_id).filter(|id| *id >= 0);
@@ -88,7 +88,7 @@ impl Step {
     }
 }
 
-/// Reads a whole history; for a work item of that execution, or for people.
+/// Reads a complete history, for a work item or for display.
 pub(crate) async fn read(
     link: &Link,
     instance_id: &str,
@@ -103,8 +103,8 @@ pub(crate) async fn read(
     let mut chunks =
         link.stub().stream_instance_history(link.request_within(request, deadline)).await?.into_inner();
     let mut events = Vec::new();
-    // The transport's limit ends with the answer's head.
-    let late = |_| Status::deadline_exceeded(format!("no more of the history within {deadline:?}"));
+    // The transport's deadline covers only the response headers.
+    let late = |_| Status::deadline_exceeded(format!("history stream stalled for {deadline:?}"));
     while let Some(chunk) = tokio::time::timeout(deadline, chunks.message()).await.map_err(late)?? {
         events.extend(chunk.events);
     }

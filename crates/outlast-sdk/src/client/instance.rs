@@ -1,4 +1,4 @@
-//! What the server tells about one instance.
+//! Status and metadata of an instance.
 //!
 //! Values are kept as the JSON text they are; `input`, `output` and `custom_status` read them as a type.
 
@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use crate::failure::Failure;
 use crate::{time, value};
 
-/// Where an instance is in its life.
+/// Runtime status of an instance.
 ///
 /// ```
 /// # use outlast_sdk::Status;
@@ -20,22 +20,22 @@ use crate::{time, value};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Status {
-    /// Accepted; its code has not begun.
+    /// Accepted, but not yet started.
     Pending,
-    /// Its code has begun and not ended.
+    /// Started, and not yet finished.
     Running,
-    /// Held until somebody resumes it.
+    /// Paused until a client resumes it.
     Suspended,
-    /// Ended with an output.
+    /// Finished with an output.
     Completed,
-    /// Ended with a failure.
+    /// Finished with a failure.
     Failed,
-    /// Ended from outside.
+    /// Terminated by a client.
     Terminated,
 }
 
 impl Status {
-    /// Whether nothing will change any more.
+    /// Whether the instance has completed, failed or been terminated.
     ///
     /// ```
     /// assert!(outlast_sdk::Status::Completed.is_final());
@@ -63,7 +63,7 @@ impl Status {
         use pb::OrchestrationStatus as Wire;
         match status {
             Wire::Pending => Self::Pending,
-            // Continuing as new is running on, as far as anybody outside can tell.
+            // To a client, an instance that continues as new is still running.
             Wire::Running | Wire::ContinuedAsNew => Self::Running,
             Wire::Suspended => Self::Suspended,
             Wire::Completed => Self::Completed,
@@ -73,7 +73,7 @@ impl Status {
     }
 }
 
-/// One instance as the server described it.
+/// An instance's status and metadata at the time of a query.
 ///
 /// ```
 /// # use outlast_sdk::{Instance, Status};
@@ -84,7 +84,7 @@ impl Status {
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Instance {
-    /// Its id.
+    /// Instance id, unique within the task hub.
     pub id: String,
     /// The id of its current execution.
     pub execution_id: Option<String>,
@@ -92,7 +92,7 @@ pub struct Instance {
     pub name: String,
     /// The version of its orchestration.
     pub version: Option<String>,
-    /// Where it is in its life.
+    /// Runtime status.
     pub status: Status,
     /// When it was accepted.
     pub created_at: SystemTime,
@@ -100,9 +100,9 @@ pub struct Instance {
     pub updated_at: SystemTime,
     /// When it ended.
     pub completed_at: Option<SystemTime>,
-    /// The instance that called it.
+    /// Id of the parent instance, for a sub-orchestration.
     pub parent_id: Option<String>,
-    /// Its tags.
+    /// Tags set when the instance was started.
     pub tags: BTreeMap<String, String>,
     /// Why it failed, if it did.
     pub failure: Option<Failure>,
@@ -135,7 +135,7 @@ impl Instance {
         }
     }
 
-    /// Its input.
+    /// Deserializes the input.
     ///
     /// ```
     /// # fn example(instance: outlast_sdk::Instance) -> Result<(), serde_json::Error> {
@@ -150,7 +150,7 @@ impl Instance {
         value::read(self.input_json.as_deref())
     }
 
-    /// Its output.
+    /// Deserializes the output.
     ///
     /// ```
     /// # fn example(instance: outlast_sdk::Instance) -> Result<(), serde_json::Error> {
@@ -165,7 +165,7 @@ impl Instance {
         value::read(self.output_json.as_deref())
     }
 
-    /// What its code says of itself.
+    /// Deserializes the custom status set by the orchestration.
     ///
     /// ```
     /// # fn example(instance: outlast_sdk::Instance) -> Result<(), serde_json::Error> {

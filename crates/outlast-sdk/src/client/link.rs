@@ -1,6 +1,6 @@
-//! A connection to a server, and what goes with each request on it.
+//! A server connection and its per-request metadata.
 //!
-//! Not here: what is asked, and the connection itself (`transport`).
+//! `transport` manages the connection itself.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use super::transport::{Deadline, Opening, Transport};
 use super::unary;
 use crate::error::Error;
 
-/// How long a call may take unless told otherwise.
+/// Default deadline of a call.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
-/// Far above what a server sends in one message; the limit is there against a peer gone mad.
+/// Far above any valid message; protects against a misbehaving server.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) type Stub = TaskHubSidecarServiceClient<Transport>;
@@ -26,14 +26,14 @@ pub(crate) type Stub = TaskHubSidecarServiceClient<Transport>;
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
     transport: Transport,
-    /// Whether the address says if it is encrypted.
+    /// Whether the address has an explicit scheme.
     has_scheme: bool,
     stub: Stub,
     proof: Option<AsciiMetadataValue>,
     pub(super) hub: Option<AsciiMetadataValue>,
     worker: Option<AsciiMetadataValue>,
     pub(crate) deadline: Duration,
-    /// What each call says of itself.
+    /// Headers sent with each call.
     pub(super) headers: HeaderMap,
 }
 
@@ -68,7 +68,7 @@ impl Link {
         Ok(link)
     }
 
-    /// The same with a proof of who asks, which crosses no network unencrypted unless the address says `http://`.
+    /// Adds credentials. They cross a network unencrypted only if the address has an explicit `http://`.
     pub(crate) fn access(mut self, access: &Access) -> Self {
         if self.transport.is_encrypted() || !(self.has_scheme || self.transport.is_here()) {
             self.transport = self.transport.encrypted(access.authorities.as_ref());
@@ -79,7 +79,7 @@ impl Link {
         self
     }
 
-    /// Makes the headers anew, from the hub and the deadline.
+    /// Rebuilds the headers from the hub and deadline.
     pub(super) fn describe(&mut self) {
         self.headers = unary::headers(self.deadline);
         self.headers.extend(self.request(()).into_parts().0.into_headers());
@@ -93,7 +93,7 @@ impl Link {
         self.transport.clone()
     }
 
-    /// A request that says for which hub it is.
+    /// Builds a request with the task hub's metadata.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let metadata = request.metadata_mut();
@@ -111,8 +111,8 @@ impl Link {
         request
     }
 
-    /// A request that opens a worker's stream. It asks Outlast for entities' batches in the form that has trace
-    /// contexts; other servers pass over that.
+    /// Builds the request that opens a worker stream. It asks for the entity batch format that has trace
+    /// contexts; servers other than Outlast ignore this.
     pub(crate) fn opening<T>(&self, message: T) -> Request<T> {
         let mut request = self.request(message);
         request.metadata_mut().insert("outlast-entity-request", AsciiMetadataValue::from_static("v1"));

@@ -1,14 +1,13 @@
-//! Starts orchestrations, asks after them, sends them events.
+//! The client: starts, queries and manages orchestrations and entities.
 //!
-//! - [`start`]: what a start can say besides name and input; [`handle`]: the end that is waited for;
-//! - [`instance`]: what the server tells about an instance; [`query`]: about which ones;
-//! - [`history`]: what has happened to it, step by step; [`entities`]: what they keep;
-//! - [`task_hub`]: what one program at a time may do, and where orchestrations run;
-//! - `actions`: what can be done to it; `access`: who asks; `link`: the connection, by `transport`;
-//!   `unary`: the calls that are made most.
+//! - [`start`], [`handle`]: start options and typed results;
+//! - [`instance`], [`query`]: instance metadata and filters;
+//! - [`history`], [`entities`]: histories and entity state;
+//! - [`task_hub`]: singletons and app lease takeover;
+//! - `actions`: instance management; `access`: credentials; `link`, `transport`, `unary`: the connection.
 //!
-//! No call that fails is repeated here: only the caller knows whether twice is harmless, and
-//! [`Error::is_outcome_unknown`] tells when the question arises.
+//! Failed calls are not retried, because only the caller knows whether that is safe. See
+//! [`Error::is_outcome_unknown`].
 
 pub(crate) mod access;
 mod actions;
@@ -39,9 +38,9 @@ use instance::Instance;
 pub(crate) use link::{Link, MESSAGE_BYTES_MAX};
 use start::Start;
 
-/// A client of one task hub.
+/// A client for one task hub.
 ///
-/// Cheap to clone; all clones share one connection, which is made on first use and made again when lost.
+/// Cheap to clone. Clones share one connection, which opens on first use and reconnects automatically.
 ///
 /// ```no_run
 /// # use outlast_sdk::{orchestration, Client, Context, Failure};
@@ -61,7 +60,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the hub `default` of the server at an address such as `http://localhost:4001`.
+    /// Creates a client for the `default` task hub at an address such as `http://localhost:4001`.
     ///
     /// ```
     /// # async fn example() -> Result<(), outlast_sdk::Error> {
@@ -71,12 +70,12 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The address is not one. Whether anybody listens there shows with the first call.
+    /// The address is invalid. Connection errors surface on the first call.
     pub fn new(address: &str) -> Result<Self, Error> {
         Ok(Self { link: Link::new(address, None, None)? })
     }
 
-    /// The same client with a proof of who asks, for a server that wants one.
+    /// Sets the credentials and trusted CA certificates.
     ///
     /// ```
     /// # use outlast_sdk::{Access, Client, Error};
@@ -91,7 +90,7 @@ impl Client {
         self
     }
 
-    /// The same client for another task hub.
+    /// Selects the task hub.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
@@ -102,7 +101,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The name cannot be that of a hub.
+    /// The name is invalid.
     pub fn task_hub(mut self, name: &str) -> Result<Self, Error> {
         let invalid = |_| Error::Invalid(format!("hub name '{name}'"));
         self.link.hub = Some(AsciiMetadataValue::try_from(name).map_err(invalid)?);
@@ -110,7 +109,7 @@ impl Client {
         Ok(self)
     }
 
-    /// The same client with another limit on how long a call may take; waiting has its own.
+    /// Sets the deadline of each call. [`wait`](Self::wait) has its own timeout.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
@@ -126,7 +125,7 @@ impl Client {
         self
     }
 
-    /// Asks whether the server is there and takes work.
+    /// Checks that the server is reachable and ready.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
@@ -137,14 +136,14 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// It is not, or does not.
+    /// The server is unreachable or not ready.
     pub async fn hello(&self) -> Result<(), Error> {
         let answer = self.link.stub().hello(self.link.unary(())).await;
         answer.map(|_| ()).map_err(|status| self.link.error(&status))
     }
 
-    /// Prepares the start of an orchestration; awaiting it performs it. When that returns, the server will
-    /// not forget it.
+    /// Builds a request to start an orchestration. Awaiting it sends the request, and succeeds once the start
+    /// is durable.
     ///
     /// ```
     /// # use outlast_sdk::{orchestration, Client, Context, Error, Failure};
@@ -163,7 +162,7 @@ impl Client {
         Start::new(self.clone(), orchestration.name(), input.write())
     }
 
-    /// An instance that is there already.
+    /// Returns a typed handle to an existing instance.
     ///
     /// ```
     /// # use outlast_sdk::{orchestration, Client, Context, Error, Failure};
@@ -182,7 +181,7 @@ impl Client {
         Handle::new(self.clone(), instance_id.into())
     }
 
-    /// What the server knows of an instance; `None` if there is none with that id.
+    /// Fetches an instance, or `None` if it does not exist.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
@@ -193,7 +192,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The server did not answer.
+    /// The request failed.
     pub async fn get(&self, instance_id: &str) -> Result<Option<Instance>, Error> {
         let request =
             pb::GetInstanceRequest { instance_id: instance_id.to_owned(), get_inputs_and_outputs: true };
@@ -202,9 +201,9 @@ impl Client {
         Ok(answer.orchestration_state.filter(|_| answer.exists).map(Instance::from_wire))
     }
 
-    /// Waits until the instance has ended in any way, and gives what has become of it.
+    /// Waits until the instance completes, fails or is terminated, and returns it.
     ///
-    /// It asks anew each time the deadline of a call has passed, so a proxy does not take a long wait for dead.
+    /// The request is reissued after each call deadline, so that proxies do not time out a long wait.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
@@ -215,7 +214,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// It had not ended in time, or the server did not answer.
+    /// The timeout expired, or the request failed.
     pub async fn wait(&self, instance_id: &str, timeout: Duration) -> Result<Instance, Error> {
         let request =
             pb::GetInstanceRequest { instance_id: instance_id.to_owned(), get_inputs_and_outputs: true };
@@ -238,7 +237,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// There is no such instance, the value cannot be written, or the server did not answer.
+    /// The instance does not exist, the value cannot be serialized, or the request failed.
     pub async fn raise<D>(&self, instance_id: &str, event: impl EventWith<D>, data: D) -> Result<(), Error> {
         let (name, input) = event.write(data)?;
         let request = pb::RaiseEventRequest { instance_id: instance_id.to_owned(), name, input: Some(input) };
@@ -246,7 +245,7 @@ impl Client {
         answer.map(|_| ()).map_err(|status| self.link.error(&status))
     }
 
-    /// What has happened to an instance in its current execution, oldest first.
+    /// Fetches the history of the instance's current execution, oldest event first.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error};
@@ -259,7 +258,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// There is no such instance, or the server did not answer.
+    /// The instance does not exist, or the request failed.
     pub async fn history(&self, instance_id: &str) -> Result<Vec<Step>, Error> {
         let events = history::read(&self.link, instance_id, None, self.link.deadline).await;
         let events = events.map_err(|status| self.link.error(&status))?;
@@ -276,7 +275,7 @@ fn wire_trace(traceparent: &str, tracestate: Option<&str>) -> pb::TraceContext {
     }
 }
 
-/// An id unlike any other. The standard library seeds its hash maps at random.
+/// Generates a unique id from the standard library's random hash seeds.
 fn random_id() -> String {
     let half = || RandomState::new().hash_one(0_u8);
     format!("{:016x}{:016x}", half(), half())

@@ -1,6 +1,6 @@
-//! Which instances: by status, age and id.
+//! Lists and purges instances by status, creation time and id.
 //!
-//! Not here: entities, which are never among them.
+//! Queries never match entities.
 
 use std::time::SystemTime;
 
@@ -14,7 +14,7 @@ use crate::time;
 /// How many instances a page asks for.
 const PAGE: i32 = 500;
 
-/// Which instances: everything that is said must hold.
+/// An instance filter. An instance must meet all of its conditions.
 ///
 /// ```
 /// # use outlast_sdk::{Client, Error, Query, Status};
@@ -43,7 +43,7 @@ impl Default for Query {
 }
 
 impl Query {
-    /// All instances.
+    /// Creates a filter that matches all instances.
     ///
     /// ```
     /// let all = outlast_sdk::Query::new();
@@ -59,7 +59,7 @@ impl Query {
         }
     }
 
-    /// Those with this status, or with another that is named as well.
+    /// Matches this status. Call it repeatedly to match any of several.
     ///
     /// ```
     /// # use outlast_sdk::{Query, Status};
@@ -71,7 +71,7 @@ impl Query {
         self
     }
 
-    /// Those created at a time or later.
+    /// Matches instances created at or after the given time.
     ///
     /// ```
     /// # fn example(monday: std::time::SystemTime) {
@@ -84,7 +84,7 @@ impl Query {
         self
     }
 
-    /// Those created before a time.
+    /// Matches instances created before the given time.
     ///
     /// ```
     /// # fn example(monday: std::time::SystemTime) {
@@ -97,7 +97,7 @@ impl Query {
         self
     }
 
-    /// Those whose id begins so.
+    /// Matches instance ids with this prefix.
     ///
     /// ```
     /// let orders = outlast_sdk::Query::new().id_prefix("order-");
@@ -108,7 +108,7 @@ impl Query {
         self
     }
 
-    /// At most so many.
+    /// Limits the number of results.
     ///
     /// ```
     /// let a_few = outlast_sdk::Query::new().limit(10);
@@ -119,7 +119,7 @@ impl Query {
         self
     }
 
-    /// With their inputs and outputs.
+    /// Includes inputs and outputs in the results.
     ///
     /// ```
     /// let complete = outlast_sdk::Query::new().with_values();
@@ -150,7 +150,7 @@ impl Query {
 }
 
 impl Client {
-    /// Looks for instances, page after page.
+    /// Lists matching instances, following pagination.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error, Query, Status};
@@ -161,7 +161,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The server did not answer.
+    /// The request failed.
     pub async fn list(&self, query: &Query) -> Result<Vec<Instance>, Error> {
         let mut found = Vec::new();
         let mut token = None;
@@ -177,8 +177,7 @@ impl Client {
         }
     }
 
-    /// Deletes the instances that have ended among those of a query, with all they have called; says how
-    /// many instances that were.
+    /// Purges the finished instances that match, and their sub-orchestrations. Returns the number deleted.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error, Query, Status};
@@ -189,17 +188,17 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The query has a prefix or a limit, which a purge knows nothing of; or the server did not answer.
+    /// The query has an id prefix or a limit, which purging does not support, or the request failed.
     pub async fn purge_all(&self, query: &Query) -> Result<u32, Error> {
         if query.id_prefix.is_some() || query.limit != Query::new().limit {
-            let told = "nothing was purged: a purge goes by status and time alone. List them, and purge each";
+            let told = "nothing was purged: an id prefix or limit is not supported; list and purge each";
             return Err(Error::Invalid(told.to_owned()));
         }
         let filter = pb::PurgeInstanceFilter {
             created_time_from: query.created_from.map(time::to_wire),
             created_time_to: query.created_to.map(time::to_wire),
             runtime_status: query.statuses(),
-            // However many there are, each call is answered in time.
+            // Bound each call so that it finishes within its deadline.
             timeout: (self.link.deadline / 2).try_into().ok(),
         };
         let which = pb::purge_instances_request::Request::PurgeInstanceFilter(filter);

@@ -1,7 +1,7 @@
-//! The start of an orchestration, put together piece by piece and awaited.
+//! Builder for starting an orchestration.
 //!
-//! A start with an id of the caller's own can be repeated after an unknown outcome: the server answers
-//! [`Error::AlreadyExists`] if the first one arrived.
+//! A start with an explicit id is safe to retry after an unknown outcome: the server returns
+//! [`Error::AlreadyExists`] if the first attempt succeeded.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +17,7 @@ use super::{Client, wire_trace};
 use crate::error::Error;
 use crate::time;
 
-/// A start that is sent when it is awaited: [`Client::start`].
+/// A start request, sent when awaited. See [`Client::start`].
 ///
 /// ```
 /// # use outlast_sdk::{Client, Error, Named};
@@ -65,7 +65,7 @@ impl<O, E> Start<O, E> {
         self
     }
 
-    /// Sets the instance's id; without one the server makes it.
+    /// Sets the instance id. By default, the server generates one.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error, Named};
@@ -108,7 +108,7 @@ impl<O, E> Start<O, E> {
         self
     }
 
-    /// Makes it part of a W3C trace, given as the headers `traceparent` and `tracestate` have it.
+    /// Sets the W3C trace context, given as `traceparent` and `tracestate` header values.
     ///
     /// The orchestration passes both on, unchanged, to its activities and sub-orchestrations.
     ///
@@ -126,7 +126,7 @@ impl<O, E> Start<O, E> {
         self.with(|request| request.parent_trace_context = Some(trace))
     }
 
-    /// Sets a time before which it does not begin.
+    /// Delays the start until the given time.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error, Named};
@@ -140,7 +140,7 @@ impl<O, E> Start<O, E> {
         self.with(|request| request.scheduled_start_timestamp = Some(time::to_wire(time)))
     }
 
-    /// Takes the place of an instance with the same id if it has ended.
+    /// Replaces an existing instance with the same id if it has finished.
     ///
     /// ```
     /// # use outlast_sdk::{Client, Error, Named};

@@ -1,8 +1,6 @@
-//! What programs ask of a task hub as a whole: a right that one of them has at a time, with a number that fences
-//! whoever had it before; and to be where its orchestrations run.
+//! Hub-level operations: singletons (leases with fencing tokens) and app lease takeover.
 //!
-//! This is part of the server's HTTP API, so it is reached at its HTTP address, with a connection for each question:
-//! there are few. Not here: who gets what; the server's log says.
+//! These use the server's HTTP API. Requests are infrequent, so each opens its own connection.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -28,14 +26,14 @@ use super::access::{self, Access};
 use super::random_id;
 use crate::error::Error;
 
-/// No question about a singleton takes longer, also where it is held for hours.
+/// Upper bound on a singleton request, however long the lease is.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// A task hub that changes its site goes back after half a minute.
+/// Must exceed the 30 seconds after which the server aborts a handover.
 const MOVE_MAX: Duration = Duration::from_secs(90);
-/// Far more than an answer has.
+/// Far above any valid response.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
-/// One task hub, at the HTTP address of a server.
+/// An HTTP client for a task hub's singletons and app lease.
 ///
 /// ```no_run
 /// # use outlast_sdk::TaskHub;
@@ -55,14 +53,14 @@ const ANSWER_BYTES_MAX: usize = 64 << 10;
 #[derive(Debug, Clone)]
 pub struct TaskHub {
     authority: Authority,
-    /// `None`: nothing is encrypted.
+    /// `None` disables TLS.
     tls: Option<Arc<ClientConfig>>,
     proof: Option<HeaderValue>,
     name: String,
 }
 
 impl TaskHub {
-    /// The hub `default` of the server at an HTTP address such as `http://localhost:4002`.
+    /// Creates a client for the `default` task hub at an HTTP address such as `http://localhost:4002`.
     ///
     /// ```
     /// let hub = outlast_sdk::TaskHub::new("http://localhost:4002")?;
@@ -70,7 +68,7 @@ impl TaskHub {
     /// ```
     ///
     /// # Errors
-    /// The address is not one.
+    /// The address is invalid.
     pub fn new(address: &str) -> Result<Self, Error> {
         let invalid = || Error::Address(address.to_owned());
         let parts = address.parse::<Uri>().map_err(|_| invalid())?.into_parts();
@@ -83,7 +81,7 @@ impl TaskHub {
         Ok(Self { authority, tls, proof: None, name: "default".to_owned() })
     }
 
-    /// Another one there.
+    /// Selects the task hub.
     ///
     /// ```
     /// # fn example(hub: outlast_sdk::TaskHub) {
@@ -95,7 +93,7 @@ impl TaskHub {
         Self { name: name.to_owned(), ..self }
     }
 
-    /// The same with a proof of who asks, for a server that wants one.
+    /// Sets the credentials and trusted CA certificates.
     ///
     /// ```
     /// # fn example(hub: outlast_sdk::TaskHub) -> Result<(), outlast_sdk::Error> {
@@ -112,8 +110,9 @@ impl TaskHub {
         self
     }
 
-    /// Holds a singleton unless another program does: then there is `None`. It is held for as long as the answer
-    /// lives and the server can be asked again within `span`, from one second to a day.
+    /// Acquires a singleton, or returns `None` if it is already held. `span` is the lease duration, from one
+    /// second to one day. The lease is renewed in the background until the guard is dropped, and is lost if
+    /// no renewal succeeds within `span`.
     ///
     /// ```
     /// # async fn example(hub: outlast_sdk::TaskHub) -> Result<(), outlast_sdk::Error> {
@@ -123,7 +122,7 @@ impl TaskHub {
     /// ```
     ///
     /// # Errors
-    /// The server did not answer, or refuses the name.
+    /// The name is invalid, or the request failed.
     pub async fn hold(&self, name: &str, span: Duration) -> Result<Option<Held>, Error> {
         let right = Right {
             hub: self.clone(),
@@ -131,7 +130,7 @@ impl TaskHub {
             holder: format!("rust-{}", random_id()),
             span: Duration::from_secs(span.as_secs().clamp(1, u32::MAX.into())),
         };
-        // The server counts from when it answers, this program from when it asks: it gives up first.
+        // Count from before the request, so that the lease expires here before it does on the server.
         let until = Instant::now() + right.span;
         let Some(number) = right.ask().await? else { return Ok(None) };
         let (extend, until) = watch::channel(until);
@@ -141,8 +140,8 @@ impl TaskHub {
         Ok(Some(Held { number, right, until, keeping }))
     }
 
-    /// Brings the task hub to the site of this server, so that its workers there are given its work: what
-    /// `makeprimary` of Durable Functions does. Returns when it is there.
+    /// Moves the task hub's app lease to this server's site, so that workers there receive its work, like
+    /// `makeprimary` in Durable Functions. Returns when the handover completes.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), outlast_sdk::Error> {
@@ -152,7 +151,7 @@ impl TaskHub {
     /// ```
     ///
     /// # Errors
-    /// Something speaks against it, which is told, or the server did not answer.
+    /// The handover is blocked (the error gives the reason), or the request failed.
     pub async fn bring_here(&self) -> Result<(), Error> {
         let path = format!("/runtime/webhooks/durabletask/makeprimary?taskHub={}", encoded(&self.name));
         let (status, body) = self.send((Method::POST, &path), String::new(), MOVE_MAX).await?;
@@ -191,7 +190,7 @@ impl TaskHub {
     }
 }
 
-/// As for other calls, but for the protocol.
+/// The TLS configuration of gRPC calls, with a different ALPN protocol.
 fn tls(authorities: Option<RootCertStore>) -> Arc<ClientConfig> {
     let mut config = ClientConfig::clone(&access::tls(authorities));
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
@@ -217,12 +216,12 @@ async fn exchange(
     tokio::select! {
         biased;
         answer = &mut answer => answer,
-        // What had come before the connection ended is still to be read.
+        // Data received before the connection closed can still be read.
         _ended = connection => answer.await,
     }
 }
 
-/// A singleton that is wanted, and by whom.
+/// Identifies a singleton and its prospective holder.
 #[derive(Debug)]
 struct Right {
     hub: TaskHub,
@@ -242,7 +241,7 @@ struct Problem {
 }
 
 impl Right {
-    /// Asks for it, or to have it for longer. Its number; `None`: somebody else holds it.
+    /// Acquires or renews the lease. Returns the fencing token, or `None` if another process holds it.
     async fn ask(&self) -> Result<Option<u64>, Error> {
         let body = serde_json::json!({ "holder": self.holder, "seconds": self.span.as_secs() }).to_string();
         let (status, body) = self.hub.send((Method::POST, &self.path), body, ANSWER_MAX).await?;
@@ -272,7 +271,7 @@ fn refused(status: StatusCode, body: &[u8]) -> Error {
     }
 }
 
-/// Asks for more time after each third of it, until it is lost.
+/// Renews the lease after each third of its duration, until it is lost.
 async fn keep(right: Arc<Right>, number: u64, extend: watch::Sender<Instant>) {
     let (mut pause, mut until) = (right.span / 3, *extend.borrow());
     loop {
@@ -284,7 +283,7 @@ async fn keep(right: Arc<Right>, number: u64, extend: watch::Sender<Instant>) {
                 extend.send_replace(until);
                 pause = right.span / 3;
             }
-            // Somebody else has it, or had it meanwhile.
+            // Another process holds it, or held it in between.
             Ok(Ok(_)) | Err(_) => break,
             Ok(Err(_)) => pause = right.span / 10,
         }
@@ -294,7 +293,8 @@ async fn keep(right: Arc<Right>, number: u64, extend: watch::Sender<Instant>) {
     }
 }
 
-/// A singleton that this program holds. Dropped, it is not renewed any more, and free when its time is over.
+/// A singleton held by this process. Dropping the guard stops renewal, and the singleton becomes free when
+/// its lease expires.
 ///
 /// ```
 /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
@@ -315,8 +315,9 @@ pub struct Held {
 }
 
 impl Held {
-    /// Higher than that of every holder before. Give it along with whatever you write, and let the place that takes
-    /// it refuse lower numbers than the highest it has seen: a program may sleep and not know that it has lost.
+    /// Returns the fencing token, which is higher than that of every previous holder. Send it with each
+    /// write, and have the receiver reject tokens below the highest it has seen: a paused process may not
+    /// know that it lost the singleton.
     ///
     /// ```
     /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
@@ -328,7 +329,7 @@ impl Held {
         self.number
     }
 
-    /// Whether it is held, as far as this program knows.
+    /// Whether the lease is still valid, as far as this process knows.
     ///
     /// ```
     /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
@@ -339,11 +340,11 @@ impl Held {
     /// # }
     /// ```
     pub fn is_held(&self) -> bool {
-        // After a pause the caller may run before the task that keeps it.
+        // After a pause, the caller may run before the renewal task.
         self.until.has_changed().is_ok() && Instant::now() < *self.until.borrow()
     }
 
-    /// Waits until another program may have it.
+    /// Waits until the lease is lost or has expired.
     ///
     /// ```
     /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
@@ -356,7 +357,7 @@ impl Held {
         let _closed = self.until.clone().wait_for(|_| false).await.is_err();
     }
 
-    /// Lets it go at once.
+    /// Releases the singleton immediately.
     ///
     /// ```
     /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
@@ -366,14 +367,14 @@ impl Held {
     /// ```
     ///
     /// # Errors
-    /// The server did not answer: it is free when its time is over.
+    /// The request failed. The singleton becomes free when its lease expires.
     pub async fn release(mut self) -> Result<(), Error> {
         self.keeping.shutdown().await;
         self.right.release().await
     }
 }
 
-/// A name as it stands in a path.
+/// Percent-encodes a name.
 fn encoded(name: &str) -> String {
     let byte = |byte: u8| match byte {
         b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => char::from(byte).to_string(),
@@ -389,7 +390,7 @@ mod tests {
 
     use super::*;
 
-    /// A server that gives these answers, one after the other, then the last one for ever; what it was asked.
+    /// A server that sends these responses in order, repeats the last, and records the requests.
     async fn server(
         answers: &'static [(&'static str, &'static str)],
     ) -> (TaskHub, Arc<watch::Sender<Vec<String>>>) {

@@ -1,7 +1,7 @@
-//! The connection under a client or worker: made on first use, made again when lost.
+//! The HTTP/2 connection of a client or worker, opened lazily and reopened when lost.
 //!
-//! A call goes straight onto the connection: no queue before it and no task of its own, which for
-//! calls as small as these cost more than the call. Not here: what is called, and trying again what a server has seen.
+//! Calls are written directly to the connection, because a queue and a task per call would cost more than
+//! these small calls do. Only requests that the server has not processed are retried.
 
 use std::error::Error as _;
 use std::fmt;
@@ -32,20 +32,21 @@ use tonic::codegen::Service;
 use super::access;
 
 const CONNECT_MAX: Duration = Duration::from_secs(5);
-/// How often a silent connection is asked whether it is there, and how long it may think about it.
+/// Keepalive interval and timeout.
 const KEEPALIVE: Duration = Duration::from_secs(20);
 /// Flow control: what a worker may be sent before it has read.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-/// Connections on which a call is tried that no server looks at. A proxy may close one after each thousand of a burst.
+/// Maximum connections on which to try an unprocessed request. A proxy may close one every thousand calls of
+/// a burst.
 const SENDINGS_MAX: u32 = 16;
 const AGENT: HeaderValue = HeaderValue::from_static(concat!("outlast-sdk-rust/", env!("CARGO_PKG_VERSION")));
 
-/// How long a call's answer may take to begin; goes with the request to here.
+/// Request extension: deadline for the response headers.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Deadline(pub(crate) Duration);
 
-/// Goes with the request that opens a worker's stream: its body may have no end, so it is not kept to be sent again.
+/// Request extension for a worker stream, whose unbounded body cannot be buffered for a retry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Opening;
 
@@ -56,10 +57,10 @@ pub(crate) struct Transport(Arc<Shared>);
 struct Shared {
     authority: Authority,
     host: Host,
-    /// `None`: nothing is encrypted.
+    /// `None` disables TLS.
     tls: Option<Arc<ClientConfig>>,
     open: Mutex<Option<SendRequest<Body>>>,
-    /// Held while a connection is made, so that those who need it make one.
+    /// Held while connecting, so that concurrent callers share one attempt.
     opening: tokio::sync::Mutex<()>,
 }
 
@@ -70,8 +71,7 @@ impl fmt::Debug for Transport {
 }
 
 impl Transport {
-    /// For an address such as `http://localhost:4001` or `https://orders.example:4001`; `None` where it is
-    /// none.
+    /// Parses an address such as `http://localhost:4001` or `https://orders.example:4001`.
     pub(crate) fn new(address: &str) -> Option<Self> {
         let uri: Uri = address.parse().ok()?;
         let parts = uri.into_parts();
@@ -101,7 +101,7 @@ impl Transport {
             || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
     }
 
-    /// An encrypted connection to the same address that trusts these authorities, where they are given.
+    /// Returns a TLS transport to the same address that trusts the given CA certificates, if any.
     pub(super) fn encrypted(&self, authorities: Option<&RootCertStore>) -> Self {
         let kept = self.0.tls.clone().filter(|_| authorities.is_none());
         Self::to(self.0.authority.clone(), kept.or_else(|| Some(access::tls(authorities.cloned()))))
@@ -115,7 +115,7 @@ impl Transport {
     async fn connection(&self) -> Result<SendRequest<Body>, Status> {
         match self.usable() {
             Some(connection) => Ok(connection),
-            // In a box: a call on an open connection does not carry a handshake around.
+            // Boxed to keep the handshake state out of every call's future.
             None => Box::pin(self.open()).await,
         }
     }
@@ -129,13 +129,13 @@ impl Transport {
         let failed = |why: &dyn fmt::Display| Status::unavailable(format!("connect to {authority}: {why}"));
         self.0.host.find().await.map_err(|error| failed(&error))?;
         let connected = tokio::time::timeout(CONNECT_MAX, connect(&self.0)).await;
-        let connected = connected.map_err(|_| failed(&"it takes too long"))?;
+        let connected = connected.map_err(|_| failed(&"timed out"))?;
         let connection = connected.map_err(|error| failed(&error))?;
         *self.0.open.lock().unwrap_or_else(PoisonError::into_inner) = Some(connection.clone());
         Ok(connection)
     }
 
-    /// Sends a request whose address says the path only; and another like it where the server has not looked at that.
+    /// Sends a request with a path-only URI, and resends it if the server did not process it.
     pub(super) async fn send(
         self,
         request: impl Fn() -> Request<Body>,
@@ -175,7 +175,7 @@ impl Transport {
     }
 }
 
-/// Whether a request has not left, or the server says that it has done nothing about it (RFC 9113, 8.7).
+/// Whether the request was never sent, or the server reports that it did not process it (RFC 9113, 8.7).
 fn is_unseen(error: &hyper::Error) -> bool {
     let said = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>()).filter(|it| it.is_remote());
     error.is_canceled()
@@ -196,13 +196,13 @@ impl Service<Request<Body>> for Transport {
         let answer = self.clone().forward(request);
         Box::pin(async move {
             let Some(Deadline(deadline)) = deadline else { return answer.await };
-            let late = |_| Status::deadline_exceeded(format!("no answer within {deadline:?}"));
+            let late = |_| Status::deadline_exceeded(format!("no response within {deadline:?}"));
             tokio::time::timeout(deadline, answer).await.map_err(late)?
         })
     }
 }
 
-/// What a connection has begun since it was last asked: its calls, driven by its own task.
+/// Newly started calls, which the connection's own task drives.
 #[derive(Clone, Default)]
 struct Begun(Arc<Mutex<Vec<Task>>>);
 
@@ -236,12 +236,13 @@ async fn speak(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> 
         .handshake::<_, Body>(TokioIo::new(stream.clone()))
         .await?;
     tokio::spawn(async move {
-        // Dropped when it takes no more calls, so that they find another. Those that are open go on without it.
+        // Dropped when the connection stops accepting calls, so that new calls reconnect. Open calls
+        // continue.
         let mut connection = Some(connection);
         let mut tasks = FuturesUnordered::new();
         outlast_proto::in_rounds(|context| {
             loop {
-                // An error is told to each call by itself.
+                // Each call receives the error separately.
                 connection.take_if(|connection| Pin::new(connection).poll(context).is_ready());
                 let ended = connection.is_none();
                 let new = std::mem::take(&mut *begun.0.lock().unwrap_or_else(PoisonError::into_inner));
@@ -276,7 +277,7 @@ mod tests {
 
     use super::*;
 
-    /// As proxies do after so many calls: it wants no more, and those that are open go on.
+    /// Shuts down gracefully after one call, as proxies do at their request limit.
     async fn serve_one_call(stream: TcpStream) {
         let called = Notify::new();
         let service = service_fn(|_| {

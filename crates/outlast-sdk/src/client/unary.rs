@@ -1,8 +1,7 @@
-//! One message there and one back, straight onto the connection.
+//! Fast path for frequent unary gRPC calls.
 //!
-//! For the calls that a worker or client makes again and again: no layers, no buffers larger than the
-//! message, and headers that are the same each time are made once. Not here: other calls, which the
-//! generated stub makes, and streams.
+//! It has no middleware, sizes buffers exactly and reuses headers. Streams and other calls use the generated
+//! stub.
 
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
@@ -26,9 +25,9 @@ const PREFIX_BYTES: usize = 5;
 const TIMEOUT: &str = "grpc-timeout";
 /// A timeout has at most eight digits.
 const TIMEOUT_DIGITS_MAX: u128 = 99_999_999;
-/// The longest that is said in them: three years.
+/// The longest timeout that fits those digits, about three years.
 pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(99_999_999);
-/// The calls of a wait have this long, however short others are.
+/// Minimum deadline of each call in a long poll.
 const PART_MIN: Duration = Duration::from_secs(1);
 
 /// The headers that all calls of a link have.
@@ -49,7 +48,7 @@ fn timeout(deadline: Duration) -> HeaderValue {
 }
 
 impl Link {
-    /// Calls `path` with a message; its answer, if it is there within `deadline`.
+    /// Calls `path` and waits up to `deadline` for the response.
     pub(crate) async fn call<Out: Message + Default>(
         &self,
         path: &'static str,
@@ -68,12 +67,12 @@ impl Link {
             request
         };
         let sent = pin!(async { read(self.transport().send(request).await?).await });
-        let late = |_| Status::deadline_exceeded(format!("no answer within {deadline:?}"));
+        let late = |_| Status::deadline_exceeded(format!("no response within {deadline:?}"));
         tokio::time::timeout(deadline, sent).await.map_err(late)?
     }
 
-    /// The same for a call that changes nothing and may be silent for long. Proxies end those, mostly after a minute, so
-    /// it is made of calls that are no longer than others.
+    /// Long-polls a read-only call as a series of shorter calls, because proxies often close idle requests
+    /// after a minute.
     pub(crate) async fn wait<Out: Message + Default>(
         &self,
         path: &'static str,
@@ -86,7 +85,7 @@ impl Link {
             let asked = Instant::now();
             match self.call(path, message, left.min(part)).await {
                 Err(late) if late.code() == tonic::Code::DeadlineExceeded && left > part => {
-                    // Whoever gives up at once does not make the wait busy.
+                    // Avoid a busy loop if the peer times out immediately.
                     tokio::time::sleep_until(asked + PART_MIN / 2).await;
                     left = timeout.saturating_sub(begun.elapsed());
                 }
@@ -96,8 +95,7 @@ impl Link {
     }
 }
 
-/// The body of a request. Its length stands before the message: a header that says it too would be another
-/// one in each call.
+/// A request body. It omits `content-length`, which would differ per call and duplicate the gRPC prefix.
 struct OneMessage(Option<Bytes>);
 
 impl hyper::body::Body for OneMessage {
@@ -127,7 +125,7 @@ fn framed(message: &impl Message) -> Bytes {
 
 async fn read<Out: Message + Default>(answer: Response<Incoming>) -> Result<Out, Status> {
     let (head, body) = answer.into_parts();
-    // A refusal may say everything in its headers.
+    // An error may be a trailers-only response.
     if let Some(status) =
         Status::from_header_map(&head.headers).filter(|status| status.code() != tonic::Code::Ok)
     {
@@ -136,19 +134,19 @@ async fn read<Out: Message + Default>(answer: Response<Incoming>) -> Result<Out,
     if head.status != StatusCode::OK {
         return Err(not_grpc(head.status));
     }
-    let broken = |error| Status::unavailable(format!("the answer broke off: {error}"));
+    let broken = |error| Status::unavailable(format!("response was interrupted: {error}"));
     let body = Limited::new(body, MESSAGE_BYTES_MAX).collect().await.map_err(broken)?;
     let status = body.trailers().and_then(Status::from_header_map);
     match status {
         Some(status) if status.code() == tonic::Code::Ok => message(body.to_bytes()),
         Some(status) => Err(status),
-        None => Err(Status::unavailable("the answer ended without a status")),
+        None => Err(Status::unavailable("response ended without a status")),
     }
 }
 
-/// What a proxy on the way says, in gRPC's words.
+/// Maps a proxy's HTTP status to a gRPC status.
 fn not_grpc(status: StatusCode) -> Status {
-    let told = format!("the answer is HTTP {status}, not gRPC");
+    let told = format!("response is HTTP {status}, not gRPC");
     match status {
         StatusCode::TOO_MANY_REQUESTS
         | StatusCode::BAD_GATEWAY
@@ -162,16 +160,16 @@ fn not_grpc(status: StatusCode) -> Status {
 }
 
 fn message<Out: Message + Default>(mut bytes: Bytes) -> Result<Out, Status> {
-    let bad = |why: &str| Status::internal(format!("read the answer: {why}"));
+    let bad = |why: &str| Status::internal(format!("invalid response: {why}"));
     if bytes.len() < PREFIX_BYTES {
-        return Err(bad("it has no message"));
+        return Err(bad("missing message"));
     }
     if bytes.get_u8() != 0 {
-        return Err(bad("it is compressed, which was not asked for"));
+        return Err(bad("unexpected compression"));
     }
     let length = usize::try_from(bytes.get_u32()).unwrap_or(usize::MAX);
     if bytes.len() != length {
-        return Err(bad("its length is not what it says"));
+        return Err(bad("length does not match its prefix"));
     }
     Out::decode(bytes.as_ref()).map_err(|error| bad(&error.to_string()))
 }

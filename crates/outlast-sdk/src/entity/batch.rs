@@ -1,7 +1,6 @@
-//! Runs the operations that the server has for one entity, one after the other.
+//! Executes a batch of operations on one entity, in order.
 //!
-//! Each operation is a transaction: if it fails, the state is what it was before and nothing that it
-//! asked for happens. Not here: where batches come from and answers go (`worker`).
+//! Each operation is a transaction: if it fails, its state changes and actions are discarded.
 
 use std::pin::Pin;
 use std::time::SystemTime;
@@ -24,7 +23,7 @@ pub(crate) type Running = Pin<Box<dyn Future<Output = pb::EntityBatchResult> + S
 /// Runs batches for entities of one name.
 pub(crate) type Function = Box<dyn Fn(Batch) -> Running + Send + Sync>;
 
-/// What the server has for one entity.
+/// An entity's state and pending operations.
 #[derive(Debug)]
 pub(crate) struct Batch {
     id: String,
@@ -94,12 +93,12 @@ pub(crate) fn unknown(name: &str) -> pb::EntityBatchResult {
     failed(Failure::new("EntityTaskNotFound", message))
 }
 
-/// The answer to a batch of which nothing was done.
+/// Builds the response for a batch that failed as a whole.
 pub(crate) fn failed(failure: Failure) -> pb::EntityBatchResult {
     pb::EntityBatchResult { failure_details: Some(failure.into_wire()), ..Default::default() }
 }
 
-/// Bytes of results and of what is asked for after which a batch ends: an answer has to fit into one message.
+/// A batch stops after this many bytes of results and actions, so that its response fits in one message.
 const ANSWER_BYTES: usize = 4 << 20;
 
 /// Performs the batch on the state.
@@ -145,7 +144,7 @@ async fn perform_all<N: Entity>(
         result.results.push(outcome);
         result.operation_infos.push(operation.info);
         if bytes > ANSWER_BYTES {
-            // The server hands out again what is left.
+            // The server redelivers the remaining operations.
             break;
         }
     }
@@ -177,7 +176,7 @@ fn refused(failure: Failure, begun: prost_types::Timestamp) -> Outcome {
     })
 }
 
-/// A state and how it was written when the last operation that succeeded had ended.
+/// The state, and its serialized form after the last successful operation.
 struct Held<N> {
     state: N,
     written: Option<String>,
@@ -194,9 +193,9 @@ impl<N: Entity> Held<N> {
         Ok(Self { state, written })
     }
 
-    /// Keeps what an operation has done, and gives what it asked for.
+    /// Commits an operation's state change and returns its actions.
     ///
-    /// The next operation gets the state as it is read back, whether it is of this batch or of another.
+    /// Round-trip the state, so that behaviour does not depend on batch boundaries.
     fn keep(
         &mut self,
         ctx: EntityContext,
@@ -211,7 +210,7 @@ impl<N: Entity> Held<N> {
     }
 
     fn roll_back(&mut self) {
-        // What was written can be read: it was, when the batch came or when it was kept.
+        // This text was already deserialized successfully, on arrival or at commit.
         self.state =
             self.written.as_deref().and_then(|text| value::read(Some(text)).ok()).unwrap_or_default();
     }

@@ -1,7 +1,6 @@
 //! What an operation can do besides changing its state: delete it, signal others, start orchestrations.
 //!
-//! All of it happens when the operation succeeds, together with the change; of a failed operation nothing
-//! remains.
+//! These actions commit atomically with the state change, and are discarded if the operation fails.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
@@ -17,7 +16,7 @@ use crate::failure::Failure;
 use crate::resources::Resources;
 use crate::{time, value};
 
-/// The hand of an operation. It is asked for by a parameter `ctx: &mut EntityContext`.
+/// Context of an entity operation. To receive it, declare a parameter `ctx: &mut EntityContext`.
 ///
 /// ```
 /// # use outlast_sdk::{entity, EntityContext};
@@ -49,13 +48,13 @@ impl EntityContext {
         Self { id, resources, actions: Arc::default(), is_deleted: false, trace }
     }
 
-    /// What was asked for, and whether the state is to be deleted.
+    /// Returns the requested actions and whether to delete the state.
     pub(super) fn end(self) -> (Vec<Action>, bool) {
         let actions = std::mem::take(&mut *self.actions.lock().unwrap_or_else(PoisonError::into_inner));
         (actions, self.is_deleted)
     }
 
-    /// Which entity this is.
+    /// Returns this entity's id.
     ///
     /// ```
     /// # fn example(ctx: &mut outlast_sdk::EntityContext) {
@@ -66,9 +65,9 @@ impl EntityContext {
         &self.id
     }
 
-    /// The W3C `traceparent` of the signal, if it is part of a trace:
-    /// [`Client::signal_traced`](crate::Client::signal_traced). What the operation signals and starts is part of
-    /// it too.
+    /// Returns the signal's W3C `traceparent`, if any; see
+    /// [`Client::signal_traced`](crate::Client::signal_traced). It propagates to the signals and
+    /// orchestrations that this operation starts.
     ///
     /// ```
     /// # fn example(ctx: &mut outlast_sdk::EntityContext) {
@@ -79,7 +78,7 @@ impl EntityContext {
         self.trace.as_ref().map(|trace| trace.trace_parent.as_str())
     }
 
-    /// The `tracestate` that goes with it, if any.
+    /// Returns the accompanying W3C `tracestate`, if any.
     ///
     /// ```
     /// # fn example(ctx: &mut outlast_sdk::EntityContext) {
@@ -101,7 +100,7 @@ impl EntityContext {
         self.is_deleted = true;
     }
 
-    /// Something the worker was given with [`Worker::resource`](crate::Worker::resource).
+    /// Returns a resource registered with [`Worker::resource`](crate::Worker::resource).
     ///
     /// ```
     /// # struct Database;
@@ -111,12 +110,12 @@ impl EntityContext {
     /// ```
     ///
     /// # Panics
-    /// The worker was given nothing of that type.
+    /// If no resource of this type is registered.
     pub fn resource<T: Send + Sync + 'static>(&self) -> Arc<T> {
         self.resources.get()
     }
 
-    /// Another entity, to send it operations.
+    /// Returns a proxy for signalling an entity.
     ///
     /// ```
     /// # use outlast_sdk::{entity, EntityContext};
@@ -133,7 +132,8 @@ impl EntityContext {
         N::operations(self.sent(EntityId::of::<N>(key), None))
     }
 
-    /// The same, not delivered before a time; to oneself it is a clock.
+    /// Like [`Self::signal`], but delays delivery until the given time. An entity can signal itself to set a
+    /// timer.
     ///
     /// ```
     /// # use outlast_sdk::{entity, EntityContext};
@@ -155,7 +155,7 @@ impl EntityContext {
         Sent { id, actions: Arc::clone(&self.actions), at, trace: self.trace.clone() }
     }
 
-    /// Starts an orchestration with an id, unless one with that id is there.
+    /// Starts an orchestration with the given instance id, unless the id is in use.
     ///
     /// ```
     /// # use outlast_sdk::{EntityContext, Failure, Named};
@@ -167,7 +167,7 @@ impl EntityContext {
     /// ```
     ///
     /// # Errors
-    /// The input cannot be written as JSON.
+    /// The input cannot be serialized as JSON.
     pub fn start<O: Orchestration>(
         &mut self,
         orchestration: O,
@@ -188,7 +188,7 @@ impl EntityContext {
     }
 }
 
-/// Operations that one entity sends another: [`EntityContext::signal`].
+/// Sends operations as signals from an entity. See [`EntityContext::signal`].
 ///
 /// ```
 /// # use outlast_sdk::*;

@@ -1,12 +1,12 @@
-//! Which entity: a name, which is its kind, and a key.
+//! Entity ids.
 //!
-//! On the wire it is an instance id of the form `@name@key`. Not here: what the kinds are.
+//! On the wire, an entity id is an instance id of the form `@name@key`.
 
 use std::fmt;
 
 use super::EntityInterface;
 
-/// One entity among those of its name.
+/// Identifies an entity by its name (the entity type) and key.
 ///
 /// ```
 /// # use outlast_sdk::{entity, EntityId};
@@ -26,7 +26,7 @@ pub struct EntityId {
 }
 
 impl EntityId {
-    /// The entity of that state or interface with the key.
+    /// Creates the id for an entity state or interface type and a key.
     ///
     /// ```
     /// # use outlast_sdk::{Entity, EntityId};
@@ -44,7 +44,7 @@ impl EntityId {
         Some(Self { name: name.to_lowercase(), key: key.to_owned() })
     }
 
-    /// Its name, in lower case.
+    /// Returns the entity name, in lower case.
     ///
     /// ```
     /// # fn example(id: outlast_sdk::EntityId) {
@@ -55,7 +55,7 @@ impl EntityId {
         &self.name
     }
 
-    /// Its key.
+    /// Returns the key, which is case-sensitive.
     ///
     /// ```
     /// # fn example(id: outlast_sdk::EntityId) {

@@ -20,10 +20,11 @@ pub(crate) use id::EntityId;
 
 use crate::failure::Failure;
 
-/// What callers know of an entity: its name and its operations.
+/// The caller's view of an entity: its name and operations.
 ///
-/// Every [`Entity`] has one. Above a trait, [`#[entity]`](macro@crate::entity) writes it for `dyn Trait`, so that
-/// callers need neither the state nor the code, which may be in another program or language.
+/// Every [`Entity`] implements it. On a trait, [`#[entity]`](macro@crate::entity) implements it for
+/// `dyn Trait`, so callers need neither the state nor the implementation, which may be in another program or
+/// language.
 ///
 /// ```
 /// # use outlast_sdk::{entity, Context, EntityInterface, Failure};
@@ -40,15 +41,15 @@ use crate::failure::Failure;
 pub trait EntityInterface {
     /// Its name in the task hub, in lower case.
     const NAME: &'static str;
-    /// The operations for callers.
+    /// A proxy with one method per operation.
     type Operations<V: Via>;
 
-    /// The operations, on their way to an entity.
+    /// Creates a proxy that sends operations through the given [`Via`].
     fn operations<V: Via>(via: V) -> Self::Operations<V>;
 }
 
-/// A state with operations; [`#[entity]`](macro@crate::entity) writes it for an `impl` block, the state's own or
-/// that of an [interface](EntityInterface).
+/// An entity's state and operations. [`#[entity]`](macro@crate::entity) implements it for an inherent `impl`
+/// block or an implementation of an [interface](EntityInterface).
 ///
 /// ```
 /// # use outlast_sdk::{entity, EntityInterface, Failure};
@@ -85,7 +86,7 @@ pub trait Entity: EntityInterface + Default + Serialize + DeserializeOwned + Sen
     ) -> impl Future<Output = Result<String, Failure>> + Send;
 }
 
-/// How an operation reaches an entity, and so what comes back to the caller at once.
+/// How an entity proxy delivers operations: as calls or as signals.
 ///
 /// ```
 /// # use outlast_sdk::{entity, Context, Failure};
@@ -95,16 +96,16 @@ pub trait Entity: EntityInterface + Default + Serialize + DeserializeOwned + Sen
 /// # #[entity]
 /// # impl Counter { fn add(&mut self, amount: i64) -> i64 { self.value += amount; self.value } }
 /// # async fn example(ctx: Context) -> Result<(), Failure> {
-/// let value: i64 = ctx.entity::<Counter>("a").add(1).await?; // called: there is an answer
-/// let nothing: () = ctx.signal::<Counter>("a").add(1); // signalled: there is none
+/// let value: i64 = ctx.entity::<Counter>("a").add(1).await?; // a call returns a result
+/// let nothing: () = ctx.signal::<Counter>("a").add(1); // a signal does not
 /// # Ok(())
 /// # }
 /// ```
 pub trait Via: sealed::Sealed {
-    /// What the caller gets at once.
+    /// The return type of the proxy's methods.
     type Answer<O: DeserializeOwned + 'static, E: From<Failure> + 'static>;
 
-    /// Sends an operation on its way.
+    /// Sends an operation.
     #[doc(hidden)]
     #[track_caller]
     fn ask<I: Serialize, O: DeserializeOwned + 'static, E: From<Failure> + 'static>(

@@ -1,8 +1,7 @@
-//! The end of an activity or sub-orchestration, waited for once or tried again.
+//! Futures for activity and sub-orchestration calls, with retries.
 //!
-//! The server knows nothing of retries: one is a timer and another task in history. What ties the
-//! attempts of an activity together is two tags, which the worker turns into attempt number and
-//! idempotency key.
+//! To the server, a retry is just a timer followed by another task. Two tags link an activity's attempts, and
+//! the worker derives the attempt number and idempotency key from them.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -23,9 +22,9 @@ use super::turn::Turn;
 use crate::failure::Failure;
 use crate::{time, value};
 
-/// The result of a call, when it has one: [`Context::call`](crate::Context::call).
+/// Future for an activity's result. See [`Context::call`](crate::Context::call).
 ///
-/// Dropping it takes nothing back: the call has been made. It is not [tried again](Call::retry) then.
+/// Dropping it does not cancel the activity, but stops further [retries](Call::retry).
 ///
 /// ```
 /// # use outlast_sdk::{activity, ActivityContext, Context, Failure};
@@ -42,12 +41,12 @@ use crate::{time, value};
 pub struct Call<T, E = Failure> {
     task: Task,
     attempts: Option<Box<Attempts>>,
-    /// It has failed where it was made, and nothing is sent.
+    /// The call failed locally, so no action is sent.
     has_no_action: bool,
     value: PhantomData<fn() -> (T, E)>,
 }
 
-/// What is known of a call that is tried again.
+/// Retry state of a call.
 #[derive(Debug)]
 struct Attempts {
     policy: Retry,
@@ -79,10 +78,10 @@ impl<T, E> Call<T, E> {
         self.task.id
     }
 
-    /// Tries again as the policy says when it fails. Say so where the call is made.
+    /// Retries failures according to the policy. Set it in the turn that creates the call.
     ///
-    /// Further attempts are made only while the call is awaited: dropped, or beaten by a timeout, it makes no more. To
-    /// have it tried again beside something else, await both together.
+    /// Retries happen only while the call is awaited, and stop if it is dropped or times out. To retry
+    /// concurrently with other work, await both together.
     ///
     /// All attempts share one [idempotency key](crate::ActivityContext::idempotency_key).
     ///
@@ -97,7 +96,7 @@ impl<T, E> Call<T, E> {
     /// ```
     ///
     /// # Panics
-    /// The call was made in an earlier turn, so that it is too late to say how.
+    /// If the call was scheduled in an earlier turn.
     #[track_caller]
     pub fn retry(mut self, policy: Retry) -> Self {
         self.change(|action| {
@@ -121,7 +120,7 @@ impl<T, E> Call<T, E> {
         self
     }
 
-    /// Adds a tag, which the activity sees and a person looking at history.
+    /// Adds a tag, visible to the activity and in the history.
     ///
     /// ```
     /// # use outlast_sdk::{activity, ActivityContext, Context, Failure};
@@ -133,7 +132,7 @@ impl<T, E> Call<T, E> {
     /// ```
     ///
     /// # Panics
-    /// The call was made in an earlier turn, so that it is too late to say how.
+    /// If the call was scheduled in an earlier turn.
     #[track_caller]
     pub fn tag(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.change(|action| match action {
@@ -214,7 +213,8 @@ impl Attempts {
     }
 }
 
-/// The result of a sub-orchestration: [`Context::sub_orchestration`](crate::Context::sub_orchestration).
+/// Future for a sub-orchestration's result. See
+/// [`Context::sub_orchestration`](crate::Context::sub_orchestration).
 ///
 /// ```
 /// # use outlast_sdk::*;
@@ -237,7 +237,7 @@ impl<T, E> SubOrchestration<T, E> {
         Self { call }
     }
 
-    /// Gives it an instance id of one's own.
+    /// Sets the instance id.
     ///
     /// ```
     /// # use outlast_sdk::{Context, Failure, Named};
@@ -248,13 +248,13 @@ impl<T, E> SubOrchestration<T, E> {
     /// ```
     ///
     /// # Panics
-    /// The call was made in an earlier turn, so that it is too late to say how.
+    /// If the call was scheduled in an earlier turn.
     #[track_caller]
     pub fn id(self, instance_id: impl Into<String>) -> Self {
         self.change(|child| child.instance_id = instance_id.into())
     }
 
-    /// Starts it with a version.
+    /// Sets the orchestration version.
     ///
     /// ```
     /// # use outlast_sdk::{Context, Failure, Named};
@@ -265,7 +265,7 @@ impl<T, E> SubOrchestration<T, E> {
     /// ```
     ///
     /// # Panics
-    /// The call was made in an earlier turn, so that it is too late to say how.
+    /// If the call was scheduled in an earlier turn.
     #[track_caller]
     pub fn version(self, version: impl Into<String>) -> Self {
         self.change(|child| child.version = Some(version.into()))
@@ -282,15 +282,15 @@ impl<T, E> SubOrchestration<T, E> {
     /// ```
     ///
     /// # Panics
-    /// The call was made in an earlier turn, so that it is too late to say how.
+    /// If the call was scheduled in an earlier turn.
     #[track_caller]
     pub fn tag(self, name: impl Into<String>, value: impl Into<String>) -> Self {
         Self { call: self.call.tag(name, value) }
     }
 
-    /// Starts it again as the policy says when it fails.
+    /// Retries failures according to the policy.
     ///
-    /// As with [`Call::retry`], only while it is awaited.
+    /// As with [`Call::retry`], retries happen only while the call is awaited.
     ///
     /// An attempt that is due while entities are locked is not made: the call fails with [`LOCK_RULES`](crate::LOCK_RULES).
     ///
@@ -304,7 +304,7 @@ impl<T, E> SubOrchestration<T, E> {
     /// ```
     ///
     /// # Panics
-    /// The call was made in an earlier turn, so that it is too late to say how.
+    /// If the call was scheduled in an earlier turn.
     #[track_caller]
     pub fn retry(self, policy: Retry) -> Self {
         Self { call: self.call.retry(policy) }

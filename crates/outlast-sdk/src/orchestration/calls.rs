@@ -1,7 +1,6 @@
-//! What an orchestration asks for: activities, sub-orchestrations, timers, events.
+//! Schedules activities, sub-orchestrations, timers and events.
 //!
-//! Each of these schedules a step at once and gives a future for its end. Not here: the futures
-//! themselves (`call`, `future`).
+//! Each method schedules its step immediately. The returned futures are in `call` and `future`.
 
 use std::future::Future;
 use std::rc::Rc;
@@ -20,7 +19,7 @@ use crate::failure::Failure;
 use crate::time;
 
 impl Context {
-    /// Runs an activity on some worker, at least once.
+    /// Schedules an activity, which runs at least once.
     ///
     /// ```
     /// # use outlast_sdk::{activity, orchestration, ActivityContext, Context, Failure, Retry};
@@ -51,7 +50,7 @@ impl Context {
         Call::new(Rc::clone(&self.turn), id)
     }
 
-    /// Runs another orchestration and waits for it; the server gives it an id unless told otherwise.
+    /// Schedules a sub-orchestration. Its instance id is generated unless you set one.
     ///
     /// ```
     /// # use outlast_sdk::{orchestration, Context, Failure};
@@ -88,7 +87,7 @@ impl Context {
         SubOrchestration::new(Call::new(Rc::clone(&self.turn), id))
     }
 
-    /// A durable timer: it goes on through restarts and never fires early.
+    /// Creates a durable timer, which survives restarts and never fires early.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -102,7 +101,7 @@ impl Context {
         self.schedule_timer(fire_at)
     }
 
-    /// A durable timer that fires at a time, or in the next turn if that has passed.
+    /// Creates a durable timer that fires at the given time, or in the next turn if that time has passed.
     ///
     /// ```
     /// # use std::time::SystemTime;
@@ -115,7 +114,7 @@ impl Context {
         self.schedule_timer(time::to_wire(at))
     }
 
-    /// Waits for anything, but not longer than so long.
+    /// Awaits a future with a durable timeout. Expiry does not cancel work already scheduled.
     ///
     /// ```
     /// # use outlast_sdk::{orchestration, Context, Event, Failure};
@@ -135,7 +134,7 @@ impl Context {
         Timeout::new(future, self.timer(limit))
     }
 
-    /// Waits for an external event. Names are compared without case; an event that came earlier counts.
+    /// Waits for an external event. Names are case-insensitive, and events that arrive early are buffered.
     ///
     /// ```
     /// # use outlast_sdk::{Context, Event, Failure};
@@ -162,7 +161,7 @@ impl Context {
     /// ```
     ///
     /// # Errors
-    /// The value cannot be written as JSON.
+    /// The value cannot be serialized as JSON.
     #[track_caller]
     pub fn send_event<D>(&self, instance_id: &str, event: impl EventWith<D>, data: D) -> Result<(), Failure> {
         let (name, data) = event.write(data)?;

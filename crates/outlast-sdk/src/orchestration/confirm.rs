@@ -1,8 +1,7 @@
-//! Compares what the code wants with what history says it wanted.
+//! Detects non-determinism by comparing the code's actions with the history.
 //!
-//! History confirms each action by an event with the action's number. If they differ in kind or name the
-//! code is not the code that made this history, and the first difference is what its author must see.
-//! Inputs and times are not compared: they may change with the code as long as the steps do not.
+//! The history confirms each action with an event of the same id. The first mismatch in kind or name is
+//! reported. Inputs and times are not compared, so they may change between deployments.
 
 use outlast_proto::durable_task as pb;
 use pb::history_event::EventType as Event;
@@ -16,9 +15,9 @@ use crate::failure::{Failure, NON_DETERMINISM};
 /// What kind of event confirms a step, and the name of the step if it has one.
 type Step<'a> = (&'static str, &'a str);
 
-/// Takes the confirmed action off the list of those the server does not know yet.
+/// Removes the confirmed action from the pending actions.
 ///
-/// Events that confirm nothing are not for here and pass, and so do the marks of deprecated patches.
+/// Ignores events that confirm no action, and markers of deprecated patches.
 pub(super) fn confirm(turn: &mut Turn, id: i32, event: &Event) -> Result<(), Failure> {
     if step_of_event(event).is_none() || turn.patches.passed_over.contains(&id) {
         return Ok(());
@@ -31,7 +30,7 @@ pub(super) fn confirm(turn: &mut Turn, id: i32, event: &Event) -> Result<(), Fai
         turn.without_begun.insert(id);
     }
     if action.as_ref().map(step_of_action) == step_of_event(event) {
-        // As with each step of each replay: nobody is told where it is in the code.
+        // Fast path for a matching step, which needs no source location.
         return Ok(());
     }
     let place = match &action {
@@ -41,7 +40,7 @@ pub(super) fn confirm(turn: &mut Turn, id: i32, event: &Event) -> Result<(), Fai
     compare(action.as_ref(), id, event, &place.unwrap_or_default())
 }
 
-/// Whether what the code asked for is what the event confirms; where in the code that is, for people.
+/// Checks that the action matches the event, and reports the source location if not.
 pub(crate) fn compare(asked: Option<&Action>, id: i32, event: &Event, place: &str) -> Result<(), Failure> {
     let Some(wanted) = step_of_event(event) else { return Ok(()) };
     let Some(asked) = asked.map(step_of_action) else {
@@ -77,7 +76,7 @@ fn describe((kind, name): Step<'_>) -> String {
     if name.is_empty() { kind.to_owned() } else { format!("{kind} '{name}'") }
 }
 
-/// The words of somebody who wrote the code, not of somebody who reads history.
+/// Describes an action in API terms instead of history event names.
 fn asked_for((kind, name): Step<'_>) -> String {
     let what = match kind {
         "TaskScheduled" => "activity",

@@ -1,7 +1,6 @@
-//! What orchestration code is and when it is: identity, time, ids, status, the next generation.
+//! The orchestration context: identity, time, ids, custom status and continue-as-new.
 //!
-//! Every answer is the same when the code runs again, so the code must take time, ids and chance from
-//! here. Not here: calls and waits (`calls`), entities (`entities`), changed code (`patches`).
+//! Its values are stable across replays. Further methods are in `calls`, `entities` and `patches`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,10 +15,10 @@ use super::turn::{Next, Phase, Turn};
 use crate::failure::Failure;
 use crate::{time, value};
 
-/// The hand of an orchestration: schedules work, waits, tells the time.
+/// An orchestration's API for scheduling work, waiting, and reading deterministic time and ids.
 ///
-/// Calls take effect when they are made, not when their future is awaited: two calls made before the
-/// first is awaited run side by side, and a call whose future is dropped still runs.
+/// Calls are scheduled when they are made, not when they are awaited. Two calls made before either is awaited
+/// run in parallel, and dropping a call's future does not cancel it.
 ///
 /// ```
 /// # use outlast_sdk::{activity, all, orchestration, ActivityContext, Context, Failure};
@@ -60,8 +59,8 @@ impl Context {
 
     /// The id of this execution; it changes when the instance continues as new, and when it is rewound.
     ///
-    /// After a rewind the code gets the new one also while it goes over what has happened, so it is for logs and not
-    /// for keys or decisions. [`new_id`](Self::new_id) stays the same.
+    /// After a rewind, replayed code also sees the new id, so use it for logging only.
+    /// [`new_id`](Self::new_id) is stable across rewinds.
     ///
     /// ```
     /// # fn example(ctx: outlast_sdk::Context) {
@@ -116,7 +115,7 @@ impl Context {
         self.turn.borrow().identity.tags.clone()
     }
 
-    /// The time of the current turn: the same in every replay, and never going back.
+    /// Returns the current turn's timestamp, which is stable across replays and never decreases.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -128,7 +127,7 @@ impl Context {
         time::to_system(&self.turn.borrow().now)
     }
 
-    /// A new id in the form of a UUID: unlike any other, and the same in every replay.
+    /// Generates a UUID that is stable across replays.
     ///
     /// ```
     /// # fn example(ctx: outlast_sdk::Context) {
@@ -141,7 +140,7 @@ impl Context {
         ids::uuid(&turn)
     }
 
-    /// A number as if drawn at random: the same in every replay, and no secret.
+    /// Generates a pseudo-random number that is stable across replays. It is not cryptographically secure.
     ///
     /// ```
     /// # fn example(ctx: outlast_sdk::Context) {
@@ -154,9 +153,9 @@ impl Context {
         ids::number(&turn)
     }
 
-    /// Whether the code is going over what has happened already.
+    /// Whether the orchestration is replaying its history.
     ///
-    /// Logs need no such question: events of `tracing` are not recorded while this is so.
+    /// There is no need to check this before logging: `tracing` events are suppressed during replay.
     ///
     /// ```
     /// # fn example(ctx: outlast_sdk::Context) {
@@ -169,9 +168,9 @@ impl Context {
         self.turn.borrow().phase == Phase::Replaying
     }
 
-    /// Sets what a client sees as the state of this instance while it runs.
+    /// Sets the custom status that clients see.
     ///
-    /// A value that cannot be written as JSON leaves the status as it was.
+    /// A value that cannot be serialized as JSON leaves the status as it was.
     ///
     /// ```
     /// # fn example(ctx: outlast_sdk::Context) {
@@ -187,7 +186,7 @@ impl Context {
 
     /// Ends this execution and begins the next one with a new input and an empty history.
     ///
-    /// Await it as the last thing; it never comes back. Events that nobody has waited for go along.
+    /// On success, the future never resolves. Unprocessed external events carry over to the new execution.
     ///
     /// ```
     /// # use outlast_sdk::{orchestration, Context, Failure};
@@ -200,14 +199,14 @@ impl Context {
     /// ```
     ///
     /// # Errors
-    /// Only for an input that cannot be written as JSON.
+    /// The input cannot be serialized as JSON.
     pub async fn continue_as_new<T, E: From<Failure>>(&self, input: impl Serialize) -> Result<T, E> {
         self.continue_with(input, None).await
     }
 
-    /// The same, and the next execution has this version instead of the present one.
+    /// Like [`Self::continue_as_new`], and sets the version of the new execution.
     ///
-    /// That is how an instance that never ends comes to new code, or to the workers that have it
+    /// Use it to move an eternal orchestration to new code or new workers
     /// ([`Worker::versions`](crate::Worker::versions)).
     ///
     /// ```
@@ -221,7 +220,7 @@ impl Context {
     /// ```
     ///
     /// # Errors
-    /// Only for an input that cannot be written as JSON.
+    /// The input cannot be serialized as JSON.
     pub async fn continue_as_new_with_version<T, E: From<Failure>>(
         &self,
         input: impl Serialize,

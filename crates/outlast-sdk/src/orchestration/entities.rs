@@ -23,7 +23,7 @@ use crate::failure::Failure;
 use crate::{time, value};
 
 impl Context {
-    /// An entity, to call its operations and wait for what they give.
+    /// Returns a proxy for calling an entity's operations and awaiting their results.
     ///
     /// ```
     /// # use outlast_sdk::{entity, Context, Failure};
@@ -49,7 +49,7 @@ impl Context {
         N::operations(Called { ctx: self.clone(), id: EntityId::of::<N>(key) })
     }
 
-    /// An entity, to send it operations without waiting for them.
+    /// Returns a proxy for sending one-way signals to an entity.
     ///
     /// ```
     /// # use outlast_sdk::{entity, Context};
@@ -66,7 +66,7 @@ impl Context {
         N::operations(Signalled { ctx: self.clone(), id: EntityId::of::<N>(key), at: None })
     }
 
-    /// The same, not delivered before a time.
+    /// Like [`Self::signal`], but delays delivery until the given time.
     ///
     /// ```
     /// # use outlast_sdk::{entity, Context};
@@ -88,10 +88,10 @@ impl Context {
         N::operations(Signalled { ctx: self.clone(), id: EntityId::of::<N>(key), at: Some(at) })
     }
 
-    /// Waits for locks on entities: while they are held, only this orchestration's operations run there.
+    /// Locks entities for a critical section, during which they run only this orchestration's operations.
     ///
-    /// All that are needed are taken at once. Dropping the guard releases them, also on the way out of an
-    /// error; the server does if this orchestration ends without.
+    /// Request all locks in one call. Dropping the guard releases them, including on an early return. The
+    /// server releases any that remain when the orchestration ends.
     ///
     /// ```
     /// # use outlast_sdk::{entity, Context, EntityId, Failure};
@@ -110,7 +110,7 @@ impl Context {
     /// ```
     ///
     /// # Panics
-    /// No entity is named, or other locks are held or waited for.
+    /// If no entity is given, or other locks are already held or requested.
     #[track_caller]
     pub fn lock(&self, entities: impl IntoIterator<Item = EntityId>) -> Lock {
         let section = self.new_id();
@@ -123,7 +123,7 @@ impl Context {
     }
 }
 
-/// Operations of an entity that are called, with an answer: [`Context::entity`].
+/// Sends entity operations as two-way calls. See [`Context::entity`].
 ///
 /// ```
 /// # use outlast_sdk::*;
@@ -177,7 +177,7 @@ impl Via for Called {
     }
 }
 
-/// The answer of an entity's operation.
+/// Future for the result of an entity operation.
 ///
 /// ```
 /// # use outlast_sdk::*;
@@ -191,7 +191,7 @@ impl Via for Called {
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "the operation is called, but only awaiting it gives its answer"]
+#[must_use = "the operation is called, but only awaiting it gives its result"]
 pub struct EntityCall<O, E = Failure> {
     call: Call<O, E>,
 }
@@ -204,7 +204,7 @@ impl<O: DeserializeOwned, E: From<Failure>> Future for EntityCall<O, E> {
     }
 }
 
-/// Operations of an entity that are sent, without an answer: [`Context::signal`].
+/// Sends entity operations as one-way signals. See [`Context::signal`].
 ///
 /// ```
 /// # use outlast_sdk::*;
@@ -251,7 +251,7 @@ impl Via for Signalled {
     }
 }
 
-/// Locks that are waited for: [`Context::lock`].
+/// Future that resolves when the locks are granted. See [`Context::lock`].
 ///
 /// ```
 /// # use outlast_sdk::*;
@@ -265,7 +265,7 @@ impl Via for Signalled {
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "the locks are asked for, and held from when they are granted"]
+#[must_use = "await this future to acquire the locks"]
 pub struct Lock {
     task: Task,
     guard: Option<Guard>,
@@ -281,7 +281,7 @@ impl Future for Lock {
     }
 }
 
-/// Locks that are held until this is dropped.
+/// Holds entity locks until dropped.
 ///
 /// ```
 /// # use outlast_sdk::*;

@@ -1,4 +1,4 @@
-//! What an orchestration waits for: a task's end, a timer, an external event.
+//! Futures for task results, timers and external events.
 //!
 //! These are ordinary futures; joining and selecting over them is deterministic because the replay
 //! completes them one at a time, in the order of history, on one thread.
@@ -16,7 +16,7 @@ use super::turn::Turn;
 use crate::failure::Failure;
 use crate::value;
 
-/// One scheduled task of which nobody has taken the result.
+/// A scheduled task whose result has not been consumed.
 #[derive(Debug)]
 pub(super) struct Task {
     pub(super) turn: Rc<RefCell<Turn>>,
@@ -38,7 +38,7 @@ impl Drop for Task {
     }
 }
 
-/// A durable timer that has not been waited for to the end: [`Context::timer`](crate::Context::timer).
+/// Future for a durable timer. See [`Context::timer`](crate::Context::timer).
 ///
 /// ```
 /// # use outlast_sdk::{Context, Either, select2};
@@ -49,7 +49,7 @@ impl Drop for Task {
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "the timer runs, but only awaiting it waits"]
+#[must_use = "the timer is scheduled, but has no effect unless awaited"]
 pub struct Timer {
     task: Task,
 }
@@ -68,9 +68,9 @@ impl Future for Timer {
     }
 }
 
-/// An external event that has not been received: [`Context::wait_event`](crate::Context::wait_event).
+/// Future for an external event. See [`Context::wait_event`](crate::Context::wait_event).
 ///
-/// An event belongs to whoever polls first once it is there; dropping this leaves it to the next.
+/// The first future polled after an event arrives consumes it. Dropping a future does not consume an event.
 ///
 /// ```
 /// # use outlast_sdk::{Context, Failure};
@@ -83,7 +83,7 @@ impl Future for Timer {
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "only awaiting it waits"]
+#[must_use = "futures do nothing unless awaited"]
 pub struct WaitEvent<T> {
     turn: Rc<RefCell<Turn>>,
     /// In lower case.

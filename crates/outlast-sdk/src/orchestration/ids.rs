@@ -9,7 +9,7 @@ const SEED_HIGH: u64 = 0xcbf2_9ce4_8422_2325;
 const SEED_LOW: u64 = 0x9ae1_6a3b_2f90_404f;
 const SEED_NUMBER: u64 = 0x27d4_eb2f_1656_67c5;
 
-/// In the shape of a UUID of version 8, the one for makers' own schemes.
+/// Formats a version 8 (custom) UUID.
 pub(super) fn uuid(turn: &Turn) -> String {
     let high = hash(turn, SEED_HIGH) & 0xffff_ffff_ffff_0fff | 0x8000;
     let low = hash(turn, SEED_LOW) & 0x3fff_ffff_ffff_ffff | 0x8000_0000_0000_0000;

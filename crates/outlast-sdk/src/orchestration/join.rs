@@ -1,8 +1,7 @@
 //! Waiting for all of several futures, or for the first.
 //!
-//! Nothing here knows orchestrations: these poll in a fixed order, which is all that determinism needs.
-//! Macros and combinators of other crates work as well, as long as they draw no lots: `tokio::join!`,
-//! `futures::join!`, `select_biased!`, and `tokio::select!` that begins with `biased;`.
+//! These combinators poll in a fixed order, which makes them deterministic. So do `tokio::join!`,
+//! `futures::join!`, `select_biased!`, and `tokio::select!` with `biased;`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -26,7 +25,7 @@ pub enum Either<A, B> {
     Second(B),
 }
 
-/// Waits for all and gives their outputs in the order of the arguments.
+/// Waits for all futures and returns their outputs in input order.
 ///
 /// ```
 /// # use outlast_sdk::{activity, all, ActivityContext, Context, Failure};
@@ -44,7 +43,7 @@ pub fn all<F: Future>(futures: impl IntoIterator<Item = F>) -> All<F> {
     All { waiting: members.len(), members, bells: Arc::new(Bells(Mutex::new(Rung { woken, whole: None }))) }
 }
 
-/// Waits for the first of any number, and says which it was; the others are dropped.
+/// Waits for the first future to finish and returns its index and output. The others are dropped.
 ///
 /// ```
 /// # use outlast_sdk::{activity, first, ActivityContext, Context, Failure};
@@ -58,7 +57,7 @@ pub fn all<F: Future>(futures: impl IntoIterator<Item = F>) -> All<F> {
 /// # }
 /// ```
 ///
-/// Of no futures at all none is ever the first.
+/// Never resolves if there are no futures.
 pub fn first<F: Future>(futures: impl IntoIterator<Item = F>) -> First<F> {
     First { members: futures.into_iter().map(Box::pin).collect() }
 }
@@ -86,13 +85,12 @@ enum Member<F: Future> {
     Ready(Option<F::Output>),
 }
 
-/// Tells which members want to be polled. Polling all of them whenever one has its result would cost the
-/// square of their number.
+/// Tracks which members were woken. Polling every member on each wake would take quadratic time.
 struct Bells(Mutex<Rung>);
 
 struct Rung {
     woken: BTreeSet<usize>,
-    /// Of whoever waits for all.
+    /// Waker of the combined future.
     whole: Option<Waker>,
 }
 
@@ -110,7 +108,7 @@ impl Bells {
     }
 }
 
-/// One member's bell.
+/// Waker of one member.
 struct Bell {
     bells: Arc<Bells>,
     member: usize,

@@ -1,8 +1,8 @@
-//! Code that stays between the turns of its orchestration, so that a long past is not gone over again each time.
+//! Sticky execution: caches running orchestrations between turns to avoid replaying long histories.
 //!
-//! The server leaves the past out where it counts on that, and says which turn the next one follows. Only code that
-//! saw that very turn last goes on; otherwise the past is asked for. So it does not matter who answered in between, or
-//! what was lost. Not here: the thread on which the code stays (`worker::keeper`).
+//! The server omits the history and names the preceding turn. A cached execution continues only if that was
+//! its last turn; otherwise the worker fetches the history. Lost responses and turns run by other workers are
+//! therefore safe. `worker::keeper` owns the thread.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,12 +12,12 @@ use outlast_proto::{Keep, durable_task as pb};
 use super::replay::Replay;
 use super::{Function, nowhere};
 
-/// For so long code waits for its next turn.
+/// How long an idle execution stays cached.
 pub(crate) const KEPT_FOR: Duration = Duration::from_secs(120);
-/// So many executions; the one that has waited longest goes when another comes.
+/// Cache capacity. The least recently used execution is evicted.
 const KEPT_MAX: usize = 1_000;
 
-/// The code of executions that go on.
+/// The cache of running executions.
 pub(crate) struct KeptCode<'a> {
     functions: &'a BTreeMap<String, Function>,
     /// By instance, with the time of the last turn.
@@ -29,7 +29,7 @@ impl<'a> KeptCode<'a> {
         Self { functions, kept: BTreeMap::new() }
     }
 
-    /// Runs the turn that the server asks for, and keeps the code if it goes on.
+    /// Runs a turn, and caches the execution unless it finished.
     pub(crate) fn turn(
         &mut self,
         request: pb::OrchestratorRequest,

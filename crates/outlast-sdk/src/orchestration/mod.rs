@@ -1,11 +1,11 @@
-//! Orchestrations: what their code can do, and how it is run again over its history.
+//! The orchestration API and replay engine.
 //!
 //! - [`context`], [`calls`], [`patches`], [`entities`]: what orchestration code calls;
 //! - [`call`], [`future`], [`timeout`], [`join`]: what it waits for, [`retry`]: how often;
 //! - `turn`, `section`: the state that all these share while a turn runs;
-//! - `replay`: feeds history to the code and collects what it wants done; `kept`: code that need not begin again;
-//! - `confirm`: compares what the code wants with what history says it wanted;
-//! - `ids`, `nowhere`: what the code gets for chance and for a runtime.
+//! - `replay`: feeds history to the code and collects its actions; `kept`: sticky execution;
+//! - `confirm`: detects non-determinism;
+//! - `ids`: deterministic ids; `nowhere`: an inert Tokio runtime.
 
 pub(crate) mod call;
 mod calls;

@@ -1,8 +1,7 @@
-//! A runtime in which nothing ever happens, entered while orchestration code runs.
+//! An inert Tokio runtime, entered while orchestration code runs.
 //!
-//! Code that would sleep, open a connection or spawn a task by way of tokio must not find the worker's
-//! own runtime: it would seem to work and differ from replay to replay. Here timers and sockets refuse
-//! on the spot, and a spawned task never runs, so that whoever waits for it is found out.
+//! On the worker's real runtime, Tokio timers, sockets and tasks would appear to work but differ between
+//! replays. Here timers and sockets panic immediately and spawned tasks never run, so misuse is detected.
 
 use std::sync::OnceLock;
 
@@ -12,7 +11,7 @@ static NOWHERE: OnceLock<Option<Runtime>> = OnceLock::new();
 
 /// Leaves the worker's runtime until the guard is dropped.
 pub(super) fn enter() -> Option<EnterGuard<'static>> {
-    // A system that cannot make a runtime has greater worries than code that breaks the rules.
+    // If the runtime cannot be created, run without this check.
     NOWHERE.get_or_init(|| Builder::new_current_thread().build().ok()).as_ref().map(Runtime::enter)
 }
 

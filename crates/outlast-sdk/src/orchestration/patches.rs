@@ -1,11 +1,11 @@
 //! Changing the code of orchestrations that are running.
 //!
-//! By version: an instance keeps the version it was started with, and code asks for it. By patch: code
-//! that is new leaves a mark in history when it runs first, and a replay over a history without the mark
-//! takes the old way. The mark is an event that the instance sends to itself and that no code sees.
+//! An instance keeps the version it started with, and code can branch on it. Alternatively, a patch records a
+//! marker the first time new code runs, and histories without the marker take the old branch. The marker is
+//! an event that the instance sends to itself, hidden from user code.
 //!
-//! A deprecated patch leaves a mark of another kind, for workers that still ask. No code has to ask for that one again:
-//! a replay passes over its step. Otherwise there would never be a time to take the call out.
+//! A deprecated patch records a different marker, for workers that still check the patch. Replay skips that
+//! marker, which is what allows the call to be removed eventually.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,7 @@ const MARK: &str = "outlast.patch/";
 /// The same for the mark of a patch that is deprecated.
 const MARK_DEPRECATED: &str = "outlast.deprecated-patch/";
 
-/// Which patches history has, and which way the code has taken.
+/// The patches in the history, and the branches taken.
 #[derive(Debug, Default)]
 pub(crate) struct Patches {
     in_history: BTreeSet<String>,
@@ -57,10 +57,11 @@ pub(crate) fn is_mark(name: &str) -> bool {
 }
 
 impl Context {
-    /// Whether to take the new way: yes, except where history has gone the old one already.
+    /// Returns whether to take the new branch: true unless the history has already taken the old one.
     ///
-    /// When nobody runs the old way any more, replace this by [`deprecate_patch`](Self::deprecate_patch),
-    /// and take that out when no worker asks this any more and every instance that was told yes has ended.
+    /// Once no instance uses the old branch, replace this call with
+    /// [`deprecate_patch`](Self::deprecate_patch). Remove that call once no worker calls `patched` and every
+    /// instance for which it returned true has finished.
     ///
     /// ```
     /// # use outlast_sdk::{activity, orchestration, ActivityContext, Context, Failure};
@@ -81,10 +82,11 @@ impl Context {
         self.take_patch(id, MARK)
     }
 
-    /// Stands for a patch whose old way is gone.
+    /// Marks a patch whose old branch has been removed.
     ///
-    /// Instances that have the patch's mark go on, and workers that still ask [`patched`](Self::patched) take the new
-    /// way in instances that came by here. Those do not need the call: they go on when it is taken out.
+    /// Instances with the patch's marker keep replaying correctly. For instances that first pass through this
+    /// call, workers that still call [`patched`](Self::patched) take the new branch, and the call can later
+    /// be removed safely.
     ///
     /// ```
     /// # fn example(ctx: outlast_sdk::Context) {
@@ -96,7 +98,7 @@ impl Context {
         self.take_patch(id, MARK_DEPRECATED);
     }
 
-    /// Whether history has the patch or is free to; if it is free, it gets a mark of this kind.
+    /// Whether the new branch applies. Records a marker of this kind if the history has not decided yet.
     #[track_caller]
     fn take_patch(&self, id: &str, kind: &str) -> bool {
         let mut turn = self.turn.borrow_mut();
@@ -114,7 +116,7 @@ impl Context {
         kind.is_some()
     }
 
-    /// Whether the instance was started with this version or a later one; without a version it was not.
+    /// Whether the instance was started with this version or a later one. False if it has no version.
     ///
     /// Numbers between dots are compared as numbers, everything else as text.
     ///

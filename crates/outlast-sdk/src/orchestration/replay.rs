@@ -1,8 +1,8 @@
-//! Runs one turn: feeds past and new events to the code, one by one, and answers with what it wants done.
+//! Runs one turn: feeds past and new events to the orchestration and collects its actions.
 //!
-//! The code starts afresh each turn, unless it was kept (`kept`), and is polled after each event that can wake
-//! it, so that it sees the same world in the same order every time. Everything here is synchronous and on one
-//! thread; a turn that waits simply ends. Not here: the connection (`worker`).
+//! Unless it is cached (`kept`), the code restarts each turn. It is polled after every event that can wake
+//! it, so it always observes the same order. A turn is synchronous and single-threaded, and ends when the
+//! code blocks.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,11 +27,11 @@ use super::turn::{Identity, Next, Phase, Turn};
 use super::{Function, Running, nowhere};
 use crate::failure::{FOREIGN_AWAIT, Failure, PANIC};
 
-/// Code may wake itself (combinators do, to be fair to each other), but not for ever.
+/// Bounds self-wakes, which combinators use for fairness.
 const POLLS_MAX: u32 = 100_000;
 
-/// Where logs go in a replay. Not `Dispatch::none()`: `tracing` does not count that among its subscribers, and would take
-/// a line that is first met under it for one that nobody ever wants.
+/// Discards logs during replay. With `Dispatch::none()`, `tracing` would permanently disable any call site
+/// first reached during a replay.
 static SILENCE: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
 
 /// Runs the turn that the server asks for.
@@ -73,7 +73,7 @@ impl Wake for Woken {
 enum Outcome {
     Completed(String),
     Failed(Failure),
-    /// The code is not the one that made this history.
+    /// The code does not match the history.
     Differed(Failure),
     Terminated(Option<String>),
     ContinuedAsNew(Next),
@@ -115,7 +115,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Runs a turn. The code is given back where it goes on; history will have all that it asked for.
+    /// Runs a turn, and returns the execution for reuse unless it finished.
     pub(super) fn turn(
         mut self,
         request: pb::OrchestratorRequest,
@@ -162,7 +162,7 @@ impl<'a> Replay<'a> {
         self.check_awaits();
     }
 
-    /// Goes over what is committed. What the code logs on the way has been logged before.
+    /// Replays committed events with logging suppressed.
     fn feed_past(&mut self, past: Vec<pb::HistoryEvent>) {
         let _silence = tracing::dispatcher::set_default(&SILENCE);
         past.into_iter().for_each(|event| self.see(event));
@@ -204,7 +204,7 @@ impl<'a> Replay<'a> {
             && !patches::is_mark(&raised.name)
         {
             let name = raised.name.clone();
-            // Nobody is there to be woken.
+            // The code has finished, so there is nothing to wake.
             drop(self.turn.borrow_mut().event_arrived(&name, event));
         }
     }
@@ -254,7 +254,7 @@ impl<'a> Replay<'a> {
                     self.outcome = Some(Outcome::Differed(failure));
                 }
             }
-            // A kind of event younger than this SDK.
+            // An event kind that this SDK does not know.
             None => {}
         }
     }
@@ -286,7 +286,7 @@ impl<'a> Replay<'a> {
         drop(turn);
         let context = Context::new(Rc::clone(&self.turn));
         match catch_unwind(AssertUnwindSafe(|| function(context, started.input))) {
-            // Combinators of tokio would stop to be fair to a runtime that is not there.
+            // Disable Tokio's cooperative yielding, since no scheduler is running.
             Ok(code) => self.code = Some(Box::pin(tokio::task::unconstrained(code))),
             Err(panic) => self.outcome = Some(Outcome::Failed(self.panicked(panic.as_ref()))),
         }
@@ -315,7 +315,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// A panic is a failure; that of something of the outside says what to do instead.
+    /// Converts a panic to a failure, with advice if a Tokio timer or socket caused it.
     fn panicked(&self, panic: &(dyn std::any::Any + Send)) -> Failure {
         let failure = Failure::from_panic(panic);
         if failure.kind == PANIC && nowhere::is_refusal(&failure.message) {
@@ -390,8 +390,8 @@ impl<'a> Replay<'a> {
         let mut turn = self.turn.borrow_mut();
         let mut pending = std::mem::take(&mut turn.pending);
         if let Some(outcome) = self.outcome.take() {
-            // Nobody will be there when timers fire. Code that differs would have steps done again that history
-            // has under other numbers.
+            // Timers would fire after the end. Non-deterministic code would repeat steps that the history has
+            // under other ids.
             let differed = matches!(outcome, Outcome::Differed(_));
             pending.retain(|_, action| !differed && !matches!(action, Action::CreateTimer(_)));
             let end = Action::CompleteOrchestration(end(outcome, &mut turn));
@@ -405,7 +405,7 @@ impl<'a> Replay<'a> {
 }
 
 impl Drop for Replay<'_> {
-    /// Whatever the code says when it is dropped, the turn is over.
+    /// Actions requested by destructors are ignored.
     fn drop(&mut self) {
         self.turn.borrow_mut().phase = Phase::Over;
         if let Some(code) = self.code.take() {

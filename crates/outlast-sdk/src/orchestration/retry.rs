@@ -1,6 +1,6 @@
-//! How often and how fast to try again.
+//! Retry policies.
 //!
-//! Not here: the trying (`call`). A policy is a value, so that one can be shared by many calls.
+//! A policy is a plain value that calls can share. `call` executes it.
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use crate::time;
 pub(crate) const TAG_ATTEMPT: &str = "outlast.attempt";
 /// The task id of the first attempt.
 pub(crate) const TAG_FIRST_TASK: &str = "outlast.first-task";
-/// When the execution began, in microseconds since 1970, and which call of this activity it is. An execution keeps
-/// that through a rewind, and its id not.
+/// The execution's start time in Unix microseconds and the ordinal of this activity call. Unlike the
+/// execution id, it survives a rewind.
 pub(crate) const TAG_BEGUN: &str = "outlast.begun";
 
-/// How often and how fast to try again, and what for.
+/// A retry policy with exponential backoff.
 ///
 /// ```
 /// # use outlast_sdk::Retry;
@@ -31,22 +31,22 @@ pub(crate) const TAG_BEGUN: &str = "outlast.begun";
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Retry {
-    /// How many attempts there are at most, the first included; 0 counts as 1.
+    /// Maximum attempts, including the first. 0 is treated as 1.
     pub attempts_max: u32,
     /// How long to wait before the second attempt.
     pub delay_first: Duration,
-    /// By what the delay grows from attempt to attempt.
+    /// Factor by which the delay grows after each attempt.
     pub backoff: f64,
     /// The longest delay.
     pub delay_max: Duration,
-    /// How long after the first attempt no other begins.
+    /// Time after the first attempt beyond which no retry starts.
     pub give_up_after: Option<Duration>,
-    /// Which failures are worth another attempt.
+    /// Selects the failures to retry.
     pub only_if: fn(&Failure) -> bool,
 }
 
 impl Retry {
-    /// A policy of so many attempts, the first delay growing twofold up to one hour; a longer one stays as it is.
+    /// Creates a policy whose delay doubles up to one hour. An initial delay above one hour stays constant.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -64,7 +64,7 @@ impl Retry {
         }
     }
 
-    /// The same policy with another growth of the delay; 1 keeps it constant.
+    /// Sets the backoff factor. 1 keeps the delay constant.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -76,7 +76,7 @@ impl Retry {
         self
     }
 
-    /// The same policy with another longest delay.
+    /// Sets the maximum delay.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -88,7 +88,7 @@ impl Retry {
         self
     }
 
-    /// The same policy, which begins no attempt later than so long after the first.
+    /// Stops retrying once this much time has passed since the first attempt.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -100,7 +100,7 @@ impl Retry {
         self
     }
 
-    /// The same policy for those failures only; the others are final.
+    /// Retries only failures that match the predicate.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -112,7 +112,7 @@ impl Retry {
         self
     }
 
-    /// How long to pause after the attempt failed so, the first being 1; nothing if it was the last.
+    /// Returns the delay after a failed attempt (numbered from 1), or `None` if it was the last.
     pub(super) fn pause(&self, attempt: u32, failure: &Failure) -> Option<Duration> {
         let again = !failure.non_retriable && attempt < self.attempts_max && (self.only_if)(failure);
         again.then(|| self.delay_after(attempt))
@@ -127,7 +127,7 @@ impl Retry {
     fn delay_after(&self, attempt: u32) -> Duration {
         let exponent = i32::try_from(attempt.saturating_sub(1)).unwrap_or(i32::MAX);
         let seconds = self.delay_first.as_secs_f64() * self.backoff.max(1.0).powi(exponent);
-        // Growth beyond what a duration holds is the longest delay too.
+        // Overflow saturates at the maximum delay.
         Duration::try_from_secs_f64(seconds).unwrap_or(self.delay_max).min(self.delay_max)
     }
 }

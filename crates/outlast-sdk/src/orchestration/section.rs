@@ -1,8 +1,7 @@
 //! Critical sections: the time in which an orchestration holds locks on entities.
 //!
-//! At most one at a time, because whoever takes a second lock while holding a first can wait for ever.
-//! A lock that nobody waits for any more is given up at once, and once more should it be granted all the same: not
-//! every server takes back what it has not granted yet.
+//! Sections cannot nest, because that could deadlock. An abandoned lock request is released immediately, and
+//! again if it is granted anyway, since some servers cannot cancel a pending request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::Location;
@@ -24,9 +23,9 @@ pub(crate) struct Sections {
     /// By the section's id: which entities, from where in the code.
     asked: BTreeMap<String, (Vec<String>, Place)>,
     held: Option<String>,
-    /// Asked for, then not waited for, and the server was told.
+    /// Abandoned requests whose release was sent.
     given_up: BTreeSet<String>,
-    /// The same, and it was not: histories of before have the end of such a section only after its grant.
+    /// Abandoned requests whose release was not sent, because older histories record it only after the grant.
     abandoned: BTreeSet<String>,
     /// Which steps of the past end a section, and which.
     ends: BTreeMap<i32, String>,
@@ -67,7 +66,7 @@ impl Turn {
         self.schedule_request(id.to_owned(), message(Message::EntityLockRequested(request)))
     }
 
-    /// The locks are ours. Whether anybody waits for them.
+    /// Records a grant and returns whether it is still awaited.
     pub(crate) fn granted(&mut self, id: &str) -> bool {
         if self.sections.abandoned.remove(id) || self.sections.given_up.remove(id) {
             self.say_over(id);
@@ -81,7 +80,7 @@ impl Turn {
         is_asked_for
     }
 
-    /// Nobody wants the section any more: releases it.
+    /// Releases or abandons the section.
     pub(super) fn leave_section(&mut self, id: &str) {
         if self.phase == Phase::Over || !self.sections.asked.contains_key(id) {
             return;

@@ -1,7 +1,6 @@
-//! Waiting for something, but not for ever.
+//! Durable timeouts.
 //!
-//! The limit is a durable timer beside the future; nothing is cancelled when it fires, because what the
-//! server has begun it finishes.
+//! A durable timer races the future. Work already scheduled is not cancelled when it fires.
 
 use std::fmt;
 use std::future::Future;
@@ -22,7 +21,7 @@ use crate::failure::Failure;
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "the timer runs, but only awaiting it waits"]
+#[must_use = "the timer is scheduled, but has no effect unless awaited"]
 pub struct Timeout<F> {
     future: Pin<Box<F>>,
     timer: Timer,
@@ -45,7 +44,7 @@ impl<F: Future> Future for Timeout<F> {
     }
 }
 
-/// The time has passed before what was waited for.
+/// The timeout expired before the future finished.
 ///
 /// ```
 /// # use outlast_sdk::{Context, Failure};

@@ -1,8 +1,7 @@
 //! The state of one turn, shared by the context, its futures and the replay.
 //!
-//! Not here: reading history (`replay`) and user-facing types (`context`, `future`).
-//! The one thing to know: a waker is never woken or dropped while this state is borrowed, because both
-//! can run user code that borrows it again.
+//! Invariant: a waker is never woken or dropped while this state is borrowed, because both can run user code
+//! that borrows it again.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::panic::Location;
@@ -17,7 +16,7 @@ use super::retry::TAG_BEGUN;
 use super::section::Sections;
 use crate::failure::Failure;
 
-/// What an orchestration is, as its history's first event says.
+/// Instance metadata from the history's first event.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Identity {
     pub(crate) instance: String,
@@ -32,26 +31,26 @@ pub(crate) struct Identity {
     pub(crate) trace: Option<pb::TraceContext>,
 }
 
-/// How the next generation begins.
+/// Parameters of continue-as-new.
 #[derive(Debug)]
 pub(crate) struct Next {
     pub(crate) input: String,
-    /// `None`: the one that this has.
+    /// `None` keeps the current version.
     pub(crate) version: Option<String>,
 }
 
 /// What has become of one scheduled task.
 #[derive(Debug)]
 pub(crate) enum Slot {
-    /// Its result has not arrived; somebody may be waiting.
+    /// The result has not arrived.
     Open(Option<Waker>),
-    /// Its result has arrived and nobody has taken it.
+    /// The result has arrived but is not yet consumed.
     Done(Result<Option<String>, Failure>),
-    /// Its result was taken, or nobody wants it.
+    /// The result was consumed, or its future was dropped.
     Closed,
 }
 
-/// An external event that has arrived and that nobody has taken.
+/// A buffered external event.
 #[derive(Debug)]
 struct Arrived {
     order: u64,
@@ -61,12 +60,12 @@ struct Arrived {
 /// How far the turn is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// The code goes over what is committed.
+    /// Replaying committed events.
     #[default]
     Replaying,
-    /// The code sees what is new.
+    /// Processing new events.
     Live,
-    /// The code is dropped, not because it went on but because there is nothing more to see.
+    /// The turn has ended and the code is being dropped.
     Over,
 }
 
@@ -224,7 +223,7 @@ impl Turn {
         }
     }
 
-    /// Nobody waits for the task any more. What it held is given back to be dropped by the caller.
+    /// Closes a task's slot, and returns its contents for the caller to drop.
     pub(crate) fn forget(&mut self, id: i32) -> Option<Waker> {
         match self.slot(id)? {
             Slot::Open(waker) => waker.take(),
@@ -256,7 +255,7 @@ impl Turn {
         }
     }
 
-    /// Takes every event nobody has waited for, in the order in which they arrived.
+    /// Takes all buffered events in arrival order.
     pub(crate) fn take_events(&mut self) -> Vec<pb::HistoryEvent> {
         let mut all: Vec<Arrived> = std::mem::take(&mut self.arrived).into_values().flatten().collect();
         all.sort_unstable_by_key(|arrived| arrived.order);

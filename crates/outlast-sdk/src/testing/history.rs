@@ -66,7 +66,7 @@ struct Cause {
 /// The events a worker would see, in order.
 pub(super) fn read(text: &str) -> Result<Vec<pb::HistoryEvent>, Failure> {
     let document: Document = serde_json::from_str(text)
-        .map_err(|error| Failure::new("InvalidHistory", format!("not a history in JSON: {error}")))?;
+        .map_err(|error| Failure::new("InvalidHistory", format!("invalid history JSON: {error}")))?;
     let mut events = Vec::new();
     for line in document.events {
         let event_id = if is_answer(&line.kind) { -1 } else { line.task.unwrap_or(-1) };
@@ -161,7 +161,7 @@ fn parent(instance_id: String) -> pb::ParentInstanceInfo {
 
 fn entity_event(line: Line) -> Result<Option<Event>, Failure> {
     let Some(request) = line.request else {
-        let message = format!("{} does not name its request: print the history again", line.kind);
+        let message = format!("{} has no request id: export the history again", line.kind);
         return Err(Failure::new("InvalidHistory", message));
     };
     let operation = line.name.unwrap_or_default();
@@ -227,7 +227,7 @@ fn timestamp(text: &str) -> Result<Timestamp, Failure> {
         let seconds = days(year, month, day) * 86_400 + hour * 3_600 + minute * 60 + second;
         Some(Timestamp { seconds, nanos })
     };
-    parse().ok_or_else(|| Failure::new("InvalidHistory", format!("'{text}' is no time")))
+    parse().ok_or_else(|| Failure::new("InvalidHistory", format!("'{text}' is not a valid timestamp")))
 }
 
 /// Days since 1970, counting years from March so that the leap day is the last.

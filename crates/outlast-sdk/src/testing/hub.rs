@@ -1,6 +1,6 @@
-//! A task hub in memory, from the side of a test: start, raise, let time pass, look.
+//! The test-facing API of the in-memory task hub.
 //!
-//! Not here: which code it runs (`setup`) and how (`server`).
+//! `setup` registers code and `server` executes it.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -17,13 +17,13 @@ use crate::failure::Failure;
 use crate::registry::Registry;
 use crate::{time, value};
 
-/// Something eternal may go on for ever beside what is waited for.
+/// Bounds a wait, since an eternal orchestration can create timers forever.
 const TIMERS_MAX: u32 = 100_000;
 
-/// A task hub in memory, which runs orchestrations with the code they would have with a server.
+/// An in-memory task hub for testing orchestrations without a server.
 ///
-/// Activities are run, or replaced by closures; timers cost no time, because the clock jumps. Every turn
-/// replays the whole history, so that code which is not deterministic is found out.
+/// Activities can be real or mocked. Time is simulated, so timers do not slow a test. Every turn replays the
+/// full history, which exposes non-deterministic code.
 ///
 /// ```
 /// use std::time::Duration;
@@ -66,7 +66,7 @@ pub struct TestHub {
     pub(super) server: Server,
 }
 
-/// An instance in a [`TestHub`], with the types of its end.
+/// A typed handle to an instance in a [`TestHub`].
 ///
 /// ```
 /// # use outlast_sdk::{Failure, testing::TestRun};
@@ -105,7 +105,7 @@ impl Default for TestHub {
 }
 
 impl TestHub {
-    /// An empty hub at midnight of the first of January 2026.
+    /// Creates an empty hub with its clock at 2026-01-01T00:00:00Z.
     ///
     /// ```
     /// let hub = outlast_sdk::testing::TestHub::new();
@@ -118,7 +118,7 @@ impl TestHub {
         &mut self.server.registry
     }
 
-    /// Starts an orchestration. It begins when the hub is told to go on.
+    /// Schedules an orchestration. It runs when the hub is driven, for example by [`Self::settle`].
     ///
     /// ```
     /// # use outlast_sdk::{orchestration, testing::TestHub, Context, Failure};
@@ -132,7 +132,7 @@ impl TestHub {
     /// ```
     ///
     /// # Panics
-    /// The input cannot be written as JSON.
+    /// The input cannot be serialized as JSON.
     pub fn start<O: Orchestration>(
         &mut self,
         orchestration: O,
@@ -157,7 +157,7 @@ impl TestHub {
     /// ```
     ///
     /// # Panics
-    /// As [`finish`](Self::finish) does.
+    /// In the same cases as [`finish`](Self::finish).
     pub async fn run<O: Orchestration>(
         &mut self,
         orchestration: O,
@@ -178,13 +178,13 @@ impl TestHub {
     /// ```
     ///
     /// # Panics
-    /// The data cannot be written as JSON.
+    /// The data cannot be serialized as JSON.
     pub fn raise<O, E, D>(&mut self, run: &TestRun<O, E>, event: impl EventWith<D>, data: D) {
         let (name, data) = event.write(data).expect("an event's data is written as JSON");
         self.server.raise(&run.id, &name, data);
     }
 
-    /// Lets everything happen that is due now.
+    /// Runs all work that is due now.
     ///
     /// ```
     /// # async fn example(mut hub: outlast_sdk::testing::TestHub) {
@@ -195,7 +195,7 @@ impl TestHub {
         while self.server.step().await {}
     }
 
-    /// Lets time pass, and everything happen that is due in it.
+    /// Advances the clock, running work as it becomes due.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -212,7 +212,7 @@ impl TestHub {
         self.server.reach(end);
     }
 
-    /// Lets time pass until an instance has ended.
+    /// Advances the clock until the instance finishes.
     ///
     /// ```
     /// # use outlast_sdk::{testing::{TestHub, TestRun}, Failure};
@@ -222,8 +222,8 @@ impl TestHub {
     /// ```
     ///
     /// # Panics
-    /// It waits for something that will not come, such as an event that nobody raises; or it has not ended after
-    /// 100,000 timers, its own and those of others.
+    /// If the instance is blocked forever, for example on an event that is never raised, or has not finished
+    /// after 100,000 timers across all instances.
     pub async fn finish<O: DeserializeOwned, E: From<Failure>>(
         &mut self,
         run: &TestRun<O, E>,
@@ -233,12 +233,12 @@ impl TestHub {
             if let Some(ended) = self.ended(run) {
                 return ended;
             }
-            assert!(self.server.jump(None), "{} waits for ever{}", run.id, self.server.waits_for(&run.id));
+            assert!(self.server.jump(None), "{} waits forever{}", run.id, self.server.waits_for(&run.id));
         }
         panic!("{} still waits after {TIMERS_MAX} timers{}", run.id, self.server.waits_for(&run.id));
     }
 
-    /// How an instance has ended, if it has.
+    /// Returns the instance's outcome, if it has finished.
     ///
     /// ```
     /// # use outlast_sdk::{testing::{TestHub, TestRun}, Failure};
@@ -254,7 +254,7 @@ impl TestHub {
         instance.status.is_final().then(|| Ended::of(instance).expect("the output is of the declared type"))
     }
 
-    /// What an instance says of itself.
+    /// Returns the instance's custom status.
     ///
     /// ```
     /// # use outlast_sdk::{testing::{TestHub, TestRun}, Failure};
@@ -266,7 +266,7 @@ impl TestHub {
         self.server.as_seen(&run.id)?.custom_status().ok()
     }
 
-    /// With which inputs an activity has been run, retries included.
+    /// Returns the input of every run of an activity, including retries.
     ///
     /// ```
     /// # use outlast_sdk::{activity, testing::TestHub, ActivityContext, Failure};
@@ -308,7 +308,7 @@ impl TestHub {
         Some(value::read(Some(state)).expect("the state is of this type"))
     }
 
-    /// The time in the hub.
+    /// Returns the simulated time.
     ///
     /// ```
     /// # use std::time::Duration;

@@ -1,10 +1,10 @@
-//! Tests of orchestrations, without a server and without waiting.
+//! Utilities for testing orchestrations without a server.
 //!
-//! - [`TestHub`]: a task hub in memory whose clock jumps to whatever is due, with what `setup` gives it;
-//! - `server`: what is in the hub and what happens next; `turns`, `entities`: how it happens;
-//! - [`replay`]: code against a history that a real server has kept; `history` reads it.
+//! - [`TestHub`] runs orchestrations in memory, with mocks and simulated time.
+//! - [`activity_context`] lets a test call an activity directly.
+//! - [`replay`] checks code against a history exported from a server.
 //!
-//! Not here: anything a server does against faults. What is tested is the user's code.
+//! Server faults are not simulated.
 
 mod entities;
 mod history;

@@ -1,7 +1,7 @@
-//! Code against a history that a real server has kept.
+//! Checks orchestration code against a recorded history.
 //!
-//! All of it is played as past, as a worker does that has been deployed since. The code fits if it asks for
-//! every step that history has, and ends where history does, unless it was ended from outside.
+//! The code is compatible if it requests every recorded step and ends where the history does, unless a client
+//! or the server ended the instance.
 
 use outlast_proto::durable_task as pb;
 use pb::history_event::EventType as Event;
@@ -13,16 +13,17 @@ use crate::failure::{FOREIGN_AWAIT, Failure, NON_DETERMINISM};
 use crate::orchestration::replay as code;
 use crate::registry::Registry;
 
-/// The failures with which Outlast ends an execution whose turn it cannot keep.
+/// Failure kinds with which Outlast ends an execution whose turn it rejects.
 const SERVERS_FAILURES: [&str; 4] = ["InvalidAction", "LimitExceeded", "NotSupported", "PayloadTooLarge"];
 
-/// Runs an orchestration's code over a history and says whether it still fits.
+/// Replays a recorded history to check that the orchestration's code is still compatible with it.
 ///
-/// The history is what `outlast instance history ID -o json` prints. Keep some of them beside the tests,
-/// and a change that running instances would not survive is found before they meet it.
+/// Export histories with `outlast instance history ID -o json` and keep them as fixtures, to catch changes
+/// that would break running instances.
 ///
-/// How a history ends is not compared where it was terminated, or has failed as Outlast fails one: with the kind
-/// `InvalidAction`, `LimitExceeded`, `NotSupported` or `PayloadTooLarge`. Give your own failures other kinds.
+/// The ending is not compared if the instance was terminated, or failed with one of the server's kinds:
+/// `InvalidAction`, `LimitExceeded`, `NotSupported` or `PayloadTooLarge`. Use other kinds for your own
+/// failures.
 ///
 /// ```
 /// # use outlast_sdk::{activity, orchestration, testing, ActivityContext, Context, Failure};
@@ -44,7 +45,7 @@ const SERVERS_FAILURES: [&str; 4] = ["InvalidAction", "LimitExceeded", "NotSuppo
 /// ```
 ///
 /// # Errors
-/// The first difference, or why the text is no history.
+/// The history cannot be parsed, or the code diverges from it. The failure describes the first difference.
 pub fn replay<O: OrchestrationCode>(orchestration: O, history: &str) -> Result<(), Failure> {
     let (end, past): (Vec<_>, Vec<_>) = history::read(history)?.into_iter().partition(is_end);
     let started = past.iter().find_map(|event| match &event.event_type {
@@ -52,7 +53,7 @@ pub fn replay<O: OrchestrationCode>(orchestration: O, history: &str) -> Result<(
         _ => None,
     });
     let started = started.ok_or_else(|| Failure::new("InvalidHistory", "this history has no start"))?;
-    // The name it was started under is not the code's business.
+    // The recorded orchestration name is not compared.
     let name = if started.name.is_empty() { orchestration.name().to_owned() } else { started.name };
     let mut registry = Registry::default();
     registry.add_orchestration(name, O::run);
@@ -70,7 +71,7 @@ fn is_end(event: &pb::HistoryEvent) -> bool {
     matches!(event.event_type, Some(Event::ExecutionCompleted(_)))
 }
 
-/// Whether somebody else has ended it, wherever its code stood.
+/// Whether a client or the server ended the instance.
 fn is_imposed(end: &pb::HistoryEvent) -> bool {
     let Some(Event::ExecutionCompleted(end)) = &end.event_type else { return false };
     end.orchestration_status() == pb::OrchestrationStatus::Terminated
@@ -92,9 +93,9 @@ fn compare(actions: Vec<pb::OrchestratorAction>, end: Option<&pb::HistoryEvent>)
         (Some(own), Some(end)) => compare_ends(&own, end),
         (None, None) => Ok(()),
         (Some(_), None) => {
-            Err(Failure::new(NON_DETERMINISM, "the code comes to its end where history goes on"))
+            Err(Failure::new(NON_DETERMINISM, "the code finished before the end of the history"))
         }
-        (None, Some(_)) => Err(Failure::new(NON_DETERMINISM, "history ends here, the code goes on")),
+        (None, Some(_)) => Err(Failure::new(NON_DETERMINISM, "the history finished, but the code did not")),
     }
 }
 

@@ -1,7 +1,6 @@
-//! What is in a hub in memory, and what happens next.
+//! State and scheduler of the in-memory task hub.
 //!
-//! One thing at a time: a turn, an activity, an operation. Which of those that could happen does is first
-//! come, first served, or drawn from a seed. Not here: what turns and operations do (`turns`, `entities`).
+//! It runs one turn, activity or entity operation at a time, in FIFO or seeded random order.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -29,9 +28,9 @@ pub(super) struct Server {
     due: BTreeMap<(i64, i32, u64), Due>,
     /// The activities that were run, with their inputs.
     pub(super) ran: Vec<(String, Option<String>)>,
-    /// The state of the lots, where they decide.
+    /// Random generator state, if the hub is seeded.
     pub(super) lots: Option<u64>,
-    /// Where they do not: how often each has waited for another. Activities wait in one line.
+    /// For FIFO order: how often each candidate was skipped. Activities share one queue.
     passed_over: BTreeMap<Next, u64>,
     counter: u64,
 }
@@ -142,7 +141,7 @@ impl Server {
         self.due.insert((time.seconds, time.nanos, order), due);
     }
 
-    /// Lets one thing happen. Whether there was one.
+    /// Runs one work item and returns whether there was one.
     pub(super) async fn step(&mut self) -> bool {
         let now = self.now;
         while self.jump(Some(&now)) {}
@@ -175,7 +174,7 @@ impl Server {
         chosen
     }
 
-    /// `None`: no lots decide.
+    /// Returns `None` if the hub is not seeded.
     fn draw(&mut self, count: usize) -> Option<usize> {
         let state = self.lots.as_mut()?;
         *state ^= *state << 13;
@@ -241,7 +240,7 @@ impl Server {
         true
     }
 
-    /// It is so late at least.
+    /// Advances the clock to at least this time.
     pub(super) fn reach(&mut self, time: Timestamp) {
         if (time.seconds, time.nanos) > (self.now.seconds, self.now.nanos) {
             self.now = time;

@@ -1,4 +1,4 @@
-//! What a hub in memory runs: code as it is, and closures in its place.
+//! Registers code and mocks with the in-memory task hub.
 //!
 //! Not here: running it (`hub`, `server`).
 
@@ -10,7 +10,7 @@ use crate::entity::Entity;
 use crate::failure::Failure;
 
 impl TestHub {
-    /// Draws the order in which results arrive from a seed, instead of first come, first served.
+    /// Delivers results in a seeded random order instead of FIFO order.
     ///
     /// ```
     /// # use outlast_sdk::testing::TestHub;
@@ -31,7 +31,7 @@ impl TestHub {
         self
     }
 
-    /// Runs an orchestration.
+    /// Registers an orchestration.
     ///
     /// ```
     /// # use outlast_sdk::{orchestration, testing::TestHub, Context, Failure};
@@ -45,7 +45,7 @@ impl TestHub {
         self
     }
 
-    /// Runs an activity as it is.
+    /// Registers an activity's real implementation.
     ///
     /// ```
     /// # use outlast_sdk::{activity, testing::TestHub, ActivityContext, Failure};
@@ -59,7 +59,7 @@ impl TestHub {
         self
     }
 
-    /// Answers an activity with a closure.
+    /// Mocks an activity with a closure.
     ///
     /// ```
     /// # use outlast_sdk::{activity, testing::TestHub, ActivityContext, Failure};
@@ -81,7 +81,7 @@ impl TestHub {
         self
     }
 
-    /// Answers a sub-orchestration with a closure.
+    /// Mocks a sub-orchestration with a closure.
     ///
     /// ```
     /// # use outlast_sdk::{orchestration, testing::TestHub, Context, Failure};
@@ -100,7 +100,7 @@ impl TestHub {
         self
     }
 
-    /// Keeps entities of a type.
+    /// Registers an entity type.
     ///
     /// ```
     /// # use outlast_sdk::{entity, testing::TestHub};
@@ -117,7 +117,7 @@ impl TestHub {
         self
     }
 
-    /// Hands something to activities and entities, as a worker does.
+    /// Registers a resource for activities and entities.
     ///
     /// ```
     /// let hub = outlast_sdk::testing::TestHub::new().resource("a connection".to_owned());
@@ -129,7 +129,7 @@ impl TestHub {
     }
 }
 
-/// The answer of a mock as it travels.
+/// Serializes a mock's result.
 fn written<O: serde::Serialize, E: Into<Failure>>(
     answer: Result<O, E>,
 ) -> Result<Box<serde_json::value::RawValue>, Failure> {

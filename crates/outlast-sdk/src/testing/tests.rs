@@ -66,7 +66,7 @@ async fn events_survive_generations() {
 }
 
 #[tokio::test]
-#[should_panic(expected = "count-1 waits for ever for the event 'go'")]
+#[should_panic(expected = "count-1 waits forever for the event 'go'")]
 async fn waiting_for_what_never_comes_is_told() {
     let mut hub = TestHub::new().orchestration(count);
     hub.run(count, 0).await;
@@ -318,7 +318,10 @@ fn a_kept_history_tells_whether_code_still_fits() {
     replay(waits, HISTORY).unwrap();
     let message = replay(waits_no_more, HISTORY).unwrap_err().message;
     assert!(message.starts_with("history goes on with TimerCreated at step 2"), "{message}");
-    assert_eq!(replay(waits_twice, HISTORY).unwrap_err().message, "history ends here, the code goes on");
+    assert_eq!(
+        replay(waits_twice, HISTORY).unwrap_err().message,
+        "the history finished, but the code did not"
+    );
     assert_eq!(replay(waits, "{}").unwrap_err().kind, "InvalidHistory");
     let message = replay(sum, HISTORY).unwrap_err().message;
     assert_eq!(message, "history ends with an output, the code with the failure 'Serialization'");

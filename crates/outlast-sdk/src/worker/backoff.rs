@@ -1,7 +1,7 @@
-//! How long to wait before trying again: at first hardly, in the end half a minute, never in step.
+//! Exponential backoff with jitter, up to 30 seconds.
 //!
-//! Workers that lose one server together must not come back together; a server that was only restarted
-//! must not be waited for.
+//! Jitter keeps workers from reconnecting together. The first delay is short, for a server that merely
+//! restarted.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl Backoff {
         self.next = DELAY_FIRST;
     }
 
-    /// The next delay, a quarter more or less.
+    /// The next delay, with ±25% jitter.
     pub(super) fn delay(&mut self) -> Duration {
         let delay = self.next;
         self.next = (delay * 2).min(self.delay_max);

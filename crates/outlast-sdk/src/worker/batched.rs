@@ -1,9 +1,8 @@
-//! The stream of lists: items come and answers go as many together as there are.
+//! Outlast's batched worker stream, which carries many work items or responses per message.
 //!
-//! It is Outlast's own; against other servers the worker uses the published calls. An answer goes with
-//! whatever else is ready when the connection can write, so nothing waits. One that a server may find too
-//! large does not go here: a refused message ends the stream, and with it all that the worker has in hand.
-//! Not here: what becomes of an answer that this stream could not bring (`perform`).
+//! Responses are sent as soon as the connection is writable, together with any others that are ready. Large
+//! responses use a separate call (`perform`), because a rejected message would end the stream and all work in
+//! flight. With other servers, the worker uses the standard protocol.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -25,8 +24,7 @@ const ANSWERS_MAX: usize = 1_024;
 /// Bytes of answers in one message: far below what a server reads.
 const ANSWERS_BYTES_MAX: usize = 1 << 20;
 
-/// Answers on their way: those that wait for the next message, and those that were sent and are not
-/// settled. One for each stream, gone with it.
+/// A stream's queued and unacknowledged responses.
 #[derive(Clone, Default)]
 pub(super) struct Outbox(Arc<Mutex<Inside>>);
 
@@ -36,7 +34,7 @@ struct Inside {
     waiting: VecDeque<(usize, Answered)>,
     /// By number of message. Invariant: numbers rise.
     sent: VecDeque<(u64, Vec<Kept>)>,
-    /// Tokens of items that are given back.
+    /// Tokens of abandoned work items.
     returned: Vec<String>,
     number: u64,
     stage: Stage,
@@ -44,20 +42,20 @@ struct Inside {
     waker: Option<Waker>,
 }
 
-/// How far the life of a stream is.
+/// Lifecycle of a stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Stage {
-    /// It brings work.
+    /// Receiving work.
     #[default]
     Open,
-    /// The worker takes no more, and the server is to be told.
+    /// Draining; the server has not been notified yet.
     Leaving,
-    /// The server was told.
+    /// Draining; the server has been notified.
     Left,
     Ended,
 }
 
-/// An answer, and that somebody still works for its item.
+/// A response, with the handle that keeps its work item in flight.
 pub(super) enum Answered {
     Turn(pb::OrchestratorResponse, InHand),
     Activity(pb::ActivityResponse, InHand),
@@ -88,18 +86,18 @@ struct Kept {
     in_hand: InHand,
 }
 
-/// What an answer was to. Turns and batches come again by themselves; what an activity has done is done,
-/// so its result is brought in any case.
+/// The kind of work item answered. Turns and batches can be redelivered safely, but an activity has side
+/// effects, so its result is always resent.
 enum Of {
     Turn,
     Activity(Box<pb::ActivityResponse>),
     /// By its token, so that it is not taken for a turn.
     Batch(String),
-    /// It was refused, and is somebody else's concern.
+    /// The response was rejected and is handled elsewhere.
     Nothing,
 }
 
-/// An answer that did not count.
+/// A response that the server rejected.
 pub(super) enum Refused {
     Turn { token: String, status: Status },
     Activity { answer: Box<pb::ActivityResponse>, in_hand: InHand, status: Status },
@@ -111,7 +109,7 @@ impl Outbox {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has an answer sent, or gives it back.
+    /// Queues a response, or returns it if the stream cannot carry it.
     pub(super) fn put(&self, answer: Answered) -> Result<(), Box<Unsent>> {
         let bytes = answer.bytes();
         let waker = {
@@ -143,15 +141,15 @@ impl Outbox {
         inside.waker.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Gives an item back undone. Where the stream has ended, that says it.
+    /// Abandons a work item. A closed stream abandons its items implicitly.
     pub(super) fn give_back(&self, token: String) {
         let mut inside = self.lock();
         inside.returned.push(token);
         inside.waker.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Ends it; the results of activities that nobody has acknowledged. The connection hears of it, or the server would
-    /// go on to hand out work to this worker.
+    /// Closes the outbox and returns unacknowledged activity results. Wakes the connection, so that the
+    /// server stops dispatching to this worker.
     fn end(&self) -> Vec<(pb::ActivityResponse, InHand)> {
         let mut inside = self.lock();
         inside.stage = Stage::Ended;
@@ -237,7 +235,7 @@ impl Inside {
     }
 }
 
-/// What the worker says, message by message.
+/// The outgoing message stream.
 struct Saying {
     opening: Option<pb::GetWorkItemsRequest>,
     outbox: Outbox,
@@ -284,7 +282,7 @@ impl Batched {
         Ok(Self { incoming, outbox })
     }
 
-    /// The next items, and answers that did not count; `None` at the end.
+    /// Returns the next work items and rejected responses, or `None` when the stream ends.
     pub(super) async fn next(&mut self) -> Result<Option<(Vec<pb::WorkItem>, Vec<Refused>)>, Status> {
         let Some(message) = self.incoming.message().await? else { return Ok(None) };
         let refused = message.refused.into_iter().map(|refusal| {
@@ -296,7 +294,7 @@ impl Batched {
         Ok(Some((message.items, refused)))
     }
 
-    /// Ends it; the results of activities that it did not bring for certain.
+    /// Closes the stream and returns unacknowledged activity results.
     pub(super) fn end(&self) -> Vec<(pb::ActivityResponse, InHand)> {
         self.outbox.end()
     }

@@ -1,4 +1,4 @@
-//! What a worker runs: definitions and closures, entities, and what it hands to them.
+//! Registers orchestrations, activities, entities and resources with a worker.
 //!
 //! Not here: how work arrives (`session`).
 
@@ -16,7 +16,7 @@ use crate::observe::{Observer, WorkerEvent};
 use crate::orchestration::context::Context;
 
 impl Worker {
-    /// Runs an orchestration.
+    /// Registers an orchestration.
     ///
     /// ```
     /// # use outlast_sdk::{orchestration, Context, Failure, Worker};
@@ -32,7 +32,7 @@ impl Worker {
         self.orchestration_fn(name, O::run)
     }
 
-    /// Runs orchestrations of this name with this code, which must be deterministic: see [`Context`].
+    /// Registers a closure as an orchestration. It must be deterministic; see [`Context`].
     ///
     /// ```
     /// # use outlast_sdk::{Context, Failure, Worker};
@@ -52,10 +52,11 @@ impl Worker {
         self
     }
 
-    /// Takes only these versions of an orchestration, and leaves instances of others to other workers.
+    /// Accepts only these versions of an orchestration, leaving other versions to other workers.
     ///
-    /// Versions are compared as text; `""` stands for instances without one. Otherwise a worker takes all versions. It is
-    /// the server that chooses, by the protocol's work item filters: one that has none sends everything.
+    /// By default, a worker accepts all versions. Versions are compared as strings, and `""` matches
+    /// unversioned instances. The server applies the filter, so one without work item filters sends every
+    /// version.
     ///
     /// ```
     /// # use outlast_sdk::{orchestration, Context, Failure, Worker};
@@ -74,7 +75,7 @@ impl Worker {
         self
     }
 
-    /// Runs an activity, each as a task of the tokio runtime.
+    /// Registers an activity. Each call runs as a Tokio task.
     ///
     /// ```
     /// # use outlast_sdk::{activity, ActivityContext, Failure, Worker};
@@ -90,7 +91,7 @@ impl Worker {
         self.activity_fn(name, A::run)
     }
 
-    /// Runs activities of this name with this code.
+    /// Registers a closure as an activity.
     ///
     /// ```
     /// # use outlast_sdk::{ActivityContext, Failure, Worker};
@@ -112,7 +113,7 @@ impl Worker {
         self
     }
 
-    /// Keeps the state of entities and performs their operations.
+    /// Registers an entity type.
     ///
     /// ```
     /// # use outlast_sdk::{entity, Worker};
@@ -137,7 +138,7 @@ impl Worker {
         self
     }
 
-    /// Hands something to activities and entities, which ask for it by its type: a connection, settings.
+    /// Registers a shared resource, such as a connection pool, that activities and entities look up by type.
     ///
     /// ```
     /// # use outlast_sdk::{activity, ActivityContext, Failure, Worker};
@@ -159,7 +160,7 @@ impl Worker {
         self
     }
 
-    /// Tells of everything the worker does, for metrics.
+    /// Sets a callback that receives worker events, for metrics.
     ///
     /// ```
     /// # use outlast_sdk::{Worker, WorkerEvent};

@@ -1,8 +1,8 @@
-//! The thread on which orchestrations' code stays between its turns.
+//! The thread that runs cached (sticky) orchestrations.
 //!
-//! Code need not be `Send`, so it never leaves its thread. Each stream has one, since the server counts on what is kept
-//! only while the stream lasts, and only from the first turn on that is worth it: most workers have none. Not here:
-//! what is kept (`orchestration::kept`).
+//! Orchestration futures need not be `Send`, so they stay on one thread. Each stream has its own, because the
+//! server relies on the cache only while that stream lasts. The thread starts at the first turn worth
+//! caching, so most workers have none. The cache is `orchestration::kept`.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, OnceLock};
@@ -15,7 +15,7 @@ use super::perform::{self, InHand};
 use super::session::Shared;
 use crate::orchestration::kept::{KEPT_FOR, KeptCode};
 
-/// Turns that wait for the thread. One that finds no room is run where it came, over the whole past.
+/// Queue capacity. When it is full, a turn runs on the calling task with a full replay.
 const WAITING_MAX: usize = 1_000;
 
 /// A turn whose code is kept, or was.
@@ -26,7 +26,7 @@ pub(super) struct Turn {
     pub(super) outbox: Outbox,
 }
 
-/// The way to the thread, which ends with the last clone.
+/// Handle to the thread, which exits when the last clone is dropped.
 #[derive(Clone, Default)]
 pub(super) struct Keeper(Arc<OnceLock<SyncSender<Turn>>>);
 
@@ -38,7 +38,7 @@ impl Keeper {
             let (shared, runtime) = (Arc::clone(shared), Handle::current());
             let thread = std::thread::Builder::new().name("outlast-turns".to_owned());
             if let Err(error) = thread.spawn(move || keep(&shared, &runtime, &receiver)) {
-                tracing::warn!(%error, "no thread for long histories, each turn goes over all of its own");
+                tracing::warn!(%error, "cannot start the sticky execution thread; using full replay");
             }
             turns
         });

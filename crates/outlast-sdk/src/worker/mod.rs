@@ -1,8 +1,8 @@
 //! Runs orchestrations and activities for a server.
 //!
-//! - here: for whom a worker works, and how much at a time; `code`: what it runs; `running`: its handle;
-//! - `session`: the life of its connection; `batched`: the stream of lists; `keeper`: code that stays between turns;
-//! - `perform`: what becomes of one work item;
+//! - here: connection settings and limits; `code`: registration; `running`: the handle;
+//! - `session`: connection lifecycle; `batched`: the batched stream; `keeper`: sticky execution;
+//! - `perform`: executes one work item;
 //! - `backoff`: how long to wait before the next attempt.
 
 mod backoff;
@@ -32,7 +32,7 @@ const ACTIVITIES_MAX_DEFAULT: u32 = 200;
 /// A server pings at least every 30 s; four missed pings are a dead connection.
 const SILENCE_MAX_DEFAULT: Duration = Duration::from_secs(120);
 
-/// A worker that has not been started: what it runs, and how much at a time.
+/// Builder for a worker that runs orchestrations, activities and entities.
 ///
 /// ```no_run
 /// # use outlast_sdk::{activity, orchestration, ActivityContext, Context, Failure, Worker};
@@ -55,7 +55,7 @@ pub struct Worker {
     limits: Limits,
 }
 
-/// How much at a time, and how patiently.
+/// Concurrency limits and timeouts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) orchestrations_max: u32,
@@ -68,9 +68,9 @@ pub(crate) struct Limits {
 /// Which streams a worker may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
-    /// Ours where the server has it, else the published one.
+    /// The batched stream if the server supports it, otherwise the standard one.
     Best,
-    /// The published one only.
+    /// The standard Durable Task stream only.
     Published,
 }
 
@@ -89,7 +89,7 @@ impl fmt::Debug for Worker {
 }
 
 impl Worker {
-    /// A worker for the hub `default` of the server at an address such as `http://localhost:4001`.
+    /// Creates a worker for the `default` task hub at an address such as `http://localhost:4001`.
     ///
     /// ```
     /// let worker = outlast_sdk::Worker::new("http://localhost:4001");
@@ -105,7 +105,7 @@ impl Worker {
         Self { address: address.into(), hub: None, access: None, registry: Registry::default(), limits }
     }
 
-    /// Works for another task hub.
+    /// Selects the task hub.
     ///
     /// ```
     /// let worker = outlast_sdk::Worker::new("http://localhost:4001").task_hub("staging");
@@ -116,7 +116,7 @@ impl Worker {
         self
     }
 
-    /// Proves who works, to a server that wants to know.
+    /// Sets the credentials and trusted CA certificates.
     ///
     /// ```
     /// let access = outlast_sdk::Access::token("olt_0123456789abcdef")?;
@@ -129,7 +129,7 @@ impl Worker {
         self
     }
 
-    /// Takes at most so many orchestration turns at a time.
+    /// Limits the number of concurrent orchestration turns.
     ///
     /// ```
     /// let worker = outlast_sdk::Worker::new("http://localhost:4001").orchestrations_max(50);
@@ -140,7 +140,7 @@ impl Worker {
         self
     }
 
-    /// Runs at most so many activities at a time.
+    /// Limits the number of concurrent activities.
     ///
     /// ```
     /// let worker = outlast_sdk::Worker::new("http://localhost:4001").activities_max(8);
@@ -151,19 +151,19 @@ impl Worker {
         self
     }
 
-    /// Gives up a connection on which nothing, not even a ping, has come for so long.
+    /// Reconnects if the server sends nothing, not even a ping, for this long. The default is two minutes.
     ///
     /// ```
     /// let patient = outlast_sdk::Worker::new("http://localhost:4001").silence_max(std::time::Duration::from_secs(300));
     /// ```
     #[must_use]
     pub fn silence_max(mut self, duration: Duration) -> Self {
-        // No clock can count to the longest.
+        // Clamp to avoid overflowing `Instant`.
         self.limits.silence_max = duration.min(Duration::from_secs(u32::MAX.into()));
         self
     }
 
-    /// Takes work of every name, and fails what is not registered, instead of leaving it to other workers.
+    /// Disables work item filters. The worker receives all work and fails items that it has not registered.
     ///
     /// ```
     /// let only_one = outlast_sdk::Worker::new("http://localhost:4001").take_everything();
@@ -174,10 +174,9 @@ impl Worker {
         self
     }
 
-    /// Speaks the published protocol only, as SDKs of other languages do.
+    /// Uses only the standard Durable Task protocol, like the SDKs for other languages.
     ///
-    /// Otherwise the worker uses Outlast's own stream where the server has it: the same work and answers,
-    /// many in one message.
+    /// By default, the worker uses Outlast's batched stream if the server supports it.
     ///
     /// ```
     /// let as_others = outlast_sdk::Worker::new("http://localhost:4001").published_protocol();
@@ -188,7 +187,7 @@ impl Worker {
         self
     }
 
-    /// Starts working, on the current tokio runtime.
+    /// Starts the worker on the current Tokio runtime.
     ///
     /// ```
     /// # async fn example() -> Result<(), outlast_sdk::Error> {
@@ -198,12 +197,12 @@ impl Worker {
     /// ```
     ///
     /// # Errors
-    /// The address or hub name is not one, or two activities, orchestrations or entities have one name, or
-    /// [`versions`](Self::versions) cannot be kept to. A server that is not there is no error: the worker goes
-    /// on trying.
+    /// The address or hub name is invalid, two activities, orchestrations or entities share a name, or a
+    /// [`versions`](Self::versions) filter cannot be applied. An unreachable server is not an error: the
+    /// worker keeps retrying.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// If called outside a Tokio runtime.
     pub fn start(self) -> Result<Running, Error> {
         self.check_versions()?;
         if let Some(twice) = self.registry.given_twice {
@@ -230,15 +229,15 @@ impl Worker {
     fn check_versions(&self) -> Result<(), Error> {
         for (name, versions) in &self.registry.versions {
             let why = if !self.registry.orchestrations.contains_key(name) {
-                "the worker has no such orchestration"
+                "the orchestration is not registered"
             } else if versions.is_empty() {
-                "there are none"
+                "the version list is empty"
             } else if self.limits.takes_everything {
-                "the worker takes everything"
+                "take_everything disables filters"
             } else {
                 continue;
             };
-            return Err(Error::Invalid(format!("the versions of '{name}' cannot be kept to: {why}")));
+            return Err(Error::Invalid(format!("cannot filter the versions of '{name}': {why}")));
         }
         Ok(())
     }
@@ -285,6 +284,6 @@ mod tests {
     fn two_activities_of_one_name_do_not_start() {
         let worker = Worker::new("http://localhost:1").activity(payments::charge).activity(refunds::charge);
         let Err(Error::Invalid(told)) = worker.start() else { panic!("one of them would be lost") };
-        assert_eq!(told, "two activities are named 'charge': give one of them a name of its own");
+        assert_eq!(told, "two activities are named 'charge': rename one of them");
     }
 }

@@ -1,8 +1,8 @@
-//! What becomes of one work item, from the stream to the answer the server has taken.
+//! Executes a work item and delivers its response.
 //!
-//! An answer is sent until the server says yes or a definite no. A turn's answer is given up when its
-//! stream is gone, because the turn comes again; an activity's is not, because the work is done and the
-//! server takes the result whoever brings it.
+//! A response is retried until the server accepts or permanently rejects it. If the stream closes, a turn's
+//! response is dropped, because the turn is redelivered. An activity's result is still sent, because its side
+//! effects have happened and its token remains valid.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::client::history;
 use crate::entity::batch::{self, Batch};
 use crate::failure::Failure;
 
-/// Held by whoever still works for an item.
+/// Held by each task with a work item in flight.
 pub(super) type InHand = mpsc::Sender<()>;
 
-/// The kinds of work items, as far as giving them back is concerned.
+/// Selects the call that abandons a work item.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
     Turn,
@@ -31,9 +31,9 @@ pub(super) enum Kind {
     Entity,
 }
 
-/// How long an answer is offered before the work counts as lost.
+/// How long a response is retried before it counts as lost.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(120);
-/// The longest pause between two offers of an answer.
+/// Maximum backoff between those retries.
 const ANSWER_DELAY_MAX: Duration = Duration::from_secs(5);
 /// How long reading one streamed history may take.
 const HISTORY_DEADLINE: Duration = Duration::from_secs(60);
@@ -41,9 +41,9 @@ const HISTORY_DEADLINE: Duration = Duration::from_secs(60);
 /// How answers reach the server.
 #[derive(Clone)]
 pub(super) enum Way {
-    /// A call each. Turns in hand when their stream is lost come again; the receiver learns of it.
+    /// One call per response. The receiver signals that the stream closed and its turns will be redelivered.
     Calls(watch::Receiver<()>),
-    /// Lists, on the stream that the items came on; and who keeps long orchestrations' code for as long.
+    /// The batched stream, and its sticky execution thread.
     Stream(Outbox, Keeper),
 }
 
@@ -62,7 +62,7 @@ pub(super) fn turn(
         match fetch_history(&shared, request).await {
             Ok(request) => run_turn(&shared, request, token, (in_hand, &way)),
             Err(status) => {
-                tracing::warn!(%status, "history of a turn cannot be read, giving the turn back");
+                tracing::warn!(%status, "cannot fetch the history; abandoning the turn");
                 abandon(&shared, Kind::Turn, token).await;
                 drop(in_hand);
             }
@@ -142,15 +142,15 @@ async fn call_with_turn(shared: &Shared, answer: pb::OrchestratorResponse, mut g
 /// The server does not take a turn's answer.
 pub(super) async fn turn_refused(shared: &Shared, token: String, status: Status) {
     match status.code() {
-        Code::NotFound => tracing::debug!("somebody else has done this turn"),
+        Code::NotFound => tracing::debug!("turn was already completed or reassigned"),
         Code::ResourceExhausted | Code::OutOfRange | Code::InvalidArgument => {
-            tracing::warn!(%status, "the server refuses what a turn wants, failing the orchestration");
+            tracing::warn!(%status, "server rejected the turn's actions; failing the orchestration");
             let failure = Failure::new("TurnRefused", status.message()).non_retriable();
             if let Err(status) = Answer::Turn(failed_turn(token, failure)).send(shared).await {
-                tracing::warn!(%status, "the server does not take the failure of a turn either");
+                tracing::warn!(%status, "cannot report the orchestration's failure");
             }
         }
-        _ => tracing::warn!(%status, "answer to a turn is lost, the server will ask again"),
+        _ => tracing::warn!(%status, "turn response was lost; the turn will be redelivered"),
     }
 }
 
@@ -179,7 +179,7 @@ pub(super) fn activity(
     let (shared, way) = (Arc::clone(shared), way.clone());
     tokio::spawn(async move {
         let permit = Arc::clone(&shared.activities).acquire_owned().await;
-        // Its server hands it out again. Begun all the same, each lost stream would leave more to wait for a place.
+        // The server redelivers it. Starting it anyway would grow the backlog with each lost stream.
         match &way {
             Way::Calls(stream) if stream.has_changed().is_err() => {
                 return give_back(&shared, Kind::Activity, token);
@@ -203,7 +203,7 @@ pub(super) fn activity(
             Way::Calls(_) => Some(answered),
         };
         if let Some(Answered::Activity(answer, in_hand)) = left {
-            // In a box: a call takes several times the room of all the rest, and few that have a stream make one.
+            // Boxed, because the call's future is large and rarely needed with a batched stream.
             Box::pin(call_with_activity(&shared, answer)).await;
             drop(in_hand);
         }
@@ -241,7 +241,7 @@ fn response(
     }
 }
 
-/// Brings an activity's outcome by a call, as often as it takes.
+/// Sends an activity's result by a unary call, with retries.
 pub(super) async fn call_with_activity(shared: &Shared, answer: pb::ActivityResponse) {
     let answer = Answer::Activity(answer);
     let Err(status) = answer.offer(shared).await else { return };
@@ -255,15 +255,15 @@ pub(super) async fn activity_refused(shared: &Shared, answer: pb::ActivityRespon
     let (instance, task, token) =
         (answer.instance_id.clone(), answer.task_id, answer.completion_token.clone());
     match status.code() {
-        Code::NotFound => return tracing::debug!(instance, task, "somebody else has answered this activity"),
+        Code::NotFound => return tracing::debug!(instance, task, "activity is no longer pending"),
         code if is_too_much(code) => {
-            tracing::warn!(instance, task, %status, "the server refuses a result, failing the activity");
+            tracing::warn!(instance, task, %status, "server rejected the result; failing the activity");
             let failure = Failure::new("ResultRefused", status.message()).non_retriable().into_wire();
             let answer = pb::ActivityResponse { result: None, failure_details: Some(failure), ..answer };
             let Err(status) = Answer::Activity(answer).offer(shared).await else { return };
-            tracing::warn!(%status, "the server does not take the failure of an activity either");
+            tracing::warn!(%status, "cannot report the activity's failure");
         }
-        _ => tracing::warn!(instance, task, %status, "result of an activity is lost, it will run again"),
+        _ => tracing::warn!(instance, task, %status, "activity result was lost; it will run again"),
     }
     // An activity may take any time, so the server waits for as long as this worker is there.
     abandon(shared, Kind::Activity, token).await;
@@ -311,12 +311,12 @@ async fn call_with_batch(shared: &Shared, answer: pb::EntityBatchResult) {
 /// The server does not take a batch's answer: the operations come again, to whoever takes them.
 pub(super) fn batch_refused(status: &Status) {
     match status.code() {
-        Code::NotFound => tracing::debug!("somebody else has done this batch"),
-        _ => tracing::warn!(%status, "answer of an entity is lost, the server will ask again"),
+        Code::NotFound => tracing::debug!("batch was already completed or reassigned"),
+        _ => tracing::warn!(%status, "entity response was lost; the batch will be redelivered"),
     }
 }
 
-/// What a worker has to say about an item it has worked on.
+/// The response to a work item.
 enum Answer {
     Turn(pb::OrchestratorResponse),
     Activity(pb::ActivityResponse),
@@ -340,7 +340,7 @@ impl Answer {
         Ok(())
     }
 
-    /// Sends until the server takes it, refuses it for good, or patience ends.
+    /// Retries until the server accepts the response, rejects it permanently, or the time limit expires.
     async fn offer(&self, shared: &Shared) -> Result<(), Status> {
         let begun = tokio::time::Instant::now();
         let mut backoff = Backoff::capped(ANSWER_DELAY_MAX);
@@ -354,7 +354,7 @@ impl Answer {
     }
 }
 
-/// Whether the same answer may be taken later.
+/// Whether the error is retryable.
 pub(super) fn may_pass(code: Code) -> bool {
     matches!(
         code,
@@ -367,7 +367,7 @@ pub(super) fn may_pass(code: Code) -> bool {
     )
 }
 
-/// Hands an item back for another worker, without waiting for it to be taken.
+/// Abandons a work item without waiting for confirmation.
 pub(super) fn give_back(shared: &Arc<Shared>, kind: Kind, token: String) {
     let shared = Arc::clone(shared);
     tokio::spawn(async move { abandon(&shared, kind, token).await });
@@ -394,7 +394,7 @@ async fn abandon(shared: &Shared, kind: Kind, completion_token: String) {
     };
     if let Err(status) = given {
         // The server finds out by itself when the stream ends.
-        tracing::debug!(?kind, %status, "an item could not be given back");
+        tracing::debug!(?kind, %status, "cannot abandon the work item");
     }
 }
 

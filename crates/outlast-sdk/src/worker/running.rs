@@ -5,10 +5,11 @@
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// A worker at work. Dropping it stops it at once; [`stop`](Running::stop) lets it finish.
+/// Handle to a running worker. Dropping it aborts the worker; [`stop`](Running::stop) shuts it down
+/// gracefully.
 ///
-/// At once is as if its process had ended: activities and operations of entities end where they next wait, and the server
-/// hands them to another worker. So it does with those whose results had not left yet.
+/// Aborting is like a process exit: activities and entity operations are cancelled at their next await. The
+/// server redelivers them, along with any whose results were not yet sent.
 ///
 /// ```
 /// # async fn example(running: outlast_sdk::Running) {
@@ -25,7 +26,7 @@ pub struct Running {
 }
 
 impl Running {
-    /// Whether the server is sending work at this moment.
+    /// Whether the work item stream is open.
     ///
     /// ```
     /// # fn example(running: outlast_sdk::Running) {
@@ -36,7 +37,7 @@ impl Running {
         *self.connected.borrow()
     }
 
-    /// Waits until the server is sending work.
+    /// Waits until the work item stream is open.
     ///
     /// ```
     /// # async fn example(running: outlast_sdk::Running) {
@@ -48,7 +49,7 @@ impl Running {
         let _ = self.connected.clone().wait_for(|connected| *connected).await;
     }
 
-    /// Takes no more work, finishes what is in hand, and ends.
+    /// Stops accepting work and waits for work in flight to finish.
     ///
     /// ```
     /// # async fn example(running: outlast_sdk::Running) {

@@ -1,4 +1,4 @@
-//! The life of a worker's connection: open the stream, take items, notice silence, come back, drain.
+//! A worker's connection lifecycle: connect, receive work, detect idleness, reconnect and drain.
 //!
 //! Turns run right here, on the task that reads the stream: they are short, synchronous and need no
 //! thread. Only what waits is spawned: activities and the sending of answers. Not here: what becomes of
@@ -51,7 +51,7 @@ pub(super) async fn run(
     mut stopping: watch::Receiver<bool>,
     connected: watch::Sender<bool>,
 ) {
-    // Whoever works for an item holds a clone; when the last is gone everything is finished.
+    // Each work item in flight holds a clone, so the last drop means all work is finished.
     let (in_hand, mut all_done) = mpsc::channel(1);
     let mut backoff = Backoff::new();
     loop {
@@ -64,7 +64,7 @@ pub(super) async fn run(
         }
         let delay = backoff.delay();
         shared.registry.observer.tell(&WorkerEvent::Disconnected { reason: &reason });
-        tracing::info!(reason, ?delay, "connection to the server is lost, trying again");
+        tracing::info!(reason, ?delay, "connection to the server lost; reconnecting");
         tokio::select! {
             biased;
             () = told_to(&mut stopping) => break,
@@ -75,16 +75,16 @@ pub(super) async fn run(
     all_done.recv().await;
 }
 
-/// Waits for the word to stop; without anybody to give it, that is now.
+/// Waits for the stop signal, or for its sender to be dropped.
 async fn told_to(stopping: &mut watch::Receiver<bool>) {
     let _ = stopping.wait_for(|stop| *stop).await;
 }
 
 /// Where items come from.
 enum Items {
-    /// The published stream: one by one, each answered by a call.
+    /// The standard stream: one work item per message, one call per response.
     Published(Streaming<pb::WorkItem>),
-    /// Ours: lists, answered in lists.
+    /// Outlast's batched stream.
     Batched(Batched),
 }
 
@@ -133,7 +133,7 @@ impl Session<'_> {
                     Err(status) => break Ended::Lost { reason: describe(&status), was_open: true },
                 },
                 () = silence.too_long() => {
-                    break Ended::Lost { reason: "nothing came for too long".to_owned(), was_open: true };
+                    break Ended::Lost { reason: "idle timeout expired".to_owned(), was_open: true };
                 }
             }
         };
@@ -162,7 +162,7 @@ impl Session<'_> {
         Ok(Items::Published(items.into_inner()))
     }
 
-    /// The next items. Answers that did not count are dealt with on the way.
+    /// Returns the next work items, handling any rejected responses.
     async fn next(&self, items: &mut Items) -> Result<Option<Vec<pb::WorkItem>>, Status> {
         match items {
             Items::Published(items) => Ok(items.message().await?.map(|item| vec![item])),
@@ -193,7 +193,7 @@ impl Session<'_> {
         }
     }
 
-    /// Brings an activity's outcome that its stream did not.
+    /// Resends an activity result that the stream did not deliver.
     fn bring(&self, answer: pb::ActivityResponse, in_hand: InHand) {
         let shared = Arc::clone(self.shared);
         tokio::spawn(async move {
@@ -245,8 +245,8 @@ impl Session<'_> {
         }
     }
 
-    /// Keeps the stream open while work is in hand, because the server takes a closed stream for a dead
-    /// worker and would hand the work to another. What still comes goes back.
+    /// Keeps the stream open while work is in flight, because closing it would make the server reassign that
+    /// work. New work items are abandoned.
     async fn drain(&self, items: &mut Items, silence: &mut Silence) -> Ended {
         let outbox = match &*items {
             Items::Published(_) => None,
@@ -264,7 +264,7 @@ impl Session<'_> {
                     }
                     Ok(None) | Err(_) => return Ended::Stopped,
                 },
-                // What it has not settled goes by calls then.
+                // Unacknowledged results are resent by unary calls.
                 () = silence.too_long() => return Ended::Stopped,
                 () = tokio::time::sleep(DRAIN_LOOK) => {}
             }
