@@ -8,12 +8,12 @@
 
 use std::time::Duration;
 
-use outlast_sdk::{Held, TaskHub};
+use outlast_sdk::{SingletonGuard, TaskHub};
 
 const SPAN: Duration = Duration::from_secs(15);
 
 /// Writes one line per second, with the fencing token.
-async fn report(held: &Held) {
+async fn report(held: &SingletonGuard) {
     for line in 1..=20 {
         println!("line {line}, written by number {}", held.number());
         tokio::time::sleep(Duration::from_secs(1)).await;

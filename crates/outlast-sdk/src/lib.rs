@@ -39,7 +39,7 @@ pub use client::history::Step;
 pub use client::instance::{Instance, Status};
 pub use client::query::Query;
 pub use client::start::Start;
-pub use client::task_hub::{Held, TaskHub};
+pub use client::task_hub::{SingletonGuard, TaskHub};
 pub use definition::{
     Activity, ActivityCode, ActivityDefinition, Definition, Given, Named, Orchestration, OrchestrationCode,
     OrchestrationDefinition, Signature,
@@ -62,6 +62,10 @@ pub use orchestration::retry::Retry;
 pub use orchestration::timeout::{Elapsed, Timeout};
 pub use outlast_sdk_macros::{Failure, activity, entity, orchestration};
 pub use worker::{Running, Worker};
+
+/// Former name of [`SingletonGuard`].
+#[deprecated(note = "renamed to `SingletonGuard`")]
+pub type Held = SingletonGuard;
 
 /// The program of the comparison page must compile.
 #[cfg(doctest)]

@@ -19,7 +19,7 @@ use crate::error::Error;
 /// # use outlast_sdk::{Access, Client, Worker};
 /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let access = Access::token(&std::fs::read_to_string("shop.token")?)?
-///     .authority(&std::fs::read_to_string("ca.pem")?)?;
+///     .ca_certificate(&std::fs::read_to_string("ca.pem")?)?;
 /// let client = Client::new("https://orders.example:4001")?.access(&access);
 /// let worker = Worker::new("https://orders.example:4001").access(access);
 /// # Ok(())
@@ -61,14 +61,14 @@ impl Access {
     ///
     /// ```no_run
     /// # fn example(access: outlast_sdk::Access) -> Result<(), Box<dyn std::error::Error>> {
-    /// let access = access.authority(&std::fs::read_to_string("ca.pem")?)?;
+    /// let access = access.ca_certificate(&std::fs::read_to_string("ca.pem")?)?;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     /// `pem` contains no certificate, or an invalid one.
-    pub fn authority(mut self, pem: &str) -> Result<Self, Error> {
+    pub fn ca_certificate(mut self, pem: &str) -> Result<Self, Error> {
         let invalid = || Error::Invalid("CA certificate is not valid PEM".to_owned());
         let mut roots = self.authorities.take().unwrap_or_else(RootCertStore::empty);
         for root in CertificateDer::pem_slice_iter(pem.as_bytes()) {
@@ -79,6 +79,12 @@ impl Access {
         }
         self.authorities = Some(roots);
         Ok(self)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `ca_certificate`")]
+    pub fn authority(self, pem: &str) -> Result<Self, Error> {
+        self.ca_certificate(pem)
     }
 }
 
@@ -108,6 +114,15 @@ mod tests {
         let access = Access::token("olt_secret\n").unwrap();
         assert!(!format!("{access:?} {:?}", access.proof).contains("secret"));
         assert!(Access::token("a\nb").is_err());
-        assert!(access.clone().authority("").is_err() && access.authority("no certificate").is_err());
+        assert!(
+            access.clone().ca_certificate("").is_err() && access.ca_certificate("no certificate").is_err()
+        );
+    }
+
+    #[test]
+    #[expect(deprecated, reason = "released names must keep working")]
+    fn authority_forwards_to_ca_certificate() {
+        let error = Access::token("olt_secret").unwrap().authority("").unwrap_err();
+        assert_eq!(error.to_string(), "invalid request: CA certificate is not valid PEM");
     }
 }

@@ -123,7 +123,7 @@ impl TaskHub {
     ///
     /// # Errors
     /// The name is invalid, or the request failed.
-    pub async fn hold(&self, name: &str, span: Duration) -> Result<Option<Held>, Error> {
+    pub async fn hold(&self, name: &str, span: Duration) -> Result<Option<SingletonGuard>, Error> {
         let right = Right {
             hub: self.clone(),
             path: format!("/api/v1/hubs/{}/singletons/{}", encoded(&self.name), encoded(name)),
@@ -137,7 +137,7 @@ impl TaskHub {
         let mut keeping = JoinSet::new();
         let right = Arc::new(right);
         keeping.spawn(keep(Arc::clone(&right), number, extend));
-        Ok(Some(Held { number, right, until, keeping }))
+        Ok(Some(SingletonGuard { number, right, until, keeping }))
     }
 
     /// Moves the task hub's app lease to this server's site, so that workers there receive its work, like
@@ -145,17 +145,23 @@ impl TaskHub {
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), outlast_sdk::Error> {
-    /// outlast_sdk::TaskHub::new("http://localhost:4002")?.named("orders").bring_here().await?;
+    /// outlast_sdk::TaskHub::new("http://localhost:4002")?.named("orders").take_over().await?;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     /// The handover is blocked (the error gives the reason), or the request failed.
-    pub async fn bring_here(&self) -> Result<(), Error> {
+    pub async fn take_over(&self) -> Result<(), Error> {
         let path = format!("/runtime/webhooks/durabletask/makeprimary?taskHub={}", encoded(&self.name));
         let (status, body) = self.send((Method::POST, &path), String::new(), MOVE_MAX).await?;
         if status.is_success() { Ok(()) } else { Err(refused(status, &body)) }
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `take_over`")]
+    pub async fn bring_here(&self) -> Result<(), Error> {
+        self.take_over().await
     }
 
     async fn send(
@@ -297,7 +303,7 @@ async fn keep(right: Arc<Right>, number: u64, extend: watch::Sender<Instant>) {
 /// its lease expires.
 ///
 /// ```
-/// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
+/// # async fn example(held: outlast_sdk::SingletonGuard) -> Result<(), outlast_sdk::Error> {
 /// if held.is_held() {
 ///     println!("this program is number {}", held.number());
 /// }
@@ -306,7 +312,7 @@ async fn keep(right: Arc<Right>, number: u64, extend: watch::Sender<Instant>) {
 /// # }
 /// ```
 #[derive(Debug)]
-pub struct Held {
+pub struct SingletonGuard {
     number: u64,
     right: Arc<Right>,
     /// Closed once it is lost.
@@ -314,13 +320,13 @@ pub struct Held {
     keeping: JoinSet<()>,
 }
 
-impl Held {
+impl SingletonGuard {
     /// Returns the fencing token, which is higher than that of every previous holder. Send it with each
     /// write, and have the receiver reject tokens below the highest it has seen: a paused process may not
     /// know that it lost the singleton.
     ///
     /// ```
-    /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
+    /// # async fn example(held: outlast_sdk::SingletonGuard) -> Result<(), outlast_sdk::Error> {
     /// let write = format!("UPDATE books SET fence = {0} WHERE fence <= {0}", held.number());
     /// # Ok(())
     /// # }
@@ -332,7 +338,7 @@ impl Held {
     /// Whether the lease is still valid, as far as this process knows.
     ///
     /// ```
-    /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
+    /// # async fn example(held: outlast_sdk::SingletonGuard) -> Result<(), outlast_sdk::Error> {
     /// if !held.is_held() {
     ///     return Ok(());
     /// }
@@ -347,7 +353,7 @@ impl Held {
     /// Waits until the lease is lost or has expired.
     ///
     /// ```
-    /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
+    /// # async fn example(held: outlast_sdk::SingletonGuard) -> Result<(), outlast_sdk::Error> {
     /// held.lost().await;
     /// println!("another program may go on now");
     /// # Ok(())
@@ -360,7 +366,7 @@ impl Held {
     /// Releases the singleton immediately.
     ///
     /// ```
-    /// # async fn example(held: outlast_sdk::Held) -> Result<(), outlast_sdk::Error> {
+    /// # async fn example(held: outlast_sdk::SingletonGuard) -> Result<(), outlast_sdk::Error> {
     /// held.release().await?;
     /// # Ok(())
     /// # }
@@ -457,8 +463,8 @@ mod tests {
         let (hub, asked) =
             server(&[("200 OK", ""), ("400 Bad Request", r#"{"detail":"it took too long"}"#)]).await;
         let hub = hub.named("orders");
-        hub.bring_here().await.expect("it is there");
-        assert!(matches!(hub.bring_here().await, Err(Error::Invalid(why)) if why == "it took too long"));
+        hub.take_over().await.expect("it is there");
+        assert!(matches!(hub.take_over().await, Err(Error::Invalid(why)) if why == "it took too long"));
         assert_eq!(
             asked.borrow()[0],
             "POST /runtime/webhooks/durabletask/makeprimary?taskHub=orders HTTP/1.1"
@@ -471,5 +477,15 @@ mod tests {
         assert!(hub.hold("a", SECOND).await.expect("an answer").is_none());
         let (hub, _) = server(&[("422 Unprocessable Entity", r#"{"detail":"no"}"#)]).await;
         assert!(matches!(hub.hold("a", SECOND).await, Err(Error::Invalid(why)) if why == "no"));
+    }
+
+    #[tokio::test]
+    #[expect(deprecated, reason = "released names must keep working")]
+    async fn bring_here_and_held_remain_usable() {
+        let (hub, requests) = server(&[("200 OK", ""), SEVEN]).await;
+        hub.bring_here().await.expect("the handover succeeds");
+        assert!(requests.borrow()[0].contains("/makeprimary"));
+        let held: crate::Held = hub.hold("a", 60 * SECOND).await.expect("a response").expect("it is free");
+        assert_eq!(crate::Held::number(&held), 7);
     }
 }

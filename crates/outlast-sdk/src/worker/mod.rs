@@ -154,13 +154,20 @@ impl Worker {
     /// Reconnects if the server sends nothing, not even a ping, for this long. The default is two minutes.
     ///
     /// ```
-    /// let patient = outlast_sdk::Worker::new("http://localhost:4001").silence_max(std::time::Duration::from_secs(300));
+    /// let patient = outlast_sdk::Worker::new("http://localhost:4001").idle_timeout(std::time::Duration::from_secs(300));
     /// ```
     #[must_use]
-    pub fn silence_max(mut self, duration: Duration) -> Self {
+    pub fn idle_timeout(mut self, duration: Duration) -> Self {
         // Clamp to avoid overflowing `Instant`.
         self.limits.silence_max = duration.min(Duration::from_secs(u32::MAX.into()));
         self
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `idle_timeout`")]
+    #[must_use]
+    pub fn silence_max(self, duration: Duration) -> Self {
+        self.idle_timeout(duration)
     }
 
     /// Disables work item filters. The worker receives all work and fails items that it has not registered.
@@ -285,5 +292,12 @@ mod tests {
         let worker = Worker::new("http://localhost:1").activity(payments::charge).activity(refunds::charge);
         let Err(Error::Invalid(told)) = worker.start() else { panic!("one of them would be lost") };
         assert_eq!(told, "two activities are named 'charge': rename one of them");
+    }
+
+    #[test]
+    #[expect(deprecated, reason = "released names must keep working")]
+    fn silence_max_sets_the_idle_timeout() {
+        let timeout = Duration::from_secs(7);
+        assert_eq!(Worker::new("http://localhost:1").silence_max(timeout).limits.silence_max, timeout);
     }
 }
