@@ -222,25 +222,10 @@ fn misspelt(variable: &str, meant: &Setting) -> Problem {
 fn nearest(key: &str) -> Option<&'static str> {
     SETTINGS
         .iter()
-        .map(|setting| (edits(key, setting.key), setting.key))
+        .map(|setting| (strsim::levenshtein(key, setting.key), setting.key))
         .min()
         .filter(|(edits, near)| *edits <= near.len() / 3)
         .map(|(_, near)| near)
-}
-
-fn edits(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = i;
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]
