@@ -185,14 +185,14 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
         None => None,
         Some(authority) => {
             let mut roots = RootCertStore::empty();
-            for root in certificates("tls.client_authority", authority)? {
-                roots.add(root).map_err(|error| format!("tls.client_authority: {error}"))?;
+            for root in certificates("tls.client_ca", authority)? {
+                roots.add(root).map_err(|error| format!("tls.client_ca: {error}"))?;
             }
             // Who shows none may have a token.
             let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
                 .allow_unauthenticated()
                 .build()
-                .map_err(|error| format!("tls.client_authority: {error}"))?;
+                .map_err(|error| format!("tls.client_ca: {error}"))?;
             Some(verifier)
         }
     };

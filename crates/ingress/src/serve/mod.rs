@@ -140,12 +140,12 @@ impl Server {
         is_closed && is_only_one && self.node.credentials().await.is_ok_and(|known| known.is_empty())
     }
 
-    /// Where gRPC is served; the addresses of `grpc.listen_guarded` come last.
+    /// Where gRPC is served; the addresses of `grpc.listen_tls` come last.
     pub fn grpc(&self) -> &[SocketAddr] {
         &self.addresses.grpc
     }
 
-    /// Where HTTP is served; the addresses of `http.listen_guarded` come last.
+    /// Where HTTP is served; the addresses of `http.listen_tls` come last.
     pub fn http(&self) -> &[SocketAddr] {
         &self.addresses.http
     }
@@ -292,7 +292,7 @@ impl Listening {
             }
         }
         for address in &config.guarded.grpc {
-            let socket = bind(*address, "grpc.listen_guarded").await?;
+            let socket = bind(*address, "grpc.listen_tls").await?;
             listening.grpc.push(Listener { socket, is_guarded: true });
         }
         for address in &config.http.listen {
@@ -300,7 +300,7 @@ impl Listening {
             listening.http.push(Listener { socket, is_guarded: config.asks_for_proof(address) });
         }
         for address in &config.guarded.http {
-            let socket = bind(*address, "http.listen_guarded").await?;
+            let socket = bind(*address, "http.listen_tls").await?;
             listening.http.push(Listener { socket, is_guarded: true });
         }
         Ok(listening)

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use rustix::process::geteuid;
 use serde_json::{Value, json};
-use server::config::{Loaded, Loader, Origin, Problems, Profile};
+use server::config::{Loaded, Loader, Origin, Problems, Profile, Setting};
 use server::observe::codes;
 
-use crate::cli::Global;
+use crate::cli::{Form, Global};
 use crate::endpoints::DATA_DIR_DEFAULT;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, cell, column};
@@ -100,7 +100,16 @@ impl Config {
         let of_serve = std::env::var_os("OUTLAST_CONFIG").filter(|_| !show.dev).map(PathBuf::from);
         let loaded = load(loader(profile, show.config.or(of_serve).as_deref())?)?;
         let entry = |shown: &server::config::Shown| json!({ "setting": shown.key, "value": shown.value, "origin": shown.origin.to_string() });
-        let items: Vec<Value> = loaded.shown.iter().map(entry).collect();
+        let mut items: Vec<Value> = loaded.shown.iter().map(entry).collect();
+        // Scripts look settings up by key, so machine-readable output also lists the aliases.
+        if !matches!(Look::of(global).form, Form::Table | Form::Wide) {
+            items.extend(loaded.shown.iter().filter_map(|shown| {
+                let mut item = entry(shown);
+                item["setting"] = Setting::find(shown.key)?.alias()?.into();
+                item["alias_of"] = shown.key.into();
+                Some(item)
+            }));
+        }
         let document = json!({ "schema": 1, "settings": items });
         let columns = if show.origin { WITH_ORIGIN } else { PLAIN };
         let list = List { document: &document, items: &items, columns, id: "setting" };

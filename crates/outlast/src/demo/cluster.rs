@@ -113,7 +113,7 @@ impl Cluster {
         let shop = token(&api, &shop).await?;
         let pem = std::fs::read_to_string(&authority)
             .map_err(|error| Failed::local(format!("read {}: {error}", authority.display())))?;
-        let shop = Access::token(&shop).and_then(|access| access.authority(&pem));
+        let shop = Access::token(&shop).and_then(|access| access.ca_certificate(&pem));
         let shop = shop.map_err(|error| Failed::local(format!("the demo's proofs: {error}")))?;
         Ok(Some(Proofs { authority, operator, shop }))
     }

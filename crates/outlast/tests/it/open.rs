@@ -90,7 +90,7 @@ fn a_new_user_opens_a_node_by_the_page() {
     let token = std::fs::read_to_string(dir.join("shop.token")).expect("it was made");
     let authority = std::fs::read_to_string(dir.join("ca.pem")).expect("it was made");
     let access =
-        Access::token(&token).and_then(|access| access.authority(&authority)).expect("they are good");
+        Access::token(&token).and_then(|access| access.ca_certificate(&authority)).expect("they are good");
     let client = Client::new(&format!("https://{address}")).expect("an address").access(&access);
     let client = client.task_hub("orders").expect("a name");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

@@ -202,6 +202,19 @@ fn commands_on_files_take_the_directory_that_the_settings_name() {
 }
 
 #[test]
+fn config_show_lists_a_renamed_setting_under_both_keys_in_json() {
+    let mut show = outlast();
+    show.args(["config", "show", "-o", "json"]).env("OUTLAST_PEERS__SILENCE_MAX", "7s");
+    let document: serde_json::Value =
+        serde_json::from_str(&Program::start(&mut show).succeeded()).expect("valid JSON");
+    let settings = document["settings"].as_array().expect("a list of settings");
+    let find = |key: &str| settings.iter().find(|item| item["setting"] == key).expect(key);
+    assert_eq!(find("peers.failure_timeout")["value"], "7s");
+    assert_eq!(find("peers.silence_max")["value"], "7s");
+    assert_eq!(find("peers.silence_max")["alias_of"], "peers.failure_timeout");
+}
+
+#[test]
 fn scripts_can_rely_on_what_commands_on_files_answer() {
     let scratch = Scratch::new();
     let run = |words: &[&str]| {

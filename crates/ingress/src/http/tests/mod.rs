@@ -281,7 +281,7 @@ async fn every_refusal_is_a_problem_with_code_and_next_step() {
     assert_eq!(reached.headers["content-type"], "application/problem+json");
     let body = reached.json();
     assert_eq!(body["code"], "OL-2010");
-    assert_eq!(body["title"], "there is no such instance");
+    assert_eq!(body["title"], "instance not found");
     assert_eq!(body["status"], 404);
     assert_eq!(body["type"], "/api/v1/errors/OL-2010");
     assert!(body["next"].as_str().is_some_and(|next| !next.is_empty()));
