@@ -94,7 +94,7 @@ mod tests {
         let clients = "the certificate for clients and workers (tls.certificate)";
         assert_eq!(told(939), [format!("{clients} expires: 1972-08-27T00:00:00.000Z")]);
         assert_eq!(told(970).len(), 2);
-        assert!(told(970)[1].starts_with(&format!("{clients} has ended")), "{:?}", told(970));
+        assert!(told(970)[1].starts_with(&format!("{clients} has expired")), "{:?}", told(970));
         let line = "outlast_certificate_ends_timestamp_seconds{certificate=\"clients\"} 83721600";
         assert!(metrics.classic().lines().any(|found| found == line), "{}", metrics.classic());
     }

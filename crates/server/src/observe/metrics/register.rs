@@ -143,6 +143,11 @@ impl Register {
             hubs.deliveries.clone(),
         );
         self.add("lifecycle_posts_failed", "hub", "Webhook requests that failed", hubs.posts_failed.clone());
+        self.execution(hubs);
+        self.work(hubs);
+    }
+
+    fn execution(&mut self, hubs: &HubFamilies) {
         self.add(
             "orchestration_turns",
             "hub",
@@ -180,7 +185,6 @@ impl Register {
             "How long after its due time a timer fired",
             hubs.timer_lateness_seconds.clone(),
         );
-        self.work(hubs);
     }
 
     fn work(&mut self, hubs: &HubFamilies) {
