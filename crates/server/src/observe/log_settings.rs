@@ -11,24 +11,24 @@ pub struct Log {
     pub color: Color,
 }
 
-/// How log lines look.
+/// Log output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// For people on a terminal, JSON otherwise.
+    /// Human-readable on a terminal, JSON otherwise.
     Auto,
-    /// For people.
+    /// Human-readable text.
     Human,
     /// One JSON object a line.
     Json,
 }
 
-/// Whether log lines for people have colours.
+/// When human-readable logs use colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Color {
     /// On a terminal, unless `NO_COLOR` is set.
     Auto,
-    /// Always.
+    /// Even if output is redirected.
     Always,
-    /// Never.
+    /// Plain text only.
     Never,
 }
