@@ -1,8 +1,6 @@
-//! `cargo xtask bench`: whole-system benchmarks, with counts that are asserted and times that are
-//! only reported.
+//! `cargo xtask bench`: runs the `bench` example of the `outlast` crate against a real server.
 //!
-//! Not here: the benchmarks themselves. They are the `bench` example of the `outlast` crate, which
-//! starts the real server; a count over its bound is a failure, a slow machine is not.
+//! Operation counts are asserted. Times are only reported, so a slow machine does not fail.
 
 use std::ffi::OsStr;
 use std::path::Path;

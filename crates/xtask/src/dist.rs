@@ -1,7 +1,4 @@
-//! `cargo xtask dist`: the server as it is shipped. It is built to count what it does, watched at the
-//! benchmarks, and built once more, arranged by those counts.
-//!
-//! Not here: why that is worth three long builds (`docs/decisions`).
+//! `cargo xtask dist`: builds the release binary with profile-guided optimisation, trained on the benchmarks.
 
 use std::path::PathBuf;
 

@@ -1,9 +1,8 @@
-//! The repository's own chores: `cargo xtask test`, `fix`, `tidy`, `sim`, `soak`, `upgrade`, `bench`, `dist`.
+//! Development tasks, run as `cargo xtask <task>`.
 //!
-//! Not here: anything the product needs. Nothing depends on this crate, and it depends on none of
-//! the others. `test` and `tidy` never write to the sources; `fix` is the one that does.
+//! This crate depends on no other workspace crate. Only `fix` writes to the source tree.
 
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a chore talks to the person who ran it")]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool")]
 
 mod bench;
 mod dist;
@@ -17,26 +16,28 @@ mod tidy;
 use std::process::ExitCode;
 
 const USAGE: &str = "\
-usage: cargo xtask <chore>
-  test [SECTION...]   everything CI runs, or only the sections named (test --list names them)
-  fix [CRATE...]      format, and write again whatever is generated (references, expected outputs, ratchet),
-                      by the tests of all crates or only of those named
-  tidy                the rules about the sources
-  sim [ARGS...]       the simulation, built for release: sim --help says what it takes
-  soak [MINUTES]      seeds that nobody has run yet, for an hour or so long, with a ledger of them
-  upgrade [REVISION]  a rolling upgrade of real nodes, from the last commit of the edition before or from that named;
-                      upgrade --binary PATH from a binary that is built, such as a release
-  bench [ARGS...]     the benchmarks, with their asserted counts; bench --dist [ARGS...] of what is shipped
-  dist                the server as it is shipped, arranged by what it does at the benchmarks";
+usage: cargo xtask <task>
+  test [SECTION...]   run everything CI runs, or the named sections (see test --list)
+  test --quick        run the lints and the fast unit tests
+  fix [PACKAGE...]    format, and regenerate reference pages and expected outputs
+  tidy                check the source rules
+  sim [ARGS...]       run a release build of the simulator (see sim --help)
+  soak [MINUTES]      simulate fresh seeds, for 60 minutes by default
+  upgrade [REVISION]  test a rolling upgrade from a revision, by default the previous cluster version;
+                      upgrade --binary PATH starts from an existing binary
+  bench [ARGS...]     run the benchmarks; bench --dist uses the dist build
+  dist                build the release binary with profile-guided optimisation
+  sdk-api             print the public API of the Rust SDK";
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1);
-    let chore = arguments.next().unwrap_or_default();
+    let task = arguments.next().unwrap_or_default();
     let rest: Vec<String> = arguments.collect();
-    let outcome = match chore.as_str() {
+    let outcome = match task.as_str() {
         "test" => test::run(&rest),
         "fix" => fix::run(&rest),
         "tidy" => tidy::run(),
+        "sdk-api" => tidy::sdk_api::print(),
         "sim" => process::cargo(&["run", "--quiet", "--release", "--package", "outlast-sim", "--"])
             .args(&rest)
             .succeed(),

@@ -1,7 +1,4 @@
-//! Running other programs: with their output passed through, or captured.
-//!
-//! Not here: what to run. A program that cannot be started is an error that names it, and one that
-//! hangs is ended with all its children when its time is up.
+//! Runs child processes. A process that exceeds its time limit is killed together with its children.
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader};

@@ -1,7 +1,4 @@
-//! Where the repository is and which files it has.
-//!
-//! Not here: what the files say. The list is git's: tracked files and new ones that no ignore rule
-//! covers, so a rule sees a file before it is committed.
+//! Locates the repository and lists its files, including untracked files that are not ignored.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,6 @@
-//! The program that drives Microsoft's Go SDK, built in the target directory.
+//! Builds the test program for the Go SDK, pinned by `go.mod` and `go.sum`, whenever its sources change.
 //!
-//! Versions are exact and checked in beside it (`go.mod`, `go.sum`). It is built again when its sources change. Go is
-//! the machine's; where there is none it is Debian's, which is unpacked and not installed. Not here: which tests use it.
+//! If Go is not installed, Debian's package is unpacked into the target directory.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,6 @@
-//! The published Java SDK and the programs that drive it, in the target directory.
+//! Downloads the Java SDK from Maven Central, pinned by hash in `jars.txt`, and compiles its test programs.
 //!
-//! Not here: which tests run them. The jars come from Maven Central, as `jars.txt` beside the programs names them with
-//! their hashes. Both are made again when that or a program changes. Java is the machine's, or Debian's package.
+//! Both steps repeat when the list or a program changes. If there is no JDK, Debian's is installed.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,6 @@
-//! Real nodes on hosts of their own: black-box tests in network namespaces, which the kernel has to let us make.
+//! Runs the black-box tests that need network namespaces.
 //!
-//! Where it does not, that is said; it counts as failed where `OUTLAST_NAMESPACES=required`. Not here: the
-//! tests (`crates/outlast/tests/it/namespaces`).
+//! If the kernel does not allow them, the section is reported as not run, or fails when `OUTLAST_NAMESPACES=required`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

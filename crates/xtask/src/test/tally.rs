@@ -1,7 +1,6 @@
-//! Counting what passed and what failed, from what cargo's tests print.
+//! Counts passed and failed tests from the output of `cargo test`.
 //!
-//! Not here: running them. A test program that dies says nothing about the tests it had left, so its
-//! exit code counts too.
+//! The exit code counts too, because a test binary that crashes prints no summary.
 
 use std::collections::VecDeque;
 use std::fmt;

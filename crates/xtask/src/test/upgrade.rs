@@ -1,7 +1,6 @@
-//! `cargo xtask upgrade`: a rolling upgrade of real nodes, from the edition before to this one.
+//! `cargo xtask upgrade`: runs `crates/outlast/tests/it/upgrade` with an older binary and the current one.
 //!
-//! The older binary is built from history, with a target directory of its own. That second build is why this is no
-//! section of `test`. Not here: the upgrade itself (`crates/outlast/tests/it/upgrade`).
+//! The older binary is built from Git history in its own target directory, which is too slow for the gate.
 
 use std::path::PathBuf;
 

@@ -1,42 +1,41 @@
-//! What must not be left behind in code, and macros that must begin in a certain way.
+//! Checks for unfinished code, sleeping tests and misused macros.
 //!
-//! Not here: what clippy finds by itself. These rules also hold for code that the compiler does not
-//! see on this machine, and for the test programs in other languages.
+//! Unlike Clippy, these rules also cover code that is not compiled on this platform, and tests in other languages.
 
 use super::Repository;
-use super::source::{Kind, only, test_modules};
+use super::source::{Kind, find, line_of, test_items};
 
-/// Pieces of code that mean "not finished".
+/// Banned code, and what to do instead.
 const LEFT_BEHIND: &[(&str, &str)] = &[
     ("todo!(", "finish it"),
     ("unimplemented!(", "finish it"),
     ("dbg!(", "take it out"),
     ("#[ignore", "a test runs or is deleted"),
+    ("#[path", "move the file to its module's directory"),
 ];
-/// The same in comments.
+/// Banned in comments.
 const REMINDERS: &[&str] = &["FIXME", "TODO", "XXX"];
 /// Waiting for time to pass instead of for a state.
 const SLEEPS: &[&str] = &["thread::sleep(", "time::sleep(", "time.sleep(", "asyncio.sleep(", "setTimeout("];
-/// Where black-box tests wait for a state, and rest between two looks at it.
-const LOOKS_AGAIN: &str = "crates/outlast/tests/it/until.rs";
+/// The polling loop of the black-box tests, which may sleep between attempts.
+const POLLING: &str = "crates/outlast/tests/it/until.rs";
 
 pub(super) fn check_left_behind(repository: &Repository) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in repository.rust() {
-        let (code, comments) = (only(text, Kind::Code), only(text, Kind::Comment));
+        let mut report = |at, message: &str| found.push(format!("{path}:{}: {message}", line_of(text, at)));
         for (piece, instead) in LEFT_BEHIND {
-            found.extend(lines_with(&code, piece).map(|line| format!("{path}:{line}: `{piece}`: {instead}")));
+            for at in find(text, piece, Kind::Code) {
+                report(at, &format!("`{piece}`: {instead}"));
+            }
         }
         for word in REMINDERS {
-            found.extend(
-                lines_with(&comments, word)
-                    .map(|line| format!("{path}:{line}: {word}: do it, or open an issue")),
-            );
+            for at in find(text, word, Kind::Comment) {
+                report(at, &format!("{word}: do it, or open an issue"));
+            }
         }
-        for line in sleeps(path, &code) {
-            found.push(format!(
-                "{path}:{line}: a test waits for a state with a deadline, never for time to pass"
-            ));
+        for at in sleeps_in_tests(path, text) {
+            report(at, "wait for a state with a deadline instead of sleeping");
         }
     }
     for (path, text) in repository.ending(".py").chain(repository.ending(".mjs")) {
@@ -53,11 +52,8 @@ pub(super) fn check_left_behind(repository: &Repository) -> Vec<String> {
 pub(super) fn check_select(repository: &Repository) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in repository.rust() {
-        let code = only(text, Kind::Code);
-        for (at, _) in code.match_indices("select! {") {
-            if !code[at + "select! {".len()..].trim_start().starts_with("biased;") {
-                found.push(format!("{path}:{}: select! begins with `biased;`", line_of(&code, at)));
-            }
+        for line in calls_without(text, "select! {", "biased;") {
+            found.push(format!("{path}:{line}: start select! with `biased;`"));
         }
     }
     found
@@ -67,42 +63,38 @@ pub(super) fn check_select(repository: &Repository) -> Vec<String> {
 pub(super) fn check_codes(repository: &Repository) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in repository.rust().filter(|(path, _)| !path.starts_with("crates/outlast-sdk")) {
-        let code = only(text, Kind::Code);
-        for (at, call) in code.match_indices("tracing::warn!(").chain(code.match_indices("tracing::error!("))
-        {
-            if !code[at + call.len()..].trim_start().starts_with("code") {
-                found.push(format!(
-                    "{path}:{}: a warning or an error begins with its `code`",
-                    line_of(&code, at)
-                ));
+        for call in ["tracing::warn!(", "tracing::error!("] {
+            for line in calls_without(text, call, "code") {
+                found.push(format!("{path}:{line}: make `code` the first field of a warning or error"));
             }
         }
     }
     found
 }
 
-fn sleeps(path: &str, code: &str) -> Vec<usize> {
-    if path == LOOKS_AGAIN {
+/// Lines of the macro calls whose arguments do not start with `first`, comments aside.
+fn calls_without(text: &str, call: &str, first: &str) -> Vec<usize> {
+    let is_wrong = |at: usize| {
+        let mut lines = text[at + call.len()..].lines().map(str::trim);
+        !lines
+            .find(|line| !line.is_empty() && !line.starts_with("//"))
+            .is_some_and(|line| line.starts_with(first))
+    };
+    let wrong = text.match_indices(call).map(|(at, _)| at).filter(|at| is_wrong(*at));
+    wrong.filter(|at| find(text, call, Kind::Code).contains(at)).map(|at| line_of(text, at)).collect()
+}
+
+fn sleeps_in_tests(path: &str, text: &str) -> Vec<usize> {
+    let is_test_file = path.contains("/tests/") || path.ends_with("/tests.rs");
+    if path == POLLING || !(is_test_file || text.contains("#[cfg(test)]")) {
         return Vec::new();
     }
-    let whole_file = path.contains("/tests/") || path.ends_with("/tests.rs");
-    let tests = if whole_file { std::iter::once(0..code.len()).collect() } else { test_modules(code) };
-    let mut found = Vec::new();
-    for range in tests {
-        for sleep in SLEEPS {
-            let hits = code[range.clone()].match_indices(sleep);
-            found.extend(hits.map(|(at, _)| line_of(code, range.start + at)));
-        }
-    }
-    found
+    let sleeps = SLEEPS.iter().flat_map(|sleep| find(text, sleep, Kind::Code));
+    sleeps.filter(|at| is_test_file || test_items(text).iter().any(|item| item.contains(at))).collect()
 }
 
 fn lines_with<'a>(text: &'a str, piece: &'a str) -> impl Iterator<Item = usize> + 'a {
     text.lines().enumerate().filter(move |(_, line)| line.contains(piece)).map(|(number, _)| number + 1)
-}
-
-fn line_of(text: &str, at: usize) -> usize {
-    text[..at].matches('\n').count() + 1
 }
 
 #[cfg(test)]
@@ -118,6 +110,7 @@ mod tests {
         assert_eq!(left("a.rs", "fn a() { todo!() }"), 1);
         assert_eq!(left("a.rs", "#[ignore]\nfn a() { dbg!(1); }"), 2);
         assert_eq!(left("a.rs", "// TODO later"), 1);
+        assert_eq!(left("a.rs", "#[path = \"b.rs\"]\nmod c;"), 1);
         assert_eq!(left("a.rs", "// no todo!() here\nlet a = \"dbg!(1) TODO\";"), 0);
     }
 

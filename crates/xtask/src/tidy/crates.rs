@@ -1,7 +1,4 @@
-//! Which crate may depend on which, and on what from outside.
-//!
-//! Not here: why. ARCHITECTURE.md says what each room is for. A new arrow between rooms is a change
-//! of this table, and so a line that a reviewer sees.
+//! Checks the dependency graph of the workspace. ARCHITECTURE.md gives the reasons for the layering.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,26 +6,32 @@ use serde_json::Value;
 
 use super::Repository;
 
-/// The arrows: a crate, and the crates of this workspace it may use outside its tests.
+/// Each crate, and the workspace crates it may use outside tests. Names omit the prefix `outlast-`.
 const TABLE: &[(&str, &[&str])] = &[
     ("engine", &[]),
     ("platform", &[]),
-    ("outlast-proto", &[]),
+    ("proto", &[]),
     ("storage", &["platform"]),
     ("replication", &["platform", "storage"]),
-    ("outlast-sdk-macros", &[]),
-    ("outlast-sdk", &["outlast-proto", "outlast-sdk-macros"]),
-    ("server", &["engine", "outlast-proto", "platform", "replication", "storage"]),
-    ("ingress", &["engine", "outlast-proto", "platform", "server", "storage"]),
-    ("outlast", &["ingress", "outlast-sdk", "platform", "server"]),
-    ("sim", &["engine", "outlast-proto", "outlast-sdk", "platform", "replication", "server", "storage"]),
+    ("api", &[]),
+    ("control", &["engine", "platform", "replication", "storage"]),
+    ("archive", &["engine", "platform", "replication", "storage"]),
+    ("sdk-macros", &[]),
+    ("sdk", &["proto", "sdk-macros"]),
+    ("server", &["api", "archive", "control", "engine", "platform", "proto", "replication", "storage"]),
+    ("ingress", &["api", "archive", "control", "engine", "platform", "proto", "server", "storage"]),
+    ("outlast", &["api", "ingress", "platform", "sdk", "server"]),
+    (
+        "sim",
+        &["archive", "control", "engine", "platform", "proto", "replication", "sdk", "server", "storage"],
+    ),
     ("xtask", &[]),
 ];
-/// What must not be in the engine's closure, so that it cannot wait, draw lots or store.
+/// Banned from the engine's transitive dependencies, so that it has no runtime, randomness or I/O.
 const ENGINE_WITHOUT: &[&str] = &["tokio", "rand", "rand_core", "getrandom", "raft", "redb", "mio", "rustix"];
 const ENGINE_DIRECT_MAX: usize = 3;
 /// Dependencies that one crate alone may name: no type of theirs goes further.
-const OWNERS: &[(&str, &str)] = &[("raft", "replication"), ("redb", "storage"), ("object_store", "platform")];
+const OWNERS: &[(&str, &str)] = &[("raft", "replication"), ("redb", "storage"), ("object_store", "server")];
 /// Generated code is not held to our lints.
 const WITHOUT_LINTS: &str = "outlast-proto";
 
@@ -53,8 +56,8 @@ pub(super) fn direct(repository: &Repository) -> Vec<Direct> {
     for package in packages(&repository.metadata).filter(|package| package["source"].is_null()) {
         for dependency in package["dependencies"].as_array().into_iter().flatten() {
             found.push(Direct {
-                from: text(&package["name"]).to_owned(),
-                to: text(&dependency["name"]).to_owned(),
+                from: short_name(package).to_owned(),
+                to: short_name(dependency).to_owned(),
                 dev: dependency["kind"] == "dev",
                 ours: !dependency["path"].is_null(),
             });
@@ -72,7 +75,7 @@ pub(super) fn check_table(repository: &Repository) -> Vec<String> {
         }
     }
     for package in packages(&repository.metadata).filter(|package| package["source"].is_null()) {
-        if !table.contains_key(text(&package["name"])) {
+        if !table.contains_key(short_name(package)) {
             found.push(format!("{}: not in the table", text(&package["name"])));
         }
     }
@@ -107,7 +110,8 @@ pub(super) fn check_manifests(repository: &Repository) -> Vec<String> {
         if text(&package["description"]).is_empty() {
             found.push(format!("{name}: no description"));
         }
-        let path = format!("crates/{name}/Cargo.toml");
+        let directory = text(&package["manifest_path"]).rsplit('/').nth(1).unwrap_or(name);
+        let path = format!("crates/{directory}/Cargo.toml");
         let manifest: Option<toml::Table> = repository.texts.get(&path).and_then(|text| text.parse().ok());
         let takes_lints = manifest.is_some_and(|manifest| {
             manifest.get("lints").and_then(|lints| lints.get("workspace")).and_then(toml::Value::as_bool)
@@ -125,15 +129,18 @@ pub(super) fn packages(metadata: &Value) -> impl Iterator<Item = &Value> {
     metadata["packages"].as_array().into_iter().flatten()
 }
 
-/// A string, or nothing.
+fn short_name(package: &Value) -> &str {
+    text(&package["name"]).trim_start_matches("outlast-")
+}
+
+/// The value as a string; empty if it has another type.
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
 /// The names of everything a crate needs outside its tests.
 fn closure(metadata: &Value, name: &str) -> BTreeSet<String> {
-    let names: BTreeMap<&str, &str> =
-        packages(metadata).map(|p| (text(&p["id"]), text(&p["name"]))).collect();
+    let names: BTreeMap<&str, &str> = packages(metadata).map(|p| (text(&p["id"]), short_name(p))).collect();
     let nodes: BTreeMap<&str, &Value> = metadata["resolve"]["nodes"]
         .as_array()
         .into_iter()
@@ -184,7 +191,7 @@ mod tests {
 
     #[test]
     fn an_arrow_that_is_not_in_the_table_is_found() {
-        let good = repository(&[package("storage", &[("platform", true)])], &[]);
+        let good = repository(&[package("outlast-storage", &[("outlast-platform", true)])], &[]);
         assert_eq!(check_table(&good), [""; 0]);
         let bad = repository(&[package("platform", &[("storage", true)]), package("common", &[])], &[]);
         assert_eq!(check_table(&bad), ["platform → storage: not in the table", "common: not in the table"]);
@@ -192,8 +199,9 @@ mod tests {
 
     #[test]
     fn a_runtime_behind_the_engines_dependencies_is_found() {
-        let packages = [package("engine", &[("prost", false)]), package("prost", &[]), package("tokio", &[])];
-        let nodes = [node("engine", &["prost"]), node("prost", &["tokio"]), node("tokio", &[])];
+        let packages =
+            [package("outlast-engine", &[("prost", false)]), package("prost", &[]), package("tokio", &[])];
+        let nodes = [node("outlast-engine", &["prost"]), node("prost", &["tokio"]), node("tokio", &[])];
         assert_eq!(check_engine(&repository(&packages, &nodes)), ["engine reaches tokio"]);
     }
 

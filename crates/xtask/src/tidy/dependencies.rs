@@ -1,7 +1,6 @@
-//! Dependencies are decisions: a reason for each direct one, known licences, not too many in all.
+//! Checks that dependencies are documented, have allowed licences and stay within a total count.
 //!
-//! Not here: security advisories, which `cargo deny` reads from a list of their own, with the
-//! exceptions and their reasons in deny.toml.
+//! Security advisories need `cargo deny`; deny.toml lists the exceptions.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,4 @@
-//! Each public item of the SDK shows how it is used.
-//!
-//! Not here: whether an example compiles, which is the documentation tests' to say. What macros alone may name is in
-//! `lib.rs`, or is a trait that seals another.
+//! Checks that each public SDK item has a doc example. Macro support in `lib.rs` and sealing traits are exempt.
 
 use super::Repository;
 
@@ -25,7 +22,10 @@ fn without_example(text: &str) -> impl Iterator<Item = usize> {
         let item = line.strip_prefix("pub ").filter(|item| ITEMS.iter().any(|kind| item.starts_with(kind)));
         let lacks = !is_shown && item.is_some_and(|item| !item.starts_with("trait Sealed"));
         let goes_on = is_shown && item.is_none() && !line.is_empty();
-        is_shown = goes_on || line.starts_with("/// ```") || line == "#[doc(hidden)]";
+        is_shown = goes_on
+            || line.starts_with("/// ```")
+            || line == "#[doc(hidden)]"
+            || line.starts_with("#[deprecated");
         lacks.then_some(number)
     })
 }

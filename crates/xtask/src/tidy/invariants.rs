@@ -1,19 +1,18 @@
-//! Each invariant is a row of docs/internals/invariants.md and a variant of some `enum Violation`.
+//! Checks that the rows of docs/internals/invariants.md match the variants of every `enum Violation`.
 //!
-//! Not here: checking them. An invariant nobody checks cannot be listed, and a check nobody explains
-//! cannot land; a row may instead name the type or test that keeps it, in italics.
+//! A row may instead name, in italics, the type or test that enforces its invariant.
 
 use std::collections::BTreeSet;
 
 use super::Repository;
-use super::source::{Kind, only};
+use super::source;
 
 const TABLE: &str = "docs/internals/invariants.md";
 
 pub(super) fn check(repository: &Repository) -> Vec<String> {
     let mut checked: BTreeSet<String> = BTreeSet::new();
-    for (_, text) in repository.rust() {
-        checked.extend(variants(&only(text, Kind::Code)));
+    for (_, text) in repository.rust().filter(|(_, text)| text.contains("enum Violation")) {
+        checked.extend(variants(text));
     }
     let page = repository.texts.get(TABLE).map(String::as_str).unwrap_or_default();
     let listed: BTreeSet<String> = page
@@ -29,24 +28,12 @@ pub(super) fn check(repository: &Repository) -> Vec<String> {
     unlisted.chain(unchecked).collect()
 }
 
-/// The variants of `enum Violation` in a source whose comments and strings are blanked out.
-fn variants(code: &str) -> Vec<String> {
-    let Some(at) = code.find("enum Violation") else { return Vec::new() };
-    let (mut depth, mut expects, mut found) = (0_usize, true, Vec::new());
-    for (offset, character) in code[at..].char_indices() {
-        match character {
-            '{' | '(' | '[' => depth += 1,
-            '}' | ')' | ']' if depth <= 1 => break,
-            '}' | ')' | ']' => depth -= 1,
-            ',' if depth == 1 => expects = true,
-            c if expects && depth == 1 && c.is_alphabetic() => {
-                expects = false;
-                found.push(code[at + offset..].chars().take_while(|c| c.is_alphanumeric()).collect());
-            }
-            _ => {}
-        }
-    }
-    found
+fn variants(text: &str) -> Vec<String> {
+    let enums = source::items(text).into_iter().filter_map(|item| match item {
+        syn::Item::Enum(found) if found.ident == "Violation" => Some(found.variants),
+        _ => None,
+    });
+    enums.flatten().map(|variant| variant.ident.to_string()).collect()
 }
 
 #[cfg(test)]

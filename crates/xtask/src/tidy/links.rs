@@ -1,6 +1,4 @@
-//! A page has one title, and what it points to in this repository is there.
-//!
-//! Not here: links into the world, which break without our doing, and places within a page.
+//! Checks that each Markdown page has one title and that its relative links resolve. URLs and anchors are not checked.
 
 use super::Repository;
 

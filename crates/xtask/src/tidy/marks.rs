@@ -1,7 +1,6 @@
-//! Names that only mean something in pairs: a mark of the simulation and the place that reaches it,
-//! a seeded bug and the line that it breaks, a fault's evidence and the mark or test that is it.
+//! Checks that coverage marks and seeded bugs are used in the code, and that the fault matrix cites real marks and tests.
 //!
-//! Not here: whether a mark is ever reached and a bug ever found; the simulation says that.
+//! Only running the simulator shows whether a mark is reached or a bug is detected.
 
 use std::collections::BTreeSet;
 
@@ -27,8 +26,8 @@ pub(super) fn check_marks(repository: &Repository) -> Vec<String> {
 pub(super) fn check_seeded(repository: &Repository) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in repository.ending("/mutants.rs").filter(|(path, _)| path.contains("/src/")) {
-        let room = path.split("/src/").next().unwrap_or_default();
-        let beside = |other: &str| other.starts_with(room) && other.contains("/src/") && other != path;
+        let package = path.split("/src/").next().unwrap_or_default();
+        let beside = |other: &str| other.starts_with(package) && other.contains("/src/") && other != path;
         let code: String =
             repository.rust().filter(|(other, _)| beside(other)).map(|(_, text)| text).collect();
         let missing =

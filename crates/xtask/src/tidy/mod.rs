@@ -1,19 +1,16 @@
-//! `cargo xtask tidy`: the rules about the sources that no compiler checks.
+//! `cargo xtask tidy`: source rules that the compiler and Clippy do not check.
 //!
-//! Not here: the rules. Each is one function in a file of its kind, with tests of its own, and gets
-//! the repository as a value; it answers with what it found wrong. The reasons for the rules are in
-//! CONTRIBUTING.md.
+//! Each rule is a function from the repository's contents to a list of findings.
 
 mod code;
 mod crates;
-mod decisions;
 mod dependencies;
 mod examples;
 mod headers;
 mod invariants;
 mod links;
 mod marks;
-mod sizes;
+pub(crate) mod sdk_api;
 mod source;
 mod tree;
 mod words;
@@ -24,8 +21,6 @@ use anyhow::{Context, Result, bail};
 
 use crate::process::cargo;
 use crate::repository;
-
-pub(crate) use sizes::lower_ratchet;
 
 /// What the rules look at.
 struct Repository {
@@ -83,27 +78,26 @@ impl Repository {
 type Rule = (&'static str, fn(&Repository) -> Vec<String>);
 
 const RULES: &[Rule] = &[
-    ("a Rust file opens with what it is for", headers::check),
-    ("files, folders and functions stay small", sizes::check),
-    ("one word for one thing", words::check_synonyms),
-    ("names say what a thing does", words::check_names),
-    ("nothing left behind: no todo, no ignored test, no sleep in a test", code::check_left_behind),
+    ("every Rust file has a module comment", headers::check),
+    ("code uses the glossary's terms", words::check_synonyms),
+    ("names are specific", words::check_names),
+    ("no unfinished code, #[path], ignored test or sleeping test", code::check_left_behind),
     ("select! is biased", code::check_select),
-    ("a warning or an error has a code", code::check_codes),
-    ("crates depend on each other as the table says", crates::check_table),
-    ("the engine's closure has no runtime, randomness or storage", crates::check_engine),
+    ("every warning and error has a code", code::check_codes),
+    ("crate dependencies follow the table in tidy/crates.rs", crates::check_table),
+    ("the engine depends on no runtime, randomness or storage", crates::check_engine),
     ("raft, redb and object_store have one owner each", crates::check_owners),
-    ("a crate says what it is for and takes the workspace's lints", crates::check_manifests),
-    ("each direct dependency has a line on why", dependencies::check_reasons),
-    ("no denied package, and none from elsewhere", dependencies::check_lock),
-    ("licences are on the list, and packages few", dependencies::check_licences),
-    ("decisions are dated, and edited on their day only", decisions::check),
-    ("invariants, their table and their checks agree", invariants::check),
-    ("marks are reached, and those that the page on faults names are marks", marks::check_marks),
-    ("seeded bugs break a line, and the page on faults names tests that exist", marks::check_seeded),
-    ("each public item of the SDK has an example", examples::check),
-    ("a page has one title and its links resolve", links::check),
-    ("few entries in the root, no big blobs, nothing generated", tree::check),
+    ("every crate has a description and the workspace lints", crates::check_manifests),
+    ("every direct dependency is documented", dependencies::check_reasons),
+    ("packages come from crates.io and are not denied", dependencies::check_lock),
+    ("licences are allowed and the package count is within its limit", dependencies::check_licences),
+    ("documented invariants match their checks", invariants::check),
+    ("coverage marks are used, and those in the fault matrix exist", marks::check_marks),
+    ("seeded bugs are used, and the tests in the fault matrix exist", marks::check_seeded),
+    ("every public SDK item has an example", examples::check),
+    ("the SDK keeps its released API", sdk_api::check),
+    ("every page has one title and no broken links", links::check),
+    ("few root entries, no large files, no generated code", tree::check),
 ];
 
 /// Checks every rule and prints what was found.

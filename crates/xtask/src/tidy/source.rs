@@ -1,210 +1,109 @@
-//! Rust source seen without its comments and strings, and where its functions and tests are.
+//! Searches Rust source while telling code, comments and literals apart.
 //!
-//! Not here: parsing. Blanking out what is not code, then matching braces, is enough for rules about
-//! size and words, and it cannot fail on code that compiles.
+//! Tokenising is slow in a debug build, so a file is tokenised only if its raw text has a match. A file with a syntax
+//! error has no tokens; the compiler reports it.
 
 use std::ops::Range;
+
+use proc_macro2::{TokenStream, TokenTree};
+use syn::spanned::Spanned as _;
+use syn::visit::{self, Visit};
 
 /// What a byte of the source belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Code,
+    /// Includes doc comments.
     Comment,
-    Text,
+    Literal,
 }
 
-/// A function with a body.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Function {
-    pub(super) name: String,
-    /// Lines of its body that hold code.
-    pub(super) lines: usize,
+/// Byte offsets of the occurrences of `needle` that start in `kind`. It must not start with a space or a bracket.
+pub(super) fn find(source: &str, needle: &str, kind: Kind) -> Vec<usize> {
+    if !source.contains(needle) {
+        return Vec::new();
+    }
+    let tokens: TokenStream = source.parse().unwrap_or_default();
+    let offsets = source.match_indices(needle).map(|(at, _)| at);
+    offsets.filter(|at| kind_at(source, tokens.clone(), *at) == kind).collect()
 }
 
-/// Gives back `source` with everything but `keep` blanked out; lines stay where they are.
-pub(super) fn only(source: &str, keep: Kind) -> String {
-    let mut out = String::with_capacity(source.len());
-    for (range, kind) in pieces(source) {
-        if kind == keep {
-            out.push_str(&source[range]);
-        } else {
-            out.extend(source[range].chars().map(|c| if c == '\n' { '\n' } else { ' ' }));
+fn kind_at(source: &str, tokens: TokenStream, at: usize) -> Kind {
+    match tokens.into_iter().find(|token| token.span().byte_range().contains(&at)) {
+        None => Kind::Comment,
+        // A doc comment becomes `#[doc = "..."]`, and each of those tokens spans the whole comment.
+        Some(TokenTree::Punct(punct)) if source[punct.span().byte_range()].len() > 1 => Kind::Comment,
+        Some(TokenTree::Group(group)) => kind_at(source, group.stream(), at),
+        Some(TokenTree::Literal(_)) => Kind::Literal,
+        Some(TokenTree::Ident(_) | TokenTree::Punct(_)) => Kind::Code,
+    }
+}
+
+/// The line of a byte offset, counted from 1.
+pub(super) fn line_of(source: &str, at: usize) -> usize {
+    source[..at].matches('\n').count() + 1
+}
+
+/// Byte ranges of the items marked `#[cfg(test)]`.
+pub(super) fn test_items(source: &str) -> Vec<Range<usize>> {
+    struct TestItems(Vec<Range<usize>>);
+
+    impl Visit<'_> for TestItems {
+        fn visit_item(&mut self, item: &syn::Item) {
+            match item {
+                syn::Item::Mod(syn::ItemMod { attrs, .. })
+                | syn::Item::Fn(syn::ItemFn { attrs, .. })
+                | syn::Item::Impl(syn::ItemImpl { attrs, .. })
+                    if is_test_only(attrs) =>
+                {
+                    self.0.push(item.span().byte_range());
+                }
+                _ => visit::visit_item(self, item),
+            }
         }
     }
-    out
+
+    let mut found = TestItems(Vec::new());
+    items(source).iter().for_each(|item| found.visit_item(item));
+    found.0
 }
 
-/// The functions of a source whose comments and strings are blanked out.
-pub(super) fn functions(code: &str) -> Vec<Function> {
-    let mut found = Vec::new();
-    for (at, _) in code.match_indices("fn ") {
-        let name: String = code[at + 3..].chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-        let starts_a_word = code[..at].chars().next_back().is_none_or(|c| !c.is_alphanumeric() && c != '_');
-        if name.is_empty() || !starts_a_word {
-            continue;
-        }
-        let Some(open) = body_start(&code[at..]).map(|offset| at + offset) else { continue };
-        let close = matching_brace(code, open);
-        let lines = code[open + 1..close].lines().filter(|line| !line.trim().is_empty()).count();
-        found.push(Function { name, lines });
-    }
-    found
+fn is_test_only(attributes: &[syn::Attribute]) -> bool {
+    let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
+    conditions.filter_map(|cfg| cfg.parse_args::<syn::Ident>().ok()).any(|name| name == "test")
 }
 
-/// The byte ranges of `#[cfg(test)]` modules of a source whose comments and strings are blanked out.
-pub(super) fn test_modules(code: &str) -> Vec<Range<usize>> {
-    let mut found: Vec<Range<usize>> = Vec::new();
-    for (at, _) in code.match_indices("#[cfg(test)]") {
-        if found.last().is_some_and(|last| last.contains(&at)) {
-            continue;
-        }
-        let rest = &code[at..];
-        let (brace, semicolon) = (rest.find('{'), rest.find(';').unwrap_or(rest.len()));
-        match brace {
-            Some(open) if open < semicolon => found.push(at..matching_brace(code, at + open) + 1),
-            _ => found.push(at..at + semicolon),
-        }
-    }
-    found
-}
-
-/// Where a function's body opens, unless a semicolon ends its declaration first. A semicolon inside
-/// brackets belongs to an array type.
-fn body_start(code: &str) -> Option<usize> {
-    let mut depth = 0_usize;
-    for (at, byte) in code.bytes().enumerate() {
-        match byte {
-            b'(' | b'[' => depth += 1,
-            b')' | b']' => depth = depth.saturating_sub(1),
-            b'{' if depth == 0 => return Some(at),
-            b';' if depth == 0 => return None,
-            _ => {}
-        }
-    }
-    None
-}
-
-fn matching_brace(code: &str, open: usize) -> usize {
-    let mut depth = 0_usize;
-    for (at, byte) in code.bytes().enumerate().skip(open) {
-        match byte {
-            b'{' => depth += 1,
-            b'}' if depth == 1 => return at,
-            b'}' => depth -= 1,
-            _ => {}
-        }
-    }
-    code.len()
-}
-
-/// The source cut into code, comments and strings, in order and without gaps.
-fn pieces(source: &str) -> Vec<(Range<usize>, Kind)> {
-    let bytes = source.as_bytes();
-    let mut pieces = Vec::new();
-    let (mut at, mut code_from) = (0, 0);
-    while at < bytes.len() {
-        let rest = &source[at..];
-        let Some((length, kind)) = opening(rest, source[..at].chars().next_back()) else {
-            at += rest.chars().next().map_or(1, char::len_utf8);
-            continue;
-        };
-        if code_from < at {
-            pieces.push((code_from..at, Kind::Code));
-        }
-        pieces.push((at..at + length, kind));
-        at += length;
-        code_from = at;
-    }
-    if code_from < bytes.len() {
-        pieces.push((code_from..bytes.len(), Kind::Code));
-    }
-    pieces
-}
-
-/// The length and kind of the comment or string that `rest` begins with, if it does.
-fn opening(rest: &str, before: Option<char>) -> Option<(usize, Kind)> {
-    if rest.starts_with("//") {
-        return Some((rest.find('\n').unwrap_or(rest.len()), Kind::Comment));
-    }
-    if rest.starts_with("/*") {
-        return Some((rest.find("*/").map_or(rest.len(), |end| end + 2), Kind::Comment));
-    }
-    if rest.starts_with('"') {
-        return Some((quoted(rest, b'"'), Kind::Text));
-    }
-    let in_word = before.is_some_and(|c| c.is_alphanumeric() || c == '_');
-    if !in_word && rest.starts_with(['r', 'b', 'c']) {
-        return raw(rest).map(|length| (length, Kind::Text));
-    }
-    // A lifetime has no closing quote after one character.
-    let mut characters = rest.strip_prefix('\'')?.chars();
-    match (characters.next()?, characters.next()?) {
-        ('\\', _) => Some((quoted(rest, b'\''), Kind::Text)),
-        (character, '\'') => Some((2 + character.len_utf8(), Kind::Text)),
-        _ => None,
-    }
-}
-
-/// The length of a raw string `r#"…"#` with any prefix and number of hashes.
-fn raw(rest: &str) -> Option<usize> {
-    let prefix = rest.find(|c: char| !matches!(c, 'r' | 'b' | 'c'))?;
-    if !rest[..prefix].contains('r') {
-        return None;
-    }
-    let hashes = rest[prefix..].find(|c| c != '#')?;
-    if !rest[prefix + hashes..].starts_with('"') {
-        return None;
-    }
-    let close = format!("\"{}", "#".repeat(hashes));
-    let from = prefix + hashes + 1;
-    Some(rest[from..].find(&close).map_or(rest.len(), |end| from + end + close.len()))
-}
-
-/// The length of a quoted piece, escapes respected.
-fn quoted(rest: &str, quote: u8) -> usize {
-    let mut escaped = false;
-    for (at, byte) in rest.bytes().enumerate().skip(1) {
-        match byte {
-            _ if escaped => escaped = false,
-            b'\\' => escaped = true,
-            b if b == quote => return at + 1,
-            _ => {}
-        }
-    }
-    rest.len()
+/// The top-level items of a file.
+pub(super) fn items(source: &str) -> Vec<syn::Item> {
+    syn::parse_file(source).map(|file| file.items).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn code(source: &str) -> String {
-        only(source, Kind::Code)
+    fn lines(source: &str, kind: Kind) -> Vec<usize> {
+        find(source, "x", kind).into_iter().map(|at| line_of(source, at)).collect()
     }
 
     #[test]
     fn comments_and_strings_are_not_code() {
-        assert_eq!(code("a // b\nc \"d\\\" e\" f"), "a     \nc         f");
-        assert_eq!(code("r#\"x \" y\"# 'q' b\"z\""), "               b   ");
-        assert_eq!(only("a // b\n", Kind::Comment), "  // b\n");
+        let source = "//! é x\n/// x\nfn x() {\n// x\nr#\"\" x\"#;\n/* /* */ x */\nx() }";
+        assert_eq!(lines(source, Kind::Code), [3, 7]);
+        assert_eq!(lines(source, Kind::Comment), [1, 2, 4, 6]);
+        assert_eq!(lines(source, Kind::Literal), [5]);
     }
 
     #[test]
     fn a_lifetime_is_code() {
-        assert_eq!(code("&'a str, 'x', '\\'', b'y'"), "&'a str,    ,     , b   ");
-    }
-
-    #[test]
-    fn lines_of_a_function_are_those_with_code() {
-        let source = "fn two() -> [u8; 2] {\n    // why\n    a();\n\n    if b { c() }\n}\nfn declared();\n";
-        assert_eq!(functions(&code(source)), [Function { name: "two".into(), lines: 2 }]);
+        assert_eq!(lines("&'x str,\n'x', '\\'', b'x'", Kind::Code), [1]);
     }
 
     #[test]
     fn test_modules_are_found_whether_in_the_file_or_beside_it() {
         let source =
             "fn a() {}\n#[cfg(test)]\nmod tests {\n    fn b() {}\n}\nfn c() {}\n#[cfg(test)]\nmod more;\n";
-        let found = test_modules(source);
+        let found = test_items(source);
         assert_eq!(found.len(), 2);
         assert!(source[found[0].clone()].ends_with('}') && !source[found[0].clone()].contains("fn c"));
     }

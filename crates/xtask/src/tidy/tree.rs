@@ -1,7 +1,4 @@
-//! The front door stays uncrowded, and nothing big or generated is checked in.
-//!
-//! Not here: which files there are otherwise. A newcomer reads the root first; past thirty entries
-//! nobody does.
+//! Limits the entries in the repository root, and rejects large, generated and unknown kinds of files.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +9,8 @@ const ROOT_ENTRIES_MAX: usize = 20;
 const BLOB_BYTES_MAX: u64 = 1 << 20;
 /// How files may end. A new kind is added here, with a reviewer looking.
 const EXTENSIONS: &[&str] = &[
-    "bin", "go", "html", "java", "js", "json", "lock", "md", "mjs", "mod", "proto", "py", "rs", "sh", "sum",
-    "svg", "toml", "txt", "yaml", "yml",
+    "bin", "go", "gz", "html", "java", "js", "json", "lock", "md", "mjs", "mod", "proto", "py", "rs", "sh",
+    "sum", "svg", "toml", "txt", "yaml", "yml",
 ];
 const WITHOUT_EXTENSION: &[&str] = &[".gitignore", ".gitattributes", "LICENSE", ".ci/run"];
 

@@ -1,10 +1,6 @@
-//! One word for one thing: banned synonyms, and names that say nothing.
-//!
-//! Not here: what each thing is called. docs/concepts/glossary.md says so. The rule covers identifiers,
-//! comments and messages under `crates/`; where a foreign word belongs, the list of exemptions says
-//! where and why.
+//! Checks identifiers, comments and messages under `crates/` for synonyms of glossary terms and for vague names.
 
-use super::source::{Kind, only};
+use super::source::{Kind, find};
 use super::{Repository, crates};
 
 /// A word nobody may use, and the one to use.
@@ -13,8 +9,7 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("saga", "orchestration"),
     ("master", "leader"),
     ("primary", "leader"),
-    ("wal", "node log"),
-    ("journal", "log, or node log for the file"),
+    ("journal", "log, or WAL"),
     ("shard", "partition"),
 ];
 
@@ -29,53 +24,24 @@ const EXEMPT: &[(&str, &str, &str)] = &[
     ),
     ("crates/outlast-sdk/Cargo.toml", "saga", "names the sample, which has the name that people look for"),
     ("crates/outlast/tests/sdk/", "*", "programs for the published SDKs speak those SDKs' words"),
-    ("crates/replication/", "term", "consensus has terms; everybody else sees epochs"),
-    ("crates/sim/", "term", "its model of three voters looks into the consensus"),
+    ("crates/outlast/tests/stores/", "*", "names of third-party packages"),
 ];
-
-/// How prose may speak of the field called `term`.
-const TERM_IN_PROSE: &[&str] = &["`term`", "::term`", "consensus term", "(term, index", "term of the"];
 
 const EMPTY_NAMES: &[&str] = &["manager", "helper", "helpers", "util", "utils", "common", "base", "impl"];
 
 pub(super) fn check_synonyms(repository: &Repository) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in repository.texts.iter().filter(|(path, _)| path.starts_with("crates/")) {
-        for (number, line) in text.lines().enumerate() {
-            for (word, instead) in SYNONYMS {
-                if uses(line, word) && !exempt(path, word) {
-                    found.push(format!("{path}:{}: `{word}`: say {instead}", number + 1));
-                }
-            }
-        }
-    }
-    found.extend(check_term(repository));
-    found
-}
-
-/// `term` is a field of a log position and of a fencing token, and else a matter of `replication`.
-fn check_term(repository: &Repository) -> Vec<String> {
-    let mut found = Vec::new();
-    for (path, text) in
-        repository.rust().filter(|(path, _)| path.starts_with("crates/") && !exempt(path, "term"))
-    {
-        let (code, comments) = (only(text, Kind::Code), only(text, Kind::Comment));
-        for (number, (code, comment)) in code.lines().zip(comments.lines()).enumerate() {
-            let in_code =
-                identifiers(code).any(|name| !is_field(name) && words(name).any(|word| word == "term"));
-            let names_the_field = TERM_IN_PROSE.iter().any(|allowed| comment.contains(allowed));
-            let in_prose = uses(comment, "term") && !names_the_field;
-            if in_code || in_prose {
-                found.push(format!("{path}:{}: `term`: say epoch", number + 1));
+        let lowercase = text.to_lowercase();
+        for (word, instead) in
+            SYNONYMS.iter().filter(|(word, _)| lowercase.contains(word) && !exempt(path, word))
+        {
+            for (number, _) in (1..).zip(text.lines()).filter(|(_, line)| uses(line, word)) {
+                found.push(format!("{path}:{number}: `{word}`: use {instead}"));
             }
         }
     }
     found
-}
-
-/// The field itself, where it is kept flat beside an index, and clap's word for a terminal.
-fn is_field(name: &str) -> bool {
-    name == "term" || name.ends_with("_term") || name == "max_term_width"
 }
 
 pub(super) fn check_names(repository: &Repository) -> Vec<String> {
@@ -85,14 +51,16 @@ pub(super) fn check_names(repository: &Repository) -> Vec<String> {
         if EMPTY_NAMES.contains(&stem) {
             found.push(format!("{path}: a file's name says what is in it"));
         }
-        let code = only(text, Kind::Code);
         let mut before = "";
-        for name in identifiers(&code) {
+        for name in identifiers(text) {
             let defines = matches!(before, "struct" | "enum" | "trait" | "type" | "mod");
-            before = name;
-            if defines && words(name).any(|word| EMPTY_NAMES.contains(&word.as_str())) {
-                found.push(format!("{path}: `{name}`: what does it do?"));
+            if defines
+                && words(name).any(|word| EMPTY_NAMES.contains(&word.as_str()))
+                && !find(text, &format!("{before} {name}"), Kind::Code).is_empty()
+            {
+                found.push(format!("{path}: `{name}`: name it after what it does"));
             }
+            before = name;
         }
     }
     found
@@ -149,7 +117,7 @@ mod tests {
     fn a_banned_word_is_found_in_names_and_prose() {
         for text in [
             "// the workflow",
-            "struct WalReader;",
+            "struct JournalReader;",
             "let shard_count = 1;",
             "const MASTER: u8 = 1;",
             "\"sagas\"",
@@ -170,12 +138,8 @@ mod tests {
     }
 
     #[test]
-    fn term_is_a_field_and_nothing_else_outside_replication() {
-        assert_eq!(synonyms("crates/a/src/lib.rs", "let id = LogId { term: 1, index: 2 };"), 0);
-        assert_eq!(synonyms("crates/a/src/lib.rs", "// (term, index), `term` or the consensus term"), 0);
-        assert_eq!(synonyms("crates/a/src/lib.rs", "let term_of = 1;"), 1);
-        assert_eq!(synonyms("crates/a/src/lib.rs", "// in a new term"), 1);
-        assert_eq!(synonyms("crates/replication/src/lib.rs", "// in a new term"), 0);
+    fn standard_raft_terms_are_allowed() {
+        assert_eq!(synonyms("crates/a/src/lib.rs", "// the WAL in a new term"), 0);
     }
 
     #[test]
