@@ -1,13 +1,11 @@
-//! `cargo xtask soak`: seeds of the simulation that nobody has run yet, for as long as it may take, and a ledger
-//! of them.
+//! `cargo xtask soak`: simulates fresh seeds for a given time and records them in a ledger.
 //!
-//! A line of the ledger says which program ran which seeds and what came of it; the next soak goes on behind the
-//! last. CI runs the same few seeds each time instead, so that what it says is about the change (`test`).
+//! The first seed comes from the clock, so a new checkout does not repeat the seeds of the gate or of an earlier soak.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail};
 
@@ -20,7 +18,9 @@ const HEADER: &str = "program\tshape\tfrom\tseeds\toutcome\n";
 const MINUTES: u64 = 60;
 /// Of each shape at once, so that each has its turn.
 const SHAPES: [(&str, u64); 3] = [("--voters 1", 2_000), ("--voters 3", 1_000), ("--clusters", 500)];
-/// A run that takes longer stands still.
+/// Exceeds the rate of any machine, so that the seed ranges of successive soaks do not overlap.
+const SEEDS_PER_SECOND: u64 = 1_000;
+/// A batch that takes longer is considered hung.
 const LIMIT: Duration = Duration::from_secs(60 * 60);
 
 /// Runs seeds for so many minutes, or an hour; the first that fails ends it.
@@ -34,16 +34,19 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let commit = program("git").args(&["describe", "--always", "--dirty"]).output()?;
     let (ledger, began) = (target().join(LEDGER), Instant::now());
     println!("ledger: {}", ledger.display());
+    let fresh = UNIX_EPOCH.elapsed().context("read the clock")?.as_secs() * SEEDS_PER_SECOND;
     for (shape, seeds) in SHAPES.iter().cycle() {
         if began.elapsed() >= Duration::from_secs(60 * minutes) {
             break;
         }
-        let from = next(&std::fs::read_to_string(&ledger).unwrap_or_default(), shape);
+        let from = next(&std::fs::read_to_string(&ledger).unwrap_or_default(), shape).max(fresh);
         let outcome = seeds_of(shape, from, *seeds)?;
         println!("{shape}: {seeds} seeds from {from}: {outcome}");
         note(&ledger, &format!("{}\t{shape}\t{from}\t{seeds}\t{outcome}\n", commit.trim()))?;
         if outcome != "clean" {
-            bail!("{outcome}: cargo xtask sim {shape} --from {from} --seeds {seeds} says more");
+            bail!(
+                "{outcome}: reproduce it with `cargo sim {shape} --seed SEED`, and add it to crates/sim/regressions.txt"
+            );
         }
     }
     Ok(())
@@ -53,7 +56,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 fn seeds_of(shape: &str, from: u64, seeds: u64) -> Result<String> {
     let mut failed = None;
     let run = program(target().join("release/sim"))
-        .args(&["--from", &from.to_string(), "--seeds", &seeds.to_string()])
+        .args(&["--from", &from.to_string(), "--seeds", &seeds.to_string(), "--cover-within", "4000"])
         .args(&shape.split(' ').collect::<Vec<_>>());
     let status = run.lines(LIMIT, |line| {
         if line.starts_with("seed ") && line.contains(" fails ") {

@@ -1,14 +1,14 @@
-//! `cargo xtask test`: everything CI runs, section by section, and one line of result at the end.
+//! `cargo xtask test`: runs the sections of the gate and prints a summary.
 //!
-//! Not here: what a section does (`sections`) and what the SDKs need (`sdks`). A section that fails
-//! does not hide the later ones; what cannot be run because something is missing counts as failed,
-//! never as passed. Nothing is written outside the target directory.
+//! A failed section does not stop later ones, and a missing prerequisite counts as a failure. Nothing is written to the
+//! source tree.
 
 mod alerts;
 mod debian;
 mod go;
 mod java;
 mod namespaces;
+mod python;
 mod sdks;
 mod sections;
 mod simulation;
@@ -21,24 +21,22 @@ use anyhow::{Result, bail};
 
 pub(crate) use sections::measure_sites;
 
-use sections::{Run, SECTIONS};
+use sections::{QUICK, Run, SECTIONS, Section};
 use tally::Tally;
 
 /// Runs the sections named, or all.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
-    if arguments.iter().any(|argument| argument == "--list") {
-        SECTIONS.iter().for_each(|section| println!("{:<12} {}", section.name, section.about));
+    let (flags, names): (Vec<&str>, Vec<&str>) =
+        arguments.iter().map(String::as_str).partition(|word| ["--list", "--quick"].contains(word));
+    let chosen = select(if flags.contains(&"--quick") { QUICK } else { SECTIONS }, &names)?;
+    if flags.contains(&"--list") {
+        chosen.iter().for_each(|section| println!("{:<12} {}", section.name, section.about));
         return Ok(());
     }
-    if let Some(unknown) = arguments.iter().find(|name| SECTIONS.iter().all(|section| section.name != **name))
-    {
-        bail!("no section `{unknown}`: cargo xtask test --list names them");
-    }
-    let is_chosen = |name: &str| arguments.is_empty() || arguments.iter().any(|argument| argument == name);
-    let chosen = SECTIONS.iter().filter(|section| is_chosen(section.name));
     let began = Instant::now();
     let (mut total, mut times) = (Tally::default(), Vec::new());
-    let mut simulation = is_chosen("simulation").then(simulation::begin);
+    let mut simulation =
+        chosen.iter().any(|section| matches!(section.run, Run::Simulation)).then(simulation::begin);
     for section in chosen {
         println!("\n=== {}: {} (after {} s)", section.name, section.about, began.elapsed().as_secs());
         let began = Instant::now();
@@ -58,6 +56,14 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         bail!("{} failed", total.failed())
     }
     Ok(())
+}
+
+fn select(sections: &'static [Section], names: &[&str]) -> Result<Vec<&'static Section>> {
+    let known: Vec<&str> = sections.iter().map(|section| section.name).collect();
+    if let Some(unknown) = names.iter().find(|name| !known.contains(name)) {
+        bail!("unknown section `{unknown}`: choose from {}", known.join(", "));
+    }
+    Ok(sections.iter().filter(|section| names.is_empty() || names.contains(&section.name)).collect())
 }
 
 fn report(times: &[(&str, Duration, u64, u64)], total: &Tally, took: Duration) {

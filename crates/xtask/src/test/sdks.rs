@@ -1,19 +1,19 @@
-//! The published SDKs the black-box tests drive, installed in the target directory.
+//! Installs the published SDKs and the object store emulators of the black-box tests into the target directory.
 //!
-//! Not here: which tests use them. Versions are exact and checked in beside the test programs
-//! (`requirements.txt`, `package-lock.json`, `java/jars.txt`); an installation is made again when they change. What
-//! cannot be had is an error that says what and how to get it.
+//! Versions are pinned beside the tests. An installation is repeated when its lock file changes.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
+use super::sections::in_target;
 use super::{debian, go, java};
 use crate::process::{cargo, program};
-use crate::repository::{root, target};
+use crate::repository::root;
 
 const SDK: &str = "crates/outlast/tests/sdk";
+const STORES: &str = "crates/outlast/tests/stores";
 
 /// Where the programs are that run the SDKs.
 #[derive(Debug)]
@@ -30,31 +30,40 @@ pub(super) struct Sdks {
 
 /// Installs what is not there.
 pub(super) fn install() -> Result<Sdks> {
-    // Absolute, because programs are run at other places too.
-    let target = std::path::absolute(target()).context("find the target directory")?;
-    let venv = target.join("venv");
-    python_packages(&venv)?;
-    let python = venv.join("bin/python");
+    let python = python()?;
     let node = node(&python)?;
-    let npm = target.join("npm");
-    node_packages(&node, &npm)?;
+    let npm = in_target("npm")?;
+    node_packages(&node, &npm, SDK)?;
     let (java, go) = (java::install(&python)?, go::build()?);
     Ok(Sdks { python, node, npm, java, go })
 }
 
-fn python_packages(venv: &Path) -> Result<()> {
-    let wanted = root().join(SDK).join("requirements.txt");
-    if installed(venv, &wanted) {
-        return Ok(());
+/// Installs moto and Azurite, apart from the SDKs so that their versions cannot conflict. Returns their directory.
+pub(super) fn install_stores(sdks: &Sdks) -> Result<PathBuf> {
+    python_packages("stores/venv", &format!("{STORES}/requirements.txt"))?;
+    node_packages(&sdks.node, &in_target("stores/npm")?, STORES)?;
+    in_target("stores")
+}
+
+/// Returns an interpreter that has the Python SDK.
+pub(super) fn python() -> Result<PathBuf> {
+    python_packages("venv", &format!("{SDK}/requirements.txt"))
+}
+
+/// Installs `requirements` into a virtual environment in the target directory, and returns its interpreter.
+pub(super) fn python_packages(name: &str, requirements: &str) -> Result<PathBuf> {
+    let (venv, wanted) = (in_target(name)?, root().join(requirements));
+    if !installed(&venv, &wanted) {
+        println!("installing {requirements} in {}", venv.display());
+        let pip = venv.join("bin/pip");
+        if !pip.exists() {
+            make_venv(&venv)?;
+        }
+        let install = ["install", "--quiet", "--disable-pip-version-check", "--requirement", requirements];
+        program(pip).args(&install).succeed().context("install packages from PyPI")?;
+        remember(&venv, &wanted)?;
     }
-    println!("install the Python SDK in {}", venv.display());
-    if !venv.join("bin/pip").exists() {
-        make_venv(venv)?;
-    }
-    let pip = venv.join("bin/pip");
-    let quiet = ["install", "--quiet", "--disable-pip-version-check", "--requirement"];
-    program(pip).args(&quiet).args(&[&wanted]).succeed().context("install the Python SDK from PyPI")?;
-    remember(venv, &wanted)
+    Ok(venv.join("bin/python"))
 }
 
 fn make_venv(venv: &Path) -> Result<()> {
@@ -78,15 +87,16 @@ fn node(python: &Path) -> Result<PathBuf> {
     Ok(path)
 }
 
-fn node_packages(node: &Path, npm: &Path) -> Result<()> {
-    let wanted = root().join(SDK).join("package-lock.json");
+fn node_packages(node: &Path, npm: &Path, project: &str) -> Result<()> {
+    let wanted = root().join(project).join("package-lock.json");
     if installed(npm, &wanted) {
         return Ok(());
     }
-    println!("install the JavaScript SDK in {}", npm.display());
+    println!("installing {project}/package.json in {}", npm.display());
     std::fs::create_dir_all(npm).with_context(|| format!("create {}", npm.display()))?;
     for file in ["package.json", "package-lock.json"] {
-        std::fs::copy(root().join(SDK).join(file), npm.join(file)).with_context(|| format!("copy {file}"))?;
+        std::fs::copy(root().join(project).join(file), npm.join(file))
+            .with_context(|| format!("copy {file}"))?;
     }
     let folder = node.parent().context("node is in a folder")?;
     let cli = folder.join("../lib/node_modules/npm/bin/npm-cli.js");
@@ -98,7 +108,7 @@ fn node_packages(node: &Path, npm: &Path) -> Result<()> {
         .env("PATH", format!("{}:{path}", folder.display()))
         .directory(npm)
         .succeed()
-        .context("install the JavaScript SDK from npm")?;
+        .context("install packages from npm")?;
     remember(npm, &wanted)
 }
 

@@ -1,8 +1,7 @@
-//! The sections of `cargo xtask test`, in the order they run: cheap ones first.
+//! The sections of `cargo xtask test`, cheapest first.
 //!
-//! Not here: how results are counted and shown. Unit tests and samples use the profile `dev`; simulation, demo and
-//! black-box tests `ci`. Both have the seeded bugs in them, switched off, so that no crate is built a third time: neither
-//! makes a server for anybody's work (`docs/decisions/2026-12-27-the-gate-builds-each-crate-twice.md`).
+//! Unit tests and samples use the `dev` profile; the simulator, demo and black-box tests use `ci`. Both builds contain
+//! the seeded bugs, switched off, so that no crate is compiled a third time. Neither is meant for production.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::tally::Tally;
-use super::{alerts, namespaces, sdks};
+use super::{alerts, namespaces, python, sdks};
 use crate::process::{cargo, program};
 use crate::repository::target;
 use crate::tidy;
@@ -24,16 +23,32 @@ pub(super) struct Section {
 
 /// What a section does.
 pub(super) enum Run {
-    /// The simulation has what it leaves of the processors.
+    /// Runs in the foreground, while the simulator uses idle CPU time.
     InTurn(fn(&mut Tally) -> Result<()>),
-    /// What is left of the simulation.
+    /// Waits for the background simulation.
     Simulation,
 }
 
+const TIDY: Section = Section { name: "tidy", about: "source rules", run: Run::InTurn(tidy_rules) };
+const FORMAT: Section = Section { name: "format", about: "rustfmt", run: Run::InTurn(format) };
+const PYTHON: Section = Section { name: "python", about: "ruff and mypy", run: Run::InTurn(python::lint) };
+const CLIPPY: Section =
+    Section { name: "clippy", about: "Clippy, with warnings denied", run: Run::InTurn(clippy) };
+
+/// The sections of `--quick`. None needs the `ci` build.
+pub(super) const QUICK: &[Section] = &[
+    TIDY,
+    FORMAT,
+    PYTHON,
+    CLIPPY,
+    Section { name: "unit", about: "unit tests without the cluster suites", run: Run::InTurn(quick_unit) },
+];
+
 pub(super) const SECTIONS: &[Section] = &[
-    Section { name: "tidy", about: "the rules about the sources", run: Run::InTurn(tidy_rules) },
-    Section { name: "format", about: "as rustfmt would write it", run: Run::InTurn(format) },
-    Section { name: "clippy", about: "no warning anywhere", run: Run::InTurn(clippy) },
+    TIDY,
+    FORMAT,
+    PYTHON,
+    CLIPPY,
     Section { name: "unit", about: "unit, integration and documentation tests", run: Run::InTurn(unit) },
     Section {
         name: "alerts",
@@ -63,7 +78,7 @@ pub(super) const SECTIONS: &[Section] = &[
     },
     Section {
         name: "simulation",
-        about: "2,000 seeds, each seeded bug, and whole clusters",
+        about: "fixed seeds, past failures and every seeded bug",
         run: Run::Simulation,
     },
 ];
@@ -106,6 +121,11 @@ fn unit(tally: &mut Tally) -> Result<()> {
     tally.harness(cargo(&["test", "--no-fail-fast"]).args(TESTED), LIMIT)
 }
 
+fn quick_unit(tally: &mut Tally) -> Result<()> {
+    let tests = cargo(&["test", "--lib", "--bins"]).args(TESTED);
+    tally.harness(tests.args(&["--", "--skip=node::cluster::tests::", "--skip=node_tests::"]), LIMIT)
+}
+
 fn build(tally: &mut Tally) -> Result<()> {
     tally.check("build", built("outlast").map(drop));
     Ok(())
@@ -131,7 +151,8 @@ fn black_box(tally: &mut Tally) -> Result<()> {
     let examples = examples()?;
     let sdks = sdks::install()?;
     let tests = ["--test-threads", "4", "--skip", "namespaces::", "--skip", "upgrade::"];
-    let run = sdks::black_box(&sdks, &server, (&[], &tests));
+    let run =
+        sdks::black_box(&sdks, &server, (&[], &tests)).env("OUTLAST_STORES", sdks::install_stores(&sdks)?);
     tally.harness(run.env("OUTLAST_EXAMPLES", examples), LIMIT)
 }
 

@@ -1,13 +1,12 @@
-//! The simulation as a section: seeds, each seeded bug, whole clusters.
+//! The simulation section: fixed seeds, seeds that once failed, and every seeded bug.
 //!
-//! It may be begun before its turn, and then takes what other sections leave of the processors: it gives way to
-//! everything, and no seed depends on how fast it is run. What it says is kept until its turn comes. One program runs
-//! all of it, with the seeded bugs in it and switched off unless they are looked for. Not here: the runs (`sim`).
+//! It starts in the background at the lowest priority, which is safe because a run does not depend on its speed. Its
+//! output is buffered until the other sections finish. Searching fresh seeds is the job of `cargo xtask soak`.
 
 use std::path::Path;
 use std::process::ExitStatus;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
@@ -15,25 +14,24 @@ use super::sections::built;
 use super::tally::Tally;
 use crate::process::program;
 
-const SEEDS: &str = "2000";
-/// For all of it: whole clusters have what seeds and seeded bugs leave of it.
-const TIME: Duration = Duration::from_secs(12 * 60);
-/// So many whole clusters run however long that takes: four fifths of the 2,699 that two cores fit in, so that a
-/// slower machine or simulator checks hardly less.
-const CLUSTER_SEEDS: &str = "2160";
-/// Each mutant must be found within these.
-const MUTANT_SEEDS: &str = "2000";
+/// Name and simulator arguments of each part. Seeds beyond `--seeds` run only while a coverage mark is missing.
+const PARTS: [(&str, &str); 3] = [
+    ("partition seeds", "--seeds 1000 --cover-within 4000"),
+    ("seeded bugs", "--mutants --seeds 2000"),
+    ("cluster seeds", "--clusters --seeds 200 --cover-within 4000"),
+];
+const REGRESSIONS: &str = include_str!("../../../sim/regressions.txt");
 /// A part that hangs is ended after this, far over what it needs beside the other sections.
 const LIMIT: Duration = Duration::from_secs(80 * 60);
-/// It says a few hundred lines. With more than these unread it waits for its turn.
-const KEPT_MAX: usize = 4_096;
+/// The simulator prints a few hundred lines. It blocks when this many are unread.
+const BUFFERED_LINES_MAX: usize = 4_096;
 
 /// A simulation that runs.
 #[derive(Debug)]
-pub(super) struct Running(Receiver<News>);
+pub(super) struct Running(Receiver<Progress>);
 
 #[derive(Debug)]
-enum News {
+enum Progress {
     Line(String),
     /// A part has ended, or a seeded bug was looked for.
     Check(String, Result<()>),
@@ -42,24 +40,24 @@ enum News {
 
 /// Builds it and lets it run, both beside the caller: its crates are built one after the other, which leaves cores idle.
 pub(super) fn begin() -> Running {
-    let (news, told) = sync_channel(KEPT_MAX);
+    let (progress, told) = sync_channel(BUFFERED_LINES_MAX);
     std::thread::spawn(move || {
         match built("sim") {
-            Ok(sim) => all_parts(&sim, &news),
-            Err(error) => drop(news.send(News::Check("simulation".to_owned(), Err(error)))),
+            Ok(sim) => all_parts(&sim, &progress),
+            Err(error) => drop(progress.send(Progress::Check("simulation".to_owned(), Err(error)))),
         }
-        let _nobody_listens = news.send(News::Done);
+        let _nobody_listens = progress.send(Progress::Done);
     });
     Running(told)
 }
 
-fn all_parts(sim: &Path, news: &SyncSender<News>) {
-    let began = Instant::now();
-    part(sim, "simulation", &["--seeds", SEEDS], news);
-    part(sim, "seeded bugs", &["--mutants", "--seeds", MUTANT_SEEDS], news);
-    let left = TIME.saturating_sub(began.elapsed()).as_secs().to_string();
-    let clusters = ["--clusters", "--seeds", CLUSTER_SEEDS, "--seconds", &left];
-    part(sim, "simulation of whole clusters", &clusters, news);
+fn all_parts(sim: &Path, progress: &SyncSender<Progress>) {
+    for (name, arguments) in PARTS {
+        part(sim, name, arguments, progress);
+    }
+    for line in REGRESSIONS.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        part(sim, &format!("cargo sim {line}"), &format!("--quiet {line}"), progress);
+    }
 }
 
 impl Running {
@@ -67,22 +65,22 @@ impl Running {
     pub(super) fn finish(self, tally: &mut Tally) -> Result<()> {
         loop {
             match self.0.recv().context("the simulation's thread is gone before its end")? {
-                News::Line(line) => println!("{line}"),
-                News::Check(name, outcome) => tally.check(&name, outcome),
-                News::Done => return Ok(()),
+                Progress::Line(line) => println!("{line}"),
+                Progress::Check(name, outcome) => tally.check(&name, outcome),
+                Progress::Done => return Ok(()),
             }
         }
     }
 }
 
-fn part(sim: &Path, name: &str, arguments: &[&str], news: &SyncSender<News>) {
-    let tell = |it| drop(news.send(it));
-    let run = program("nice").args(&["-n", "19"]).args(&[sim]).args(arguments);
+fn part(sim: &Path, name: &str, arguments: &str, progress: &SyncSender<Progress>) {
+    let tell = |it| drop(progress.send(it));
+    let run = program("nice").args(&["-n", "19"]).args(&[sim]).args(&Vec::from_iter(arguments.split(' ')));
     let status = run.lines(LIMIT, |line| {
-        tell(News::Line(line.to_owned()));
+        tell(Progress::Line(line.to_owned()));
         verdict(line).into_iter().for_each(tell);
     });
-    tell(News::Check(name.to_owned(), status.and_then(ended_well)));
+    tell(Progress::Check(name.to_owned(), status.and_then(ended_well)));
 }
 
 fn ended_well(status: ExitStatus) -> Result<()> {
@@ -91,14 +89,14 @@ fn ended_well(status: ExitStatus) -> Result<()> {
 }
 
 /// Each seeded bug is one check.
-fn verdict(line: &str) -> Option<News> {
+fn verdict(line: &str) -> Option<Progress> {
     let (name, verdict) = line.split_once(": ")?;
     let outcome = match verdict {
         _ if verdict.starts_with("found after") => Ok(()),
         _ if verdict.starts_with("NOT FOUND") => Err(anyhow::anyhow!("not found")),
         _ => return None,
     };
-    Some(News::Check(format!("mutant {name}"), outcome))
+    Some(Progress::Check(format!("mutant {name}"), outcome))
 }
 
 #[cfg(test)]
@@ -107,14 +105,14 @@ mod tests {
 
     #[test]
     fn a_bug_that_is_not_found_fails_and_so_does_a_simulation_that_is_gone() {
-        let (news, told) = sync_channel(8);
+        let (progress, told) = sync_channel(8);
         let lines = [
             "a/b: found after 3 seeds (--seed 2): Broken",
             "500 seeds clean",
             "a/c: NOT FOUND within 9 seeds",
         ];
-        lines.into_iter().filter_map(verdict).for_each(|it| news.send(it).unwrap());
-        drop(news);
+        lines.into_iter().filter_map(verdict).for_each(|it| progress.send(it).unwrap());
+        drop(progress);
         let mut tally = Tally::default();
         assert!(Running(told).finish(&mut tally).is_err());
         assert_eq!(
