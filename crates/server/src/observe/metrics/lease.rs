@@ -20,7 +20,7 @@ pub struct LeaseMetrics {
     pub(super) behind: Gauges,
     pub(super) leaderless: Gauges,
     pub(super) work: Gauges,
-    /// Nodes that this node considers unresponsive.
+    /// Nodes that have no connection to this node.
     pub silent: Gauge,
     /// App lease requests sent to the catalog and partitions.
     pub messages: Counter,

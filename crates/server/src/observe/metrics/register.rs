@@ -401,7 +401,7 @@ impl Register {
         self.add(
             "nodes_silent",
             "",
-            "Cluster nodes that this node considers unresponsive",
+            "Cluster nodes that have no connection to this node",
             leases.silent.clone(),
         );
     }
