@@ -70,6 +70,8 @@ pub enum Event {
     AuditRead(AuditPage),
     /// The catalog refused an [`Action::Register`] with this node id.
     RegistrationRefused(u64, Refusal),
+    /// Opens a hub of the cached layout, unless a concurrent round has closed it as contested.
+    CheckCachedHub(HubView),
     /// Opens the local replica of a group, if there should be one.
     CheckReplica(Group),
     /// Updates the desired members of the open replicas, and looks for replicas to remove.

@@ -62,7 +62,10 @@ impl Reconciler {
                 self.reading = Some(Reading { previous, stored_hubs: local.stored_hubs(), unverified: None });
                 Some(vec![Action::ReadCatalog])
             }
-            Event::CatalogUnreachable(cached) => Some(self.open_cached(cached, local)),
+            Event::CatalogUnreachable(cached) => Some(self.open_cached(cached)),
+            Event::CheckCachedHub(hub) => {
+                (!local.is_contested(hub.id)).then(|| sync_hub(&hub, false).collect())
+            }
             Event::CatalogRead(layout) => self.reading.take().map(|reading| {
                 let verdict = rollback::check(&layout, &reading.previous);
                 self.on_verdict(verdict, reading, layout, local)
@@ -143,11 +146,10 @@ impl Reconciler {
     }
 
     /// The cache may be stale, so this only reopens existing replicas. It deletes nothing and changes no membership.
-    fn open_cached(&mut self, cached: Arc<Layout>, local: &dyn LocalState) -> Vec<Action> {
+    fn open_cached(&mut self, cached: Arc<Layout>) -> Vec<Action> {
         self.layout = Arc::new(Layout { is_kept: true, ..Arc::unwrap_or_clone(cached) });
-        let hubs = self.layout.hubs.iter().filter(|hub| !local.is_contested(hub.id));
         let mut actions = vec![Action::Configure(Arc::clone(&self.layout))];
-        actions.extend(hubs.flat_map(|hub| sync_hub(hub, false)));
+        actions.extend(self.layout.hubs.iter().cloned().map(Event::CheckCachedHub).map(Action::Step));
         actions.push(Action::Publish(Arc::clone(&self.layout)));
         actions
     }

@@ -55,6 +55,7 @@ fn layout(holders: &[u64]) -> Layout {
 struct TestNode {
     reconciler: Reconciler,
     hubs: BTreeSet<HubId>,
+    contested: Option<HubId>,
     stored: Vec<GroupKey>,
     open: Vec<GroupKey>,
     faulty: Vec<(GroupKey, ReplicaFault)>,
@@ -116,8 +117,8 @@ impl LocalState for TestNode {
     fn stored_hubs(&self) -> BTreeSet<HubId> {
         self.hubs.clone()
     }
-    fn is_contested(&self, _: HubId) -> bool {
-        false
+    fn is_contested(&self, hub: HubId) -> bool {
+        self.contested == Some(hub)
     }
     fn stored_replicas(&self, group: Group) -> Vec<u64> {
         self.stored.iter().filter(|key| place_of(**key) == group).map(|key| key.replica).collect()

@@ -69,3 +69,12 @@ fn the_catalog_leader_raises_the_cluster_version() {
     node.leads_catalog = true;
     assert_eq!(node.round(layout(&[1, 2, 3])), "Publish, PlanMoves [], RaiseEdition");
 }
+
+#[test]
+fn a_hub_contested_while_the_cache_is_applied_stays_closed() {
+    let (mut node, cached) = (TestNode::default(), Arc::new(layout(&[1, 2, 3])));
+    let actions = Reconciler::default().step(Event::CatalogUnreachable(cached), &node);
+    node.contested = Some(HubId(1));
+    let executed: Vec<_> = actions.into_iter().map(|action| node.execute(action)).collect();
+    assert_eq!(executed, ["Configure", "", "Publish"]);
+}
