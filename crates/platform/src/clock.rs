@@ -1,7 +1,7 @@
-//! What time it is, twice over: by the wall and by a clock that only goes forward.
+//! Wall clock and monotonic clock.
 //!
-//! Not here: time as data (`engine::Timestamp`) and waiting, which belongs to whoever owns a thread.
-//! The wall may jump either way; nothing safe may depend on it. Intervals come from `monotonic`.
+//! The wall clock may jump in either direction, so safety must not depend on it. Measure intervals with
+//! `monotonic`. Replicated time is `engine::Timestamp`.
 
 use std::time::Duration;
 

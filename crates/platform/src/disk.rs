@@ -1,7 +1,7 @@
-//! Files and directories, with what a power cut may take away said in the contract.
+//! File and directory traits, with their durability contract.
 //!
-//! Not here: formats, checksums and retries (`storage`). The one thing to know: nothing written is
-//! durable before a sync of the file, and no name is durable before a sync of its directory.
+//! Written data is durable only after its file is synced. A name is durable only after its directory is
+//! synced. Formats, checksums and retries are in `storage`.
 
 use std::fmt;
 use std::io;
@@ -54,8 +54,9 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Reserves disk space for `offset..offset + len` and extends the file to it, so that writes
     /// there neither run out of space nor change the file's length. Existing bytes stay.
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()>;
-    /// Whether `path` leads to it. Where somebody has removed, moved or replaced it, writes and syncs succeed, and no
-    /// start will find them. `true` where that cannot be told.
+    /// Whether `path` still refers to this file; `true` if that cannot be determined.
+    ///
+    /// Writes to a file that was removed, moved or replaced succeed, but are lost at the next start.
     fn is_at(&self, _path: &Path) -> bool {
         true
     }
@@ -71,7 +72,7 @@ pub trait Lock: Send + Sync + fmt::Debug {}
 /// Why a lock was not given.
 #[derive(Debug)]
 pub enum LockError {
-    /// Somebody else holds it; `holder` is what the holder wrote about itself (its process id).
+    /// Another process holds the lock; `holder` is the process id that it recorded.
     Busy {
         /// Who holds the lock, as far as known.
         holder: String,

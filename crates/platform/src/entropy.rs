@@ -1,7 +1,6 @@
-//! Randomness: keys and identities on a real node, a seed's sequence in simulation.
+//! Source of randomness: the operating system on a real node, a seeded sequence in simulation.
 //!
-//! Not here: choices of the engine, which are fields of a command. The one thing to know: a real
-//! source that fails has no safe replacement, so failing is a panic and not an error to forget.
+//! A failure of the real source panics, because there is no safe fallback for keys and identities.
 
 /// Gives random bytes.
 pub trait Entropy: Send + Sync + std::fmt::Debug {

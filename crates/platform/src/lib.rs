@@ -1,11 +1,11 @@
-//! The outside world as traits, the real thing behind them, and a simulated world that breaks.
+//! Traits for clocks, disks and randomness, with real and simulated implementations.
 //!
-//! - [`clock`], [`disk`], [`entropy`]: the contracts, with what a crash may take away.
+//! - [`clock`], [`disk`], [`entropy`]: the contracts, including what a crash may lose.
 //! - [`real`]: the operating system.
-//! - [`fault`]: in memory, on a seed, with power cuts, bit flips, failing syncs and full disks.
-//! - [`testing`]: the suite that both must pass.
+//! - [`fault`]: in memory and seeded, with power cuts, bit flips, failing syncs and full disks.
+//! - [`testing`]: the contract tests that both must pass.
 //!
-//! Not here: what bytes mean, retries, and threads. All of it is synchronous and blocking.
+//! All calls are synchronous and blocking.
 
 pub mod clock;
 pub mod disk;

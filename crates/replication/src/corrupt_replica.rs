@@ -1,12 +1,12 @@
-//! Replicas whose log has provably lost something, where no leader is there to replace them.
+//! Recovery of replicas that provably lost log data, when there is no leader to replace them.
 //!
-//! A suspect takes no part: it neither votes nor acknowledges. Where the end of its log is whole it knows its term and its
-//! last entry. A candidate with a state whose log is at least as far has all that the suspect could have helped to
-//! commit; once one asks for its vote, the suspect may give up what it has and begin *blank*, under its own number
-//! ([`crate::Group::open_blank`]). It is in doubt then, and votes for nobody below its *floor*, the last entry that it
-//! had (`driver::recovery`). After Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018.
+//! A corrupt replica neither votes nor acknowledges. If the end of its log is intact, it knows its term and
+//! last entry. A non-witness candidate whose log is at least as up to date has everything that the replica
+//! could have helped to commit. Once such a candidate requests its vote, the replica may wipe its data and
+//! resync under the same id ([`crate::Group::open_blank`]). It is then recovering, and votes for no candidate
+//! below its *floor*, its former last entry (`driver::recovery`).
 //!
-//! Not here: finding damage (`storage`), and replacing a replica where the others have a leader (the caller).
+//! Based on Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -16,7 +16,7 @@ use crate::format::{EntryBytes, StateBytes, UnverifiedTail};
 use crate::types::{LogId, ReplicaId};
 use crate::wire::{self, Heard};
 
-/// What a damaged replica still knows of itself.
+/// The term and last entry of a replica whose log is corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CorruptReplica {
     group: GroupKey,
@@ -24,12 +24,12 @@ pub struct CorruptReplica {
 }
 
 impl CorruptReplica {
-    /// From how its log ended; `None`: that cannot be read.
+    /// Reads the end of the corrupt log; `None` if it cannot be decoded.
     pub fn of(group: GroupKey, remains: &Remains) -> Option<Self> {
         let state = StateBytes::decoded(&remains.state).ok()?;
         let entry = EntryBytes::decode(remains.entry.clone()).ok()?;
         let last = LogId { term: entry.term, index: remains.index };
-        // Another replica's state may have taken the log's place since, and it may have been blank before.
+        // A snapshot may have replaced the log since, or the replica may have been wiped before.
         let floor = last.max(state.compacted()).max(state.doubt().floor);
         Some(Self { group, doubt: UnverifiedTail { term: state.term.max(floor.term), floor } })
     }
@@ -39,10 +39,10 @@ impl CorruptReplica {
         self.doubt.floor
     }
 
-    /// Whether a message for it shows that the replica `from` has no leader, and all that this one had.
+    /// Whether the message shows that `from` is a candidate whose log covers this replica's.
     pub fn is_covered_by(&self, from: ReplicaId, message: Bytes) -> bool {
         let Ok(Heard::Consensus(incoming)) = wire::decode(self.group, from, message) else { return false };
-        // A witness has no state to give.
+        // A witness cannot provide a snapshot.
         !from.is_witness() && incoming.candidacy().is_some_and(|last| last >= self.doubt.floor)
     }
 }

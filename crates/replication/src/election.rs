@@ -1,7 +1,7 @@
-//! How long a replica waits for a leader, drawn from a seed.
+//! Seeded election timeouts.
 //!
-//! Not here: elections. The consensus library draws timeouts from the operating system; this one's
-//! draws replace them after every input, so the same seed gives the same run.
+//! raft-rs draws timeouts from system randomness. They are overwritten after every input, so that the same
+//! seed gives the same run.
 
 use crate::types::ReplicaId;
 

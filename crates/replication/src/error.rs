@@ -1,6 +1,4 @@
-//! What can go wrong, by what the caller does about it.
-//!
-//! Not here: a refused proposal's reasons for clients; the partition core words those.
+//! Replication errors, grouped by how the caller reacts.
 
 use storage::GroupKey;
 
@@ -10,18 +8,16 @@ pub enum Error {
     /// The input was not taken and changed nothing; drop it and count it.
     #[error("refused: {0}")]
     Refused(Refusal),
-    /// This replica of this group has stopped for good; others go on. A person must look.
+    /// This replica has stopped permanently and needs an operator. Other replicas are unaffected.
     #[error("group {group:?} has stopped: {why}")]
     Stopped {
-        /// Which one.
         group: GroupKey,
         /// What was found.
         why: String,
     },
-    /// What the node log holds of this group cannot be right; it must not be opened.
+    /// What the WAL holds of this group cannot be right; it must not be opened.
     #[error("log of group {group:?} is corrupt: {why}")]
     Corrupt {
-        /// Which one.
         group: GroupKey,
         /// What was found.
         why: String,
@@ -29,7 +25,6 @@ pub enum Error {
     /// The configuration makes no sense.
     #[error("configuration of group {group:?} is invalid: {why}")]
     Config {
-        /// Which one.
         group: GroupKey,
         /// What was found.
         why: String,
@@ -103,7 +98,7 @@ pub enum ProposeError {
     /// Too much is waiting to be committed: try again after the next `Committed`.
     #[error("too many uncommitted bytes")]
     Busy,
-    /// This replica has stopped for good.
+    /// This replica has stopped permanently.
     #[error("this replica has stopped")]
     Stopped,
 }

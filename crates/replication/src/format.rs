@@ -1,9 +1,7 @@
-//! What a group keeps in the node log: version 1 of its state record and of its entries.
+//! WAL encoding of a group's state record and entries, version 1. `wire` uses the same entry encoding.
 //!
-//! Not here: frames and checksums (`storage`), and the messages between replicas (`wire`), which
-//! use the same form for an entry. Field numbers are never reused.
-//! The one thing to know: the state carries the compaction point's term, because the entry that had
-//! it is gone and log matching still needs it.
+//! The state record holds the term of the compaction point, because log matching needs it after the entry is
+//! gone. Field numbers are never reused.
 
 use bytes::Bytes;
 use prost::Message as _;

@@ -1,9 +1,8 @@
-//! The door of one replica of one group: open it, feed it, take out what has to be done.
+//! The public API of one replica of a Raft group.
 //!
-//! Not here: threads, disks, networks and clocks. The caller writes [`Output::records`] to the node
-//! log, says when they are durable, carries messages, and counts ticks.
-//! The one thing to know: after every `propose` and `step`, call `take_output` until it is `None`.
-//! A panic out of the consensus library stops this replica of this group, and nothing else.
+//! It does no I/O. The caller writes [`Output::records`] to the WAL, reports when they are durable, delivers
+//! messages and supplies ticks. After every `propose` and `step`, call `take_output` until it returns `None`.
+//! A panic in raft-rs stops only this replica.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,12 +21,12 @@ use crate::types::{Config, Input, LogId, Output, ReplicaId, Role};
 pub struct Group {
     key: GroupKey,
     driver: Driver,
-    /// Why it has stopped for good; nothing reaches the driver any more.
+    /// Why the replica stopped permanently. Once set, no input reaches the driver.
     stopped: Option<String>,
 }
 
 impl Group {
-    /// Opens a replica with what the node log holds of it (`None`: it is created), given that the
+    /// Opens a replica with what the WAL holds of it (`None`: it is created), given that the
     /// caller's state has durably applied everything up to `applied`. Entries from there to the
     /// known commit come out as `Committed` before anything else.
     pub fn open(config: Config, log: Option<GroupLog>, applied: LogId) -> Result<Self, Error> {
@@ -74,7 +73,7 @@ impl Group {
         self.contained(Driver::take_output).ok().flatten()
     }
 
-    /// Why this replica has stopped for good, if it has.
+    /// Why this replica stopped permanently, if it did.
     pub fn stopped(&self) -> Option<&str> {
         self.stopped.as_deref()
     }
@@ -191,8 +190,8 @@ impl Group {
         self.driver.is_disputed()
     }
 
-    /// Whether the log of this leader contradicts what a follower has as committed, or the other way round. It is found
-    /// out anew in each term.
+    /// Whether this leader's log conflicts with a follower's committed entries, or vice versa. Re-evaluated
+    /// in each term.
     pub fn is_forked(&self) -> bool {
         self.driver.is_forked()
     }

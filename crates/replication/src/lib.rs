@@ -1,15 +1,14 @@
-//! Makes a log survive the loss of nodes: propose bytes, get committed bytes in order.
+//! Raft replication on raft-rs: propose bytes, and receive committed bytes in order.
 //!
-//! - [`group`]: the door, one [`Group`] per replica.
-//! - [`types`], [`membership`], [`error`]: what goes in and comes out, who takes part, what goes wrong.
-//! - `driver`: feeds the consensus library and holds back what the disk has not answered for.
-//! - `log_store`, `format`: the entries in memory, and their form in the node log.
-//! - `wire`, `validate`: messages, and what they must look like before they count.
-//! - `election`: seeded timeouts; `corrupt_replica`: damaged replicas that nobody can replace; `recovering_replica`: a person ends doubt.
-//! - [`mutants`]: bugs put in on purpose; [`testing`]: a toy cluster that would find them.
+//! - [`group`]: the public API, one [`Group`] per replica.
+//! - [`types`], [`membership`], [`error`]: inputs, outputs, configurations and errors.
+//! - `driver`: drives raft-rs and holds back outputs until their writes are durable.
+//! - `log_store`, `format`: entries in memory and in the WAL.
+//! - `wire`, `validate`: message encoding and validation. `election`: seeded timeouts.
+//! - `corrupt_replica`, `recovering_replica`: recovery after certain or possible loss of log data.
+//! - [`mutants`]: seeded bugs. [`testing`]: an in-memory cluster that detects them.
 //!
-//! Not here: what entries mean, threads, disks and sockets. No type of the consensus library leaves
-//! this crate, and nothing in it reads a clock or draws randomness that the seed does not fix.
+//! The crate does no I/O, reads no clock and uses only seeded randomness. It exposes no raft-rs type.
 
 mod corrupt_replica;
 mod driver;

@@ -1,9 +1,8 @@
-//! The entries that may still be asked for, in memory, as the consensus library wants to read them.
+//! In-memory log storage for raft-rs.
 //!
-//! Not here: durability. What is in here has been given out as records; which of it is durable is
-//! the driver's to know.
-//! The one thing to know: the library never sees a snapshot's content. It is told that there is none
-//! right now, the caller carries the state over, and `driver::members` installs it there.
+//! Entries here have been emitted as records; the driver tracks which are durable. raft-rs never sees
+//! snapshot data. It is told that a snapshot is temporarily unavailable, the caller transfers the state, and
+//! `driver::members` installs it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -121,8 +120,8 @@ impl LogStore {
         self.entries.extend(entries.iter().cloned());
     }
 
-    /// Lets go of entries up to and including `upto`, which stay in the node log. Only for a replica
-    /// whose log nobody else will ever ask for.
+    /// Drops entries up to and including `upto` from memory; they stay in the WAL. Only for a replica whose
+    /// log no peer will request.
     pub(crate) fn forget(&mut self, upto: u64) {
         let Some(drop) = self.offset(upto + 1).filter(|drop| *drop > 0) else { return };
         for entry in self.entries.drain(..drop) {

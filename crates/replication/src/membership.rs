@@ -1,12 +1,10 @@
-//! Who takes part in a group, as of one position of its log, and how that changes.
+//! A group's membership at a log position, and changes to it.
 //!
-//! A change of voters goes through a *joint* membership, in which the old and the new voters both
-//! have to agree (Raft thesis, section 4.3), even if it is of one voter only: two memberships that
-//! follow each other then share a whole half, and `recovery` counts on that. A single learner comes or
-//! goes in one step, because nothing depends on it.
+//! Every change of voters, even of one, uses joint consensus (Raft thesis, section 4.3). Consecutive
+//! memberships then share a whole half, which `driver::recovery` relies on. A single learner is added or
+//! removed in one step.
 //!
-//! Not here: when a change counts (`driver::members`). The bytes of a change are the consensus
-//! library's, since it reads them itself; field numbers are never reused.
+//! Changes use the raft-rs encoding, because raft-rs decodes them itself. Field numbers are never reused.
 
 use std::collections::BTreeSet;
 
@@ -85,7 +83,6 @@ impl Membership {
         std::iter::once(&self.voters).chain((!self.outgoing.is_empty()).then_some(&self.outgoing))
     }
 
-    /// Its bytes.
     pub fn encode(&self) -> Bytes {
         let bytes = MembershipBytes {
             voters: numbers(&self.voters),
@@ -249,7 +246,7 @@ impl Change {
         changes.filter(|_| known).map(|changes| (Self(changes), bytes.transition == TRANSITION_JOINT))
     }
 
-    /// As the consensus library takes it.
+    /// As raft-rs takes it.
     pub(crate) fn of_library(&self, joint: bool) -> ConfChangeV2 {
         let one = |change: &MemberChange| {
             let (kind, replica) = match *change {

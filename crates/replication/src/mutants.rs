@@ -1,7 +1,7 @@
-//! Bugs put in on purpose, one at a time, to show that the tests would see them.
+//! Seeded bugs, enabled one at a time to prove that the tests detect them.
 //!
-//! Not here: anything in a build without the feature `mutants`; there every question is answered
-//! with a constant no.
+//! Each bug is guarded at the line that it breaks. Without the `mutants` feature every guard is constant
+//! false.
 
 /// The names of all bugs of this crate.
 pub const ALL: &[&str] = &[

@@ -1,10 +1,8 @@
-//! A person ends the doubt of a replica, because the one that could end it is lost for good.
+//! Lets an operator end a replica's recovery when the peer that it needs is permanently lost.
 //!
-//! Its log is then taken for whole, as that of an only voter always is. If the tail that was cut off had been
-//! acknowledged and has rotted, and only the lost replica had it too, it is gone. One that began blank and is below its
-//! floor *knows* that it lacks something, and keeps its doubt.
-//!
-//! Not here: what doubt does to votes, and how it ends by itself (`driver::recovery`).
+//! The log is then treated as complete, like that of a sole voter. Acknowledged entries that existed only in
+//! the truncated tail and on the lost peer are gone. A wiped replica below its floor certainly lacks entries,
+//! so its recovery cannot be ended this way. See `driver::recovery` for normal recovery.
 
 use prost::Message as _;
 use storage::log::Tail;
@@ -13,7 +11,7 @@ use storage::{GroupKey, GroupLog, Record};
 use crate::format::{EntryBytes, StateBytes};
 use crate::types::LogId;
 
-/// A replica that is not open, and would open in doubt among other voters.
+/// A closed replica that has other voters and would open as recovering.
 #[derive(Debug, Clone)]
 pub struct RecoveringReplica {
     group: GroupKey,
@@ -22,7 +20,7 @@ pub struct RecoveringReplica {
 }
 
 impl RecoveringReplica {
-    /// From its log; `None`: it has no doubt that a person may end, or cannot be read.
+    /// `None` if the log is unreadable, or has no recovery that an operator may end.
     pub fn of(group: GroupKey, log: &GroupLog) -> Option<Self> {
         let state = StateBytes::decoded(log.state.as_ref().filter(|_| !log.sealed)?).ok()?;
         let entry = log.entries.last().cloned().map(EntryBytes::decode).transpose().ok()?;
@@ -32,17 +30,16 @@ impl RecoveringReplica {
         (doubts && !state.doubt().is_above(last)).then_some(Self { group, state, last })
     }
 
-    /// Which replica it is.
     pub fn group(&self) -> GroupKey {
         self.group
     }
 
-    /// The last entry that it is sure of.
+    /// The last intact entry.
     pub fn last(&self) -> LogId {
         self.last
     }
 
-    /// The record with which it opens without doubt. Its term and its vote stay.
+    /// The record that ends recovery. It preserves the term and vote.
     pub fn end(&self) -> Record {
         Record::State {
             group: self.group,

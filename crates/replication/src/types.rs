@@ -1,8 +1,7 @@
-//! The words of this crate's door: what goes into a [`crate::Group`] and what comes out of it.
+//! Inputs and outputs of a [`crate::Group`].
 //!
-//! Not here: any type of the consensus library; none of them leaves this crate.
-//! The one thing to know: the order duties between the parts of an [`Output`] are written at its
-//! fields, and nothing that must wait for the disk is in an `Output` before the disk has answered.
+//! The fields of [`Output`] document the order in which the caller must handle them. Nothing that depends on
+//! a write appears in an `Output` before that write is durable.
 
 use bytes::Bytes;
 use storage::{GroupKey, Record};
@@ -14,8 +13,8 @@ use crate::membership::{MemberChange, Membership};
 pub struct ReplicaId(pub u64);
 
 impl ReplicaId {
-    /// Numbers from here on are those of witnesses: voters that keep the log and no state. What a replica is
-    /// never changes, and whoever hears of it has to know, also right after a start: so its number says it.
+    /// Ids from here on denote witnesses. The role never changes and every peer must know it, even right
+    /// after a restart, so the id encodes it.
     pub const WITNESSES_FROM: u64 = 1_000_000_000_000;
 
     /// Whether this is a witness.
@@ -51,12 +50,12 @@ pub struct Config {
     /// The first voters of the group. A replica that is none of them joins: it becomes a member when
     /// its log says so. Used when the replica is created; later its own log says.
     pub voters: Vec<ReplicaId>,
-    /// Ticks without a leader before an election, at least; the actual number is drawn from
-    /// `election_ticks + 1 ..= 2 * election_ticks` anew for every attempt.
+    /// Minimum ticks without a leader before an election. Each attempt draws its timeout from `election_ticks
+    /// + 1 ..= 2 * election_ticks`.
     pub election_ticks: u32,
     /// Ticks between a leader's heartbeats; below `election_ticks`.
     pub heartbeat_ticks: u32,
-    /// Ticks in which a leader is asked for nothing before its group dozes.
+    /// Ticks without a request before a leader lets its group go idle.
     pub doze_ticks: u32,
     /// Whether others may vote by now although its own log does not say so, as that of an older copy would not. An only
     /// voter then listens for a leader before it elects itself.
@@ -91,17 +90,17 @@ pub struct Limits {
     pub entry_bytes_max: usize,
     /// Bytes of entries in one message to a follower.
     pub message_bytes_max: u64,
-    /// Messages with entries on their way to one follower.
+    /// Maximum in-flight appends per follower.
     pub messages_in_flight_max: usize,
     /// Bytes proposed and not yet committed; beyond it a proposal is refused.
     pub uncommitted_bytes_max: u64,
     /// Bytes of entries in one [`Event::Committed`].
     pub committed_bytes_max: u64,
-    /// Bytes of entries that are held for members which are behind. Beyond it they are let go, and
-    /// such a member needs a snapshot; a leader holds four times as much for one that answers. A witness never lets them
-    /// go: it takes no more.
+    /// Bytes of entries retained for lagging members, which otherwise need a snapshot. A leader retains four
+    /// times as much for a responsive member. A witness rejects new entries instead of compacting.
     pub behind_bytes_max: u64,
-    /// The same while a state is on its way to a member, and until that has caught up: see [`Input::Carrying`].
+    /// The same limit from the start of a snapshot transfer until the member has caught up: see
+    /// [`Input::Carrying`].
     pub catch_up_bytes_max: u64,
 }
 
@@ -122,9 +121,10 @@ impl Default for Limits {
 /// Everything that can happen to a group, apart from a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
-    /// One unit of time has passed. A group of one voter needs none, one that dozes few.
+    /// One unit of time has passed. A single-voter group needs no ticks, and an idle group few.
     Tick,
-    /// A node came or went: one that dozes is to miss its leader as soon as ever, if it is that one.
+    /// A node connected or disconnected. Wakes an idle replica, so that it detects a failed leader at normal
+    /// speed.
     Stir,
     /// Bytes of an [`Outgoing`] of another replica; they are validated before they count.
     Message {
@@ -149,13 +149,12 @@ pub enum Input {
     /// A state leaves for a member. The leader keeps the entries after it until that has them: however long the way
     /// takes, the state is not too old when it arrives.
     Carrying {
-        /// The member.
         to: ReplicaId,
         /// The last index in the state.
         upto: u64,
     },
-    /// Ask for a position up to which a linearizable read must see the log. A follower asks its leader.
-    /// Answered by [`Event::ReadReady`]; never answered if the leader loses office first.
+    /// Requests the index that a linearizable read must wait for. A follower forwards it to its leader. The
+    /// response is [`Event::ReadReady`]; there is none if the leader steps down first.
     ReadIndex {
         /// The caller's own mark, not used twice.
         id: u64,
@@ -209,10 +208,10 @@ pub struct Output {
     /// To be given back in [`Input::Persisted`] when `records`, and those of every output before, are
     /// durable. An output without records has the number of the one before it.
     pub number: u64,
-    /// To the node log, in this order, after the records of all outputs before.
+    /// To the WAL, in this order, after the records of all outputs before.
     pub records: Vec<Record>,
-    /// Somebody waits for `records` to be durable: entries, a vote or a new term are among them.
-    /// Otherwise they may wait for the next sync that happens anyway.
+    /// `records` contain entries, a vote or a new term, and should be synced now. Otherwise they can wait for
+    /// the next sync.
     pub urgent: bool,
     /// What [`Input::Persisted`] has to mean for `records`.
     pub proof: SyncLevel,
@@ -228,15 +227,14 @@ pub enum SyncLevel {
     /// They are synced.
     #[default]
     Synced,
-    /// Damage to them can never pass for an unfinished write either: the node log vouches for them.
-    /// For votes and terms that others hear of.
+    /// Synced and covered by a durability marker, so corruption cannot be mistaken for a torn write. Used for
+    /// votes and terms that peers will see.
     Vouched,
 }
 
 /// A message to another replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outgoing {
-    /// The receiver.
     pub to: ReplicaId,
     /// For [`Input::Message`] over there.
     pub bytes: Bytes,
@@ -267,7 +265,6 @@ pub enum Event {
     },
     /// A change of members counts from this entry on, which came out in `Committed`.
     Members {
-        /// Its index.
         index: u64,
         /// Who takes part now.
         membership: Membership,
@@ -300,7 +297,7 @@ pub struct CommittedEntry {
 /// What an entry is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EntryKind {
-    /// Somebody proposed it.
+    /// A command proposed by the caller.
     Command,
     /// A new leader's first entry, which commits everything before it.
     Empty,

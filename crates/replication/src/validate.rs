@@ -1,10 +1,9 @@
-//! What a message must look like before the consensus library sees it.
+//! Validates messages before raft-rs sees them.
 //!
-//! The library stops the process on fields that no correct replica sends: a heartbeat that commits
-//! beyond the log, an append that contradicts what is committed, a gap. All of these are checked
-//! here first, against what this replica knows; a message that fails changes nothing.
-//! Not here: form and addresses (`wire`). A lie that looks true is not found here either: peers are
-//! authenticated, and a replica whose disk has lied stops itself (`driver::recovery`).
+//! raft-rs panics on input that no correct replica sends: a heartbeat that commits beyond the log, an append
+//! that conflicts with committed entries, or a gap. Such messages are rejected here without effect. Plausible
+//! but false messages are not detected: peers are authenticated, and a replica whose disk lost synced writes
+//! stops itself (`driver::recovery`).
 
 use raft::eraftpb::Message;
 use raft::{Raft, StateRole};
@@ -55,8 +54,8 @@ pub(crate) fn check(
     }
 }
 
-/// An answer counts only from a member. Whoever asks may be one that this replica has not heard of yet:
-/// a change of members counts once it is given out, here later than elsewhere.
+/// Responses are accepted only from members. A request may come from a member that this replica does not know
+/// yet, because replicas apply membership changes at different times.
 fn known_sender(raft: &Raft<LogStore>, incoming: &Incoming) -> Result<(), Refusal> {
     let message = &incoming.message;
     let answers = matches!(
@@ -162,7 +161,7 @@ fn heartbeat(raft: &Raft<LogStore>, message: &Message) -> Result<Verdict, Refusa
         return Ok(Verdict::Take);
     }
     from_the_leader(raft, message)?;
-    // Earlier versions name no term, nor does a leader that has let go of the entry.
+    // Older versions send no term, nor does a leader that has compacted the entry.
     let has_another = message.commit > raft.raft_log.committed
         && message.commit_term > 0
         && !raft.raft_log.match_term(message.commit, message.commit_term);

@@ -1,9 +1,7 @@
-//! Messages between replicas: our own form of them, version 1, and the way to and from the
-//! consensus library's.
+//! Wire format of Raft messages, version 1, and conversion to and from raft-rs.
 //!
-//! Not here: whether a message may count (`validate`). Bytes from the network never reach the
-//! library's own decoder. Field numbers are never reused.
-//! The one thing to know: an entry's index is given by its place, so a message cannot have gaps.
+//! Network bytes never reach the raft-rs decoder. An entry's index is implied by its position, so a message
+//! cannot have gaps. Field numbers are never reused.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -23,7 +21,7 @@ pub(crate) const POSITION_MAX: u64 = 1 << 62;
 /// How soon a read is to be answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Haste {
-    /// Somebody waits.
+    /// A caller is waiting.
     Now,
     /// With a later heartbeat.
     None,
@@ -65,13 +63,13 @@ pub(crate) struct Envelope {
     pub(crate) reject_hint: u64,
     #[prost(bytes = "bytes", tag = "15")]
     pub(crate) context: Bytes,
-    /// From a leader: every voter has the log up to here, vouched for.
+    /// From a leader: every voter has the log up to this index, marked durable.
     #[prost(uint64, tag = "16")]
     pub(crate) all_matched: u64,
     /// Of a vote: who gives it may have lost what it acknowledged.
     #[prost(bool, tag = "17")]
     pub(crate) doubtful: bool,
-    /// From a follower: its node log has vouched for its log up to here.
+    /// From a follower: a durability marker covers its log up to this index.
     #[prost(uint64, tag = "18")]
     pub(crate) vouched: u64,
     /// [`Sum::value`] of the entries up to `index`.
@@ -80,10 +78,10 @@ pub(crate) struct Envelope {
     /// Of a read: what the replica that asks calls it.
     #[prost(fixed64, tag = "20")]
     pub(crate) read: u64,
-    /// From a leader: every voter that keeps a state has the log up to here, vouched for.
+    /// From a leader: every non-witness voter has the log up to this index, marked durable.
     #[prost(uint64, tag = "21")]
     pub(crate) in_full: u64,
-    /// From a leader: the group may doze. From a follower: this replica does.
+    /// From a leader: the group may go idle. From a follower: this replica is idle.
     #[prost(bool, tag = "22")]
     pub(crate) dozes: bool,
     /// Of a read: a later heartbeat is soon enough.
@@ -109,7 +107,7 @@ pub(crate) enum Kind {
     PreVote = 7,
     PreVoteResponse = 8,
     TimeoutNow = 9,
-    /// Not of the consensus library, as all below.
+    /// Not of raft-rs, as all below.
     Sum = 10,
     /// To the leader: how far must one see the log now?
     AskRead = 11,

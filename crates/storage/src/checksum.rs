@@ -1,8 +1,6 @@
-//! CRC32C, the one checksum of everything this crate writes.
+//! CRC32C, the checksum of everything that this crate writes.
 //!
-//! Not here: digests that replicas compare (`engine`). The one thing to know: a checksum always
-//! covers what the bytes are for (position, key), not only the bytes, so that good bytes in the
-//! wrong place do not pass.
+//! A checksum always covers the position or key as well as the data, so misdirected writes are detected.
 
 use crc_fast::{CrcAlgorithm, Digest};
 

@@ -1,7 +1,6 @@
-//! Directories whose names survive a power cut.
+//! Durable directory creation.
 //!
-//! Not here: files. A created directory is durable only once the directory above it is synced, and
-//! that one only once the one above it is; this walks the chain.
+//! A new directory survives a power cut only once its parent is synced, and so on up the chain.
 
 use std::path::Path;
 

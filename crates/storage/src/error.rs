@@ -1,7 +1,6 @@
-//! What can go wrong on disk, by what the caller does about it, and the stable code of each.
+//! Storage errors and their stable codes, grouped by how the caller reacts.
 //!
-//! Not here: the texts behind the codes (`server`'s register). The one thing to know: `Full` is
-//! the only fault after which the same log or table goes on; everything else stops its owner.
+//! `Full` is the only disk fault that leaves the WAL or table usable. The others stop its owner.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,10 +16,9 @@ pub enum Error {
         /// The first failure.
         why: String,
     },
-    /// The node log holds bytes that were durable and are damaged. Stop, repair.
+    /// The WAL holds bytes that were durable and are damaged. Stop, repair.
     #[error("log is corrupt: {} at {offset}: {why}", file.display())]
     CorruptLog {
-        /// The segment.
         file: PathBuf,
         /// Position in the segment.
         offset: u64,
@@ -58,7 +56,6 @@ pub enum Error {
     /// A file that other files prove must be there is not.
     #[error("{} is missing: {why}", path.display())]
     Missing {
-        /// The file.
         path: PathBuf,
         /// How its absence is known.
         why: String,
@@ -66,21 +63,16 @@ pub enum Error {
     /// Another process has the data directory. Stop that one or choose another directory.
     #[error("data directory {} is in use by {holder}", path.display())]
     InUse {
-        /// The directory.
         path: PathBuf,
         /// Who holds it.
         holder: String,
     },
     /// The group's log is damaged: it takes no records until it is repaired or destroyed.
     #[error("group {group} is quarantined")]
-    Quarantined {
-        /// The group.
-        group: GroupKey,
-    },
+    Quarantined { group: GroupKey },
     /// The records contradict the group's log: a bug of the caller. Nothing was written.
     #[error("records for group {group} were rejected: {why}")]
     Refused {
-        /// The group.
         group: GroupKey,
         /// What does not fit.
         why: String,

@@ -1,11 +1,11 @@
-//! Keeps bytes safe on one node: the node log, the tables, recovery and scrubbing.
+//! Durable storage on one node: write-ahead log (WAL), tables, crash recovery and scrubbing.
 //!
-//! - [`log`]: [`Wal`], one per node, every group's entries and state; one sync commits all.
-//! - [`tables`]: [`Tables`], one file per replica: committed rows, each with a checksum.
-//! - [`scrub`]: what reading all rows of a table file has found.
-//! - [`error`]: what can go wrong, by what the caller does about it.
+//! - [`log`]: [`Wal`], one per node, with the entries and state of all Raft groups. One sync covers them all.
+//! - [`tables`]: [`Tables`], one file per replica, with checksummed committed rows.
+//! - [`scrub`]: the result of verifying a table file.
+//! - [`error`]: errors, grouped by how the caller reacts.
 //!
-//! Not here: consensus, and what the bytes mean. Nothing damaged is ever handed out as good.
+//! This crate does not interpret the data, and never returns corrupt data as valid.
 
 mod checksum;
 mod directory;

@@ -1,7 +1,7 @@
-//! Bugs put in on purpose, one at a time, to prove that tests and simulation find them.
+//! Seeded bugs, enabled one at a time to prove that the tests detect them.
 //!
-//! Not here: the bugs themselves; each sits at the line it breaks, behind `active("its-name")`.
-//! Without the feature `mutants` the question is constantly answered with no.
+//! Each bug is guarded at the line that it breaks. Without the `mutants` feature every guard is constant
+//! false.
 
 /// The seeded bugs of this crate.
 pub const ALL: &[&str] = &[

@@ -1,7 +1,6 @@
-//! A clock that stands still until it is moved.
+//! A manually advanced clock.
 //!
-//! Not here: waiting. The wall and the monotonic clock move together unless the wall is made to
-//! jump, which is how tests and simulation play a wrong clock.
+//! Wall time and monotonic time advance together. Tests model a wrong clock by making wall time jump.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;

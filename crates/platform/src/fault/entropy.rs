@@ -1,7 +1,6 @@
-//! Randomness on a seed, by the SplitMix64 sequence.
+//! Seeded SplitMix64 generator. Not suitable for real keys.
 //!
-//! Not here: anything fit for keys outside simulation. Small on purpose, so that the sequence of
-//! a seed never changes with a dependency.
+//! It is implemented here so that a dependency update cannot change the sequence of a seed.
 
 use std::sync::{Mutex, PoisonError};
 

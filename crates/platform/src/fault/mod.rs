@@ -1,7 +1,6 @@
-//! A simulated world: time that is set, randomness on a seed, and a disk that breaks on demand.
+//! Simulated clock, randomness and disk, with fault injection.
 //!
-//! Not here: when to break what, which the simulation's schedule decides. Everything is
-//! deterministic: the same seed and the same calls give the same bytes.
+//! The same seed and the same calls always give the same bytes. The simulator decides when faults happen.
 
 mod clock;
 mod disk;

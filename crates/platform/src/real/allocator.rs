@@ -1,8 +1,8 @@
-//! The allocator of the server, of what is measured beside it, and of the simulation.
+//! The global allocator of the server, the benchmarks and the simulator.
 //!
-//! Not here: why this one (`docs/contributing/dependencies.md`), and choosing it, which a program does. The crate
-//! `mimalloc` asks for an alignment with every allocation, which the allocator serves on a slow path
-//! wherever the size is no power of two; nearly all of ours need no more than it gives anyway.
+//! The `mimalloc` crate requests an explicit alignment for every allocation, which takes a slow path unless
+//! the size is a power of two. Nearly all of our allocations need only the default alignment. For the choice
+//! of mimalloc, see `docs/contributing/dependencies.md`.
 
 #![expect(unsafe_code, reason = "an allocator is an unsafe trait around C functions")]
 
@@ -13,7 +13,7 @@ use libmimalloc_sys as mi;
 /// What every block of at least this size is aligned to.
 const ALIGN_GIVEN: usize = 16;
 
-/// See the file's header.
+/// mimalloc, using its aligned entry points only when necessary.
 #[derive(Debug, Clone, Copy)]
 pub struct Allocator;
 

@@ -1,7 +1,6 @@
-//! The system's clocks.
+//! The system clocks.
 //!
-//! Not here: judging whether the wall clock jumped, which the server does by comparing the two.
-//! A wall clock before 1970 reads as 1970.
+//! A wall clock before 1970 reads as 1970. The server detects jumps by comparing the two clocks.
 
 use std::time::{Duration, SystemTime};
 

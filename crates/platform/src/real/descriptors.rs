@@ -1,6 +1,4 @@
-//! How many files and connections the process may have open.
-//!
-//! Not here: who gets them (`server::accept`).
+//! The process's file descriptor limit. `server::accept` divides it between uses.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

@@ -1,7 +1,7 @@
-//! Files of the operating system.
+//! `Disk` on the operating system's file system.
 //!
-//! Not here: policy. Each method is one or two system calls, and errors come back as they are;
-//! a busy lock names the process that wrote its id into the lock's file.
+//! Each method is one or two system calls and returns their errors unchanged. A lock file contains the id of
+//! the process that holds it.
 
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Write as _};
@@ -86,7 +86,7 @@ impl File for RealFile {
 
 /// Whether both have the same device and inode.
 fn is_same(file: &fs::File, path: &Path) -> io::Result<bool> {
-    // Whoever asks Linux for the times too has it write new ones with the next write.
+    // Querying timestamps would make Linux update them on the next write.
     #[cfg(target_os = "linux")]
     {
         use rustix::fs::{AtFlags, CWD, Statx, StatxFlags, statx};
@@ -146,7 +146,7 @@ impl Disk for RealDisk {
     fn close_dir(&self, dir: &Path) -> io::Result<()> {
         let found = fs::metadata(dir)?;
         let (mode, is_own) = (found.mode(), found.uid() == rustix::process::geteuid().as_raw());
-        // Whoever lets a group in alone means it.
+        // Access for the group alone is assumed to be deliberate.
         if !is_own || mode & EVERYBODY == 0 {
             return Ok(());
         }

@@ -1,7 +1,6 @@
-//! The system's randomness, fit for keys.
+//! Cryptographically secure randomness from the operating system.
 //!
-//! Not here: a fallback. A node that cannot get random bytes must not make keys or identities,
-//! so it stops.
+//! There is no fallback: a node that cannot get random bytes must not create keys or identities, so it stops.
 
 use crate::Entropy;
 

@@ -1,7 +1,4 @@
-//! The operating system: clocks, files, memory and randomness as they are.
-//!
-//! Not here: anything simulated (`fault`). The one thing to know: these types hold no state worth
-//! sharing; make one at start-up and hand it down.
+//! Implementations backed by the operating system. Create them at startup and pass them down.
 
 mod allocator;
 mod clock;

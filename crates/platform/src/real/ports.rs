@@ -1,7 +1,7 @@
-//! Which process listens on an address: for the message about a port in use.
+//! Finds the process that listens on an address, for the "address in use" message.
 //!
-//! Read from `/proc`; elsewhere, and where the rights are missing, nobody is named. Not here:
-//! deciding anything by it, since the process may be another one a moment later.
+//! Reads `/proc`, so it finds nothing on other systems or without permission. The result may be stale at
+//! once; use it only for diagnostics.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};

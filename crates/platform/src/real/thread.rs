@@ -1,6 +1,4 @@
-//! Threads whose work can wait.
-//!
-//! Not here: starting them, which is their owner's.
+//! Scheduling priority of background threads.
 
 /// Lets the threads of everybody else go first from now on, where the system tells one thread from another.
 pub fn give_way() {

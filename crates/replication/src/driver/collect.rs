@@ -1,16 +1,14 @@
-//! One `Ready` of the consensus library becomes records, messages and events.
+//! Converts a raft-rs `Ready` into records, messages and events.
 //!
-//! | part of a `Ready`            | goes out                                                       |
-//! |------------------------------|----------------------------------------------------------------|
-//! | entries, hard state          | at once, as records; before a change of members, the commit,   |
-//! |                              | and again when the change counts                               |
-//! | a leader's messages          | at once                                                        |
-//! | everybody else's messages    | when all entries, votes and terms before them are durable      |
-//! | committed entries            | when all votes and terms before them are durable; the library  |
-//! |                              | gives out only such as are durable themselves                  |
-//! | `Established`                | after the leader's own empty entry in that order               |
-//!
-//! Not here: when the disk has answered (`driver`).
+//! | Part of a `Ready`   | Emitted                                                            |
+//! |---------------------|--------------------------------------------------------------------|
+//! | entries, hard state | at once, as records; the commit index is also written before a     |
+//! |                     | membership change and when the change takes effect                 |
+//! | a leader's messages | at once                                                            |
+//! | other messages      | once all earlier entries, votes and terms are durable              |
+//! | committed entries   | once all earlier votes and terms are durable (raft-rs returns only |
+//! |                     | entries that are durable themselves)                               |
+//! | `Established`       | after the leader's own empty entry, in the same order              |
 
 use bytes::Bytes;
 use raft::Ready;
@@ -178,7 +176,7 @@ impl Driver {
         let changes = self.apply_changes(&entries);
         let has_changed = !changes.is_empty();
         if self.is_lone_voter() {
-            // Nobody will ask for them: what is not in the tables yet is in the node log.
+            // Nobody will ask for them: what is not in the tables yet is in the WAL.
             self.node.mut_store().forget(last);
         }
         let committed = entries.into_iter().map(committed_entry).collect();

@@ -1,11 +1,11 @@
-//! Whether replicas that have applied the same entries have come to the same.
+//! Consistency check: replicas that applied the same entries must have the same state.
 //!
-//! Now and then the caller says what all entries up to some index have come to, as a number. Each replica
-//! tells the others, and judges only itself: one that differs from a majority of the voters is wrong. Where no majority
-//! agrees, as of two beside a witness, nobody knows who is: the state is *disputed*. So it is where the logs themselves
-//! have *forked*: the replica that is outvoted may be the only one with steps that were acknowledged, and does not stop.
-//! Not here: how the number is made. What gets lost is not asked for again: a state that is wrong stays so,
-//! and the next number tells as well.
+//! The caller periodically reports a state digest at some index. Replicas exchange digests, and each judges
+//! only itself: one that differs from a majority of the voters is wrong. Without an agreeing majority (two
+//! replicas and a witness, for example) the mismatch is reported as *disputed*. The same applies if the logs
+//! have *forked*: the outvoted replica may be the only one with acknowledged writes, so it does not stop.
+//!
+//! Lost digests are not resent, because a divergence also shows in the next digest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +15,11 @@ use crate::types::{Event, Outgoing, ReplicaId, Sum};
 use crate::validate::Verdict;
 use crate::wire::{self, Incoming, Kind};
 
-/// Sums of so many positions are kept. A replica that is further behind is not compared until it has
-/// caught up.
+/// Number of indexes whose digests are retained. A replica further behind is not compared until it catches
+/// up.
 const KEPT_MAX: usize = 8;
 
-/// What replicas say by position, this one among them.
+/// Reported digests by index and replica, including this replica's.
 #[derive(Debug, Default)]
 pub(super) struct ConsistencyCheck(BTreeMap<u64, BTreeMap<ReplicaId, Sum>>);
 
@@ -31,7 +31,7 @@ impl ConsistencyCheck {
         }
     }
 
-    /// Whether, where they have last compared, a voter differs from `own` and no majority agrees with it.
+    /// Whether, at the latest comparison, a voter differs from `own` and no majority agrees with `own`.
     fn is_disputed(&self, own: ReplicaId, voters: &BTreeSet<ReplicaId>) -> bool {
         let compared = self.0.values().rev().find_map(|all| {
             let (mine, said) = (all.get(&own)?, all.iter().filter(|(from, _)| voters.contains(from)));
@@ -41,7 +41,7 @@ impl ConsistencyCheck {
         compared.is_some_and(|(agree, said)| agree < said && agree * 2 <= voters.len())
     }
 
-    /// Whether a majority of the voters agree on something else than `own` says.
+    /// Whether a majority of the voters agree on a digest that differs from that of `own`.
     fn contradicts(&self, own: ReplicaId, upto: u64, voters: &BTreeSet<ReplicaId>) -> bool {
         let Some(all) = self.0.get(&upto) else { return false };
         let Some(mine) = all.get(&own) else { return false };
@@ -65,7 +65,7 @@ impl Driver {
         self.forked.iter().any(|other| self.members().contains(*other))
     }
 
-    /// A fork stands from the message that shows it until one shows that the logs match.
+    /// Records a fork until a later message shows that the logs match.
     pub(super) fn note_fork(
         &mut self,
         Incoming { kind, message, .. }: &Incoming,
@@ -80,7 +80,7 @@ impl Driver {
         }
     }
 
-    /// This replica's own sum: the others hear of it.
+    /// Records and broadcasts this replica's digest.
     pub(super) fn applied(&mut self, sum: Sum) {
         let (group, own) = (self.config.group, self.replica());
         for to in self.members().members().into_iter().filter(|to| *to != own) {
@@ -89,7 +89,7 @@ impl Driver {
         self.compare(self.replica(), sum);
     }
 
-    /// Another one's.
+    /// Records another replica's digest.
     pub(super) fn heard_sum(&mut self, from: ReplicaId, sum: Sum) -> Result<(), Refusal> {
         if !self.members().contains(from) {
             return Err(Refusal::UnknownSender);

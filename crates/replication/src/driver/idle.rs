@@ -1,15 +1,15 @@
-//! Groups that nobody uses doze: their clocks go slowly.
+//! Idle mode: unused groups tick more slowly.
 //!
 //! ```text
-//! leader:   awake --(nothing was asked for a while, all have everything, and all others doze)--> dozes
-//! follower: awake --(its leader's heartbeat says that the group may)--> dozes
-//! either:   dozes --(anything else happens)--> awake
+//! leader:   awake --(no recent request, all followers caught up and idle)--> idle
+//! follower: awake --(the leader's heartbeat allows it)--> idle
+//! either:   idle  --(any other activity)--> awake
 //! ```
 //!
-//! Not here: how slowly (the caller has to give fewer ticks, see [`crate::Group::dozes`]).
-//! The one thing to know: nothing depends on who dozes but time. A replica with a slow clock still misses its leader,
-//! and a leader its followers, after as many ticks as ever. So messages may get lost in any order, and one that wakes
-//! while others doze asks for votes at worst, which wakes them and is refused while the leader is there.
+//! The caller slows the ticks (see [`crate::Group::dozes`]). Idle mode affects only timing: leaders and
+//! followers detect each other's failure after the same number of ticks. Lost or reordered messages are
+//! therefore safe. At worst, a replica that wakes alone requests votes, which wakes the others and is
+//! rejected while the leader is alive.
 
 use std::collections::BTreeSet;
 
@@ -18,14 +18,14 @@ use crate::mutants;
 use crate::types::Role;
 use crate::wire::Kind;
 
-/// See the file's header.
+/// A replica's progress towards idle mode.
 #[derive(Debug, Default)]
 pub(super) struct IdleState {
-    /// Ticks since this leader was asked for anything.
+    /// Ticks since this leader's last request.
     idle: u32,
-    /// Those that have said since then that they doze.
+    /// Followers that have reported being idle since then.
     others: BTreeSet<u64>,
-    /// The leader that this replica follows has said last that the group may doze.
+    /// The leader's latest message allowed the group to go idle.
     told: bool,
 }
 
@@ -41,7 +41,7 @@ impl Driver {
         }
     }
 
-    /// Whether nothing is left to do for this leader's group, and nobody has asked for anything for a while.
+    /// Whether this leader has no pending work and has had no recent request.
     pub(super) fn may_doze(&self) -> bool {
         if self.dozing.idle < self.config.doze_ticks || self.role() != Role::Established {
             return false;
@@ -55,7 +55,7 @@ impl Driver {
             && raft.prs().iter().all(|(_, progress)| progress.matched == last)
     }
 
-    /// Something happens to this replica: its clock goes at the usual pace.
+    /// Leaves idle mode.
     pub(super) fn stir(&mut self) {
         self.dozing = IdleState::default();
     }
@@ -64,14 +64,14 @@ impl Driver {
         self.dozing.idle = self.dozing.idle.saturating_add(1);
     }
 
-    /// A node came or went.
+    /// Handles a node connecting or disconnecting.
     pub(super) fn stirred(&mut self) {
         if !mutants::active("lost-node-wakes-nobody") {
             self.stir();
         }
     }
 
-    /// What a message of this term says about dozing: `dozes` in so many words, or by being there at all.
+    /// Updates idle mode from a message of the current term, by its flag or its kind.
     pub(super) fn heard_of_dozing(&mut self, from: u64, kind: Kind, dozes: bool) {
         match kind {
             Kind::Heartbeat => self.dozing.told = dozes,
@@ -81,7 +81,7 @@ impl Driver {
             Kind::HeartbeatResponse => {
                 self.dozing.others.remove(&from);
             }
-            // An answer to what was sent before.
+            // A response to an earlier append is not new activity.
             Kind::AppendResponse => {}
             _ => self.stir(),
         }

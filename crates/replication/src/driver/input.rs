@@ -1,7 +1,6 @@
-//! What each input does to the consensus library.
+//! Applies each input to raft-rs.
 //!
-//! Not here: what comes out of it afterwards (`collect`), and which inputs there are (`types`).
-//! The one thing to know: a message is checked before it counts, and a refused one changes nothing.
+//! Messages are validated first, and a rejected message changes nothing.
 
 use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -192,7 +191,7 @@ impl Driver {
         self.node.raft.raft_log.persisted
     }
 
-    /// Entries from here on are others now: nothing has vouched for these.
+    /// Entries from `first` on were overwritten, so no durability marker covers them.
     pub(super) fn replaced_from(&mut self, first: u64) {
         self.vouched = self.vouched.min(first - 1);
         self.in_flight.iter_mut().for_each(|front| front.vouches = front.vouches.min(first - 1));
@@ -261,12 +260,12 @@ impl Driver {
             return self.all_matched;
         }
         let forgotten = self.node.store().forgotten().index;
-        // Whoever needs a snapshot anyway holds nothing back.
+        // A member that already needs a snapshot does not hold back compaction.
         let members = self.node.raft.prs().iter().filter(|(_, progress)| progress.next_idx > forgotten);
         members.map(|(id, _)| self.vouched_by(ReplicaId(*id))).min().unwrap_or(0)
     }
 
-    /// How far a member has this leader's log, vouched for, as it has said.
+    /// The highest index that a member reports as matched and covered by a durability marker.
     pub(super) fn vouched_by(&self, member: ReplicaId) -> u64 {
         let told = self.told_vouched.get(&member.0).copied().unwrap_or(0);
         let vouched = if member == self.replica() { self.vouched } else { told };

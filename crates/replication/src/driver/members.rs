@@ -1,11 +1,10 @@
-//! Who takes part: changes of members, and states that take the place of a log.
+//! Membership changes and snapshot installation.
 //!
-//! A change counts on each replica when it is given out there, and one follows another only then. A
-//! change of voters takes two entries, the second of which the leader of the day proposes by itself.
-//! A state is carried by the caller; installing it is one atomic step in the log: before it the old
-//! log and state count, after it the new ones.
+//! A change takes effect on a replica when that replica emits it as committed, and only then may the next
+//! begin. A change of voters takes two entries; the current leader proposes the second automatically.
 //!
-//! Not here: what makes a membership of another (`membership`), and votes (`recovery`).
+//! The caller transfers snapshots. Installing one is a single atomic step in the log, which switches from the
+//! old log and state to the new.
 
 use raft::eraftpb::{Entry, EntryType, Message, MessageType, Snapshot};
 use raft::{GetEntriesContext, ProgressState, StateRole};
@@ -137,7 +136,7 @@ impl Driver {
         self.node.step(message).map_err(|_| Refusal::Changing)
     }
 
-    /// Ends a change of voters that counts on this leader. Whoever leads does it, so it needs no memory.
+    /// Leaves the joint configuration. Any leader does this, so it needs no stored state.
     pub(super) fn end_change(&mut self) {
         let raft = &self.node.raft;
         let may = self.role() == Role::Established && raft.lead_transferee.is_none();

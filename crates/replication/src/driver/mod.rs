@@ -1,15 +1,14 @@
-//! Drives the consensus library: inputs in, outputs out, and the disk's answer in between.
+//! Drives raft-rs: takes inputs, produces outputs and tracks which outputs are durable.
 //!
-//! - [`open`]: from what the node log holds to a driver that may run; [`input`]: what each input does.
-//! - [`collect`]: one `Ready` of the library becomes part of an [`Output`].
-//! - [`sync_queue`]: what waits for the disk; [`witness`]: voters that keep the log and no state.
-//! - [`members`]: who takes part, and states that take the log's place; [`reading`]: how far reads must see.
-//! - [`consistency`]: whether replicas hold the same; [`recovery`]: votes of those that may have lost
-//!   something; [`idle`]: groups that nobody uses; [`pacing`]: when entries are sent again.
+//! - [`open`]: startup from the WAL. [`input`]: input handling.
+//! - [`collect`]: converts a `Ready` into part of an [`Output`].
+//! - [`sync_queue`]: items waiting for a sync. [`witness`]: voters without state.
+//! - [`members`]: membership changes and snapshots. [`reading`]: read index.
+//! - [`consistency`]: state digests. [`recovery`]: votes of replicas that may have lost entries.
+//! - [`idle`]: idle mode. [`pacing`]: retransmission delays.
 //!
-//! Not here: containment of panics (`group`) and the checks on messages (`validate`).
-//! The one thing to know: what depends on the disk is *held* with the number of the output it
-//! depends on, and an output is built only from what is not held any more.
+//! An item that depends on a write is queued with that output's number, and is emitted only once the output
+//! is durable.
 
 mod collect;
 mod consistency;
@@ -49,8 +48,7 @@ struct InFlight {
     number: u64,
     /// The library's newest `Ready` that is durable with it; 0: none.
     ready: u64,
-    /// The log was durable up to here when it was given out, so once it is durable itself the node
-    /// log vouches for that.
+    /// The durable index when this output was emitted. Once synced, the output is a durability marker for it.
     vouches: u64,
 }
 
@@ -87,14 +85,14 @@ pub(crate) struct Driver {
     campaign_due: bool,
     /// Ticks for which it is no candidate yet; see [`Config::may_have_company`].
     listens_ticks: u32,
-    /// Every voter has the log up to here, vouched for, as a leader said.
+    /// According to a leader, every voter has the log up to this index, marked durable.
     all_matched: u64,
     /// Members that were sent a state and have not caught up, each with the last index in that state.
     carried: BTreeMap<ReplicaId, u64>,
     /// Where the log ended at each of the last ticks, the earliest first.
     ends: VecDeque<u64>,
     full: Full,
-    /// The node log vouches for this replica's log up to here.
+    /// A durability marker covers this replica's log up to this index.
     vouched: u64,
     /// ... and for the others', as they told this leader.
     told_vouched: BTreeMap<u64, u64>,
@@ -119,7 +117,7 @@ pub(crate) struct Driver {
     pacing: Pacing,
     /// To others, of what the library does not know: sums and reads.
     own_words: Vec<Outgoing>,
-    /// Whether somebody waits for a read that the others have not been asked about.
+    /// Urgency of the reads for which no confirmation round has started.
     reads_wait: Haste,
     /// How often others have asked this replica about a read.
     reads_asked: u64,
@@ -220,7 +218,7 @@ impl Driver {
             self.node.ping();
         }
         let mut output = Output { records: std::mem::take(&mut self.records), ..Output::default() };
-        // Nobody may hear from a replica before it exists on disk, or before its doubts do.
+        // A replica must persist its existence and recovery state before it sends anything.
         output.urgent = self.number == 0 && !output.records.is_empty();
         if output.urgent {
             output.proof = self.proof();

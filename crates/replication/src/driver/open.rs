@@ -1,22 +1,20 @@
-//! From what the node log holds to a driver that may run.
+//! Builds a driver from a group's recovered WAL records.
 //!
-//! | found                                   | done                                               |
-//! |-----------------------------------------|----------------------------------------------------|
-//! | nothing                                 | created: `Opened` and the first state are written  |
-//! | a state                                 | entries from `applied + 1` to its commit come out  |
-//! | applied beyond the commit               | the commit is raised: only committed is applied    |
-//! | entries of a term above the state's     | the term is raised, without a vote: a torn tail    |
-//! |                                         | took the state, and nothing was said in that term  |
-//! | a tail was cut off, and there are others| the term is raised and doubted: see `recovery`        |
-//! | a suspect that a candidate covers       | its log ends, and it is created in doubt           |
-//! | a state compacted beyond the log        | the log is compacted as well: the process stopped  |
-//! |                                         | between the two records                            |
-//! | changes of members up to `applied`      | they count; later ones come out as they are given  |
-//! |                                         | out                                                |
-//! | commit or applied beyond the last entry | corrupt: acknowledged entries are missing          |
-//! | another entry where the applied one was | corrupt likewise                                   |
+//! | Found                                   | Action                                                    |
+//! |-----------------------------------------|-----------------------------------------------------------|
+//! | nothing                                 | create the group: write `Opened` and the first state      |
+//! | a state record                          | emit entries from `applied + 1` to its commit index       |
+//! | applied index beyond the commit index   | raise the commit index: applied implies committed         |
+//! | entries of a term above the state's     | raise the term, with no vote: the state record was torn,  |
+//! |                                         | so nothing was sent in that term                          |
+//! | a truncated tail, and other voters      | raise the term and start as recovering (`recovery`)       |
+//! | a corrupt log that a candidate covers   | destroy the log and recreate it as recovering             |
+//! | a state compacted beyond the log        | compact the log: the process stopped between both records |
+//! | membership changes up to `applied`      | apply them; later ones apply as they are emitted          |
+//! | commit or applied beyond the last entry | fail as corrupt: acknowledged entries are missing         |
+//! | a different entry at the applied index  | fail as corrupt                                           |
 //!
-//! Not here: damage inside the log; `storage` finds that and does not hand the group out.
+//! Corrupt logs do not get here: `storage` quarantines them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

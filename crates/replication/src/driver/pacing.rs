@@ -1,7 +1,7 @@
-//! Long messages get time to arrive before they count as lost.
+//! Gives large appends time to arrive before they are retransmitted.
 //!
-//! The library takes each answered heartbeat for a sign that entries were lost, and sends again or sends more. But on a
-//! narrow link heartbeats overtake entries, and every repeat would make it narrower. Not here: who overtakes (`server`).
+//! raft-rs resends entries, or sends more, on every heartbeat response. On a slow link heartbeats overtake
+//! entries, so each retransmission would add to the congestion.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use raft::eraftpb::{Message, MessageType};
 use super::Driver;
 use crate::types::Config;
 
-/// For how many ticks more the last entries for each member are taken to be on their way.
+/// Per member, the remaining ticks for which its last append counts as in flight.
 #[derive(Debug, Default)]
 pub(super) struct Pacing(BTreeMap<u64, u32>);
 

@@ -1,7 +1,7 @@
-//! How far a read must see the log, asked of whoever leads.
+//! The Raft read index protocol.
 //!
-//! The leader answers once a majority has followed it after the question came. So whatever was committed
-//! before somebody asked is within the answer, however long that is on its way. Not here: reading.
+//! The leader responds once a quorum has confirmed its leadership after the request arrived. The index
+//! therefore covers everything committed before the request, however late the response is.
 
 use raft::ReadState;
 use raft::eraftpb::{Entry, Message, MessageType};

@@ -1,15 +1,17 @@
-//! Replicas that may have lost what they acknowledged, and what their votes are worth.
+//! Voting rules for recovering replicas, which may have lost acknowledged entries.
 //!
-//! A tail that is cut off after a crash may have been durable and rotted; the replica cannot tell.
-//! The argument has four steps, and holds while no two replicas lose something at once:
-//! terms and votes are vouched for before anybody hears of them ([`Driver::proof`]);
-//! the doubtful replica goes on in the next term (`open`); whoever leads from then on was elected
-//! by enough others ([`elects`]); and with an entry of such a leader doubt ends
-//! ([`Driver::is_doubtful`]). A group of which all replicas are up is never stopped by it.
-//! A disk that lied may leave no cut tail, only a short log: the leader's heartbeats show it ([`Driver::refused`]).
-//! One that began blank ([`crate::CorruptReplica`]) knows what it has lost, and elects nobody who lacks that, nor itself.
+//! A tail truncated after a crash may have been durable and then corrupted; the replica cannot tell. These
+//! rules are safe as long as no two replicas lose data at once:
 //!
-//! Not here: finding out that a tail was cut off (`storage`).
+//! 1. Terms and votes get a durability marker before they are sent ([`Driver::proof`]).
+//! 2. A recovering replica restarts in the next term (`open`).
+//! 3. An election that relies on its vote needs a larger quorum ([`elects`]).
+//! 4. Recovery ends with an entry from a leader elected that way ([`Driver::is_doubtful`]).
+//!
+//! The rules never block a group whose replicas are all up. A disk that drops synced writes may leave a short
+//! log without a torn tail; heartbeats reveal that ([`Driver::refused`]). A wiped replica
+//! ([`crate::CorruptReplica`]) knows what it lost, and votes for no candidate that lacks it, including
+//! itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,15 +24,15 @@ use crate::format::UnverifiedTail;
 use crate::mutants;
 use crate::types::{Config, LogId, ReplicaId, SyncLevel};
 
-/// So many heartbeats in a row are no message that was garbled.
+/// This many consecutive heartbeats beyond the log rule out a corrupted message.
 const HEARTBEATS_BEYOND_MAX: u8 = 3;
 
-/// Votes for a candidate, until they are enough; by voter, with its word on whether it is doubtful.
+/// Votes held back until they form a quorum, each with whether its voter is recovering.
 #[derive(Debug, Default)]
 pub(super) struct Ballot(BTreeMap<u64, (bool, Message)>);
 
 impl Ballot {
-    /// Whether they elect `own` by this half of the membership.
+    /// Whether the votes elect `own` in this half of the membership.
     fn elects(&self, half: &BTreeSet<ReplicaId>, own: (ReplicaId, bool)) -> bool {
         let others = self.0.iter().map(|(voter, (doubtful, _))| (ReplicaId(*voter), *doubtful));
         let votes: Vec<bool> = others
@@ -43,12 +45,13 @@ impl Ballot {
     }
 }
 
-/// Whether so many votes elect in a group of `voters`; `firm` of them are without doubt.
+/// Whether `votes` win an election among `voters`, when `firm` of them are from replicas that are not
+/// recovering.
 ///
-/// A majority without doubt shares a voter with every majority that once acknowledged something, and
-/// that voter has kept it. Otherwise every majority has to share two voters with these: one of them
-/// may have lost it, and the other has it. One voter has no other, and its word must do. It is in doubt only as a half
-/// of a joint membership, and what that commits the other half has too.
+/// A majority of firm votes shares a voter with every earlier commit quorum, and that voter still has the
+/// entry. Otherwise the votes must share two voters with every majority, because one of the two may have lost
+/// it. A sole voter has to be trusted. It is recovering only as one half of a joint configuration, whose
+/// commits the other half also has.
 fn elects(voters: usize, votes: usize, firm: usize) -> bool {
     let majority = voters / 2 + 1;
     let shares_two_with_any_majority = voters + 2 - majority;
@@ -56,13 +59,13 @@ fn elects(voters: usize, votes: usize, firm: usize) -> bool {
 }
 
 impl UnverifiedTail {
-    /// The term in which it goes on. Whoever leads in the doubted one counts on what may be lost, and is not to go on;
-    /// a later leader is elected without this replica's word. Before the first term there was nothing to lose.
+    /// The term to restart in. The old term's leader relies on entries that may be lost, so it must step
+    /// down; later leaders do not rely on them. Nothing can be lost before the first term.
     pub(super) fn next_term(self) -> u64 {
         if self.term == 0 { 0 } else { self.term + 1 }
     }
 
-    /// Whether it still holds of a log that ends with `last`.
+    /// Whether a log that ends at `last` is still recovering.
     pub(crate) fn lasts_at(self, last: LogId) -> bool {
         self.term > 0 && last.term <= self.term
     }
@@ -73,15 +76,15 @@ impl UnverifiedTail {
     }
 }
 
-/// How long an only voter that may have company listens: others elect one of them in half of it.
+/// How long a sole voter that may have unknown peers waits for a leader. Peers would elect one in half this
+/// time.
 pub(super) fn listens_ticks(config: &Config) -> u32 {
     config.election_ticks.saturating_mul(4)
 }
 
 impl Driver {
-    /// How durable terms and votes have to be. Where others hear of them they are vouched for, so they
-    /// are never in a tail that is cut off: what may be lost are only entries of the leader of the
-    /// last term.
+    /// The durability required for terms and votes. If other replicas will see them they get a marker, so a
+    /// truncated tail can hold only entries of the last term's leader.
     pub(super) fn proof(&self) -> SyncLevel {
         let is_heard = self.is_below_floor() || !self.members().is_only_voter(self.replica());
         if is_heard && !mutants::active("vote-leaves-unvouched") {
@@ -91,14 +94,14 @@ impl Driver {
         }
     }
 
-    /// See [`crate::Group::is_doubtful`]. An entry of a term above the doubted one came from a leader
-    /// that was elected without counting on what may be lost, behind all that it may have been.
+    /// See [`crate::Group::is_doubtful`]. An entry of a later term ends recovery: its leader was elected
+    /// without relying on the lost tail, and the entry follows anything committed there.
     pub(crate) fn is_doubtful(&self) -> bool {
         self.doubt.lasts_at(self.node.store().last())
     }
 
-    /// Whether it has begun blank, and is not as far again as it was. Its members may be those of long ago, itself alone
-    /// among them.
+    /// Whether this replica was wiped and has not regained its former last entry. Its membership may then be
+    /// outdated, and may list only itself.
     pub(super) fn is_below_floor(&self) -> bool {
         self.doubt.is_above(self.node.store().last()) && !mutants::active("blank-replica-is-a-candidate")
     }
@@ -108,7 +111,8 @@ impl Driver {
         self.listens_ticks > 0
     }
 
-    /// Another speaks as a leader. What it says may not fit an older copy, and so may not count; but it is there.
+    /// Restarts the wait on a leader's message. Even a message that a restored older copy must reject proves
+    /// that the leader exists.
     pub(super) fn listen_anew(&mut self) {
         if self.listens() {
             let is_alone = self.node.store().leaves_alone(self.replica());
@@ -116,15 +120,17 @@ impl Driver {
         }
     }
 
-    /// Time passes, so that a leader that is gone is missed and others get its vote.
+    /// Advances time without campaigning, so that this replica notices a failed leader and can vote for
+    /// others.
     pub(super) fn tick_without_candidacy(&mut self) {
         self.listens_ticks = self.listens_ticks.saturating_sub(1);
         let raft = &mut self.node.raft;
         raft.election_elapsed = raft.election_timeout().min(raft.election_elapsed + 1);
     }
 
-    /// What follows from an input that was not taken. A heartbeat commits only what its receiver has acknowledged, so
-    /// a replica that lacks it has lost it. The leader would never send it again, and count on the replica all the same.
+    /// Handles a rejected input. A heartbeat commits only entries that its receiver acknowledged, so a
+    /// replica that lacks them has lost data. The leader would keep counting that replica and never resend
+    /// them.
     pub(super) fn refused(&mut self, refusal: Refusal) -> Error {
         if refusal == Refusal::BeyondTheLog && !mutants::active("lost-entries-go-unnoticed") {
             self.heartbeats_beyond += 1;
@@ -140,7 +146,7 @@ impl Driver {
         Error::Stopped { group: self.config.group, why }
     }
 
-    /// Takes a vote for this replica; returns the votes that count now, because they are enough.
+    /// Records a vote for this replica, and releases the held votes once they form a quorum.
     pub(super) fn ballot(&mut self, vote: Message, doubtful: bool) -> Vec<Message> {
         let (state, term) = (self.node.raft.state, self.node.raft.term);
         let awaited = match vote.get_msg_type() {
@@ -153,7 +159,7 @@ impl Driver {
         let doubtful = doubtful && !mutants::active("doubtful-vote-counts-in-full");
         self.ballot.0.insert(vote.from, (doubtful, vote));
         let own = (self.replica(), self.is_doubtful());
-        // Memberships that follow each other share a half, so each half is asked for itself.
+        // Consecutive memberships share a half, so each half is checked separately.
         if !self.members().halves().all(|half| self.ballot.elects(half, own)) {
             return Vec::new();
         }

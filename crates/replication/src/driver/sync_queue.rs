@@ -1,11 +1,8 @@
-//! Things that wait until the disk has answered for an output.
-//!
-//! Not here: which output a thing depends on (`collect`). What is held leaves in the order in which
-//! it was put in.
+//! A FIFO queue of items that wait for an output to become durable.
 
 use std::collections::VecDeque;
 
-/// A queue of things, each with the number of the output that must be durable first.
+/// Each item carries the number of the output that must be durable first.
 #[derive(Debug)]
 pub(super) struct SyncQueue<T>(VecDeque<(u64, T)>);
 
@@ -19,7 +16,7 @@ impl<T> SyncQueue<T> {
         self.0.push_back((after, thing));
     }
 
-    /// The next thing that waits for nothing beyond output `durable`.
+    /// Pops the first item if it depends on no output after `durable`.
     pub(super) fn next(&mut self, durable: u64) -> Option<T> {
         if self.0.front().is_some_and(|(after, _)| *after > durable) {
             return None;
@@ -27,12 +24,12 @@ impl<T> SyncQueue<T> {
         self.0.pop_front().map(|(_, thing)| thing)
     }
 
-    /// Drops all but so many of what was held last.
+    /// Drops all but the newest `count` items.
     pub(super) fn keep_newest(&mut self, count: usize) {
         self.0.drain(..self.0.len().saturating_sub(count));
     }
 
-    /// Drops what is not to leave any more.
+    /// Drops items that must no longer be emitted.
     pub(super) fn retain(&mut self, keep: impl Fn(&T) -> bool) {
         self.0.retain(|(_, thing)| keep(thing));
     }

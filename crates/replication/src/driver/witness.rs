@@ -1,15 +1,15 @@
-//! A witness: a voter that keeps the log and no state, so that two sites can lose either.
+//! Witnesses: voters that store the log but no state, so that either of two sites can fail.
 //!
-//! What is committed with its voice may have been seen by one voter with a state alone. When that one is lost, the
-//! witness is elected, since nobody else has a log as long, brings another voter up to date and hands leadership
-//! on at once. That works as long as it has every entry that such a voter lacks, and so:
+//! An entry committed with a witness's acknowledgement may be on only one full replica. If that replica is
+//! lost, the witness has the longest log and is elected. It catches up another voter and transfers leadership
+//! at once. The witness must therefore have every entry that a full voter lacks:
 //!
-//! - it lets go only of entries that every voter with a state has, vouched for, as the leader says (`in_full`);
-//! - it begins without the log before a position only where all of them have that;
-//! - nobody becomes a voter who lacks what a witness may have let go by then;
-//! - when it holds as much as it may, it takes no more commands; its leader is told before, and waits.
+//! - It compacts only entries that the leader reports as marked durable on all full voters (`in_full`).
+//! - It starts from a position only if all full voters have the log up to there.
+//! - A learner is not promoted while it lacks entries that a witness may have compacted.
+//! - At its size limit it accepts no more commands. It warns the leader beforehand, which pauses proposals.
 //!
-//! Not here: who is one (the replica's number says it), and how many there are (the caller's placement: one).
+//! The replica id identifies a witness. Placement allows one per group.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ use crate::wire::Extra;
 /// A change of members that replaces a lost voter needs its voice, and cannot overtake commands.
 const RESERVE_PARTS: u64 = 4;
 
-/// How far every voter with a state has the log, vouched for.
+/// The index up to which every full voter has the log, marked durable.
 #[derive(Debug, Default)]
 pub(super) struct Full {
     /// As a leader said.
@@ -77,7 +77,7 @@ impl Driver {
             return self.full.heard;
         }
         let members = self.members();
-        // Learners that are about to vote count too: they would never have what others let go of meanwhile.
+        // Include learners pending promotion, which could not get entries compacted in the meantime.
         let learners = members.learners.iter().filter(|learner| {
             (self.has_heard(**learner) && self.has_caught_up(**learner)) || self.is_being_promoted(**learner)
         });
@@ -89,8 +89,8 @@ impl Driver {
         self.node.raft.prs().get(member.0).map_or(0, |progress| progress.matched)
     }
 
-    /// A witness that joins waits until all have vouched for their logs, which only a further write does. Where nobody
-    /// uses the group there is none, so the state is written once more.
+    /// A joining witness waits for durability markers on all logs, which only a later write provides. An idle
+    /// group has no such write, so this rewrites the state record.
     pub(super) fn vouch_for_a_new_witness(&mut self) {
         let is_awaited = !self.is_witness() && self.members().learners.iter().any(|it| it.is_witness());
         let is_quiet = self.in_flight.is_empty() && self.records.is_empty();
@@ -129,7 +129,7 @@ impl Driver {
         index <= self.in_full_now() || (is_third && index > self.last().index && !self.is_doubtful())
     }
 
-    /// Whether a replica that is to vote has all that a witness may have let go.
+    /// Whether a future voter has every entry that a witness may have compacted.
     pub(super) fn has_what_witnesses_lack(&self, replica: ReplicaId) -> bool {
         let has_witness = self.members().members().iter().any(|member| member.is_witness());
         !has_witness || replica.is_witness() || self.matched_by(replica) >= self.full.told
@@ -164,15 +164,16 @@ impl Driver {
             !voter.is_witness() && progress.is_none_or(|progress| progress.matched < self.commit())
         };
         let needs_it = |half: &BTreeSet<ReplicaId>| {
-            // Where nobody lags, the witness lets go once the log is vouched for, which takes further writes.
+            // If no voter lags, the witness compacts once the log is marked durable, which requires more
+            // writes.
             let lagging = half.iter().filter(lags).count();
             !half.is_disjoint(&self.full.witnesses) && lagging > 0 && (lagging + 1) * 2 >= half.len()
         };
         self.members().halves().any(needs_it) && !mutants::active("witness-filled-to-the-brim")
     }
 
-    /// What is left out comes again. Without entries a message still tells the leader how far this log is, and this
-    /// replica what is committed of that, or it would never be able to let go of it.
+    /// Trims an append to fit; the rest is resent. Even an empty append reports this log's position to the
+    /// leader and advances the commit index, without which the witness could never compact.
     pub(super) fn as_much_as_fits(&self, mut message: Message) -> Message {
         if !self.takes_commands() && !mutants::active("witness-takes-more-than-it-may") {
             let is_small = |entry: &&Entry| kind_of(entry) != EntryKind::Command;

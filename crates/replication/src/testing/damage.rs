@@ -35,7 +35,7 @@ impl Cluster {
         self.checks.on_rot(id, &replica.log);
         (replica.checkpoint, replica.staged) = (LogId::default(), None);
         self.begin(id, Group::open_blank(self.config(id), suspect))?;
-        // The node log takes an append whole or not at all; this one may keep a part.
+        // The WAL takes an append whole or not at all; this one may keep a part.
         self.sync(id)
     }
 }

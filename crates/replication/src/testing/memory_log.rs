@@ -1,4 +1,4 @@
-//! What a node log keeps of one group, in memory, with a line between durable and not.
+//! What a WAL keeps of one group, in memory, with a line between durable and not.
 //!
 //! Not here: frames and segments. A crash keeps a prefix of what was not durable, which is what a torn
 //! tail leaves. What the newest sync made durable may rot and pass for such a tail, unless it was

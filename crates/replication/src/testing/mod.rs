@@ -2,13 +2,13 @@
 //! must pass in it. One seed, one run.
 //!
 //! - [`hostile`]: messages that no correct replica sends.
-//! - [`memory_log`]: what a node log keeps, with a line between durable and not.
+//! - [`memory_log`]: what a WAL keeps, with a line between durable and not.
 //! - [`random`]: the generator behind every choice.
 //! - [`cluster`]: replicas, messages and faults; `links`: cut and mended; `churn`: members that come and go;
 //!   `time`: how it passes; `damage`: logs that rot before their end.
 //! - [`checks`]: what must hold after every step; [`written`]: what a log says to those who check it.
 //!
-//! Not here: the real node log, tables and partitions; crate `sim` runs those.
+//! Not here: the real WAL, tables and partitions; crate `sim` runs those.
 
 pub mod checks;
 mod churn;

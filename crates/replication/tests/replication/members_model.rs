@@ -1,7 +1,7 @@
 //! A voter is replaced by a replica that gets the state, since the log is compacted: every order of elections, entries
 //! sent, states on their way and changes of members, with three voters and the one that comes.
 //!
-//! This is a model, of what the consensus library and this crate do about members: a change counts once it is
+//! This is a model, of what raft-rs and this crate do about members: a change counts once it is
 //! committed, it is joint, there is one at a time, and a state brings the members of its place. It shows that these
 //! rules are enough, and that none of those that can be switched off may go. Not here: the code
 //! (`members_accidents`, and the simulation).

@@ -1,8 +1,8 @@
-//! Bytes of the node log, one file per version that was ever released.
+//! On-disk format of the WAL, with one module per released version.
 //!
-//! How to add a version: copy the newest file to `vN.rs`, change it there, let it convert to and
-//! from the types of `log`, write golden files for it, and raise `VERSION`. The rest of the crate
-//! knows the newest only. A released file, and its golden files, are never edited.
+//! To add a version, copy the newest module to `vN.rs`, change it, convert to and from the types of `log`,
+//! add golden files and raise `VERSION`. The rest of the crate uses only the newest version. A released
+//! format and its golden files never change.
 
 pub(crate) mod v1;
 

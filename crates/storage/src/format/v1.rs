@@ -1,4 +1,4 @@
-//! Version 1 of the node log: frames, and the messages inside.
+//! Version 1 of the WAL: frames, and the messages inside.
 //!
 //! A frame is a header of 48 bytes and up to 1 MiB of payload, padded with zeros to a multiple of 8:
 //! `magic 4 · flags 1 · zero 3 · length 4 · chain 4 · generation 8 · sequence 8 · watermark 8 ·
@@ -277,7 +277,7 @@ pub(crate) struct Closed {
     /// Sequence of the last frame.
     #[prost(uint64, tag = "1")]
     pub(crate) sequence: u64,
-    /// Its checksum.
+    /// Checksum of that frame.
     #[prost(uint32, tag = "2")]
     pub(crate) crc: u32,
 }

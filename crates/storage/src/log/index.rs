@@ -1,8 +1,8 @@
-//! What the log knows about each group while it runs: enough to refuse records that contradict,
-//! and to say which segments are still needed and for what.
+//! In-memory WAL index: enough per group to reject inconsistent records and to tell which segments are still
+//! needed.
 //!
-//! Not here: the entries themselves. The one thing to know: a record is judged by `check` before
-//! it is written and noted by `note` after, and replay after a restart notes the very same way.
+//! `check` validates a record before it is written, and `note` indexes it afterwards. Replay after a restart
+//! uses the same `note`. Entries themselves are not stored here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub(super) struct Head {
 /// Where an append lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct At {
-    /// Its segment.
+    /// Ordinal of the segment that holds the record.
     pub(super) ordinal: u64,
     /// Of its first frame.
     pub(super) sequence: u64,

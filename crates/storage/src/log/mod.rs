@@ -1,13 +1,14 @@
-//! The node log: one per node, for the entries and states of all its groups.
+//! The write-ahead log (WAL), shared by all Raft groups of a node.
 //!
-//! - [`types`]: what goes in and comes out.
-//! - `wal`: [`Wal`], append, sync, close. `index`: what is known while it runs.
-//! - `open` ← `survey` ← `scan`: reading back. `recovery`: the table of decisions. `replay`: whose
-//!   records are there. `salvage`: groups that have lost nothing that they need.
-//! - `segment`: files. `recycle`: giving them back.
+//! - [`types`]: records, options and recovery results.
+//! - `wal`: [`Wal`], with append, sync and close. `index`: its in-memory state.
+//! - `scan`, `survey`, `open`: reading the log at startup.
+//! - `recovery`: the decision table for gaps. `replay`: rebuilding each group's log.
+//! - `salvage`: recovering groups that lost only obsolete records.
+//! - `segment`, `recycle`: creating and reclaiming files.
 //!
-//! Not here: who decides when to sync (the server's log thread). `docs/internals/storage.md` draws the
-//! layout and says what is durable when.
+//! The server's log thread decides when to sync. See `docs/internals/storage.md` for layout and durability
+//! rules.
 
 mod index;
 mod open;

@@ -1,13 +1,10 @@
-//! Opening the log: lock, survey, replay, and making what was found durable before anyone relies
-//! on it.
+//! Opens the WAL: lock, survey, replay, then make the recovered data durable.
 //!
-//! The process before may have died between writing and syncing, or after a sync that failed: then
-//! the page cache shows bytes that no disk has. So what is not proven durable is written again.
+//! The previous process may have died before a sync or after a failed one, leaving data that exists only in
+//! the page cache. Anything not proven durable is therefore rewritten.
 //!
-//! A tail that is cut off may have been durable and rotted. So it is never cut without a trace: what
-//! is left of it says that something was begun there until a record of the log says that it was cut.
-//!
-//! Not here: what frames mean (`recovery`) and whose records are missing (`replay`).
+//! A torn tail cannot be told from a durable one that was later corrupted, so truncation always leaves
+//! evidence: a remnant of the tail stays until a record notes the truncation.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -43,7 +40,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
         log.poison("open", &"a group may be missing");
         return Ok((log, untouched(dir, &found, outcome, damage)));
     }
-    // Beside damage the gap before them may be a segment that somebody brings back.
+    // If the log is corrupt, the gap before them may be a segment that an operator will restore.
     for stray in found.strays.iter().filter(|_| outcome.quarantined.is_empty()) {
         segment::discard(&*disk, dir, *stray)?;
     }
@@ -157,7 +154,8 @@ fn ends_in_a_cut(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<bool, Er
 
 /// Whether a tail has to be cut off; `bytes` are those of the newest segment.
 fn is_cut(found: &Survey, newest: u64, bytes: &[u8]) -> bool {
-    // Nothing in this one vouches for the end of the segment before it, where nobody has looked for a remnant.
+    // This segment has no durability marker for the end of the previous one, which was not checked for a
+    // remnant.
     let is_empty = end_of(found, newest).0 == 0 && found.ordinals.len() > 1;
     found.reading.end.verdict() != Verdict::Quarantine && (is_empty || has_remnant(found, newest, bytes))
 }

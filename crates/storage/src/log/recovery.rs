@@ -1,18 +1,15 @@
-//! What the frames found after a restart mean: one decision at each place where they do not simply
-//! follow each other, as a table with a name for each row.
+//! Crash recovery decision table, applied wherever the chain of frames breaks.
 //!
-//! | what is found                                      | row                    | outcome     |
-//! |----------------------------------------------------|------------------------|-------------|
-//! | nothing more, nothing promised beyond              | `CleanEnd`             | go on there |
-//! | no good frame, nobody knew it to be durable        | `TornTail`             | cut off     |
-//! | good frames of an append whose last is missing     | `UnfinishedAppend`     | cut off     |
-//! | no good frame, a later one knew it to be durable   | `CoveredByLaterFrame`  | quarantine  |
-//! | no good frame, the closing record knew it          | `CoveredByClosing`     | quarantine  |
+//! | Found                                             | Row                   | Outcome    |
+//! |---------------------------------------------------|-----------------------|------------|
+//! | no more frames, and none marked durable           | `CleanEnd`            | continue   |
+//! | a bad frame that was never marked durable         | `TornTail`            | truncate   |
+//! | valid frames of an append that lacks its last     | `UnfinishedAppend`    | truncate   |
+//! | a bad frame that a later frame marks durable      | `CoveredByLaterFrame` | quarantine |
+//! | a bad frame that the closing record marks durable | `CoveredByClosing`    | quarantine |
 //!
-//! Frames that do not continue the chain (leftovers of an earlier tail) are never replayed, but
-//! what they say about durability was true, so it counts.
-//!
-//! Not here: reading files (`scan`), and what records mean (`replay`).
+//! Frames outside the chain are leftovers of an earlier tail. They are never replayed, but their durability
+//! watermarks were true when written and still count as evidence.
 
 use super::scan::Found;
 use crate::mutants;
@@ -61,7 +58,6 @@ pub(super) enum Place {
     AtEnd,
 }
 
-/// Decides.
 pub(super) fn decide(evidence: &Evidence) -> Row {
     if mutants::active("mid-log-corruption-taken-for-tail") {
         return Row::TornTail;

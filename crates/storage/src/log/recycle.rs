@@ -1,9 +1,8 @@
-//! Gives back the oldest segments, after carrying forward what groups still need of them.
+//! Reclaims the oldest segments, after copying their live records forward.
 //!
-//! An idle group's vote may lie in the oldest segment for ever while others fill the log. So the
-//! order is: write what is needed again into the newest segment, sync, and only then let go.
-//!
-//! Not here: entries that are not compacted yet in bulk; a segment full of those just stays.
+//! An idle group's vote could otherwise pin the oldest segment forever. Live records are rewritten to the
+//! newest segment and synced before the old one is released. A segment with many uncompacted entries is left
+//! alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,8 +24,8 @@ use crate::mutants;
 /// A log of more segments than these is worth carrying much forward.
 const LONG: u64 = 6;
 
-/// What one segment holds of a group, later records over earlier ones. Each with the sequence of its append: where a
-/// later one has rotted, this is what it had replaced.
+/// A group's latest records in one segment. Each carries the sequence number of its append, because if a
+/// later record is corrupt, the one found here is the superseded version.
 #[derive(Debug, Default)]
 struct Holding {
     state: Option<(u64, Bytes)>,
@@ -34,8 +33,8 @@ struct Holding {
 }
 
 impl Wal {
-    /// Lets go of old segments as long as that is cheap. While a group is quarantined nothing is
-    /// let go: the segments are evidence. `reserved` bytes of the newest segment are spoken for.
+    /// Reclaims old segments while that is cheap, leaving `reserved` bytes of the newest segment free. Does
+    /// nothing while a group is quarantined, because the segments are evidence.
     pub(super) fn recycle(&mut self, reserved: u64) -> Result<(), Error> {
         self.recycle_beyond(LONG, reserved)
     }
@@ -47,7 +46,7 @@ impl Wal {
         self.fatal("recycle", recycled)
     }
 
-    /// Whether this append makes the oldest segment cheap to let go, and leaves room in the newest for doing so.
+    /// Whether this append makes the oldest segment cheap to reclaim and leaves enough space to do so.
     pub(super) fn frees_oldest(&self, append: &Append) -> Result<bool, Error> {
         let (ordinal, cheap) = (self.segment()?.ordinal, self.cheap_bytes());
         let is_held = self.oldest < ordinal && self.index.live(self.oldest).1 > cheap;

@@ -1,10 +1,7 @@
-//! Turns the appends that can be believed into the logs of the groups, and says which groups lost
-//! records where some cannot be.
+//! Rebuilds each group's log from the valid appends, and determines which groups lost records.
 //!
-//! Every group counts its records. After a loss each group is in question until its next record, a
-//! roll call, or the word of the next append about the one before it shows that no number is missing.
-//!
-//! Not here: which appends can be believed (`recovery`).
+//! Each group numbers its records. After a gap, a group counts as affected until its next record, a roll
+//! call, or the next append's summary of its predecessor shows that no number is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -175,8 +172,8 @@ impl Replay {
         }
     }
 
-    /// Whether the group was begun anew in what is lost: then its numbers fit only by chance. Without a loss lives say
-    /// nothing, since an older version writes none.
+    /// Whether the group was recreated inside the gap, so that its record numbers match only by chance.
+    /// `life` is ignored without a gap, because older versions do not write it.
     fn has_missed_beginning(&self, key: GroupKey, life: u64) -> bool {
         self.in_question.contains_key(&key)
             && self.index.groups.get(&key).is_some_and(|group| group.head.life != life)
@@ -272,7 +269,8 @@ impl Ending {
         Some(Remains { state, index, entry })
     }
 
-    /// The whole log, if nothing of it came before: its state, its end, and every entry after those that it let go.
+    /// The group's log, if it needs no earlier record: its state, its end and all uncompacted entries are
+    /// present.
     fn into_log(self) -> Option<GroupLog> {
         let knows_last = self.knows_last || mutants::active("salvaged-without-its-end");
         let has_state = self.content.state.is_some() || mutants::active("salvaged-without-its-state");

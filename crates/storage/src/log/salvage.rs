@@ -1,9 +1,8 @@
-//! Takes groups out of quarantine that have lost nothing that they still need.
+//! Releases groups from quarantine if they lost only obsolete records.
 //!
-//! Most of a log is dead: entries that the tables have, states that were replaced. Where all that a group has was
-//! written after the damage, it is ended and begun anew with that, in one append, so no later start looks at the damage.
-//!
-//! Not here: which groups those are (`replay`), and whether anybody has to be asked first (the caller).
+//! Most of a WAL is obsolete: checkpointed entries and superseded states. If all of a group's live records
+//! follow the corruption, one append destroys the group and recreates it from them, so later starts ignore
+//! the corruption. `replay` identifies such groups; the caller decides whether an operator must consent.
 
 use prost::Message as _;
 

@@ -1,14 +1,14 @@
-//! Finds the intact frames of a segment, in spite of whatever lies between them.
+//! Finds the intact frames of a segment.
 //!
-//! Not here: conclusions (`recovery`). Behind a damaged frame the search goes on at every position
-//! where a frame can begin; only frames of the segment's own generation are seen at all.
+//! After a corrupt frame, the scan tries every position where a frame could begin. Only frames of the
+//! segment's own generation are recognised. `recovery` interprets the result.
 
 use super::segment::{PAGE, is_zero};
 use crate::format::v1::{ALIGN, Header, frame_len};
 use crate::mutants;
 
-/// The idle watermark frame starts at a multiple of this, away from the frames it vouches for:
-/// a damaged sector or page does not take both.
+/// Alignment of a durability marker, so that one bad sector or page cannot destroy both the marker and the
+/// frames that it covers.
 pub(super) const APART: u64 = 4096;
 
 /// An intact frame and where it is.

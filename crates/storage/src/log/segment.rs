@@ -1,10 +1,8 @@
-//! The files of the log: names, preallocation, and the spare one.
+//! WAL segment files: naming, preallocation and the spare segment.
 //!
-//! A segment's name carries its ordinal, which is also the generation in each of its frames; an
-//! ordinal is never used twice, so frames that a recycled file still holds are of no generation. Nobody outside
-//! knows the first one, so neither is a value that looks like a frame.
-//!
-//! Not here: frames and what they mean. A name counts only once its directory was synced.
+//! A segment's name contains its ordinal, which is also the generation in each of its frames. Ordinals are
+//! never reused, so stale frames in a recycled file are ignored. The first ordinal is secret, so a user
+//! payload cannot imitate a frame. A name is durable only after its directory is synced.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -156,14 +154,14 @@ pub(super) fn retire(disk: &dyn Disk, dir: &Path, ordinal: u64) -> Result<(), Er
     directory::sync(disk, dir)
 }
 
-/// Removes a segment for good. Used where the file may not be what its name says.
+/// Deletes a segment instead of recycling it, for files whose contents may not match their name.
 pub(super) fn discard(disk: &dyn Disk, dir: &Path, ordinal: u64) -> Result<(), Error> {
     let path = path(dir, ordinal);
     disk.remove(&path).map_err(Error::io("remove", &path))
 }
 
-/// The spare left by the process before may be anything, even another name of a live segment on a
-/// file system that lost half of its renames: it is made anew.
+/// Drops the previous process's spare. After a partly persisted rename it could even be a second name of a
+/// live segment.
 pub(super) fn forget_spare(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     let path = spare_path(dir);
     if disk.exists(&path).map_err(Error::io("look for", &path))? {

@@ -1,7 +1,7 @@
-//! Reads a log directory without changing anything: which segments there are, what their intact
-//! frames are, what the closing record says, and what all that means.
+//! Read-only inspection of a WAL directory: its segments, their intact frames and the closing record.
 //!
-//! Not here: decisions (`recovery`) and rebuilding groups (`replay`). Opening the log starts here.
+//! This is the first step of opening the log. `recovery` makes the decisions and `replay` rebuilds the
+//! groups.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -110,7 +110,7 @@ fn closed(disk: &dyn Disk, dir: &Path) -> Result<Closed, Error> {
     Ok(payload.and_then(|payload| Closed::decode(payload).ok()).unwrap_or_default())
 }
 
-/// Reads everything.
+/// Scans every segment and applies the recovery table.
 pub(super) fn survey(disk: &dyn Disk, dir: &Path) -> Result<Survey, Error> {
     let mut strays = segment::list(disk, dir)?;
     let breaks = strays.windows(2).rposition(|pair| pair[0] + 1 != pair[1]);
@@ -126,7 +126,7 @@ pub(super) fn survey(disk: &dyn Disk, dir: &Path) -> Result<Survey, Error> {
     Ok(Survey { ordinals, strays, frames, closed, reading })
 }
 
-/// The segment and the place in it of the newest append with records, if nothing vouches for it.
+/// File and byte range of the newest append with records, if no durability marker covers it.
 pub(crate) fn unvouched(disk: &dyn Disk, dir: &Path) -> Result<Option<(PathBuf, Range<usize>)>, Error> {
     let found = survey(disk, dir)?;
     let known = found.reading.watermark.max(found.closed.sequence);

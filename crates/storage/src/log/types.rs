@@ -1,7 +1,6 @@
-//! What goes into the node log and what comes out of it after a restart.
+//! The records written to the WAL, and the results of recovering it.
 //!
-//! Not here: bytes on disk (`format`). The one thing to know: a group's log is what replaying its
-//! records in order gives; a record that arrives later wins.
+//! A group's log is the result of replaying its records in order; later records override earlier ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +8,8 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 
-/// Names one replica's log of one partition in one lineage. After `Destroyed` only that replica begins anew under it.
+/// Identifies one replica's log by partition and lineage. After `Destroyed`, only the same replica may reuse
+/// the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupKey {
     /// Hub id in the upper, partition id in the lower 32 bits; the catalog is 0.
@@ -31,13 +31,9 @@ impl fmt::Display for GroupKey {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
     /// The group exists from here on.
-    Opened {
-        /// The group.
-        group: GroupKey,
-    },
+    Opened { group: GroupKey },
     /// Entries from index `first` on; everything the group had from there on is replaced.
     Entries {
-        /// The group.
         group: GroupKey,
         /// Index of the first entry; at most one more than the last that the group has.
         first: u64,
@@ -46,7 +42,6 @@ pub enum Record {
     },
     /// The group's small state (vote, commit, membership); replaces the one before.
     State {
-        /// The group.
         group: GroupKey,
         /// Bytes that only the owner understands.
         state: Bytes,
@@ -54,21 +49,14 @@ pub enum Record {
     /// Entries up to and including `upto` are not needed any more. Beyond the last entry it says
     /// that a snapshot took the log's place: the next entry is `upto + 1`.
     Compacted {
-        /// The group.
         group: GroupKey,
         /// The last index that is gone.
         upto: u64,
     },
     /// The group takes no more entries; what it has stays.
-    Sealed {
-        /// The group.
-        group: GroupKey,
-    },
+    Sealed { group: GroupKey },
     /// The group and all that it had is gone.
-    Destroyed {
-        /// The group.
-        group: GroupKey,
-    },
+    Destroyed { group: GroupKey },
 }
 
 impl Record {
@@ -85,14 +73,14 @@ impl Record {
     }
 }
 
-/// What became of the node log's end since a group's state was last written.
+/// What became of the WAL's end since a group's state was last written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Tail {
     /// It is all there.
     #[default]
     Whole,
-    /// It was cut off. What was in it passes for an unfinished write; if it was a durable one that
-    /// rotted, records are missing.
+    /// The tail was truncated as a torn write. If it was in fact durable and then corrupted, records are
+    /// missing.
     Cut,
 }
 
@@ -127,7 +115,7 @@ pub struct Remains {
     pub state: Bytes,
     /// The index of the entry that was written last.
     pub index: u64,
-    /// That entry.
+    /// The encoded last entry.
     pub entry: Bytes,
 }
 
@@ -193,7 +181,7 @@ pub struct Recovered {
     pub was_clean: bool,
 }
 
-/// Settings of the node log.
+/// Settings of the WAL.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// Size of a preallocated segment; a larger single append gets a larger segment.
@@ -202,8 +190,8 @@ pub struct Options {
     pub frame_bytes_max: usize,
     /// Bytes of one append, at most.
     pub append_bytes_max: usize,
-    /// Ordinal of the first segment of a new log, from 1 on. The ordinal in a frame tells it from bytes like those of
-    /// a frame, which a value from outside may hold: whoever sends values must not be able to guess it.
+    /// Ordinal of a new log's first segment, at least 1. It must be unguessable, because it distinguishes
+    /// real frames from imitations inside user payloads.
     pub first_ordinal: u64,
 }
 

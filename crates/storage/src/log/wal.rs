@@ -1,8 +1,7 @@
-//! The node log's verbs: append, sync, note, close.
+//! The WAL's write path: append, sync, durability markers and close.
 //!
-//! Not here: opening (`open`), recycling (`recycle`), files (`segment`). The one thing to know:
-//! memory is updated only after the bytes were written, and after a failed write or sync nothing
-//! is ever written again, because nobody knows what the disk holds.
+//! In-memory state changes only after the bytes are written. After a failed write or sync the contents of the
+//! disk are unknown, so nothing more is written.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,19 +22,19 @@ use crate::error::Error;
 use crate::format::v1::{self, Append, Closed, Fact, HEADER_LEN, Header, Place, frame_len};
 use crate::mutants;
 
-/// The log of one node. Invariant: after a failed write or sync it accepts nothing for ever.
+/// A node's write-ahead log. A failed write or sync poisons it permanently.
 pub struct Wal {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
     pub(super) options: Options,
     _lock: Box<dyn Lock>,
-    /// The segment that is written to; none only while the log is being opened.
+    /// The active segment; `None` only during opening.
     pub(super) current: Option<Segment>,
     spare: Option<Spare>,
-    /// Ordinal of the oldest segment there is.
+    /// Ordinal of the oldest segment on disk.
     pub(super) oldest: u64,
     pub(super) index: Index,
-    /// What the newest append touched.
+    /// Summary of the groups that the latest append touched.
     pub(super) previous: Option<v1::Previous>,
     /// Sequence and checksum of the newest frame.
     pub(super) sequence: u64,
@@ -46,7 +45,7 @@ pub struct Wal {
     pub(super) vouched: u64,
     /// The highest watermark in a frame that is durable itself.
     proven: u64,
-    /// Where a tail was cut off, the next frame has to say so.
+    /// Whether a tail was truncated, which the next frame must record.
     end: Tail,
     /// Whether records were written since the last sync.
     unsynced: bool,
@@ -64,15 +63,17 @@ impl fmt::Debug for Wal {
 }
 
 impl Wal {
-    /// Opens or creates the log in `dir` and reads back all that it holds. What is handed out is
-    /// durable, even what the process before did not live to sync; but where a group may be missing it is only to be
-    /// looked at: nothing is written, and the log takes nothing.
+    /// Opens or creates the WAL in `dir` and recovers its contents.
+    ///
+    /// Everything returned is durable, even if the previous process did not sync it. The exception is a log
+    /// from which a whole group may be missing: it opens read-only, for inspection.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<(Self, Recovered), Error> {
         open::open(disk, dir, options)
     }
 
-    /// Writes the records as one unit, not yet durable: after a crash all of them are there or none.
-    /// `Full`, `Refused` and `Quarantined` leave the log as it was; any other error ends its life.
+    /// Appends the records atomically, without syncing.
+    ///
+    /// `Full`, `Refused` and `Quarantined` leave the log unchanged. Any other error poisons it.
     pub fn append(&mut self, records: &[Record]) -> Result<(), Error> {
         self.check_alive()?;
         if records.is_empty() {
@@ -81,7 +82,8 @@ impl Wal {
         self.append_as(records[0].group(), records.iter().any(adds_entries), |log| log.compose(records))
     }
 
-    /// Writes what `compose` makes, which is asked again after a roll. `group` is named if it is too much.
+    /// Appends the result of `compose`, which is called again after a segment roll. An oversized append is
+    /// attributed to `group`.
     pub(super) fn append_as(
         &mut self,
         group: GroupKey,
@@ -89,10 +91,10 @@ impl Wal {
         compose: impl Fn(&Self) -> Result<Append, Error>,
     ) -> Result<(), Error> {
         let mut append = compose(self)?;
-        // Without a spare the rest of this segment is the reserve in which groups can still
-        // vote, compact and be destroyed; entries wait until there is room again.
+        // Without a spare, the rest of this segment is reserved for votes, compactions and group removals.
+        // Entries wait for free space.
         if self.spare.is_none() && adds_entries && self.prepare_spare().is_err() {
-            // What they have let go meanwhile may be that room, and no roll would come to look.
+            // Recent compactions may have freed a segment, and no roll will happen to reclaim it.
             self.make_room()?;
             append = compose(self)?;
             match self.prepare_spare() {
@@ -110,7 +112,7 @@ impl Wal {
             });
         }
         if !self.fits(needed)? {
-            // Numbers and the list of what was touched last change with the roll.
+            // A roll changes the record numbers and the summary of the previous append.
             self.roll(needed + 1024 + 64 * len_u64(self.index.groups.len()))?;
             append = compose(self)?;
         }
@@ -119,7 +121,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Makes all that was appended durable. A failure poisons the log for good.
+    /// Makes all appends durable. A failure poisons the log.
     pub fn sync(&mut self) -> Result<(), Error> {
         self.check_alive()?;
         if !self.unsynced {
@@ -144,8 +146,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Makes all that was appended durable, and proves it with a frame behind it that is durable
-    /// too: damage to it can never pass for an unfinished write. Costs a second write and sync.
+    /// Syncs, then writes and syncs a durability marker, so that corruption of the earlier appends cannot be
+    /// mistaken for a torn write.
     pub fn vouch(&mut self) -> Result<(), Error> {
         self.sync()?;
         if self.proven >= self.durable {
@@ -157,15 +159,14 @@ impl Wal {
         self.sync()?;
         self.proven = self.proven.max(vouched_for);
         if noted {
-            // The note itself holds nothing that has to be vouched for.
+            // The marker itself needs no marker.
             self.durable = vouched_for;
         }
         Ok(())
     }
 
-    /// Writes a small frame that says how far the log is known to be durable, so that damage to
-    /// the last synced append cannot pass for an unfinished write. To be called after idling, and
-    /// without a sync of its own: its loss is harmless. Does nothing where nothing is to be said.
+    /// Writes a durability marker if one is due, so that corruption of the last synced append cannot be
+    /// mistaken for a torn write. Call it when idle. It is not synced, because losing it is harmless.
     pub fn note_durable(&mut self) -> Result<(), Error> {
         self.check_alive()?;
         if self.unsynced || self.vouched >= self.durable {
@@ -173,16 +174,16 @@ impl Wal {
         }
         match self.note() {
             Ok(noted) => self.unsynced &= !noted,
-            // The next segment's first frame says it, whenever there is room for a segment.
+            // The first frame of the next segment will carry the watermark.
             Err(Error::Full { .. }) => {}
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
-    /// Writes the frame that vouches; false if it is the first one of a new segment.
+    /// Writes a durability marker; false if it became the first frame of a new segment.
     fn note(&mut self) -> Result<bool, Error> {
-        // With a roll call, so that damage before it can be told exactly, group by group.
+        // Include a roll call, so that earlier corruption can be attributed to specific groups.
         let append = self.opening();
         let start = self.segment()?.offset.next_multiple_of(APART);
         if start + len_u64(frame_len(append.encoded_len())) > self.segment()?.size {
@@ -194,9 +195,9 @@ impl Wal {
         Ok(true)
     }
 
-    /// Syncs, and records that nothing comes after.
+    /// Syncs and records a clean shutdown.
     pub fn close(mut self) -> Result<(), Error> {
-        // The frame of a note is not synced by itself, but the closing record would vouch for it.
+        // A marker may still be unsynced, and the closing record will claim that it is durable.
         self.unsynced |= self.durable < self.sequence;
         self.sync()?;
         let closed = Closed { sequence: self.sequence, crc: self.crc };
@@ -233,7 +234,7 @@ impl Wal {
         }
     }
 
-    /// Goes on in the newest segment, or in a new one where there is none to go on in.
+    /// Resumes in the newest segment, or creates one if none is usable.
     pub(super) fn continue_in(
         &mut self,
         current: Option<Segment>,
@@ -276,7 +277,7 @@ impl Wal {
         Error::Poisoned { why }
     }
 
-    /// Passes `Full` on, and poisons the log after anything else.
+    /// Poisons the log on any error except `Full`.
     pub(super) fn fatal<T>(&mut self, doing: &str, outcome: Result<T, Error>) -> Result<T, Error> {
         outcome.map_err(|error| match error {
             Error::Full { .. } => error,
@@ -298,7 +299,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Judges the records, and gives them the form and the numbers that they have on disk.
+    /// Validates and numbers the records, and converts them to their on-disk form.
     pub(super) fn compose(&self, records: &[Record]) -> Result<Append, Error> {
         let numbers = self.index.check(records, self.sequence + 1)?;
         let records = records.iter().zip(numbers).map(|(record, number)| on_disk(record, number)).collect();
@@ -322,7 +323,7 @@ impl Wal {
         Ok(segment.offset + needed <= segment.size)
     }
 
-    /// Ends this segment, durable, and begins the next with room for `needed` bytes.
+    /// Syncs this segment and starts the next, with space for `needed` bytes.
     fn roll(&mut self, needed: u64) -> Result<(), Error> {
         match self.try_roll(needed) {
             Err(Error::Full { .. }) => self.make_room().and_then(|()| self.try_roll(needed)),
@@ -363,8 +364,8 @@ impl Wal {
         self.put(&self.opening())
     }
 
-    /// The first append of each segment, and an idle log's last: who there is, which segments are needed, and how
-    /// long this one is.
+    /// The first append of a segment, also used as an idle log's marker. It lists the groups, the segments
+    /// still needed and this segment's size.
     fn opening(&self) -> Append {
         Append {
             records: Vec::new(),
@@ -376,7 +377,7 @@ impl Wal {
         }
     }
 
-    /// Writes an append at the current place with one call, then takes note of it.
+    /// Writes an append with a single call, then indexes it.
     pub(super) fn put(&mut self, append: &Append) -> Result<(), Error> {
         let (bytes, count, crc) = self.frames(append)?;
         let segment = self.segment()?;
@@ -403,7 +404,7 @@ impl Wal {
         Ok(())
     }
 
-    /// The frames of an append: bytes, how many, and the checksum of the last.
+    /// Encodes an append. Returns the bytes, the frame count and the last frame's checksum.
     fn frames(&self, append: &Append) -> Result<(Vec<u8>, u64, u32), Error> {
         let generation = self.segment()?.ordinal;
         let max = self.frame_max();

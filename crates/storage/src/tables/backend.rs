@@ -1,7 +1,6 @@
-//! Lets redb keep its file on a `platform::Disk`.
+//! A redb storage backend on `platform::Disk`.
 //!
-//! Not here: retries and checks of content. The one thing to know: space is reserved when the file
-//! grows, so that a full disk shows there and not in the middle of a commit.
+//! Space is reserved when the file grows, so a full disk is reported then and not in the middle of a commit.
 
 use std::fmt;
 use std::io;
@@ -47,7 +46,7 @@ impl Backend {
         Self { made_at, ..self.clone() }
     }
 
-    /// Whoever has the file open reads and writes it no more: it is about to have pages where others were.
+    /// Invalidates current users of the file, whose pages are about to be reused.
     pub(super) fn give_up(&self) {
         *self.given_up.write().unwrap_or_else(PoisonError::into_inner) += 1;
     }

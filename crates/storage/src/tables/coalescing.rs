@@ -1,7 +1,8 @@
-//! A file whose short writes wait for its next sync, and then go out in order, neighbours as one.
+//! Write coalescing: short writes are buffered until the next sync, then sorted and merged.
 //!
-//! redb writes the pages of a transaction one by one, in no order. Those of a copy lie side by side, and ext4 writes
-//! and syncs them in less than half the time as one piece. Not here: a limit; whoever writes syncs often.
+//! redb writes a transaction's pages one by one in arbitrary order. A snapshot's pages are adjacent, and ext4
+//! writes and syncs them in less than half the time as one piece. The buffer is unbounded, so the caller must
+//! sync often.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,13 +10,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use platform::File;
 
-/// A write of so many bytes gains nothing by company.
+/// Writes of this size gain nothing from coalescing.
 pub(super) const LONG_BYTES: usize = 64 << 10;
 
 /// Bytes by their offset. Invariant: none overlap.
 type Writes = BTreeMap<u64, Vec<u8>>;
 
-/// See the file's header. The error of a write may be that of a later call.
+/// A file that buffers short writes. A failed write may be reported by a later call.
 #[derive(Debug)]
 pub(super) struct CoalescingFile {
     file: Arc<dyn File>,
@@ -27,7 +28,7 @@ impl CoalescingFile {
         Self { file, waiting: Mutex::default() }
     }
 
-    /// What waits, once none of it is for the bytes `from..to`.
+    /// Locks the buffer, flushing it first if it overlaps `from..to`.
     fn clear_of(&self, from: u64, to: u64) -> io::Result<MutexGuard<'_, Writes>> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if waiting.range(..to).next_back().is_some_and(|(offset, bytes)| end(*offset, bytes) > from) {
@@ -40,7 +41,7 @@ impl CoalescingFile {
         Ok(waiting)
     }
 
-    /// The file, with all that was written.
+    /// Flushes the buffer and returns the underlying file.
     fn written(&self) -> io::Result<&dyn File> {
         self.clear_of(0, u64::MAX).map(|_| &*self.file)
     }

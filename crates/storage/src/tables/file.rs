@@ -1,7 +1,7 @@
-//! The verbs of a table file, and the wall between redb and the rest.
+//! Reads and writes of a table file, through redb.
 //!
-//! Not here: the form of rows (`row`). The one thing to know: redb trusts what it reads and may
-//! panic on rot, so every call into it passes `guarded`, which turns that into a typed error.
+//! redb trusts what it reads and may panic on corruption. Every call therefore goes through `guarded`, which
+//! turns a panic into a typed error.
 
 use std::fmt;
 use std::io;
@@ -88,8 +88,10 @@ impl Tables {
         Ok(tables)
     }
 
-    /// The value of a key, its checksum verified. Where there is none, those of its two neighbours are: one of them
-    /// may be this row with a key that has rotted, or may have led the search astray.
+    /// Returns a key's value after verifying its checksum.
+    ///
+    /// On a miss both neighbours are verified: one may be this row with a corrupt key, or may have
+    /// misdirected the search.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         self.read(|transaction| value_of(&transaction.open_table(ROWS)?, key))
     }
@@ -151,8 +153,8 @@ impl Tables {
         });
         match &outcome {
             Ok(()) => self.buffered.store(is_buffered, Ordering::Release),
-            // The room was gone in the middle of it. The file still has the last checkpoint, and nothing else was
-            // promised: whoever wants it next opens it anew.
+            // The disk filled up mid-write. The file still holds the last checkpoint and nothing was
+            // buffered, so the next user can reopen it.
             Err(Error::Full { .. }) if !self.buffered.load(Ordering::Acquire) => self.give_up(),
             Err(error) => self.poison(error),
         }
@@ -164,8 +166,8 @@ impl Tables {
         Ok(self.facts()?.applied())
     }
 
-    /// `Missing` where somebody has taken the file away, or put another in its place: stores succeed, and no start
-    /// would find them. A copy that is not adopted yet would be found.
+    /// Returns `Missing` if the file was removed or replaced: stores would succeed, but be lost at the next
+    /// start. A snapshot awaiting adoption passes, because a start would find it.
     pub fn check_named(&self) -> Result<(), Error> {
         let file = &self.backend.file;
         if file.is_at(&self.path) || file.is_at(&super::snapshot::beside(&self.path)) {
@@ -188,7 +190,7 @@ impl Tables {
         }
         self.shrink()?;
         let mut open = self.database.lock().unwrap_or_else(PoisonError::into_inner);
-        // Whoever wants it meanwhile waits, and opens it again.
+        // Concurrent users wait, then reopen the file.
         let Some(idle) = open.take_if(|database| Arc::strong_count(database) == 1) else { return Ok(()) };
         let closed = self.guarded(|| match Arc::into_inner(idle).map(Database::close) {
             None | Some(Ok(())) => Ok(()),
@@ -201,8 +203,8 @@ impl Tables {
         }
     }
 
-    /// redb takes nothing more after an I/O error: the file has to be opened again. Whoever still reads it as it was
-    /// is told that it cannot, and reads it anew.
+    /// Drops the database so that it is reopened, as redb requires after an I/O error. Current readers get an
+    /// error and retry.
     pub(super) fn give_up(&self) {
         let mut open = self.database.lock().unwrap_or_else(PoisonError::into_inner);
         self.backend.give_up();
@@ -220,7 +222,7 @@ impl Tables {
         }
     }
 
-    /// Whether a store has given up what somebody has read from; waits for one that is about to.
+    /// Whether a store has invalidated the database in `read`. Waits for a store that is about to.
     fn was_given_up(&self, read: &Arc<Database>) -> bool {
         drop(self.storing.lock().unwrap_or_else(PoisonError::into_inner));
         let open = self.database.lock().unwrap_or_else(PoisonError::into_inner);
@@ -348,7 +350,7 @@ impl Tables {
 
     /// Refuses while there is little room: redb cannot go on after a write that failed, and has to be opened again.
     pub(super) fn check_room(&self, row_bytes: usize) -> Result<(), Error> {
-        // Twice: a page is written anew for each change in it, and the allocator's notes as well.
+        // Doubled, because each changed page is copied, and so is the allocator's metadata.
         let bytes = len_u64(row_bytes).saturating_mul(2).saturating_add(self.options.free_bytes_min);
         let dir = self.path.parent().unwrap_or(Path::new(""));
         let free = self.disk.free_bytes(dir).map_err(Error::io("query free space of", dir))?;
@@ -482,7 +484,7 @@ pub(super) fn facts_of(
     Facts::parse(stored.value()).map_err(rot)
 }
 
-/// A stored value's checksum and bytes, or where the rot is.
+/// Verifies a stored value and splits it into checksum and data.
 pub(super) fn verified<'a>(key: &[u8], stored: &'a [u8]) -> Result<(u32, &'a [u8]), Trouble> {
     row::unwrap(key, stored).map_err(|why| Trouble::Rot(Some(key.to_vec()), why))
 }
@@ -504,7 +506,7 @@ fn value_of(
     Ok(Some(Bytes::copy_from_slice(value)))
 }
 
-/// The row before `key` is whole, and is before it. redb checks nothing that it reads on its way.
+/// Verifies the checksum and order of the row before `key`, since redb validates nothing during a search.
 fn check_before(rows: &ReadOnlyTable<&'static [u8], &'static [u8]>, key: &[u8]) -> Result<(), Trouble> {
     let Some((before, stored)) = rows.range::<&[u8]>(..key)?.next_back().transpose()? else { return Ok(()) };
     in_order(Some(before.value()), key)?;

@@ -1,7 +1,7 @@
-//! The tables of one replica: committed rows in one file, each bound to its key by a checksum.
+//! A replica's tables: committed rows in one file, each checksummed together with its key.
 //!
-//! Not here: what rows mean, and when to checkpoint. The one thing to know: a `Buffered` store is
-//! visible at once and durable with the next `Checkpoint`; after a crash the log replays the rest.
+//! A `Buffered` store is visible at once and durable after the next `Checkpoint`. After a crash, the rest is
+//! replayed from the log.
 
 mod backend;
 mod coalescing;

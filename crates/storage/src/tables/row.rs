@@ -1,9 +1,7 @@
-//! How a row and the table's facts look in the file, version 1.
+//! On-disk format of rows and table metadata (`Facts`), version 1.
 //!
-//! A value is stored as `CRC32C (4 bytes, little endian) · value`; the checksum covers the length
-//! of the key, the key and the value. The facts are one such value, a protobuf message.
-//!
-//! Not here: the tree around the rows, which is redb's.
+//! A value is stored as `CRC32C (4 bytes, little endian) · value`. The checksum covers the key's length, the
+//! key and the value. The metadata is a protobuf message stored the same way.
 
 use bytes::Bytes;
 use prost::Message as _;

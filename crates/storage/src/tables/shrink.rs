@@ -1,7 +1,6 @@
-//! Gives the disk back what a table file does not need any more: by itself redb only uses free pages again.
+//! Returns a table file's free pages to the file system. By default redb only reuses them.
 //!
-//! Not here: when nobody uses a file (`Tables::rest`). The one thing to know: redb moves pages by transactions of
-//! its own, so a stop in the middle leaves the same rows in a file that is larger than it has to be.
+//! redb moves pages in transactions, so a crash midway leaves the same rows in a larger file.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
@@ -18,8 +17,8 @@ const ROW_BYTES: u64 = 64 << 10;
 const PART: u64 = 4;
 
 impl Tables {
-    /// Makes the file smaller if it is large and most of it is free; not while somebody reads or writes. Whoever wants
-    /// it meanwhile waits, as long as it takes to move the rows that are left.
+    /// Shrinks the file if it is large, mostly free and not in use. New readers and writers block until the
+    /// remaining rows are moved.
     pub fn shrink(&self) -> Result<(), Error> {
         let len = self.len()?;
         // What is only in memory would be lost with a compaction that finds no room.
@@ -37,7 +36,7 @@ impl Tables {
         });
         match shrunk {
             Ok(idle) => *open = Some(Arc::new(idle)),
-            // The file has all its rows, and whoever wants them opens it again.
+            // No rows were lost, and the next user reopens the file.
             Err(Error::Full { .. }) => {}
             Err(error) => {
                 self.poison(&error);

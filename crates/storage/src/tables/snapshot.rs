@@ -1,8 +1,8 @@
-//! A table file's rows at one moment, taken while others write, and the file that is made of them.
+//! Snapshots: reading a table file at a fixed point, and building a new file from those rows.
 //!
-//! The copy is made beside the file whose place it will take, and says what log position it has only
-//! when all of it is there and durable. Not here: when it takes that place (the log says), and how
-//! rows travel. The one thing to know: a half-made copy has position 0 and is thrown away.
+//! The new file is built next to the one that it will replace. It gets its log position only once it is
+//! complete and durable; a partial snapshot has position 0 and is discarded. The log determines when it
+//! replaces the old file.
 
 use std::fmt;
 use std::ops::Bound;
@@ -21,27 +21,26 @@ use crate::directory;
 use crate::error::Error;
 use crate::mutants;
 
-/// What a whole copy has to have: rows, and the sum of their checksums.
+/// Totals that a complete snapshot must match.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Totals {
-    /// How many rows.
     pub rows: u64,
     /// Sum of the checksums of all rows.
     pub digest: u64,
 }
 
-/// Small rows of a page are together in memory of this size.
+/// Size of the buffers that a page's small rows share.
 const SHARED_BYTES: usize = 32 << 10;
 
-/// The rows of a table file as they were at one moment.
+/// A point-in-time reader of a table file.
 pub struct Rows {
     tables: Arc<Tables>,
-    /// Those that were not read yet; `None`: their position counts, and none of them.
+    /// The unread rows; `None` for a position-only snapshot.
     rest: Option<OwnedRange<&'static [u8], &'static [u8]>>,
-    /// After them, so that the file does not rest before their transaction has ended.
+    /// Declared after `rest`, so that the file is not closed before the read transaction ends.
     open: Arc<Database>,
     facts: Facts,
-    /// Of those that were read.
+    /// Totals of the rows read so far.
     read: Facts,
 }
 
@@ -52,7 +51,7 @@ impl fmt::Debug for Rows {
 }
 
 impl Rows {
-    /// All that `tables` holds now; later stores do not change it.
+    /// Captures the current rows. Later stores do not affect them.
     pub fn of(tables: &Arc<Tables>) -> Result<Self, Error> {
         let (open, rest, facts) = tables.guarded(|| {
             let open = tables.database()?;
@@ -63,7 +62,7 @@ impl Rows {
         Ok(Self { tables: Arc::clone(tables), rest: Some(rest), open, facts, read: Facts::default() })
     }
 
-    /// The position of these rows without the rows: for whoever keeps the log alone.
+    /// Keeps only the log position, for a witness.
     #[must_use]
     pub fn left_out(self) -> Self {
         Self { rest: None, facts: Facts { rows: 0, digest: 0, bytes: Some(0), ..self.facts }, ..self }
@@ -74,12 +73,12 @@ impl Rows {
         self.facts.applied()
     }
 
-    /// Bytes of all of them; `None`: their file is of a version that did not count.
+    /// Total size of the rows; `None` if the file's version did not track it.
     pub fn bytes(&self) -> Option<u64> {
         self.facts.bytes
     }
 
-    /// What all of them together are.
+    /// Row count and digest of the whole snapshot.
     pub fn totals(&self) -> Totals {
         Totals { rows: self.facts.rows, digest: self.facts.digest }
     }
@@ -114,7 +113,7 @@ impl Rows {
                     break;
                 }
             }
-            // The receiver would find that too, but could only ask for the same again.
+            // The receiver would detect this too, but could only request the same snapshot again.
             if page.is_empty() && (self.read.rows, self.read.digest) != (self.facts.rows, self.facts.digest) {
                 let why = format!(
                     "row count or checksum mismatch: expected {} rows, found {}",
@@ -128,25 +127,25 @@ impl Rows {
     }
 }
 
-/// A copy in the making, beside the file whose place it is for.
+/// Builds a snapshot next to the table file that it will replace.
 #[derive(Debug)]
 pub struct SnapshotWriter {
     tables: Tables,
-    /// What the tables are called and opened with once they are whole.
+    /// Path, options and file with which the finished tables are opened.
     whole: (PathBuf, Options, Arc<dyn File>),
-    /// Rows that are not written yet, and their bytes.
+    /// Buffered rows and their total size.
     gathered: Vec<(Bytes, Bytes)>,
     gathered_bytes: usize,
 }
 
-/// So many bytes of a copy are made durable together. Each commit of the node log waits behind as much.
+/// Bytes per snapshot sync. A WAL commit may have to wait behind this much I/O.
 const SYNC_BYTES: usize = 896 << 10;
-/// Memory for pages while a copy is made. Those of one transaction that find no room are written, read again for
-/// their checksums, and written again.
+/// Page cache size during the build. Pages of a transaction that do not fit are written, read back for their
+/// checksums and written again.
 const CACHE_BYTES: usize = 8 * SYNC_BYTES;
 
 impl SnapshotWriter {
-    /// Begins a copy for the place of `path`; an earlier one is thrown away.
+    /// Starts a snapshot that will replace `path`, discarding any earlier one.
     pub fn begin(disk: Arc<dyn Disk>, path: &Path, options: Options) -> Result<Self, Error> {
         discard(&*disk, path)?;
         let mut tables =
@@ -157,15 +156,15 @@ impl SnapshotWriter {
         Ok(Self { tables, whole: (path.to_owned(), options, file), gathered: Vec::new(), gathered_bytes: 0 })
     }
 
-    /// Adds rows, in key order and after all before them. After an error the copy is to be given up.
+    /// Appends rows, which must continue in key order. After an error, discard the snapshot.
     pub fn put(&mut self, rows: Vec<(Bytes, Bytes)>) -> Result<(), Error> {
         self.gathered_bytes += rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         self.gathered.extend(rows);
         if self.gathered_bytes < SYNC_BYTES { Ok(()) } else { self.write() }
     }
 
-    /// Compares what was put with the sender's [`Rows::digest_so_far`], if all of it is written by now; else the next
-    /// digest covers it.
+    /// Compares the rows with the sender's [`Rows::digest_so_far`]. Skipped while rows are buffered, since
+    /// the next digest covers them.
     pub fn check(&self, sent: u64) -> Result<(), Error> {
         if !self.gathered.is_empty() || self.tables.facts()?.digest == sent {
             return Ok(());
@@ -181,7 +180,7 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// All of it is there: checks that, and makes it durable with its position.
+    /// Verifies the totals and durably records the log position.
     pub fn finish(mut self, applied: Applied, totals: Totals) -> Result<Tables, Error> {
         self.write()?;
         let facts = self.tables.facts()?;
@@ -192,15 +191,15 @@ impl SnapshotWriter {
         }
         self.tables.store(Batch { writes: Vec::new(), applied }, Durability::Checkpoint)?;
         (self.tables.path, self.tables.options, self.tables.backend.file) = self.whole;
-        // Closed and opened, it has no more memory than any other.
+        // Reopen the file to release the large cache.
         self.tables.give_up();
         self.tables.facts()?;
         Ok(self.tables)
     }
 }
 
-/// Puts rows behind the last one, a page at a time, with one sync. It is no checkpoint: what makes one quick to open
-/// after a crash is spared, since a half-made copy is thrown away.
+/// Appends rows page by page, with one sync. Unlike a checkpoint it writes no quick-repair data, since a
+/// partial snapshot is discarded after a crash.
 fn append(database: &Database, rows: &[(Bytes, Bytes)]) -> Result<(), Trouble> {
     let transaction = database.begin_write()?;
     {
@@ -225,14 +224,14 @@ fn append(database: &Database, rows: &[(Bytes, Bytes)]) -> Result<(), Trouble> {
     Ok(transaction.commit()?)
 }
 
-/// Puts a whole copy in the place of `path`, durably. Whoever has the old file open keeps it.
+/// Durably replaces `path` with the finished snapshot. Open handles keep the old file.
 pub fn adopt(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     let beside = beside(path);
     disk.rename(&beside, path).map_err(Error::io("rename", &beside))?;
     directory::sync(disk, path.parent().unwrap_or(Path::new("")))
 }
 
-/// Throws the copy for the place of `path` away, if there is one. The log must know nothing of it.
+/// Deletes the pending snapshot for `path`, if any. The log must not depend on it.
 pub fn discard(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     let beside = beside(path);
     if disk.exists(&beside).map_err(Error::io("look for", &beside))? {
@@ -241,8 +240,8 @@ pub fn discard(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Removes the file at `path`, and what is beside it, for good: one that a power cut brought back would be in
-/// the way of the next replica. To come before the log forgets the replica, which would not be asked again.
+/// Durably deletes `path` and its companion files, so that a power cut cannot bring them back and obstruct
+/// the next replica. Call it before removing the replica from the WAL; afterwards nothing would retry.
 pub fn remove(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     discard(disk, path)?;
     if disk.exists(path).map_err(Error::io("look for", path))? {
@@ -251,8 +250,7 @@ pub fn remove(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     directory::sync(disk, path.parent().unwrap_or(Path::new("")))
 }
 
-/// Takes the file at `path` out of the way, durably, and keeps it as `aside`, in place of what has that name.
-/// After an error it has one of the two names.
+/// Durably renames `path` to `aside`, overwriting it. After an error the file has one of the two names.
 pub fn put_aside(disk: &dyn Disk, path: &Path, aside: &Path) -> Result<(), Error> {
     if disk.exists(path).map_err(Error::io("look for", path))? {
         disk.rename(path, aside).map_err(Error::io("rename", path))?;
@@ -260,10 +258,11 @@ pub fn put_aside(disk: &dyn Disk, path: &Path, aside: &Path) -> Result<(), Error
     remove(disk, path)
 }
 
-/// Opens the file at `path` for a log of which everything up to `compacted` is gone. If the file is
-/// older than that, the process stopped between the log's compaction and [`adopt`]: that is made up
-/// for here, also where the file is damaged and the copy is what the log goes on from. A copy that the log knows
-/// nothing of is thrown away.
+/// Opens `path` for a log that is compacted up to `compacted`.
+///
+/// If the file is older, the process stopped between the compaction and [`adopt`], and the adoption is
+/// completed here. That also happens if the file is corrupt and the log continues from the snapshot. A
+/// snapshot that the log does not depend on is discarded.
 pub fn open(disk: Arc<dyn Disk>, path: &Path, compacted: u64, options: Options) -> Result<Tables, Error> {
     let beside = beside(path);
     let is_there = |path: &Path| disk.exists(path).map_err(Error::io("look for", path));
@@ -279,7 +278,7 @@ pub fn open(disk: Arc<dyn Disk>, path: &Path, compacted: u64, options: Options) 
             return Ok(tables);
         }
         Ok(_older) => None,
-        // Not for a log that has everything: a half-made copy is at 0 too.
+        // Excludes an uncompacted log, because a partial snapshot is also at position 0.
         Err(error) if has_copy && compacted > 0 && error.is_damage() => Some(error),
         Err(error) => return Err(error),
     };

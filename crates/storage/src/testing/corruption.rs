@@ -1,4 +1,4 @@
-//! Where a node log is easiest to hurt: its last append, while nothing vouches for it.
+//! Where a WAL is easiest to hurt: its last append, while nothing vouches for it.
 //!
 //! Not here: hurting it; the caller has the disk that can.
 

@@ -1,4 +1,4 @@
-//! What every disk must let the node log do.
+//! What every disk must let the WAL do.
 //!
 //! Not here: crashes. Each check is a sentence, opens a log of its own below `dir`, and panics
 //! with the sentence when broken.

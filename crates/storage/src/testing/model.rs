@@ -1,4 +1,4 @@
-//! A node log by plain rules: what replaying records gives, without segments, frames or checksums.
+//! A WAL by plain rules: what replaying records gives, without segments, frames or checksums.
 //!
 //! Not here: durability. Whoever compares keeps one model of what was promised and one of what was
 //! attempted, and expects to find either or anything whole in between.

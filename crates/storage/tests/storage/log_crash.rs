@@ -1,4 +1,4 @@
-//! A node log that crashes: at every I/O of a workload, by power cut and by killed process.
+//! A WAL that crashes: at every I/O of a workload, by power cut and by killed process.
 //!
 //! The rule checked: what was synced is there, what was not is there as a whole prefix or not at
 //! all, and nothing is quarantined, because a crash is no corruption.

@@ -1,4 +1,4 @@
-//! A node log whose disk refuses: failing syncs and writes, no room, stale frames, wrong readings.
+//! A WAL whose disk refuses: failing syncs and writes, no room, stale frames, wrong readings.
 //!
 //! Not here: crashes (`log_crash`) and rot (`log_rot`).
 

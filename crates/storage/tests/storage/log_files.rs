@@ -1,4 +1,4 @@
-//! A node log whose files somebody has moved or copied in part.
+//! A WAL whose files somebody has moved or copied in part.
 //!
 //! Not here: bits that flip (`log_rot`).
 

@@ -1,4 +1,4 @@
-//! A node log that rots: one flipped bit at every byte, in every place that matters.
+//! A WAL that rots: one flipped bit at every byte, in every place that matters.
 //!
 //! The rule checked: a group is either handed out as it was, or named as quarantined; and a flip in
 //! an append costs no group that the append did not touch.

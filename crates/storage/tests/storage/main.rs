@@ -1,4 +1,4 @@
-//! Black-box tests of the node log and the tables: contract suites on both kinds of disk, crashes
+//! Black-box tests of the WAL and the tables: contract suites on both kinds of disk, crashes
 //! at every I/O, flips at every byte, full disks, golden files.
 //!
 //! Not here: the unit tests, which stand beside the code.

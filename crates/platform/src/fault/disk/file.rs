@@ -1,6 +1,4 @@
-//! An open file of the simulated disk.
-//!
-//! Not here: what it holds, and what of that is durable (`inode`).
+//! A file handle on the simulated disk. Contents and durability are tracked in `inode`.
 
 use std::io;
 use std::path::Path;

@@ -1,7 +1,6 @@
-//! One simulated file: what is on the platter, and what so far is only in the page cache.
+//! Contents of a simulated file, split into durable sectors and page cache.
 //!
-//! Not here: names and faults' timing. The one thing to know: a sector is the unit that a crash
-//! keeps, loses or tears; sectors that were never written are zero and take no memory.
+//! A crash keeps, loses or tears each sector independently. Unwritten sectors read as zero and use no memory.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +84,7 @@ impl Inode {
 
     /// All that is dirty reaches the platter.
     pub(super) fn sync(&mut self) {
-        // Not `append`, which builds the map of the whole file anew.
+        // `append` would rebuild the map of the whole file.
         self.platter.extend(std::mem::take(&mut self.dirty));
         self.platter_len = self.len;
         self.trim();

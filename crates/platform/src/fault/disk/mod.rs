@@ -1,9 +1,8 @@
-//! A disk in memory that keeps the letter of the contract and nothing more.
+//! An in-memory disk that gives only the guarantees of the `Disk` contract.
 //!
-//! What is not synced may be lost, kept or torn at a power cut, sector by sector, name by name;
-//! syncs fail or lie, space runs out, bits flip, all on demand and on a seed.
-//!
-//! Not here: sleeping. A slow sync only adds to `sync_delay`, for the simulation to charge.
+//! A power cut loses, keeps or tears each unsynced sector and name. Failed and dishonest syncs, a full disk
+//! and bit flips are injected on demand, deterministically from a seed. A slow sync does not sleep: it adds
+//! to `sync_delay`, which the simulator charges as elapsed time.
 
 mod file;
 mod inode;
@@ -135,7 +134,7 @@ impl SimDisk {
         self.world().faults.corrupt_reads = per_mille;
     }
 
-    /// Reads of these bytes of a file fail for good, as of a bad sector. False if the file is not there.
+    /// Makes reads of this range fail permanently, like a bad sector. False if the file does not exist.
     pub fn fail_reads(&self, path: &Path, bytes: Range<u64>) -> bool {
         self.world().fail_reads(path, bytes)
     }
@@ -155,7 +154,7 @@ impl SimDisk {
         self.world().faults.full_after.is_some()
     }
 
-    /// Flips one bit of a file for good. False if the file is not there or shorter.
+    /// Durably flips one bit. False if the file does not exist or is too short.
     pub fn flip_bit(&self, path: &Path, offset: u64, bit: u8) -> bool {
         let mut world = self.world();
         let Some(inode) = world.peek(path).filter(|inode| offset < inode.len()) else { return false };
@@ -163,7 +162,7 @@ impl SimDisk {
         true
     }
 
-    /// Flips a random bit of a file for good and says in which byte; `None` if there is none.
+    /// Durably flips a random bit and returns its byte offset; `None` if the file has no bytes.
     pub fn flip_random_bit(&self, path: &Path) -> Option<u64> {
         let len = self.world().peek(path)?.len();
         let (offset, bit) = (self.random_below(len), self.random_below(8));
@@ -201,7 +200,7 @@ impl Lock for SimLock {}
 impl Drop for SimLock {
     fn drop(&mut self) {
         let mut world = self.disk.world();
-        // A restart already gave it back, and somebody else may hold it now.
+        // After a restart the lock is already released and may have a new holder.
         if world.incarnation == self.incarnation {
             world.unlock(&self.path);
         }

@@ -1,7 +1,7 @@
-//! The names of a simulated disk: what is seen now, and what a power cut would leave of it.
+//! Directory entries of the simulated disk, both visible and durable.
 //!
-//! Not here: the bytes behind the names (`inode`). The one thing to know: each change of a name
-//! waits until its directory is synced, and a crash keeps any subset of those that wait.
+//! A change is pending until its directory is synced. A crash keeps an arbitrary subset of the pending
+//! changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
-//! The state of a simulated disk, and the faults that are armed.
+//! Shared state of a simulated disk, including its armed faults.
 //!
-//! Not here: the traits (`mod`). The one thing to know: every call passes `io`, which counts it
-//! and may halt the disk; a halted disk answers nothing until it is restarted.
+//! Every call goes through `io`, which counts it and may halt the disk. A halted disk fails all calls until
+//! it is restarted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
