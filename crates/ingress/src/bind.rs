@@ -1,6 +1,6 @@
-//! Opens the addresses of the settings, and says who has one that is taken.
+//! Binds the configured addresses, and names the process that holds one already in use.
 //!
-//! Not here: whether an address may be opened at all (`config` refuses those that others can reach).
+//! `config` decides beforehand whether an address may be exposed.
 
 use std::net::SocketAddr;
 
@@ -13,7 +13,6 @@ use tokio::net::TcpListener;
 pub struct BindError {
     /// Its entry in the register of codes.
     pub code: &'static Code,
-    /// The address.
     pub address: SocketAddr,
     /// The setting it comes from.
     pub setting: &'static str,

@@ -1,13 +1,13 @@
-//! The threads on which a node without others answers gRPC.
+//! A separate runtime for gRPC on a single-node deployment.
 //!
-//! There a connection's task does a runner's work itself, the sync included (`server::partition::runner::handle`). While
-//! it waits, nobody may look at the sockets of its runtime; so HTTP, which has to tell of a disk that hangs, is on
-//! another. Not here: nodes of a cluster, whose connections wait for no disk.
+//! There, a connection's task runs partition work inline, including the sync
+//! (`server::partition::runner::handle`). That can block the runtime's sockets, so HTTP, which must be able
+//! to report a stalled disk, uses another runtime. In a cluster, connection tasks never wait for the disk.
 
 use server::node::{Node, StartError};
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// See the file's header. `None`: those of whoever starts the server.
+/// The gRPC runtime; `None` uses the runtime that started the server.
 #[derive(Debug)]
 pub(crate) struct CallThreads(Option<Runtime>);
 

@@ -1,7 +1,7 @@
-//! Ways in: each turns requests into commands and queries, and answers into its own format.
+//! The client-facing protocols, which translate requests into commands and queries.
 //!
-//! [`serve`] starts a node with its listeners, [`auth`] looks at who comes, [`grpc`] and [`http`] speak with them.
-//! Not here: deciding; and the node that carries commands out (`server`), which knows nothing of this crate.
+//! [`serve`] starts a node and its listeners, [`auth`] authenticates clients, and [`grpc`] and [`http`] serve
+//! them. The `server` crate executes the commands and does not depend on this one.
 
 use std::time::Duration;
 

@@ -1,9 +1,7 @@
-//! A server that is a node of a cluster: its identity, its sessions with the others, nodes that join
-//! through it.
+//! Connects a server to its cluster: identity, peer sessions and admission of joining nodes.
 //!
-//! The order matters. Damage to the identity stops the start before the node log is opened; sessions
-//! begin when the node is there to hear them; at the end leadership is handed over while others are
-//! still heard. Not here: sessions and identities themselves (`peers`), following the catalog (`node`).
+//! Order matters. A damaged identity aborts startup before the WAL is opened. Sessions start once the node
+//! can handle messages. At shutdown, leadership is transferred before the sessions close.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -38,7 +36,7 @@ const JOIN_BYTES: usize = 16;
 /// Who has let a node in, for the audit log: a token says nothing of who made it.
 const BY: &str = "join-token";
 
-/// See the file's header.
+/// The identity and peer configuration of a cluster member.
 #[derive(Debug)]
 pub(crate) struct Membership {
     files: Files,

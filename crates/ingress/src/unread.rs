@@ -1,9 +1,11 @@
-//! Large answers that their callers have not read yet take no more memory than there is for them.
+//! Bounds the memory held by large responses that clients have not read yet.
 //!
-//! An answer holds room from when it is made until its last byte is written. One that finds none is thrown away, and made
-//! again when its turn has come, so this is only for calls that change nothing. Each connection has a share, and a slow
-//! one delays only itself; where all room is taken, those that read nothing are closed.
-//! Not here: answers on their way from partitions (`server::peers::downloads`), and work items (`server::dispatch`).
+//! A response holds budget until its last byte is written. If none is free, the response is discarded and
+//! rebuilt in its turn, so this is only for read-only calls. Each connection has its own share, so a slow
+//! client delays only itself. When the budget is exhausted, connections that do not read are closed.
+//!
+//! `server::peers::downloads` bounds results in flight from partitions, and `server::dispatch` bounds work
+//! items.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -16,52 +18,52 @@ use server::observe::codes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-/// Bytes of unread answers on one connection. An answer that has more is alone there.
+/// Unread bytes per connection. A larger response takes the whole share.
 const CONNECTION_BYTES_MAX: u32 = 32 << 20;
-/// On all connections of a listener.
+/// Unread bytes per listener.
 const LISTENER_BYTES_MAX: usize = 256 << 20;
-/// For so long an answer may hold room that others wait for.
+/// How long a response may hold budget that others are waiting for.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How often whoever waits says so.
+/// Interval at which waiters signal contention.
 const REMIND_EVERY: Duration = Duration::from_secs(1);
 
-/// The room of one listener.
+/// The response memory budget of one listener.
 #[derive(Debug, Clone)]
 pub(crate) struct ResponseBudget {
     bytes: Arc<Semaphore>,
-    /// Told while somebody waits for it.
+    /// Notified while a response is waiting for budget.
     wanted: Arc<Notify>,
     short_bytes_max: usize,
 }
 
 impl ResponseBudget {
-    /// Answers of at most `short_bytes_max` need no room, and never wait: they are limited by their number.
+    /// Responses up to `short_bytes_max` bypass the budget, because their count is already limited.
     pub(crate) fn new(short_bytes_max: usize) -> Self {
         Self { bytes: Arc::new(Semaphore::new(LISTENER_BYTES_MAX)), wanted: Arc::default(), short_bytes_max }
     }
 
-    /// For a new connection.
+    /// Creates a connection's share.
     pub(crate) fn share(&self) -> Arc<Unread> {
         let share = Arc::new(Semaphore::new(CONNECTION_BYTES_MAX as usize));
         Arc::new(Unread { room: self.clone(), share, last: AtomicU64::new(0), numbers: Mutex::default() })
     }
 }
 
-/// What one connection has not read.
+/// The unread responses of one connection.
 #[derive(Debug)]
 pub(crate) struct Unread {
     room: ResponseBudget,
     share: Arc<Semaphore>,
     last: AtomicU64,
-    /// Of the answers, counted up.
+    /// Sequence numbers of the unread responses.
     numbers: Mutex<BTreeSet<u64>>,
 }
 
-/// Of a connection's share, and as much of its listener's room.
+/// Equal amounts of the connection's share and the listener's budget.
 type Permits = [OwnedSemaphorePermit; 2];
 
 impl Unread {
-    /// What `make` gives, as soon as there is room for its bytes; they hold it until they are dropped.
+    /// Returns the result of `make` once it fits the budget, which it holds until dropped.
     pub(crate) async fn answer<T, E, Making: Future<Output = Result<(Bytes, T), E>>>(
         self: &Arc<Self>,
         make: impl Fn() -> Making,
@@ -70,7 +72,7 @@ impl Unread {
         if made.0.len() <= self.room.short_bytes_max {
             return Ok(made);
         }
-        // In a box: most answers are short.
+        // Boxed, because most responses are short.
         Box::pin(self.large(made, make)).await
     }
 
@@ -82,7 +84,7 @@ impl Unread {
         let mut reserved: Option<Permits> = None;
         loop {
             let needed = u32::try_from(bytes.len()).unwrap_or(u32::MAX).min(CONNECTION_BYTES_MAX);
-            // It may have grown since. Only what has doubled goes to the end of the line, so all come through.
+            // The response may have grown. It is requeued only if it has doubled, which guarantees progress.
             let enough = reserved.filter(|[permit, _]| 2 * permit.num_permits() > needed as usize);
             if let Some(permits) = enough.or_else(|| self.try_reserve(needed)) {
                 return Ok((self.hold(bytes, permits), rest));
@@ -90,7 +92,7 @@ impl Unread {
             drop((bytes, rest));
             reserved = self.reserve(needed).await;
             let mut making = pin!(make());
-            // A wait for an instance that was purged meanwhile has no end.
+            // Waiting for an instance that has since been purged would never return.
             let made = timeout(PATIENCE, &mut making).await.ok();
             reserved.take_if(|_| made.is_none());
             (bytes, rest) = match made {
@@ -105,7 +107,7 @@ impl Unread {
         Some([of(&self.share)?, of(&self.room.bytes)?])
     }
 
-    /// In the order of those who wait. Never `None`: nobody closes these semaphores.
+    /// Reserves in FIFO order. Never `None`, because the semaphores are never closed.
     async fn reserve(&self, bytes: u32) -> Option<Permits> {
         let share = Arc::clone(&self.share).acquire_many_owned(bytes).await.ok()?;
         let mut room = pin!(Arc::clone(&self.room.bytes).acquire_many_owned(bytes));
@@ -127,7 +129,7 @@ impl Unread {
         self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs the connection to its end, or until it keeps others from their answers by not reading its own.
+    /// Runs the connection until it ends, or until its unread responses block other connections.
     pub(crate) async fn around(&self, connection: impl Future<Output = ()>) {
         tokio::select! {
             biased;
@@ -151,7 +153,7 @@ impl Unread {
     }
 }
 
-/// An answer with its room.
+/// A response body and the budget that it holds.
 struct BudgetedResponse {
     bytes: Bytes,
     number: u64,

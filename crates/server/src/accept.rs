@@ -1,7 +1,6 @@
-//! Takes connections from a listener, as many at once as there are permits.
+//! Accepts connections up to a limit; the rest wait in the kernel's backlog.
 //!
-//! They never take the last descriptors: a log that cannot open its next file stops for good.
-//! Not here: what is spoken on them. More than the limit wait in the system's queue.
+//! The last file descriptors are reserved, because a WAL that cannot open its next segment stops permanently.
 
 use std::io;
 use std::os::fd::AsRawFd as _;
@@ -29,7 +28,7 @@ pub enum Callers {
 }
 
 impl Callers {
-    /// The system gives out the lowest number that is free, so whoever keeps no high one leaves those to others.
+    /// The kernel assigns the lowest free descriptor, so rejecting high numbers keeps them in reserve.
     fn admit(self, stream: TcpStream) -> io::Result<TcpStream> {
         let max = platform::real::descriptors_max();
         let left = match self {

@@ -1,7 +1,7 @@
-//! Proofs that were none, by address: each makes the next "no" take longer.
+//! Delays repeated authentication failures from one address.
 //!
-//! Nobody guesses 256 bits; this is against noise, and against programs that repeat a wrong token without a
-//! pause. Whoever has a proof does not wait, also where others behind the same address have none.
+//! A 256-bit token cannot be guessed; the delay only slows clients that retry a wrong token in a tight loop.
+//! Callers with valid credentials are never delayed, even if they share the address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,7 +13,7 @@ use server::auth::unauthenticated::network;
 /// What the first "no" takes; each further one twice as long.
 const FIRST: Duration = Duration::from_millis(20);
 const LONGEST: Duration = Duration::from_secs(2);
-/// After so long without one, an address begins anew.
+/// An address's failure count resets after this long without a failure.
 const FORGOTTEN: Duration = Duration::from_secs(60);
 /// Addresses that are remembered.
 const ADDRESSES_MAX: usize = 4_096;
@@ -24,7 +24,7 @@ struct Failed {
     last: Duration,
 }
 
-/// See the file's header.
+/// Recent authentication failures by address.
 #[derive(Debug, Default)]
 pub struct Failures(Mutex<BTreeMap<IpAddr, Failed>>);
 

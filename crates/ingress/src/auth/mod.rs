@@ -1,7 +1,7 @@
-//! What a listener asks of those who connect: nothing, or TLS and a proof of who calls.
+//! Listener authentication: either none, or TLS plus credentials.
 //!
-//! A connection's certificate or each call's `authorization: Bearer TOKEN` is the proof; a token that is
-//! there counts. Not here: what the caller may do (`authorize`).
+//! The credential is the connection's client certificate or a call's `authorization: Bearer TOKEN`. A token
+//! takes precedence. Permissions are checked by `authorize`.
 
 pub mod failures;
 pub mod tls;
@@ -28,57 +28,56 @@ use tokio_rustls::server::TlsStream;
 use self::failures::Failures;
 use self::tls::{Certificates, Protocol, Trust};
 
-/// Connections of one address that have proved nothing: a quarter of what an HTTP listener has, and enough for many
-/// behind one balancer.
+/// Unauthenticated connections per address: a quarter of an HTTP listener's limit, which is enough for many
+/// clients behind one load balancer.
 pub const NEWCOMERS_MAX: usize = 256;
-/// How long a connection may take until it is encrypted and says something.
+/// Timeout for the TLS handshake and the first byte.
 pub const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// So many times as long it may stay without a proof, to ask for health: longer than one that makes no call
-/// takes to be closed in order.
+/// Lifetime of an unauthenticated connection (used for health checks), in handshake timeouts. It is longer
+/// than the graceful close of an unused connection takes.
 const UNPROVED_STAY: u32 = 7;
 
-/// See the file's header.
+/// What a listener requires of its clients.
 #[derive(Debug, Clone)]
 pub enum ListenerAuth {
-    /// Whoever can reach the address may do everything.
+    /// Anyone who can reach the address has full access.
     Open,
-    /// Only who proves who he is comes in.
+    /// Clients must authenticate over TLS.
     Proof(Arc<Authenticator>),
 }
 
-/// Looks at proofs, for one kind of listener.
+/// Terminates TLS and verifies credentials for one kind of listener.
 #[derive(Debug)]
 pub struct Authenticator {
-    /// What is spoken behind the door.
+    /// The application protocol on top of TLS.
     pub protocol: Protocol,
-    /// Whom it lets in.
+    /// The cluster's credentials.
     pub access: Arc<Access>,
-    /// What it shows itself.
+    /// The server's TLS certificates.
     pub certificates: Arc<Certificates>,
-    /// Who was turned away.
     pub failures: Arc<Failures>,
-    /// Who has not proved anything yet.
     pub newcomers: Arc<UnauthenticatedConnections>,
-    /// When it is, until the node is up.
+    /// The time source until the node is up.
     pub clock: Arc<dyn Clock>,
-    /// How long he waits for somebody to say something: [`HANDSHAKE_MAX`].
+    /// Handshake timeout, normally [`HANDSHAKE_MAX`].
     pub patience: Duration,
 }
 
 impl Authenticator {
-    /// Encrypts a connection; `None`: it did not come about, in time or at all, or its address has too many.
+    /// Performs the TLS handshake. `None` if it fails, times out, or the address has too many unauthenticated
+    /// connections.
     pub(crate) async fn receive(
         self: Arc<Self>,
         stream: TcpStream,
     ) -> Option<(TlsStream<TcpStream>, Arc<ClientConnection>)> {
         let address = stream.peer_addr().ok()?.ip();
         let newcomer = Mutex::new(Some(self.newcomers.admit(address, NEWCOMERS_MAX)?));
-        // Before the handshake, which may end under what it began with.
+        // Subscribe first: the trusted CAs may change during the handshake.
         let trust = self.certificates.trust();
         let encrypting = async {
             let acceptor = TlsAcceptor::from(self.certificates.offered(self.protocol));
             let mut stream = acceptor.accept(stream).await?;
-            // Who says nothing more does not keep the place of others.
+            // A client that sends nothing must not hold a connection slot.
             stream.fill_buf().await?;
             std::io::Result::Ok(stream)
         };
@@ -88,7 +87,7 @@ impl Authenticator {
         Some((stream, Arc::new(ClientConnection { porter: self, address, chain, came, trust, newcomer })))
     }
 
-    /// Returns once a credential lets nobody in any more: for what lasts longer than a call.
+    /// Returns when the credential expires or is revoked. Used to end long-lived calls.
     pub(crate) async fn until_over(&self, credential: &CredentialView) {
         let Some(expires) = credential.expires else { return self.access.until_revoked(credential).await };
         let left = expires.since(self.now());
@@ -100,25 +99,25 @@ impl Authenticator {
     }
 }
 
-/// Whoever is at the other end of a connection.
+/// The authentication state of one client connection.
 #[derive(Debug)]
 pub struct ClientConnection {
     pub(crate) porter: Arc<Authenticator>,
     pub(super) address: IpAddr,
-    /// His own certificate first, if he has shown one.
+    /// The client's certificate chain, leaf first; empty if it presented none.
     chain: Vec<CertificateDer<'static>>,
     came: UnixTime,
     trust: watch::Receiver<Trust>,
-    /// Until he has proved who he is.
+    /// Held until the client authenticates.
     newcomer: Mutex<Option<UnauthenticatedConnection>>,
 }
 
 impl ClientConnection {
-    /// Who makes a call with these headers. A "no" takes its time.
+    /// Authenticates a call. Failures are delayed.
     pub(crate) async fn identify(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
         let mut found = self.look(headers);
         if matches!(found, Err(AuthError::Unknown)) {
-            // It may have been made a moment ago, through another node.
+            // The credential may have just been created through another node.
             self.porter.access.catch_up().await;
             found = self.look(headers);
         }
@@ -132,7 +131,7 @@ impl ClientConnection {
         found
     }
 
-    /// The same at once, for who has been let in before.
+    /// Rechecks an already authenticated call, without waiting.
     pub(crate) fn look(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
         let Authenticator { access, .. } = &*self.porter;
         match (headers.get(header::AUTHORIZATION), self.chain.first()) {
@@ -149,8 +148,8 @@ impl ClientConnection {
         }
     }
 
-    /// Serves his connection, but not for long unless he proves who he is: it takes the place of another. And not after
-    /// the authority of his certificate was taken away.
+    /// Serves the connection. Closes it if the client does not authenticate in time, since it occupies a
+    /// slot, or if the CA of its certificate is no longer trusted.
     pub(crate) async fn stay(&self, connection: impl Future<Output = ()>) {
         let (connection, distrusted) = (pin!(connection), pin!(self.until_distrusted()));
         let mut connection = futures_util::future::select(connection, distrusted);
@@ -165,7 +164,7 @@ impl ClientConnection {
         let mut trust = self.trust.clone();
         if let Some((own, above)) = self.chain.split_first() {
             while trust.changed().await.is_ok() {
-                // As of when he came: that a certificate has ended since ends no connection.
+                // Verify as of the connection time: a certificate that expires later does not close it.
                 let verified = trust.borrow().as_ref().map(|it| it.verify_client_cert(own, above, self.came));
                 if !matches!(verified, Some(Ok(_))) {
                     return;

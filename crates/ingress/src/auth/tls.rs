@@ -1,7 +1,7 @@
-//! The certificate that clients, workers and operators see, from its files, and read again when they change.
+//! The TLS certificate of the client listeners, reloaded when its files change.
 //!
-//! Version 1.3 only. A new file that cannot be used is reported once, and the old certificate goes on.
-//! Not here: certificates between nodes (`peers::net::tls`), whose authority lets nobody in here.
+//! Only TLS 1.3 is supported. An unusable new file is reported once, and the old certificate stays in use.
+//! The CA for peer connections (`peers::net::tls`) grants no access here.
 
 use std::io;
 use std::path::Path;
@@ -61,7 +61,7 @@ struct Now {
     offered: Offered,
 }
 
-/// See the file's header.
+/// The current TLS configuration and the files that it was loaded from.
 pub struct Certificates {
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
@@ -71,7 +71,7 @@ pub struct Certificates {
 }
 
 impl std::fmt::Debug for Certificates {
-    /// Without keys.
+    /// Omits private keys.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Certificates").field("files", &self.files).finish_non_exhaustive()
     }
@@ -123,7 +123,7 @@ impl Certificates {
         self.now.lock().unwrap_or_else(PoisonError::into_inner).offered.ends
     }
 
-    /// Changes when the files are taken anew.
+    /// Changes when the files are reloaded.
     pub(super) fn trust(&self) -> watch::Receiver<Trust> {
         self.trust.subscribe()
     }

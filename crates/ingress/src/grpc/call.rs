@@ -1,7 +1,6 @@
-//! What a handler knows of its call: who calls, on which hub, and the way to it.
+//! The context of a gRPC call: caller, task hub and access to it.
 //!
-//! Every way to a hub or an instance goes through `authorize`: a handler cannot reach either without
-//! having asked. Not here: what the call does.
+//! Every accessor for a hub or instance calls `authorize`, so a handler cannot skip the check.
 
 use std::sync::Arc;
 
@@ -44,7 +43,7 @@ pub(super) struct Asker {
     pub(super) unread: Arc<Unread>,
 }
 
-/// One call.
+/// The context passed to each handler.
 #[derive(Debug)]
 pub(super) struct Call {
     pub(super) shared: Arc<Shared>,
@@ -80,7 +79,7 @@ impl Call {
         Ok(call)
     }
 
-    /// Its message. That may take as long as the caller likes, so he has to be known afterwards too.
+    /// Reads the request, then authenticates again, because the caller controls how long reading takes.
     pub(super) async fn read<In: Message + Default>(
         &self,
         body: Incoming,
@@ -95,7 +94,7 @@ impl Call {
         visitor.look(self.metadata.as_ref()).map(drop).map_err(status::unproved)
     }
 
-    /// Returns once the caller may not be here any more, with what he is told: for what may last long.
+    /// Resolves to an error status when the caller loses access. Used by long-lived calls.
     pub(super) fn until_over(&self) -> impl Future<Output = Status> + Send + 'static {
         let (visitor, principal) = (self.visitor.clone(), self.principal.clone());
         async move {

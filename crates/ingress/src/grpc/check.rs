@@ -1,7 +1,7 @@
-//! What may come in: ids, names, values and tags, parsed once at the door.
+//! Validates ids, names, values and tags in client requests.
 //!
-//! A client is told INVALID_ARGUMENT. What an orchestration asks for in a turn is checked in
-//! `answers`, because there nobody is listening who could correct it.
+//! Failures return INVALID_ARGUMENT. An orchestration's actions are validated in `workers` instead, because
+//! there is no caller who could correct them.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -64,7 +64,6 @@ pub(super) fn value(what: &str, text: Option<String>) -> Result<Option<String>, 
     bounded(what, text, limits::VALUE_BYTES_MAX)
 }
 
-/// A reason.
 pub(super) fn note(what: &str, text: Option<String>) -> Result<Option<String>, Status> {
     bounded(what, text, limits::NOTE_BYTES_MAX)
 }

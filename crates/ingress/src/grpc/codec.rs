@@ -1,7 +1,6 @@
-//! The encoder of streams: bytes that are messages already.
+//! A stream encoder for pre-encoded messages.
 //!
-//! Work items and history come out of storage in the form in which they are sent, and are only copied behind the
-//! frame's header.
+//! Work items and history are stored in their wire format, so they are only copied after the frame header.
 
 use bytes::{BufMut, Bytes};
 use tonic::Status;

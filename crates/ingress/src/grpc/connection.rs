@@ -1,8 +1,6 @@
-//! One HTTP/2 connection: its limits, and all of its calls on one task.
+//! Serves one HTTP/2 connection, with all of its calls on a single task.
 //!
-//! What many calls have to say is written together, and a call costs no task of its own: when a commit
-//! answers a hundred calls, the connection is woken once and writes once. Not here: what a call does
-//! (`service`).
+//! When one commit completes a hundred calls, the connection wakes once and writes once.
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -65,7 +63,7 @@ pub(super) async fn serve(listener: TcpListener, service: TaskHubService, door: 
     while connections.join_next().await.is_some() {}
 }
 
-/// Lets a connection in, if the door asks for something.
+/// Accepts a connection, with a TLS handshake if the listener requires one.
 async fn admit(
     stream: TcpStream,
     _permit: OwnedSemaphorePermit,
@@ -74,7 +72,7 @@ async fn admit(
 ) {
     match door {
         ListenerAuth::Open => connection(stream, service).await,
-        // In a box: an open door has no room to give away.
+        // Boxed, so that open listeners do not pay for the size of this future.
         ListenerAuth::Proof(porter) => {
             Box::pin(async move {
                 let Some((stream, visitor)) = porter.receive(stream).await else { return };

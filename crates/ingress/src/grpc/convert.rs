@@ -1,6 +1,6 @@
-//! Between the engine's types and the wire's, where they differ.
+//! Conversions between engine and wire types.
 //!
-//! Both have the wire's field numbers, so what nests goes through bytes; it is the rare part.
+//! Both use the same field numbers, so the rare nested messages are converted by re-encoding.
 
 use engine::event::TraceContext;
 use engine::partition::StatusName;

@@ -1,7 +1,6 @@
-//! Where a listing goes on: opaque to callers, true across restarts, and checked when it comes back.
+//! Continuation tokens: opaque, validated on return, and usable across restarts.
 //!
-//! A cursor names the last instance shown, not a place in some result that is kept: nothing is held
-//! for a caller who does not come back.
+//! A token names the last instance returned, so the server keeps no state between pages.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;

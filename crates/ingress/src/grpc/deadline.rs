@@ -1,8 +1,7 @@
-//! A caller's own deadline, kept by us a moment before the transport would keep it.
+//! Enforces a caller's deadline slightly before the transport does.
 //!
-//! The transport ends an overdue call as CANCELLED, which SDKs take for a mistake; a deadline that has
-//! passed is DEADLINE_EXCEEDED, for which they wait again or tell their caller. Not here: giving up on
-//! anything by ourselves; a call without a deadline waits for as long as its caller does.
+//! The transport reports an overdue call as CANCELLED, which SDKs treat as an error. On DEADLINE_EXCEEDED
+//! they wait again or report a timeout. No deadline is added to a call that has none.
 
 use std::future::Future;
 use std::time::Duration;

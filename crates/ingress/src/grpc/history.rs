@@ -1,7 +1,7 @@
-//! An instance's history in pieces: for people, and for workers that read a long past themselves.
+//! Streams an instance's history, to clients and to workers that fetch long histories themselves.
 //!
-//! Events go out as they are stored. For a worker, what is for people only is left out, and an
-//! execution that is not the present one is not found.
+//! Events are sent as stored. Workers do not get purely informational events, and can read only the current
+//! execution.
 
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
-//! Calls about the hub itself: hello, create, delete.
+//! Task hub calls: hello, create and delete.
 //!
-//! Not here: the catalog, which decides what exists (`node`). A deleted hub can be brought back by an
-//! operator; only a caller who asks to begin afresh removes it for good.
+//! An operator can undelete a hub. Only a request to recreate it removes it permanently.
 
 use std::sync::Arc;
 
@@ -26,8 +25,8 @@ pub(super) async fn hello(call: Call, (): ()) -> Result<(), Status> {
     call.hub().await.map(drop)
 }
 
-/// Creates the hub that is meant. `recreateIfExists` removes what was there for good: it is for
-/// tests, and takes a permission of its own.
+/// Creates the call's task hub. `recreateIfExists`, meant for tests, permanently removes an existing hub and
+/// needs a separate permission.
 pub(super) async fn create(
     call: Call,
     request: proto::CreateTaskHubRequest,

@@ -1,7 +1,6 @@
-//! Clients' calls about one instance: start, read, wait, signal, suspend, resume, end.
+//! Client calls for one instance: start, get, wait, raise event, suspend, resume and terminate.
 //!
-//! Not here: what these do to an instance (`engine`). What comes in is checked here, once; what comes
-//! back is a reply that every replica computes alike, told in the codes that SDKs act on.
+//! Handlers validate the request and map the engine's reply to the status codes that SDKs expect.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,13 +1,13 @@
-//! gRPC: the Durable Task SDKs' own protocol, as they speak it.
+//! The gRPC protocol of the Durable Task SDKs.
 //!
-//! - `serve`: listeners, health and reflection; `connection`: one connection, its limits and calls
-//! - `service`: one call, from path to handler; [`rpc`](self) names every call and what it needs
-//! - `unary`: one message in, one out; `codec`: messages that are copied as they are stored
-//! - `call`: what a handler knows of its call; `status`: what a caller is told
-//! - `instances`, `entities`, `query`, `history`, `hubs`: clients · `workers`: workers
-//! - `check`: what may come in; `convert`: between the wire's types and the engine's
+//! - `serve`: listeners, health and reflection. `connection`: one HTTP/2 connection.
+//! - `service`: routing. [`rpc`](self): the methods and their permissions.
+//! - `unary`: unary bodies. `codec`: pre-encoded stream messages.
+//! - `call`: handler context. `status`: error mapping.
+//! - `instances`, `entities`, `query`, `history`, `hubs`: client calls. `workers`: worker calls.
+//! - `check`: input validation. `convert`: type conversions.
 //!
-//! Not here: deciding. A call becomes a command or a question; its answer goes back once durable.
+//! Each call becomes a command or a query, and is answered once its result is durable.
 
 mod call;
 mod check;

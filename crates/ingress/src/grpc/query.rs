@@ -1,6 +1,4 @@
-//! Clients' calls about many instances: list, list by time of completion, purge.
-//!
-//! Not here: how a page is bounded (`server::lists`).
+//! Client calls for many instances: list, list by completion time and purge. Paging is in `server::lists`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,6 @@
-//! Clients' calls that give an ended instance another life: restart and rewind.
+//! Client calls that rerun a finished instance: restart and rewind.
 //!
-//! Not here: what they do to an instance (`engine`). A restart under a new id is a start like any
-//! other, with what the instance was begun with.
+//! A restart under a new id is an ordinary start with the original parameters.
 
 use engine::id::InstanceId;
 use engine::partition::command::{Command, Restart, Rewind, StartOrchestration};
@@ -12,7 +11,7 @@ use tonic::Status;
 use super::call::Call;
 use super::{check, status};
 
-/// Begins an instance anew: under its own id once it has ended, under a new one at any time.
+/// Restarts an instance: under the same id once it has finished, or under a new id at any time.
 pub(super) async fn restart(
     call: Call,
     request: proto::RestartInstanceRequest,
@@ -37,7 +36,7 @@ pub(super) async fn restart(
     }
 }
 
-/// The start of another instance with the name, version, input and tags of this one.
+/// Builds the start of a new instance with this one's name, version, input and tags.
 async fn copy(call: &Call, instance: &InstanceId) -> Result<(InstanceId, Command), Status> {
     let hub = call.hub().await?;
     let found = hub.instance(instance, true).await.map_err(|error| status::unavailable(&error))?;
@@ -52,7 +51,7 @@ async fn copy(call: &Call, instance: &InstanceId) -> Result<(InstanceId, Command
     Ok((target, command))
 }
 
-/// Lets a failed instance try its failed steps again.
+/// Retries the failed steps of a failed instance.
 pub(super) async fn rewind(
     call: Call,
     request: proto::RewindInstanceRequest,

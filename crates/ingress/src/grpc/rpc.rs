@@ -1,6 +1,6 @@
-//! Every call of `TaskHubSidecarService`, and what a caller must be allowed for it.
+//! The methods of `TaskHubSidecarService` and the permission that each requires.
 //!
-//! A call that is not in this table does not exist. A test compares it with the protobuf file.
+//! Only methods in this table are served. A test compares it with the protobuf file.
 
 use prometheus_client::metrics::counter::Counter;
 use server::auth::Action;
@@ -25,7 +25,6 @@ macro_rules! calls {
                 }
             }
 
-            /// Its name.
             pub(crate) fn name(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($name),)*

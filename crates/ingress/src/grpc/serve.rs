@@ -1,9 +1,10 @@
-//! The gRPC listeners: what their calls share, their end, and the services beside the task hub's.
+//! The gRPC listeners: shared state, shutdown, health and reflection.
 //!
-//! A stop has two steps, because a worker that has just been handed something must be able to
-//! answer: in `Draining` streams end and no work goes out, but calls are answered; in `Stopped`
-//! connections end too. A node that serves nobody sends its callers away: it may be the only one that is cut off,
-//! and a balancer chooses only for new connections.
+//! Shutdown has two phases, so that workers can complete what they have just received. `Draining` ends
+//! streams and dispatch but still serves calls; `Stopped` closes connections.
+//!
+//! A node that stops serving disconnects its clients. It may be the only isolated node, and load balancers
+//! reroute only new connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,7 @@ pub struct Options {
     pub arriving_bytes_max: usize,
     /// How often a silent connection is asked whether it is there.
     pub keepalive: Duration,
-    /// How long a call's message may stand still on its way.
+    /// Idle timeout while reading a request message.
     pub message_wait: Duration,
     /// Whether the reflection service answers.
     pub reflection: bool,

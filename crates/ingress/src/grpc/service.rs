@@ -1,7 +1,7 @@
-//! One call, from its path to its handler and back.
+//! Routes a gRPC call to its handler.
 //!
-//! This takes the place of a generated service, for two reasons: work items and history are written
-//! as stored, and a call costs one allocation for its future and none for its bodies.
+//! This replaces a generated service so that work items and history can be written as stored, and so that a
+//! call costs one allocation for its future and none for its bodies.
 
 use std::convert::Infallible;
 use std::future::{Future, ready};
@@ -45,7 +45,7 @@ type Answer = Pin<Box<dyn Future<Output = Result<http::Response<AnswerBody>, Inf
 pub(super) struct TaskHubService {
     pub(super) shared: Arc<Shared>,
     pub(super) others: Routes,
-    /// Whoever is at the other end, where he must prove who he is.
+    /// The client's authentication state; `None` on an open listener.
     pub(super) visitor: Option<Arc<ClientConnection>>,
     /// Of this connection.
     pub(super) latest: Arc<Latest>,

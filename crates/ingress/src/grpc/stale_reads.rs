@@ -1,8 +1,8 @@
-//! Reads that this node answers from what it has, whoever leads: the metadata entry `outlast-age-max`.
+//! The `outlast-age-max` metadata entry: bounded-staleness reads from the local replica.
 //!
-//! For calls of clients that show something at once. Any other call asks who leads, whatever it is sent with:
-//! what waits for a change must hear of it. The answer's metadata says how old it is. Not here: the replicas
-//! (`partition::replica::looking`).
+//! It applies only to client reads that return immediately. Other calls go to the leader regardless, because
+//! a wait must observe changes. Response metadata reports the staleness. See
+//! `partition::replica::stale_reads`.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use super::rpc::Rpc;
 use super::status;
 
 const AGE_MAX: &str = "outlast-age-max";
-/// The longest age that is read at all, in milliseconds.
+/// The largest staleness bound that is parsed, in milliseconds.
 const AGE_READABLE_MS: u64 = 100_000_000_000;
 
 impl Call {
-    /// How this call looks at what is here, if it does.
+    /// The call's staleness bound, if it has one.
     pub(super) fn looks(&self) -> Result<Option<StaleReads>, Status> {
         if !matches!(self.rpc, Rpc::GetInstance | Rpc::QueryInstances | Rpc::ListInstanceIds) {
             return Ok(None);
@@ -41,7 +41,7 @@ impl Call {
     }
 }
 
-/// Answers a call with what is here.
+/// Serves a call from local replicas.
 pub(super) async fn answered<T>(
     looking: StaleReads,
     answer: impl Future<Output = Result<T, Status>>,
@@ -58,7 +58,7 @@ fn unseen(why: &StaleReadError) -> Status {
     status::coded(code, Code::Unavailable, why.to_string())
 }
 
-/// Says how old an answer is; nothing of one that is current.
+/// Adds the staleness to the response headers, unless the data is current.
 pub(super) fn tell(headers: &mut HeaderMap, seen: Option<&StaleRead>) {
     let Some(StaleRead { as_of, age, .. }) = seen else { return };
     let age = age.as_ref().map_or_else(|| "unknown".to_owned(), |age: &Duration| age.as_millis().to_string());

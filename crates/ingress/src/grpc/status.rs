@@ -1,8 +1,8 @@
-//! What a caller is told when something is not done: the status codes that the SDKs act on.
+//! Maps errors to the gRPC status codes that SDKs act on.
 //!
-//! UNAVAILABLE makes workers connect again and back off, so it is the answer to everything that
-//! may be better in a moment. The register's own code goes along as metadata, because a text may
-//! be worded better one day. CANCELLED is never sent: old Python workers stop for good on it.
+//! All transient errors are UNAVAILABLE, on which workers reconnect with backoff. The stable `OL-` code is
+//! sent as metadata, because message texts may change. CANCELLED is never sent: it stops old Python workers
+//! permanently.
 
 use engine::limits::REWIND_BYTES_MAX;
 use engine::partition::effect::Refusal;
@@ -173,7 +173,7 @@ pub(super) fn stale() -> Status {
 pub(super) fn token(invalid: Invalid) -> Status {
     let code = match invalid {
         Invalid::Missing | Invalid::Malformed | Invalid::WrongSignature => Code::InvalidArgument,
-        // It was somebody's: a hub that was deleted and made again, or another one.
+        // A token of another hub, or of this one before it was recreated.
         Invalid::WrongKey(_) | Invalid::WrongHub(_) => Code::NotFound,
     };
     coded(&codes::TOKEN_INVALID, code, invalid.to_string())

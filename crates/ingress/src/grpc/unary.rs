@@ -1,8 +1,8 @@
-//! One message in, one message out: a call's body as bytes.
+//! Reads and writes the bodies of unary calls.
 //!
-//! A message is five bytes (compressed or not, length) and its encoding. Nearly always it arrives in
-//! one piece, which is decoded where it lies; its answer leaves in one piece. The messages of a worker's stream
-//! are read the same way, one after the other. Not here: streams of answers, which `tonic` writes.
+//! A message is a five-byte header (compression flag and length) followed by its encoding. It usually arrives
+//! in one chunk and is decoded in place; the response is written as one chunk. A worker's request stream is
+//! read the same way. `tonic` writes response streams.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -112,8 +112,8 @@ impl<'a> Reservation<'a> {
         Self { all, held: None }
     }
 
-    /// So many bytes of it have come. Who finds no room is refused: left waiting, he would fill the window of his
-    /// connection, through which the rest of the others has to come.
+    /// Reserves memory for the bytes received, or rejects the call. Waiting would fill the connection's
+    /// flow-control window and block the other requests from finishing.
     fn hold(&mut self, bytes: usize) -> Result<(), Status> {
         if bytes <= SHORT_BYTES_MAX {
             return Ok(());
@@ -132,7 +132,7 @@ fn unreadable(told: &str) -> Status {
     status::coded(&codes::BODY_INVALID, Code::Internal, told)
 }
 
-/// What is awaited of a caller, unless he stands still for too long.
+/// Awaits input from the caller, with an idle timeout.
 pub(super) fn in_time<T>(
     awaited: impl Future<Output = T>,
     options: &Options,

@@ -1,7 +1,6 @@
-//! A whole server: a node and its listeners, started in the order in which they need each other and
-//! stopped in the reverse.
+//! Starts a node and its listeners in dependency order, and stops them in reverse.
 //!
-//! Not here: signals, arguments, and where the chosen addresses are written down (the binary's).
+//! The binary handles signals and arguments, and records the chosen addresses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -132,8 +131,8 @@ impl Server {
         &self.node
     }
 
-    /// Whether nobody can come in: whoever calls has to prove who he is, and there is no credential, nor anybody who
-    /// could make one. Other nodes of a cluster may let somebody make one later.
+    /// Whether all listeners require authentication and no credential exists, so that none can be created
+    /// here. One could still be created through another node.
     pub async fn locks_everybody_out(&self) -> bool {
         let is_closed = self.grpc().iter().chain(self.http()).all(|address| self.guarded().contains(address));
         let is_only_one = self.membership.as_ref().is_none_or(Membership::is_only_one);
@@ -160,8 +159,8 @@ impl Server {
         self.membership.as_ref().and_then(Membership::listens)
     }
 
-    /// Returns when a bug has ended one of its tasks, with what that said. The node would still say that it is ready,
-    /// but no longer follow the catalog, say, or take connections: whoever runs it is to stop it.
+    /// Returns the panic message once a server task has crashed. The caller must stop the node, which would
+    /// otherwise report ready while no longer reconciling or accepting connections.
     pub async fn broken(&mut self) -> String {
         while let Some(ended) = self.listeners.join_next().await {
             if let Err(why) = ended {
@@ -320,7 +319,7 @@ impl Listening {
 
 /// A caller that has begun a call sends its message at once; one whose line is slow sends some of it.
 const MESSAGE_WAIT: Duration = Duration::from_secs(30);
-/// As much as a node has on its way to partitions.
+/// Matches the node's limit on bytes in flight to partitions.
 const ARRIVING_BYTES_MAX: usize = 256 << 20;
 
 async fn serve_grpc(

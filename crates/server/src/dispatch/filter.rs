@@ -1,7 +1,4 @@
-//! Which work a worker takes, as it said when it connected.
-//!
-//! The worker's filter is a statement about names and versions; it says nothing about how much it
-//! takes at once (`matcher::Limits`).
+//! Work item filters: the names and versions that a worker declared when it connected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,8 +1,7 @@
-//! The queues: one lane for each (kind, name, version, owner), so that work nobody takes blocks no other.
+//! Work queues, with one lane per (kind, name, version, owner), so that unclaimed work blocks nothing else.
 //!
-//! Workers of one site and app with the same filter form a class. A class knows which lanes have work for it and which
-//! of its workers have a free slot, so that neither side of a match is ever searched for in a list.
-//! Not here: what an item is, how often it was tried, and when it is tried again (`matcher`).
+//! Workers with the same site, app and filter form a class. Each class tracks its non-empty lanes and its
+//! free workers, so matching never scans a list. Item state and retries are in `matcher`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -16,7 +15,7 @@ use super::offer::{Kind, PerKind};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct StreamId(pub(super) u64);
 
-/// One item on the board, never used again within a process.
+/// Identifies an item in the matcher. Never reused within a process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ItemId(pub(super) u64);
 
@@ -40,7 +39,7 @@ impl Taker {
         key.whose.includes(&self.site, &self.app) && self.takes((key.kind, &key.name, &key.version))
     }
 
-    /// Whether it takes work of this kind, name and version, whoever owns it.
+    /// Whether it accepts this kind, name and version, regardless of owner.
     fn takes(&self, (kind, name, version): (Kind, &str, &str)) -> bool {
         let lacked = self.lacks.of(kind).get(name);
         self.filter.accepts(kind, name, version) && !lacked.is_some_and(|lacked| lacked.contains(version))
@@ -64,7 +63,7 @@ pub(super) enum End {
 struct Lane {
     key: LaneKey,
     waiting: BTreeMap<Place, ItemId>,
-    /// Items of this lane anywhere on the board; the lane goes with the last one.
+    /// Items of this lane in any state. The lane is removed with the last one.
     members: usize,
     /// The classes whose filter accepts this lane.
     classes: Vec<ClassId>,
@@ -182,7 +181,7 @@ impl Lanes {
         id
     }
 
-    /// One member of the lane has left the board.
+    /// Accounts for an item of this lane leaving the matcher.
     pub(super) fn leave_lane(&mut self, id: LaneId) {
         let Some(lane) = self.lanes.get_mut(&id) else { return };
         lane.members -= 1;

@@ -1,15 +1,14 @@
-//! Who gets which work item: the meeting place of partitions that have work and workers that have
-//! free slots, one for each task hub.
+//! Dispatches work items from partitions to workers with free slots. There is one dispatcher per task hub.
 //!
-//! - `offer`: what is offered, and how it ends
-//! - `filter`, `lanes`: which worker takes what; the queues
-//! - `matcher`: the state machine over both
-//! - `shell`: the door: [`Dispatch`] · `delivery`: [`Grant`], [`WorkerStream`]
-//! - `other_apps`: workers of other apps than the owner's
-//! - `token`: what a worker sends back
-//! - `work_item`: the bytes a worker gets
+//! - `offer`: offers and their outcomes.
+//! - `filter`, `lanes`: worker filters and queues.
+//! - `matcher`: the matching state machine.
+//! - `shell`: the public API, [`Dispatch`]. `shell::delivery`: [`Grant`] and [`WorkerStream`].
+//! - `other_apps`: workers of non-owner apps.
+//! - `token`: completion tokens. `work_item`: encoding.
 //!
-//! All of it may be lost at any time: partitions offer again (`docs/internals/dispatch.md`).
+//! All of this state may be lost at any time, because partitions offer their work again
+//! (`docs/internals/dispatch.md`).
 
 mod filter;
 mod lanes;

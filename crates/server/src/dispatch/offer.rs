@@ -1,7 +1,7 @@
-//! What is offered to workers, and how an offer ends.
+//! Offers of work, and their outcomes.
 //!
-//! Offers hold names and ids only, never payloads: what is queued here may be a hundred thousand
-//! items. The work itself is built when a worker has a free slot.
+//! An offer holds only names and ids, because a hundred thousand may be queued. The payload is built when a
+//! worker has a free slot.
 
 use engine::id::{EntityId, InstanceId, PartitionId};
 use engine::partition::command::ActivityKey;
@@ -11,17 +11,14 @@ use engine::partition::command::ActivityKey;
 pub enum Work {
     /// The next turn of an instance, whichever that is when it is built.
     Turn {
-        /// The instance.
         instance: InstanceId,
     },
     /// One scheduled activity.
     Activity {
-        /// Which.
         key: ActivityKey,
     },
     /// The next batch of an entity, whichever that is when it is built.
     Batch {
-        /// The entity.
         entity: EntityId,
     },
 }
@@ -42,7 +39,6 @@ impl Work {
 pub enum Kind {
     /// Orchestrator turns.
     Turn,
-    /// Activities.
     Activity,
     /// Entity batches.
     Batch,
@@ -58,7 +54,6 @@ impl Kind {
 pub struct Offer {
     /// Whose work it is.
     pub partition: PartitionId,
-    /// Which.
     pub work: Work,
     /// The name of the orchestration, activity or entity.
     pub name: String,
@@ -71,8 +66,8 @@ pub struct Offer {
 pub enum Ended {
     /// `Reply::Done`: it counted, and this work is done.
     Accepted,
-    /// Any other reply, `Reply::Unchanged` included: it did not count, or the like of it had counted
-    /// before. Whoever holds the work now still does.
+    /// Any other reply, including `Reply::Unchanged`: the completion was rejected or a duplicate. The current
+    /// holder keeps the work.
     Refused,
 }
 
@@ -81,7 +76,6 @@ pub enum Ended {
 pub struct PerKind<T> {
     /// For orchestrator turns.
     pub turns: T,
-    /// For activities.
     pub activities: T,
     /// For entity batches.
     pub batches: T,
@@ -112,7 +106,6 @@ impl<T> PerKind<T> {
 pub struct Queue {
     /// Turns, activities or entity batches.
     pub kind: Kind,
-    /// Their name.
     pub name: String,
     /// Their version, or "".
     pub version: String,

@@ -1,7 +1,6 @@
-//! The bounds of dispatch, with their reasons.
+//! Node-local dispatch limits. Work dropped because of them is offered again.
 //!
-//! Not here: bounds that all replicas must agree on (`engine::limits`). These are a node's own, and
-//! what they drop is offered again.
+//! Limits that all replicas must agree on are in `engine::limits`.
 
 use std::time::Duration;
 
@@ -16,8 +15,8 @@ pub struct Options {
     pub slots_default: u32,
     /// Slots a worker may ask for, for each kind: each may hold a work item.
     pub slots_max: u32,
-    /// Items on the board. Beyond it an offer is dropped and its partition asked again later: an
-    /// item takes about 300 bytes, so this bounds a hub without workers to some 60 MB.
+    /// Maximum items in the matcher. Further offers are dropped and requested again later. At about 300 bytes
+    /// per item, this bounds a hub without workers to some 60 MB.
     pub items_max: usize,
     /// How often an item is handed out before it is given up as harmful.
     pub attempts_max: u32,

@@ -1,6 +1,6 @@
-//! Workers of other apps than the one that owns a hub: whether they may stay, and who was sent away lately.
+//! Admission of workers whose app does not own the task hub, and a record of recent rejections.
 //!
-//! They get no work in any case (`owning`). Not here: telling anybody (`ingress::grpc::workers`).
+//! Such workers get no work even when admitted (`matcher::ownership`).
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -8,26 +8,26 @@ use std::time::Duration;
 
 use engine::catalog::{Lease, OtherApps, Party};
 
-/// How long somebody is remembered who does not come back. Workers try again after half a minute at most.
+/// How long a rejection is remembered. Workers retry within half a minute.
 const KNOWN_FOR: Duration = Duration::from_secs(600);
-/// Before the same one is news again.
+/// Minimum interval between reports about the same site and app.
 const NEWS_AFTER: Duration = Duration::from_secs(3_600);
-/// Who is remembered, of one hub.
+/// Maximum entries per task hub.
 const KNOWN_MAX: usize = 64;
 
-/// How a hub receives a worker.
+/// The admission decision for a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WorkerAdmission {
     /// Its app owns the hub, or is about to, or no app does.
     Works,
     /// It may wait until the hub is handed over to its app.
     StandsBy,
-    /// It may not be here.
+    /// It is disconnected.
     Refused,
 }
 
 impl WorkerAdmission {
-    /// How workers of an app are received.
+    /// Decides admission for the workers of `app`.
     pub fn of(lease: &Lease, app: &str) -> Self {
         let is_own = |owner: Party<'_>| owner.app.is_empty() || owner.app == app;
         let is_everybodys = lease.is_every_sites();
@@ -39,7 +39,7 @@ impl WorkerAdmission {
     }
 }
 
-/// Who was sent away from a hub by this node, by site and app.
+/// Workers that this node rejected from a task hub, by site and app.
 #[derive(Debug, Default)]
 pub struct OtherAppWorkers(Mutex<BTreeMap<(String, String), Seen>>);
 
@@ -50,7 +50,7 @@ struct Seen {
 }
 
 impl OtherAppWorkers {
-    /// A worker was sent away. Whether that is news.
+    /// Records a rejection, and returns whether it should be reported.
     pub fn sent_away(&self, (site, app): (&str, &str), now: Duration) -> bool {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, seen| seen.last + KNOWN_FOR > now);
@@ -70,7 +70,7 @@ impl OtherAppWorkers {
         has_room
     }
 
-    /// Who was sent away lately, by site and app, and how long ago.
+    /// Recent rejections by site and app, with their ages.
     pub fn lately(&self, now: Duration) -> Vec<((String, String), Duration)> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = all.iter().filter(|(_, seen)| seen.last + KNOWN_FOR > now);

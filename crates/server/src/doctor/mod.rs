@@ -1,8 +1,7 @@
-//! Examines a data directory without changing it: the node log and every table, read from end to end.
+//! Verifies a data directory offline, by reading the whole WAL and every table.
 //!
-//! It opens them as a start would, on a disk under glass (`overlay_disk`), so that what it says is what a start
-//! would say. Only [`salvage`] and [`end_doubt`] write. Not here: advice on words (`observe::codes`) and printing
-//! (the binary).
+//! It runs the normal startup code on a copy-on-write disk (`overlay_disk`), so it finds what a start would
+//! find and changes nothing. Only [`salvage`] and [`end_doubt`] write.
 
 mod overlay_disk;
 mod recovery;

@@ -1,7 +1,6 @@
-//! A disk under glass: everything can be read, and what is written stays in memory.
+//! A copy-on-write disk: reads fall through to real files, and writes stay in memory.
 //!
-//! So the code that opens a log or a table for real can examine one without changing a byte, and cannot
-//! disagree with itself about what is damaged. Not here: who looks (`doctor`).
+//! This lets `doctor` run the production recovery code without changing a byte.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,11 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use platform::disk::{Disk, File, Lock, LockError, Mode};
 
-/// Bytes that are copied when one of them is written.
+/// Copy-on-write granularity in bytes.
 const PAGE: u64 = 4096;
 const PAGE_BYTES: usize = 4096;
 
-/// Real files below, changes above.
+/// In-memory changes layered over a real disk.
 #[derive(Debug)]
 pub(crate) struct OverlayDisk {
     below: Arc<dyn Disk>,
@@ -105,7 +104,7 @@ impl Disk for OverlayDisk {
     }
 
     fn free_bytes(&self, _: &Path) -> io::Result<u64> {
-        // Nothing written here needs room.
+        // Overlay writes use no disk space.
         Ok(u64::MAX >> 1)
     }
 
@@ -114,7 +113,7 @@ impl Disk for OverlayDisk {
     }
 }
 
-/// Nobody else can change what is in memory.
+/// The overlay is private to this process and needs no lock.
 #[derive(Debug)]
 struct NoLock;
 
@@ -130,7 +129,7 @@ struct Copy {
 #[derive(Debug)]
 struct Changed {
     len: u64,
-    /// Up to here the real file shows through; cutting lowers it for good.
+    /// Length of the real file's visible prefix. Truncation lowers it permanently.
     real_len: u64,
     pages: BTreeMap<u64, Vec<u8>>,
 }
@@ -151,7 +150,7 @@ impl Copy {
         self.changed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The real bytes of a range, zero where there are none.
+    /// Reads from the real file, filling with zeros beyond `real_len`.
     fn real(&self, bytes: &mut [u8], offset: u64, real_len: u64) -> io::Result<()> {
         bytes.fill(0);
         let there = usize::try_from(real_len.saturating_sub(offset)).unwrap_or(usize::MAX).min(bytes.len());
@@ -162,7 +161,7 @@ impl Copy {
     }
 }
 
-/// The part of a range that lies in one page: page, first byte in it, how many.
+/// The first part of a range that fits one page, as (page, offset in page, length).
 fn part(offset: u64, len: usize) -> (u64, usize, usize) {
     let start = usize::try_from(offset % PAGE).expect("less than a page");
     (offset / PAGE, start, len.min(PAGE_BYTES - start))

@@ -1,6 +1,6 @@
-//! Replicas in doubt on a node that is stopped: which they are, and ending their doubt at a person's word.
+//! Lists the recovering replicas of a stopped node, and ends their recovery on an operator's request.
 //!
-//! Not here: what that risks (`replication::RecoveringReplica`), and asking the person (the binary).
+//! See `replication::RecoveringReplica` for the risk. The CLI asks for confirmation.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ fn doubted(found: &Recovered) -> Vec<RecoveringReplica> {
     groups.filter_map(|(group, log)| RecoveringReplica::of(*group, log)).collect()
 }
 
-/// One finding for each replica whose doubt could be ended.
+/// One finding per replica whose recovery can be ended by force.
 pub(super) fn findings(found: &Recovered) -> Vec<Finding> {
     let finding = |replica: &RecoveringReplica| Finding {
         place: format!("group {}", replica.group()),
@@ -27,8 +27,8 @@ pub(super) fn findings(found: &Recovered) -> Vec<Finding> {
     doubted(found).iter().map(finding).collect()
 }
 
-/// Ends the doubt of the replicas in a data directory of this machine, and says of which. Where there are none, or
-/// the log cannot be read, no file is changed.
+/// Ends recovery for the replicas in a local data directory, and lists them. Changes nothing if there are
+/// none or the WAL is unreadable.
 pub fn end_doubt(data: &Path) -> Result<Vec<Finding>, Error> {
     let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(platform::real::RealDisk), data.join("log"));
     let (_, seen) = open_log(Arc::new(OverlayDisk::new(Arc::clone(&disk))), &dir)?;
@@ -39,7 +39,7 @@ pub fn end_doubt(data: &Path) -> Result<Vec<Finding>, Error> {
     end_doubt_in(log, &found)
 }
 
-/// The same in a log that was just opened, which is closed. After a crash all doubts are ended, or none.
+/// Ends recovery atomically for all replicas of a freshly opened WAL, then closes it.
 pub fn end_doubt_in(mut log: Wal, found: &Recovered) -> Result<Vec<Finding>, Error> {
     let replicas = doubted(found);
     log.append(&replicas.iter().map(RecoveringReplica::end).collect::<Vec<_>>())?;

@@ -1,7 +1,6 @@
-//! Examines table files: each by itself, and whether it has what the log has let go.
+//! Verifies each table file, and checks that it covers the compacted part of the log.
 //!
-//! Not here: the log. The one thing to know: a start makes a file that is missing anew, which is right only while
-//! the log still has everything.
+//! A start rebuilds a missing file, which is correct only while the log is complete.
 
 use std::collections::BTreeMap;
 use std::io;

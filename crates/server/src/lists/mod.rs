@@ -1,7 +1,6 @@
-//! What a hub's partitions have, as lists of the whole hub: instances, entities, locks, schedules and letters.
+//! Lists across all partitions of a task hub: instances, entities, locks, schedules and dead letters.
 //!
-//! Each page waits for its turn (`peers::bulk`), so none is asked for by a call that has one.
-//! Not here: how a page is bounded (`page`), and how a place is written down for callers (`ingress`).
+//! Each page acquires a `peers::bulk` permit, so the caller must not already hold one.
 
 mod page;
 #[cfg(test)]

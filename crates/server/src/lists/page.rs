@@ -1,7 +1,7 @@
-//! One page of what all partitions have, in order of partition and key.
+//! One page of a cross-partition list, ordered by partition and key.
 //!
-//! A page is bounded by count, bytes and reads, so one that little passes is short rather than slow. Nothing is kept
-//! between pages. Not here: what is listed (`lists`).
+//! Pages are bounded by count, bytes and reads, so a selective filter gives a short page rather than a slow
+//! one. No state is kept between pages.
 
 use engine::id::PartitionId;
 use futures_util::StreamExt as _;
@@ -25,7 +25,6 @@ const BYTES_TOGETHER: usize = 1 << 20;
 pub trait Item {
     /// What orders the items of one partition.
     type Key;
-    /// Its own.
     fn key(&self) -> Self::Key;
     /// What it counts for on a page.
     fn bytes(&self) -> usize;

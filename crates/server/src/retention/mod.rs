@@ -1,10 +1,8 @@
-//! Purges instances that ended longer ago than their hub keeps them (`hubs.retention`).
+//! Purges finished instances that are older than their hub's retention period (`hubs.retention`).
 //!
-//! One task a partition that is led here, which goes through the list of ended instances from its oldest end and
-//! reads nothing of those that are not due. This node's clock only says where to look: the partition measures the age
-//! again, by the time of its log, so neither a clock that has jumped nor an instance that has ended anew does harm.
-//!
-//! Not here: what a purge does (`engine::partition`).
+//! One task per locally led partition scans finished instances, oldest first, and reads only those that are
+//! due. The local clock only selects candidates. The partition rechecks their age by log time, so a clock
+//! jump or a rerun instance cannot cause an early purge.
 
 #[cfg(test)]
 mod tests;
@@ -153,8 +151,8 @@ impl Purger {
         Ok(history.execution == step.execution || !is_earlier || !self.is_due_below(instance, due).await?)
     }
 
-    /// Whether all its descendants have ended before `due`. Those that have only just ended may be rewound, or have
-    /// children on their way.
+    /// Whether all descendants finished before `due`. A more recent one may still be rewound or have child
+    /// starts in flight.
     async fn is_due_below(&self, instance: &InstanceId, due: Timestamp) -> Result<bool, Unavailable> {
         if self.node.gateway().agreed().edition() < CHILDREN_SINCE {
             return Ok(false);
@@ -167,7 +165,7 @@ impl Purger {
             }
             for child in page {
                 let Ok(id) = InstanceId::parse(&child.instance) else { continue };
-                // One that is not there is on its way, or the word that it is gone is.
+                // For a missing child, either its start or the notice of its removal is in flight.
                 let found = self.hub.instance(&id, false).await?.filter(|it| it.parent == Some(child.step));
                 if found.and_then(|it| it.completed).is_none_or(|ended| ended >= due) {
                     return Ok(false);

@@ -1,12 +1,12 @@
-//! Cron expressions of five fields, and the ticks they mean in a time zone.
+//! Five-field cron expressions, evaluated in a time zone.
 //!
-//! Minute, hour, day of the month, month, day of the week (0 and 7 are Sunday): `*`, numbers, names,
-//! ranges, steps, lists. Where both day fields leave days out, by a step too, a day counts if either
-//! names it.
+//! The fields are minute, hour, day of month, month and day of week (0 and 7 are Sunday). They accept `*`,
+//! numbers, names, ranges, steps and lists. If both day fields are restricted, even by a step, either may
+//! match.
 //!
-//! Where clocks change: an expression that names every hour ticks by real time, so that every quarter
-//! of an hour stays one. Otherwise a tick at a time that does not exist comes when the clocks pass over
-//! it, and one at a time that comes twice comes the first time only.
+//! Across daylight saving changes, an expression that matches every hour follows real time, so its interval
+//! stays constant. Otherwise a skipped time fires when the clocks jump over it, and a repeated time fires
+//! only the first time.
 
 use std::time::Duration;
 

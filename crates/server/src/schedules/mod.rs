@@ -1,10 +1,8 @@
-//! Recurring starts: when schedules are due, and who proposes it.
+//! Starts orchestrations on a schedule.
 //!
-//! [`cron`] reads expressions and finds ticks in a time zone, [`plan`] decides what becomes of a tick
-//! that has come, `ticker` waits for it and `tick` proposes it. The engine sees to it that a tick counts
-//! once, whoever proposes it and how often (`engine::partition::schedules`).
-//!
-//! Not here: the API (`ingress::http`).
+//! [`cron`] computes ticks, [`plan`] decides what to do with a due tick, `ticker` waits for it and `tick`
+//! proposes it. The engine applies each tick once, however often it is proposed
+//! (`engine::partition::schedules`).
 
 pub mod cron;
 pub mod plan;

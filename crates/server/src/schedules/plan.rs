@@ -1,6 +1,6 @@
-//! What becomes of a tick that has come: run, passed over, or left waiting.
+//! Decides whether a due tick runs, is skipped or waits.
 //!
-//! Pure: the times are given. A server's ticker asks, and so does the simulation.
+//! The functions are pure, and shared by the server and the simulator.
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ const SKIPPED_MAX: u32 = 10_000;
 /// for a year must not begin with half a million runs.
 pub const MADE_UP_MAX: usize = 1_000;
 
-/// Whether the run before goes on.
+/// The status of the previous run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Previous {
-    /// It does.
+    /// The previous run has not finished.
     Open,
-    /// It is not there: its start is on its way, or it was purged. That will be known soon.
+    /// Not found: its start is in flight, or it was purged. That will be known soon.
     Unseen,
     /// It has ended then; at [`Timestamp::ZERO`] where there was none, or nobody knows when.
     Ended(Timestamp),
@@ -157,7 +157,7 @@ fn choose(
     }
 }
 
-/// A tick's run: its id is the same whoever makes it.
+/// The run for a tick, with a deterministic id.
 fn run_of(name: &str, tick: Timestamp) -> Run {
     let instance = instance_id(name, tick);
     let execution = blake3::hash(instance.as_bytes()).to_hex().chars().take(32).collect();

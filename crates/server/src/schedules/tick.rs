@@ -1,6 +1,4 @@
-//! One tick, from when it has come until it is run or passed over. While it waits for the run before, it costs no work.
-//!
-//! Not here: which ticks have come (`ticker`), and the rules (`plan`).
+//! Drives one due tick until it runs or is skipped. Waiting for the previous run costs no work.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +25,7 @@ const ASKING_MAX: usize = 64;
 const SLEEP_MAX: Duration = Duration::from_secs(30);
 /// After an attempt that nothing came of.
 pub(super) const AGAIN: Duration = Duration::from_secs(1);
-/// For so long the run of a tick that cannot be seen may still be on its way, where one was started by hand since.
+/// How long a tick's missing run is assumed to be in flight, if a manual run has started since.
 const ON_ITS_WAY: Duration = Duration::from_secs(30);
 /// A run is read again after so long without word of its end: unlike a client, a schedule has no deadline.
 const SILENCE_MAX: Duration = Duration::from_secs(5 * 60);
@@ -47,14 +45,14 @@ enum Attempt {
     /// By so much: a clock was set.
     Early(Duration),
     Held(OpenRun),
-    /// As too early by the log's clock, or somebody has changed the schedule.
+    /// Too early by log time, or the schedule has changed.
     Refused,
 }
 
 /// A run that is not known to have ended.
 struct OpenRun {
     instance: InstanceId,
-    /// It is there; else its start may be on its way.
+    /// The instance exists. Otherwise its start may be in flight.
     is_seen: bool,
 }
 

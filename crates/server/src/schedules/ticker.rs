@@ -1,10 +1,8 @@
-//! Waits for the ticks of a hub's schedules.
+//! Waits for the ticks of a task hub's schedules.
 //!
-//! One task a partition that is led here. It goes through the schedules by their next tick, only forwards, and gives each
-//! tick that has come a task of its own: those that wait for a run are never passed again. What is proposed too early,
-//! twice or too late the partition refuses, so nothing depends on it but that ticks come in time.
-//!
-//! Not here: what becomes of one tick (`tick`).
+//! One task per locally led partition walks forward through the schedules in tick order. It spawns a task per
+//! due tick, so waiting ticks are never rescanned. The partition rejects early, duplicate and stale
+//! proposals, so this task affects only timeliness.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

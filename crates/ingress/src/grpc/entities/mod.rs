@@ -1,6 +1,4 @@
-//! Clients' calls about entities: signal, read, list, clean up.
-//!
-//! Not here: what these do to an entity (`engine`), and what is on a page (`server::lists`).
+//! Client calls for entities: signal, get, list and clean up.
 
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
-//! Workers' answers: completions of turns and activities, and items given back.
+//! Handles worker responses: completed turns and activities, and abandoned items.
 //!
-//! Not here: how an answer is brought to its partition, and what becomes of the work where it is not
-//! (`Hub::answer`).
+//! `Hub::answer` forwards them to the partition and handles failures to do so.
 
 use engine::event::FailureDetails;
 use engine::id::InstanceId;

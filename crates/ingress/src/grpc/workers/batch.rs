@@ -1,8 +1,8 @@
-//! Workers' answers to entity batches, and batches given back.
+//! Handles completed and abandoned entity batches.
 //!
-//! What an operation's code can cause (values that are too large, names that are none) fails it: doing it again
-//! would not change that. Where the answer does not say which of several it was, they come again in shorter batches.
-//! Not here: whether an answer counts, and which operation a result belongs to, which the partition knows.
+//! Errors caused by user code, such as oversized values or invalid names, fail the operation, since a retry
+//! would not help. If the response does not identify the operation, the batch is redelivered in smaller
+//! parts. The partition decides whether a response is current and matches results to operations.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,7 @@
-//! `outlast.v1.WorkerStream`: a worker's items and answers in lists, both ways.
+//! `outlast.v1.WorkerStream`: batches of work items and responses on one bidirectional stream.
 //!
-//! The same items, tokens, checks and commands as over the published protocol; only the carrying
-//! differs. Everything of one worker is driven by one stream: what is ready is sent, and nothing waits
-//! for company. Not here: what an answer means (`answers`).
+//! Items, tokens, validation and commands are the same as in the published protocol. Whatever is ready is
+//! sent at once, with no batching delay.
 
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -39,7 +38,7 @@ pub(in crate::grpc) const PATH: &str = "/outlast.v1.WorkerStream/Work";
 const ITEMS: u32 = 1;
 /// Bytes of items after which no more are added to a message.
 const BATCH_BYTES: usize = 256 << 10;
-/// Answers on their way to their partitions. A worker with more is read no further.
+/// Maximum in-flight responses. Beyond it, reading from the worker pauses.
 const ANSWERING_MAX: usize = 20_000;
 /// After once to twice this a message that has not left counts as unread.
 const UNREAD_AFTER: Duration = Duration::from_secs(1);

@@ -1,17 +1,17 @@
-//! A failure whose words are no UTF-8 is still that failure.
+//! Repairs invalid UTF-8 in failure details.
 //!
-//! JavaScript cuts texts within a character, and its SDK sends the half as it is. Refused, the activity would run
-//! again and again. Not here: values and names, in which nothing is ever changed.
+//! JavaScript can split a string inside a character, and its SDK sends the fragment unchanged. Rejecting the
+//! response would rerun the activity forever. Values and names are never altered.
 
 use super::message_limit::{DEPTH_MAX, answer_of, first_field, within};
 use crate::grpc::rpc::Rpc;
 
 const FAILURE: &str = ".TaskFailureDetails";
-/// The only `StringValue` that is looked into.
+/// The only `StringValue` field that is repaired.
 const STACK_TRACE: &str = "stack trace";
 
-/// An answer with `?` for each byte that is none of a text, in its failures' types, messages and stack traces. `None`:
-/// it is no answer, or no protobuf.
+/// Replaces invalid bytes with `?` in failure types, messages and stack traces. `None` if the message is not
+/// a worker response or not protobuf.
 pub(in crate::grpc) fn mended(message: &[u8], rpc: Rpc) -> Option<Vec<u8>> {
     let (name, mut message) = (answer_of(rpc)?, message.to_vec());
     mend(&mut message, name, DEPTH_MAX).map(|()| message)

@@ -1,7 +1,7 @@
-//! How many messages lie within a worker's: they are counted before it is decoded.
+//! Limits the number of nested messages in a worker's request before it is decoded.
 //!
-//! An empty one has two bytes on the wire and some hundred in memory. Which fields are messages, the protobuf
-//! files say. Not here: what an answer may ask for (`turn`, `batch`), which is far less.
+//! An empty message takes two bytes on the wire and hundreds in memory. The protobuf descriptors identify
+//! message fields. `turn` and `batch` apply much lower limits after decoding.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,25 +18,25 @@ use tonic::{Code, Status};
 use crate::grpc::rpc::Rpc;
 use crate::grpc::status;
 
-/// Messages within one: a turn's actions, or a whole inbox that is carried over, and all that is in them.
+/// Enough for a turn's actions or a whole carried-over inbox, with their nested messages.
 const MESSAGES_MAX: usize = 500_000;
-/// Levels of messages: the decoder takes no more.
+/// The decoder's recursion limit.
 pub(super) const DEPTH_MAX: usize = 100;
 
-/// A turn's answer, as the protobuf files name it.
+/// Protobuf type of a turn's response.
 pub(super) const TURN: &str = ".OrchestratorResponse";
-/// What a worker says on its stream.
+/// Protobuf type of a message on the batched stream.
 pub(in crate::grpc) const FROM_WORKER: &str = ".outlast.v1.FromWorker";
-/// What a worker asks for, with its filters.
+/// Protobuf type of a worker's request for work, with its filters.
 const OPENING: &str = ".GetWorkItemsRequest";
-/// The calls that bring answers.
+/// The completion calls and their request types.
 const ANSWERS: [(Rpc, &str); 3] = [
     (Rpc::CompleteOrchestratorTask, TURN),
     (Rpc::CompleteActivityTask, ".ActivityResponse"),
     (Rpc::CompleteEntityTask, ".EntityBatchResult"),
 ];
 
-/// Of each message the fields that are counted, with the name of what is in them.
+/// For each message type, the counted fields and their types.
 static FIELDS: LazyLock<BTreeMap<String, BTreeMap<u32, String>>> = LazyLock::new(|| {
     let set = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).expect("the build has written it");
     let mut open: Vec<(String, &DescriptorProto)> = Vec::new();
@@ -53,25 +53,25 @@ static FIELDS: LazyLock<BTreeMap<String, BTreeMap<u32, String>>> = LazyLock::new
     found
 });
 
-/// Texts and tags are not counted: they take little more than their bytes.
+/// Strings and tags are not counted, because decoding barely expands them.
 fn counted(field: &FieldDescriptorProto) -> Option<(u32, String)> {
     let name = field.type_name();
     let is_text = name.ends_with(".StringValue") || name.ends_with(".TagsEntry");
     (field.r#type() == Type::Message && !is_text).then(|| (field.number().cast_unsigned(), name.to_owned()))
 }
 
-/// The name of the answer that a call brings.
+/// The request type of a completion call.
 pub(super) fn answer_of(rpc: Rpc) -> Option<&'static str> {
     ANSWERS.into_iter().find(|(of, _)| *of == rpc).map(|(_, name)| name)
 }
 
-/// The name of the message in a field of another, unless it is a text or a tag.
+/// The message type of a field, unless it is a string or a tag.
 pub(super) fn within(name: &str, tag: u32) -> Option<&'static str> {
     FIELDS.get(name)?.get(&tag).map(String::as_str)
 }
 
-/// The number of the field that these bytes begin with, and where its content lies, which may be beyond them; it ends
-/// with the field, and a scalar has none. `None`: more bytes are needed, or they are no field of proto3.
+/// Parses the first field's number and content range. The range ends where the field ends, may extend beyond
+/// `bytes`, and is empty for a scalar. `None` if the input is incomplete or not proto3.
 pub(super) fn first_field(bytes: &[u8]) -> Option<(u32, Range<usize>)> {
     let mut rest = bytes;
     let (tag, wire_type) = decode_key(&mut rest).ok()?;
@@ -86,13 +86,13 @@ pub(super) fn first_field(bytes: &[u8]) -> Option<(u32, Range<usize>)> {
     Some((tag, start..start.checked_add(content)?))
 }
 
-/// [`check`] for the message of a call, if that is a worker's.
+/// Runs [`check`] if this is a worker's call.
 pub(in crate::grpc) fn check_call(bytes: &[u8], rpc: Rpc) -> Result<(), Status> {
     let name = if rpc == Rpc::GetWorkItems { Some(OPENING) } else { answer_of(rpc) };
     name.map_or(Ok(()), |name| check(bytes, name))
 }
 
-/// Refuses a message of this name that has too many within it.
+/// Rejects a message of type `name` that has too many nested messages.
 pub(in crate::grpc) fn check(bytes: &[u8], name: &str) -> Result<(), Status> {
     if bytes.len() <= 2 * MESSAGES_MAX || count(bytes, name, DEPTH_MAX, MESSAGES_MAX).is_some() {
         return Ok(());
@@ -101,8 +101,8 @@ pub(in crate::grpc) fn check(bytes: &[u8], name: &str) -> Result<(), Status> {
     Err(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, told))
 }
 
-/// How many are `left` after those in `bytes`. `None` also where it is malformed: the decoder may notice that
-/// only after it has read much.
+/// Subtracts the messages in `bytes` from `left`. Also `None` for malformed input, which the decoder might
+/// detect only after allocating a lot.
 fn count(mut bytes: &[u8], name: &str, depth: usize, mut left: usize) -> Option<usize> {
     let fields = FIELDS.get(name)?;
     while !bytes.is_empty() {

@@ -1,15 +1,13 @@
-//! Workers' calls: their stream of work items, and their answers.
+//! Worker calls: the work item stream and completions.
 //!
-//! - `stream`: the stream, its pings and its end · `other_apps`: who is not let in · `batched`: answers in lists
-//! - `answers`: completions and items given back · `wire`: how they are read · `message_limit`: which are not
-//! - `token_recovery`: what becomes of the work whose answer is not read · `invalid_utf8`: failures that are no UTF-8
-//! - `tokenless`: what the SDKs need that know of no tokens, Java's and Go's
-//! - `unregistered`: answers of workers that have not registered what they were handed
-//! - `batch`: completions of entity batches · `older_form`: batches for workers that want trace contexts
-//! - `dotnet`: what the .NET SDK's orchestrations say of entities, and read of it
-//! - `parts`: answers that arrive in parts · `turn`: what an answer may ask for
+//! - `stream`, `batched`: the published and the batched stream. `other_apps`: admission.
+//! - `answers`, `batch`: completions. `wire`: decoding. `parts`: chunked responses.
+//! - `turn`, `message_limit`: validation and limits.
+//! - `token_recovery`, `invalid_utf8`: responses that cannot be decoded.
+//! - `unregistered`: tasks that a worker has not registered.
+//! - `tokenless` (Java, Go), `dotnet`, `older_form`: SDK compatibility.
 //!
-//! Not here: who gets what (`dispatch`), and whether an answer counts (the partition).
+//! `dispatch` assigns the work, and the partition decides whether a response is still current.
 
 pub(super) mod answers;
 pub(super) mod batch;

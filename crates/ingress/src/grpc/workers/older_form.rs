@@ -1,8 +1,8 @@
-//! An entity's batch in the older form, `entityRequest`: only its operations have a place for a trace context.
+//! Converts entity batches to the older `entityRequest` form, the only one with per-operation trace contexts.
 //!
-//! A worker asks for it with `outlast-entity-request: v1` in the metadata of its stream. Leaders know the newer form
-//! alone, with a signal's context in a field of our own; here, at the worker's node, it becomes the older. Not here:
-//! answers, which are the same for both.
+//! A worker opts in with the stream metadata `outlast-entity-request: v1`. Leaders produce only the newer
+//! form, with a signal's context in an extension field, and the worker's node converts it. Responses are the
+//! same for both.
 
 use bytes::Bytes;
 use engine::event::{EventKind, HistoryEvent};

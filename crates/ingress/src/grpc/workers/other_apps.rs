@@ -1,8 +1,8 @@
-//! A worker comes to a hub that another app owns, or is there when another app gets it: both are named to each other.
+//! Rejects workers whose app does not own the task hub, on connection or after a handover.
 //!
-//! The worker reads it in its own log, since SDKs show the text of a status that is not UNAVAILABLE, and try
-//! again. The hub's operators have it in the node's log, the metrics, the events and `outlast hub show`. Not
-//! here: who may stay (`dispatch`).
+//! The error names both apps. SDKs log any status other than UNAVAILABLE and retry, so it appears in the
+//! worker's log. Operators see it in the node's log, metrics, events and `outlast hub show`. The policy is in
+//! `dispatch`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use tonic::{Code, Status};
 
 use crate::grpc::status;
 
-/// Lets a worker in, or says why not.
+/// Admits a worker, or returns the reason for rejecting it.
 pub(super) fn receive(hub: &Arc<Hub>, worker: &Worker, now: Duration) -> Result<(), Status> {
-    // Who is let in before the lease is known here gets no work either, unless it is the owner's.
+    // Safe to admit before the lease is known: only the owner's workers get work.
     let Some(lease) = hub.lease().borrow().clone() else { return Ok(()) };
     let welcome = WorkerAdmission::of(&lease, &worker.app);
     if welcome == WorkerAdmission::Works {
@@ -38,18 +38,18 @@ pub(super) fn receive(hub: &Arc<Hub>, worker: &Worker, now: Duration) -> Result<
     Err(status::coded(&codes::WORKER_OF_ANOTHER_APP, Code::FailedPrecondition, told))
 }
 
-/// A worker that was let in. Its hub may be another app's later.
+/// An admitted worker, which may be rejected later if the hub changes owner.
 pub(super) struct AdmittedWorker {
-    /// The hub.
     pub(super) hub: Arc<Hub>,
-    /// What it said.
+    /// The parameters that it connected with.
     pub(super) worker: Worker,
-    /// When somebody was refused is measured by it.
+    /// Timestamps rejections.
     pub(super) clock: Arc<dyn Clock>,
 }
 
 impl AdmittedWorker {
-    /// Whether it may be here no more. What it has would be done again elsewhere, so it stays until that is nothing.
+    /// Whether the worker must be disconnected. It stays while it holds items, which would otherwise run
+    /// twice.
     pub(super) fn is_refused(&self) -> bool {
         let lease = self.hub.lease();
         lease
@@ -58,7 +58,7 @@ impl AdmittedWorker {
             .is_some_and(|lease| WorkerAdmission::of(lease, &self.worker.app) == WorkerAdmission::Refused)
     }
 
-    /// Lets it in once more, or says why not.
+    /// Repeats the admission check.
     pub(super) fn receive(&self) -> Result<(), Status> {
         receive(&self.hub, &self.worker, self.clock.monotonic())
     }

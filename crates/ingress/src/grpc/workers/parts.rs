@@ -1,7 +1,7 @@
-//! Turns' answers that arrive in parts, until the last part is there.
+//! Reassembles chunked turn responses.
 //!
-//! Some workers split an answer of more than 4 MiB. Parts are kept in memory only and within
-//! bounds: what is lost is answered again, because the work item is handed out again.
+//! Some workers split responses larger than 4 MiB. Parts are kept only in bounded memory; if they are lost,
+//! the work item is redelivered.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

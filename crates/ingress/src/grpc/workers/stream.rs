@@ -1,6 +1,6 @@
-//! A worker's stream: work items as dispatch encodes them, and a ping when it has been quiet.
+//! A worker's work item stream, with pings while it is idle.
 //!
-//! The stream is the worker's lease: when it ends, what the worker held goes to others.
+//! The stream is the worker's lease: when it ends, the worker's items are reassigned.
 
 use std::collections::BTreeSet;
 use std::future::Future;

@@ -1,8 +1,8 @@
-//! An answer that cannot be taken in is still read for its token, so that its work does not wait for ever.
+//! Recovers the completion token from a rejected response, so that its work item does not hang.
 //!
-//! The published workers answer once, whatever they are told, and an activity stays with its worker for as long as
-//! that is connected. The token comes behind the result, so all before it is let pass without being kept. Not here:
-//! what is taken in (`unary`), and answers on a worker's own stream, which ends where one cannot be read.
+//! Published workers respond only once, and an activity stays assigned while its worker is connected. The
+//! token follows the result, so earlier fields are skipped without buffering. The batched stream does not
+//! need this, because it closes on an unreadable message.
 
 use bytes::Bytes;
 use engine::id::InstanceId;
@@ -18,10 +18,10 @@ use crate::grpc::call::Call;
 use crate::grpc::rpc::Rpc;
 use crate::grpc::unary::{self, PREFIX_BYTES, Refused};
 
-/// No token and no instance's id is longer.
+/// Upper bound on the length of a token or instance id.
 const NAME_BYTES_MAX: usize = 4_096;
 
-/// Where a call was an answer, ends its work or has it handed out again. Any other is only refused.
+/// Fails or redelivers the work item of a rejected completion. Other calls are only rejected.
 pub(in crate::grpc) async fn settle(call: Call, refused: Box<Refused>) -> Result<Bytes, Status> {
     let Refused { status, begun, mut rest } = *refused;
     let Some(mut skimmed) = RecoveredToken::of(call.rpc) else { return Err(status) };
@@ -59,7 +59,7 @@ async fn settle_skimmed(
         }
         return Err(refusal);
     };
-    // Doing it again would not make it smaller.
+    // A retry would be just as large.
     let failure = turn::too_large(format!("the worker's response is too large: {why}"));
     match (refusal.code(), call.rpc) {
         (Code::OutOfRange, Rpc::CompleteActivityTask) => {
@@ -72,7 +72,7 @@ async fn settle_skimmed(
             answers::settle_turn(&call.shared.parts, hub, answer).await
         }
         (Code::OutOfRange, _) => batch::fail(hub, &token, failure).await,
-        // It found no room, or stood still on its way: no fault of the work, and no attempt.
+        // Overload or a stalled upload is not the item's fault, so it does not count as an attempt.
         (Code::Unavailable | Code::DeadlineExceeded, _) => {
             hub.abandoned(&token);
             Err(refusal)
@@ -81,21 +81,21 @@ async fn settle_skimmed(
     }
 }
 
-/// What an answer says of its work, as far as it has come.
+/// Incremental parser for the token and instance id of a response.
 #[derive(Debug, Default)]
 struct RecoveredToken {
     instance: String,
     token: String,
-    /// The numbers of these two fields; 0: there is none.
+    /// Field numbers of those two fields; 0 if absent.
     tags: [u32; 2],
-    /// The beginning of a field.
+    /// A partly received field.
     begun: Vec<u8>,
     /// Bytes until the next field.
     skip: usize,
 }
 
 impl RecoveredToken {
-    /// `None`: this call brings no answer.
+    /// `None` if the call is not a completion.
     fn of(rpc: Rpc) -> Option<Self> {
         let answers = [
             (Rpc::CompleteOrchestratorTask, [1, 4]),
@@ -106,7 +106,7 @@ impl RecoveredToken {
         Some(Self { tags, skip: PREFIX_BYTES, ..Self::default() })
     }
 
-    /// The next bytes of the call's body. `false`: they are no protobuf.
+    /// Feeds the next bytes of the body. `false` if they are not protobuf.
     fn add(&mut self, data: &[u8]) -> bool {
         data.chunks(NAME_BYTES_MAX).all(|piece| {
             let mut begun = std::mem::take(&mut self.begun);
@@ -120,7 +120,7 @@ impl RecoveredToken {
         })
     }
 
-    /// The length of the field that these bytes begin with. `None`: more of them are needed, or it is none.
+    /// Length of the first field; `None` if it is incomplete or malformed.
     fn field(&mut self, bytes: &[u8]) -> Option<usize> {
         let (tag, content) = first_field(bytes)?;
         let mut names = self.tags.into_iter().zip([&mut self.instance, &mut self.token]);

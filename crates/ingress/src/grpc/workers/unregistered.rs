@@ -1,9 +1,8 @@
-//! Answers that say that a worker has not registered what it was handed.
+//! Recognises responses that mean "this worker has not registered the task".
 //!
-//! SDKs put it as a failure of the orchestration, the activity or the entity's operations, which would end them for
-//! good although another worker may have the code. It is told from failures of users' code by the error's type and by
-//! the SDK's very words around the name. Java has no words for an orchestration, and fails with a null pointer, at a
-//! place where users' code is not. Not here: who gets the work instead (`dispatch`).
+//! SDKs report that as an ordinary failure, which would be permanent although another worker may have the
+//! code. It is distinguished from user failures by the error type and the SDK's exact wording. For
+//! orchestrations, Java instead throws a null pointer exception at a known place outside user code.
 
 use engine::event::{ActionKind, CompleteOrchestration};
 use outlast_proto::durable_task as proto;
@@ -15,7 +14,7 @@ use server::observe::codes;
 
 use super::wire::{ActivityAnswer, TurnAnswer};
 
-/// Of what, the error's type without its module, and the words before and after the name.
+/// Work kind, unqualified error type, and the text before and after the task name.
 const SAID: [(Kind, &str, &str, &str); 11] = [
     // Python
     (Kind::Turn, "OrchestratorNotRegisteredError", "A '", "' orchestrator was not registered."),
@@ -35,10 +34,10 @@ const SAID: [(Kind, &str, &str, &str); 11] = [
     (Kind::Activity, "IllegalStateException", "No activity task named '", "' is registered."),
 ];
 
-/// Where Java's worker looks for an orchestration, and calls what it has not found.
+/// The stack frame in which Java's worker dereferences a missing orchestration.
 const JAVA_LOOKS: &str = "com.microsoft.durabletask.TaskOrchestrationExecutor$ContextImplTask.processEvent(";
 
-/// The name that a worker says it has not registered.
+/// Extracts the unregistered task's name from an error.
 fn named<'a>(kind: Kind, error_type: &str, message: &'a str) -> Option<&'a str> {
     let error_type = error_type.rsplit('.').next()?;
     let said = SAID.iter().filter(|(of, is, ..)| (*of, *is) == (kind, error_type));
@@ -46,7 +45,7 @@ fn named<'a>(kind: Kind, error_type: &str, message: &'a str) -> Option<&'a str> 
         .find(|name| (1..=engine::limits::NAME_BYTES_MAX).contains(&name.len()))
 }
 
-/// The orchestration that a worker has not registered: it asks for nothing but to fail.
+/// The unregistered orchestration's name, if that failure is the response's only action.
 pub(super) fn orchestration(answer: &TurnAnswer) -> Option<&str> {
     let [action] = answer.actions.as_slice() else { return None };
     let Some(ActionKind::CompleteOrchestration(completion)) = &action.kind else { return None };
@@ -68,7 +67,7 @@ pub(super) fn activity(answer: &ActivityAnswer) -> Option<&str> {
     named(Kind::Activity, &failure.error_type, &failure.error_message)
 }
 
-/// The entity that a worker has not registered: all operations fail with that.
+/// The unregistered entity's name, if all operations failed for that reason.
 pub(super) fn entity(answer: &proto::EntityBatchResult) -> Option<&str> {
     let mut names = answer.results.iter().map(|result| {
         let Some(ResultType::Failure(failure)) = &result.result_type else { return None };

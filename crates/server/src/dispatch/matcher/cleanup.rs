@@ -1,14 +1,14 @@
-//! What is forgotten when a partition is not led here any more.
+//! Cleanup after this node loses a partition's leadership.
 //!
-//! Its offers at once: the next leader has them too. The slots of its hand-outs only when another node leads, since
-//! the workers' answers go there and never come here. Where this node leads again, they do.
+//! Offers are dropped at once, because the next leader has them too. Worker slots are released only once
+//! another node leads, since responses then go there. If this node is re-elected, they still arrive here.
 
 use engine::id::{Epoch, PartitionId};
 
 use super::{HandOutId, ItemId, Matcher, StreamId, Work};
 
 impl Matcher {
-    /// The partition does not lead any more: everything of it is forgotten, slots excepted.
+    /// Drops all state of a partition except occupied worker slots.
     pub(in crate::dispatch) fn reset(&mut self, partition: PartitionId) {
         self.overflowed.remove(&partition);
         self.forget_keepers(|keeper| keeper.partition == partition);
@@ -17,15 +17,15 @@ impl Matcher {
         gone.into_iter().for_each(|id| self.remove(id));
     }
 
-    /// Another node leads the partition. Workers that still do what they were handed here may have more than their
-    /// slots until they answer.
+    /// Releases the slots of a partition that another node leads. Workers may exceed their concurrency limit
+    /// until they finish those items.
     pub(in crate::dispatch) fn led_elsewhere(&mut self, partition: PartitionId) {
         let of = self.hand_outs.iter().filter(|(_, out)| out.partition == partition);
         let over: Vec<HandOutId> = of.map(|(id, _)| *id).filter(|id| self.current(*id).is_none()).collect();
         over.into_iter().for_each(|id| self.free(id));
     }
 
-    /// The worker that has not answered this hand-out yet.
+    /// The worker that still holds this delivery.
     pub(in crate::dispatch) fn holder(
         &self,
         hand_out: HandOutId,

@@ -1,7 +1,6 @@
-//! What a partition's work would find at another site: whether somebody there takes it.
+//! Checks whether another site has workers for a partition's work, for the handover preflight.
 //!
-//! Not here: how far the replicas there are (`partition::answers`), and whether that speaks against a move
-//! (`ingress::http::leases`). Also what nodes send each other: field numbers are never reused.
+//! These types are sent between nodes, so field numbers are never reused.
 
 use std::collections::BTreeSet;
 
@@ -10,37 +9,37 @@ use engine::id::PartitionId;
 
 use super::{Kind, LaneKey, Matcher, State, Whose};
 
-/// A question to a partition's leader, and with the gaps filled its answer.
+/// A query to a partition's leader, which fills in the result fields and returns it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct WorkerCoverage {
-    /// The site.
     #[prost(string, tag = "1")]
     pub site: String,
-    /// The partition's replicas there.
+    /// The partition's replicas at that site.
     #[prost(uint64, repeated, tag = "2")]
     pub replicas: Vec<u64>,
-    /// Work that the partition will have, besides what it has now; in the answer: what nobody there takes.
+    /// Request: work expected in addition to the current work. Result: work that no worker at the site
+    /// accepts.
     #[prost(message, repeated, tag = "3")]
     pub needed: Vec<Needed>,
-    /// Answer: whether any worker is connected there.
+    /// Result: whether the site has any connected worker.
     #[prost(bool, tag = "4")]
     pub has_workers: bool,
-    /// Answer: activities that workers have, wherever they are.
+    /// Result: running activities, at any site.
     #[prost(uint64, tag = "5")]
     pub activities: u64,
-    /// Answer: entries that the best replica there lacks; absent where there is none.
+    /// Result: lag in entries of the site's most up-to-date replica, if it has one.
     #[prost(uint64, optional, tag = "6")]
     pub behind: Option<u64>,
-    /// The app whose workers there count; empty: those of every app.
+    /// Only workers of this app count; empty for any app.
     #[prost(string, tag = "7")]
     pub app: String,
-    /// Up to how many open activities and timers are to be counted; 0: none are.
+    /// Limit for counting open activities and timers; 0 skips the count.
     #[prost(uint32, tag = "8")]
     pub open_max: u32,
-    /// Answer: what is.
+    /// Result: the open activities and timers.
     #[prost(message, optional, tag = "9")]
     pub open: Option<OpenWork>,
-    /// Answer: how far the partition's log is committed.
+    /// Result: the partition's commit position.
     #[prost(message, optional, tag = "10")]
     pub committed: Option<LogPosition>,
 }
@@ -48,10 +47,8 @@ pub struct WorkerCoverage {
 /// Work of one name and version.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct Needed {
-    /// What.
     #[prost(enumeration = "NeededKind", tag = "1")]
     pub kind: i32,
-    /// Its name.
     #[prost(string, tag = "2")]
     pub name: String,
     /// Its version, or "".
@@ -59,15 +56,12 @@ pub struct Needed {
     pub version: String,
 }
 
-/// A [`Kind`] as it is sent.
+/// Wire form of [`Kind`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum NeededKind {
-    /// An orchestration.
     Orchestration = 0,
-    /// An activity.
     Activity = 1,
-    /// An entity.
     Entity = 2,
 }
 
@@ -92,7 +86,7 @@ impl From<Kind> for NeededKind {
 }
 
 impl Matcher {
-    /// Fills the gaps that concern workers.
+    /// Fills in the result fields about workers.
     pub(in crate::dispatch) fn judge(&self, partition: PartitionId, fitness: &mut WorkerCoverage) {
         let mut needed: BTreeSet<Needed> = std::mem::take(&mut fitness.needed).into_iter().collect();
         for item in self.items.values().filter(|item| item.partition == partition) {

@@ -1,16 +1,15 @@
-//! What happens when the board is full: where most waits, the newest item gives way.
+//! Eviction when the matcher is full: the longest lane loses its newest item.
 //!
-//! So whatever waits in great numbers, because nobody takes it or because its workers are slow, holds up nothing else.
-//! A partition whose work found no room is asked to offer it again once half of that lane has been handed out. Until
-//! then the lane takes nothing new, which would keep it long for ever. Work that nobody takes is not gone through again
-//! and again. Not here: the lanes' lengths (`lanes`).
+//! A large backlog of unclaimed or slow work therefore blocks nothing else. The affected partition is asked
+//! to offer its work again once half of that lane has been delivered. Until then the lane accepts no new
+//! items, which would keep it long forever. Unclaimed work is not rescanned repeatedly.
 
 use engine::id::PartitionId;
 
 use super::{Action, LaneId, Matcher};
 
 impl Matcher {
-    /// Whether there is room for one more item of a lane, and makes some if another lane is longer.
+    /// Whether the lane can take another item, evicting from a longer lane if necessary.
     pub(super) fn make_room(&mut self, own: LaneId, partition: PartitionId) -> bool {
         if self.lanes.miss_too(own, partition) {
             return false;
@@ -31,7 +30,7 @@ impl Matcher {
                 self.lanes.miss(own, partition, waiting);
                 false
             }
-            // Workers have nearly all of it, or there are as many names as places.
+            // Nearly all items are with workers, or every item has its own lane.
             None => {
                 self.overflowed.insert(partition);
                 false
@@ -39,7 +38,7 @@ impl Matcher {
         }
     }
 
-    /// Asks for what found no room although nothing gave way, when half of the board is free.
+    /// Once the matcher is half empty, requests the offers that were dropped without an eviction.
     pub(super) fn refill(&mut self) {
         if self.items.len() <= self.options.items_max / 2
             && let Some(partition) = self.overflowed.pop_first()

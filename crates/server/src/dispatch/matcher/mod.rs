@@ -1,9 +1,9 @@
-//! The board: what is offered, what is handed out, and to whom. A pure state machine.
+//! Matches work items to worker slots. A pure state machine.
 //!
-//! An item is one piece of [`Work`] from its first offer until the partition says it has ended. A hand-out is one
-//! delivery of it to one worker, and holds one of that worker's slots until the worker answers or goes away, even
-//! where the item itself is long done: the two are counted apart. Not here: clocks (`tick` is told the time),
-//! channels, bytes, tokens (`shell`). What is lost with this state is offered again by the partitions.
+//! An *item* is one piece of [`Work`], from its first offer until the partition reports that it ended. A
+//! *hand-out* is one delivery of an item. It occupies a slot until the worker responds or disconnects, even
+//! if the item has ended. `shell` supplies time, channels, encoding and tokens. If this state is lost,
+//! partitions offer their work again.
 //!
 //! ```text
 //! Waiting --(worker free)--> Building --(delivered)--> Out --(answered)--> Answered --(ended)--> gone
@@ -37,17 +37,17 @@ use super::offer::{Ended, Kind, Offer, PerKind, Work};
 use super::options::Options;
 use crate::dispatch::Owner;
 
-/// One delivery of an item, never used again within a process. With the epoch it was made in, which
-/// no other process shares, it is unique for ever.
+/// Identifies a delivery within a process. Together with the epoch, which no other process shares, it is
+/// globally unique.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HandOutId(pub u64);
 
-/// Something for the shell to do, in order.
+/// An action for the shell. Actions must be executed in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Action {
     /// Build this work and deliver it.
     Assign(Assignment),
-    /// Offers of this partition were dropped for want of room; there is room again.
+    /// Capacity is available again for this partition's dropped offers.
     Refill(PartitionId),
 }
 
@@ -60,7 +60,7 @@ pub(super) struct Assignment {
     pub(super) work: Arc<Work>,
     /// Counted from 1.
     pub(super) attempt: u32,
-    /// The worker has kept the code since the last turn.
+    /// The worker has the orchestration cached from the previous turn.
     pub(super) goes_on: bool,
 }
 
@@ -78,17 +78,17 @@ struct Item {
     partition: PartitionId,
     work: Arc<Work>,
     lane: LaneId,
-    /// In its lane, while it waits.
+    /// Position in its lane while waiting.
     place: Place,
     offered: Duration,
     state: State,
     attempts: u32,
     setbacks: u32,
-    /// How often workers gave it back.
+    /// Number of times that workers abandoned it.
     given_back: u32,
-    /// The worker that gave it back or took too long.
+    /// The worker that last abandoned it or timed out.
     avoid: Option<StreamId>,
-    /// The worker that has the code: after the last turn, and once it has answered, after this one.
+    /// The sticky worker of the previous turn or, after the response, of this one.
     keeper: Option<StreamId>,
     /// It was offered again since it was last built.
     again: bool,
@@ -106,10 +106,10 @@ struct HandOut {
     out: Option<(Epoch, Duration)>,
 }
 
-/// See the file's header.
+/// The work items, deliveries and workers of one task hub.
 ///
-/// Invariant: an item in `Building`, `Out` or `Answered` names its newest hand-out, and no two items
-/// name the same; `used` of a stream counts its hand-outs.
+/// Invariants: an item in `Building`, `Out` or `Answered` refers to its newest hand-out; no two items share a
+/// hand-out; a stream's `used` equals its number of hand-outs.
 #[derive(Debug, Default)]
 pub(super) struct Matcher {
     options: Options,
@@ -120,17 +120,17 @@ pub(super) struct Matcher {
     streams: BTreeMap<StreamId, Stream>,
     lanes: Lanes,
     delayed: BTreeSet<(Duration, ItemId)>,
-    /// Partitions whose offers found no room although nothing waits.
+    /// Partitions whose offers were dropped when nothing could be evicted.
     overflowed: BTreeSet<PartitionId>,
-    /// Who has the code for the next turn of instances with a long past.
+    /// Sticky workers for the next turn of instances with long histories.
     keepers: BTreeMap<Arc<Work>, StickyWorker>,
-    /// Who owns each partition, as its log says.
+    /// Each partition's owner, according to its log.
     owners: BTreeMap<PartitionId, Owner>,
-    /// What workers of others than the owner may take.
+    /// Determines which work non-owner workers may take.
     policy: LeasePolicy,
-    /// Its grants, which each lane that needs them shares.
+    /// The policy's grants, shared between lanes.
     grants: Arc<[WorkerGrant]>,
-    /// Invariant: how many hand-outs of a kind there are.
+    /// Invariant: the number of hand-outs of each kind.
     handed_out: PerKind<usize>,
     redelivered: u64,
     next_id: u64,
@@ -154,9 +154,9 @@ impl Matcher {
         self.next_id
     }
 
-    // -- the partitions' side
+    // -- partition events
 
-    /// Something is to be done. Where it is on the board already, that is noted and nothing else.
+    /// Adds an item. If it already exists, only notes that it was offered again.
     pub(super) fn offer(&mut self, offer: Offer) {
         if let Some(item) = self.by_work.get(&offer.work).and_then(|id| self.items.get_mut(id)) {
             item.again = true;
@@ -191,7 +191,7 @@ impl Matcher {
         self.place(id, End::Back);
     }
 
-    /// The work of a hand-out was built and is on its way. `false`: nobody wants it any more.
+    /// Marks a hand-out as built and sent. `false` if it is no longer wanted.
     pub(super) fn deliver(&mut self, hand_out: HandOutId, epoch: Epoch) -> bool {
         let Some(id) = self.current(hand_out) else {
             self.free(hand_out);
@@ -211,7 +211,7 @@ impl Matcher {
         true
     }
 
-    /// The work of a hand-out does not exist any more, or was given up by the partition.
+    /// The hand-out's work no longer exists, or the partition has given up on it.
     pub(super) fn nothing(&mut self, hand_out: HandOutId) {
         if let Some(id) = self.current(hand_out) {
             self.remove(id);
@@ -219,7 +219,7 @@ impl Matcher {
         self.free(hand_out);
     }
 
-    /// A hand-out was not built: the item waits again, and this does not count as an attempt.
+    /// Requeues an item that was not built, without counting an attempt.
     pub(super) fn give_up(&mut self, hand_out: HandOutId) {
         let Some(id) = self.current(hand_out) else { return self.free(hand_out) };
         if let Some(item) = self.items.get_mut(&id) {
@@ -243,10 +243,11 @@ impl Matcher {
                 }
                 self.remove(id);
             }
-            // A late answer to an earlier hand-out: the present one goes on.
+            // A late response to an earlier hand-out; the current one continues.
             Ended::Refused if !answered => {}
-            // It may be a late one too, while the present answer is on its way and gets lost. Or something else is
-            // offered now, such as a new instance of the same id. Building it shows whether anything is left to do.
+            // This may also be a late response, while the current one is lost in flight. Or the offer now
+            // refers to other work, such as a new instance with the same id. Rebuilding shows whether
+            // anything remains.
             Ended::Refused => {
                 item.attempts = if std::mem::take(&mut item.again) { 0 } else { item.attempts };
                 (item.state, item.keeper) = (State::Waiting, None);
@@ -255,9 +256,9 @@ impl Matcher {
         }
     }
 
-    // -- the workers' side
+    // -- worker events
 
-    /// A worker is there. `at_once`: how many items it may have of all kinds together.
+    /// Registers a worker. `at_once` limits its items across all kinds.
     pub(super) fn connect(&mut self, taker: Taker, limits: PerKind<u32>, at_once: u32) -> StreamId {
         let id = StreamId(self.id());
         let class = self.lanes.join_class(taker);
@@ -267,7 +268,7 @@ impl Matcher {
         id
     }
 
-    /// A worker has so many slots from now on. What it has beyond them it keeps.
+    /// Changes a worker's slot limits. It keeps any items beyond them.
     pub(super) fn resize(&mut self, id: StreamId, limits: PerKind<u32>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.limits = limits;
@@ -275,7 +276,7 @@ impl Matcher {
         Kind::ALL.into_iter().for_each(|kind| self.fill(id, kind));
     }
 
-    /// A worker has gone: what it held is handed out again at once.
+    /// Removes a worker and redelivers its items.
     pub(super) fn disconnect(&mut self, id: StreamId) {
         let Some(stream) = self.streams.remove(&id) else { return };
         self.lanes.leave_class(stream.class, id);
@@ -292,7 +293,7 @@ impl Matcher {
         }
     }
 
-    /// A worker's answer has arrived. Its slot is free; the item stays until the partition speaks.
+    /// Frees the slot of a response. The item stays until the partition reports the result.
     pub(super) fn answered(&mut self, hand_out: HandOutId, work: &Work, epoch: Epoch) {
         if !self.is(hand_out, work, epoch) {
             return;
@@ -305,7 +306,7 @@ impl Matcher {
         self.free(hand_out);
     }
 
-    /// An answer that arrived could not be brought to the partition. That is not the item's fault, and no attempt.
+    /// A response could not be forwarded to the partition. This does not count as an attempt.
     pub(super) fn unanswered(&mut self, hand_out: HandOutId, work: &Work) {
         if let Some(item) = self.answer_is_void(hand_out, work) {
             item.attempts = item.attempts.saturating_sub(1);
@@ -318,8 +319,8 @@ impl Matcher {
         self.items.get_mut(&id)
     }
 
-    /// A worker gives an item back: it is handed out again after a while, rather to another. This
-    /// does not count as an attempt: the worker lives, and another may be of the right version.
+    /// Redelivers an abandoned item after a delay, preferably to another worker, which may have the right
+    /// version. This does not count as an attempt, because the worker is alive.
     pub(super) fn abandoned(&mut self, hand_out: HandOutId, work: &Work, epoch: Epoch) {
         if self.is(hand_out, work, epoch) && (self.give_past(hand_out) || self.pass_on(hand_out)) {
             return;
@@ -330,14 +331,14 @@ impl Matcher {
         }
     }
 
-    /// An answer cannot be used: the item is handed out again, and this counts as an attempt.
+    /// Redelivers an item after an invalid response, counting an attempt.
     pub(super) fn spoilt(&mut self, hand_out: HandOutId, work: &Work, epoch: Epoch) {
         self.back(hand_out, work, epoch);
         self.answer_is_void(hand_out, work);
     }
 
-    /// A worker answered this without saying which hand-out it answers: whoever has it now does not
-    /// keep it for good.
+    /// Handles a response that does not identify its hand-out, so that the item does not stay assigned
+    /// forever.
     pub(super) fn unnamed(&mut self, work: &Work) {
         let item = self.by_work.get(work).and_then(|id| self.items.get(id));
         let Some(State::Out { hand_out }) = item.map(|item| item.state) else { return };
@@ -362,13 +363,13 @@ impl Matcher {
         self.items.get_mut(&held?)
     }
 
-    /// How long the item of a hand-out has been on the board; `None`: it is not wanted any more.
+    /// Time since the item was offered; `None` if it is no longer wanted.
     pub(super) fn waited(&self, hand_out: HandOutId) -> Option<Duration> {
         let item = self.items.get(&self.current(hand_out)?)?;
         Some(self.now.saturating_sub(item.offered))
     }
 
-    /// How long the worker has had what it was handed; `None`: it was not handed this.
+    /// Time since delivery; `None` if there is no such delivery.
     pub(super) fn held_for(&self, hand_out: HandOutId, work: &Work, epoch: Epoch) -> Option<Duration> {
         let (_, since) = self.hand_outs.get(&hand_out).filter(|_| self.is(hand_out, work, epoch))?.out?;
         Some(self.now.saturating_sub(since))
@@ -376,12 +377,12 @@ impl Matcher {
 
     // -- time
 
-    /// It is `now`, and what is due waits for the next tick: for measuring.
+    /// Updates the time for measurements, without firing timers.
     pub(super) fn it_is(&mut self, now: Duration) {
         self.now = self.now.max(now);
     }
 
-    /// It is `now`; a time before the last one counts as the last one.
+    /// Advances time and fires due timers. Time never moves backwards.
     pub(super) fn tick(&mut self, now: Duration) {
         self.now = self.now.max(now);
         while let Some((due, id)) = self.delayed.first().copied() {
@@ -423,7 +424,7 @@ impl Matcher {
         let slow: Vec<HandOutId> =
             self.hand_outs.iter().filter(|(_, out)| slow(out)).map(|(id, _)| *id).collect();
         for hand_out in slow {
-            // The worker keeps its slot: it may be busy with this for ever.
+            // The slot stays occupied, because the worker may still be running the item.
             let stream = self.hand_outs.get(&hand_out).map(|out| out.stream);
             if let Some(id) = self.held(hand_out) {
                 self.again(id, stream);
@@ -431,7 +432,7 @@ impl Matcher {
         }
     }
 
-    // -- inside
+    // -- internals
 
     /// The item whose newest hand-out this is, whatever its state.
     fn current(&self, hand_out: HandOutId) -> Option<ItemId> {
@@ -457,13 +458,13 @@ impl Matcher {
             .is_some_and(|out| *out.work == *work && out.out.is_some_and(|(of, _)| of == epoch))
     }
 
-    /// To the next worker at once; but what several workers in a row did not survive waits longer
-    /// each time, so that it does not take the rest of them along.
+    /// Redelivers at once, but with growing backoff after consecutive worker failures, so that a poison item
+    /// does not crash the remaining workers.
     fn again(&mut self, id: ItemId, avoid: Option<StreamId>) {
         self.redelivered += 1;
         let Some(item) = self.items.get_mut(&id) else { return };
         item.avoid = avoid;
-        // What was never built has harmed nobody.
+        // An item that was never delivered cannot have caused the failure.
         item.attempts -= u32::from(matches!(item.state, State::Building { .. }));
         if item.attempts >= self.options.attempts_at_once {
             return self.delay(id);
@@ -532,7 +533,7 @@ impl Matcher {
         }));
     }
 
-    /// A worker's slot is free: the next item takes it.
+    /// Frees a slot and assigns the next item to it.
     fn free(&mut self, hand_out: HandOutId) {
         let Some(out) = self.hand_outs.remove(&hand_out) else { return };
         *self.handed_out.of_mut(out.kind) -= 1;
@@ -540,7 +541,7 @@ impl Matcher {
             *stream.used.of_mut(out.kind) -= 1;
             let is_shared = stream.at_once < u32::MAX;
             self.mark(out.stream);
-            // Another kind first: the same could have the slot for ever.
+            // Try other kinds first, so that one kind cannot starve them.
             for kind in Kind::ALL.into_iter().filter(|kind| is_shared && *kind != out.kind) {
                 self.fill(out.stream, kind);
             }

@@ -1,8 +1,7 @@
-//! Work goes to workers of the site and the app that own its partition, and to no others.
+//! Restricts work to the workers of the site and app that own its partition.
 //!
-//! When a partition's log says that somebody else owns it, turns and batches that were handed out before
-//! are void and wait again, for the new owner. Activities that are with a worker go on: they count
-//! whoever owns the partition. Not here: who owns what (`partition::owner`).
+//! When the owner changes, delivered turns and batches are invalidated and requeued for the new owner.
+//! Running activities continue, because their results are accepted under any owner.
 
 use std::sync::Arc;
 
@@ -37,14 +36,14 @@ impl Matcher {
         Whose { app: whose.app, first, site, trusted: Some(trusted) }
     }
 
-    /// Whether work that was built in this epoch is of the owner that is known here. It is not for the
-    /// moment in which the partition has another and has not said so yet.
+    /// Whether `epoch` belongs to the owner known here. Briefly false between an ownership change and the
+    /// partition reporting it.
     pub(super) fn is_of_owner(&self, id: ItemId, epoch: Epoch) -> bool {
         let known = self.items.get(&id).and_then(|item| self.owners.get(&item.partition));
         known.is_none_or(|owner| owner.epoch == epoch.lease)
     }
 
-    /// A partition's log says who owns it from now on.
+    /// Records a partition's new owner.
     pub(in crate::dispatch) fn owned_by(&mut self, partition: PartitionId, owner: Owner) {
         if self.owners.insert(partition, owner.clone()) == Some(owner) {
             return;
@@ -58,12 +57,12 @@ impl Matcher {
         }
     }
 
-    /// The lease epoch of a partition, as its log said last.
+    /// The partition's last reported lease epoch.
     pub(in crate::dispatch) fn lease_epoch(&self, partition: PartitionId) -> Option<LeaseEpoch> {
         self.owners.get(&partition).map(|owner| owner.epoch)
     }
 
-    /// What workers of other sites may take from now on. Whatever is out goes on.
+    /// Updates which work other sites' workers may take. Delivered items are unaffected.
     pub(in crate::dispatch) fn allow(&mut self, policy: &LeasePolicy) {
         if self.policy != *policy {
             self.policy = policy.clone();
@@ -72,7 +71,7 @@ impl Matcher {
         }
     }
 
-    /// Puts items into the lanes where they belong now; which, and how they stood.
+    /// Moves the selected items to their current lanes, and returns them with their states.
     fn move_lanes(&mut self, moves: impl Fn(&Item) -> bool) -> Vec<(ItemId, State)> {
         let of = self.items.iter().filter(|(_, item)| moves(item));
         let of: Vec<(ItemId, State)> = of.map(|(id, item)| (*id, item.state)).collect();
@@ -88,7 +87,7 @@ impl Matcher {
         of
     }
 
-    /// Its lane is that of the present owner.
+    /// Moves an item to the current owner's lane.
     fn move_lane(&mut self, id: ItemId) {
         let Some((lane, partition)) = self.items.get(&id).map(|item| (item.lane, item.partition)) else {
             return;
@@ -102,8 +101,8 @@ impl Matcher {
         }
     }
 
-    /// A hand-out does not count: its item waits again. The worker keeps the slot until it answers. An
-    /// activity that has reached its worker counts in any case.
+    /// Invalidates a hand-out and requeues its item, except for a delivered activity. The slot stays occupied
+    /// until the worker responds.
     pub(super) fn void(&mut self, id: ItemId) {
         let Some(item) = self.items.get_mut(&id) else { return };
         let has_left = matches!(item.state, State::Out { .. } | State::Answered { .. });

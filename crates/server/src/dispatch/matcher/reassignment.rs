@@ -1,13 +1,13 @@
-//! Work that goes to another worker at once: the one that has it has not registered it, or is about to go.
+//! Immediate reassignment of work whose worker has not registered it or is shutting down.
 //!
-//! What is given back pauses, to protect workers from an item that they cannot do, and the item from being given back
-//! all the time. Neither is so here, and it counts as no attempt.
+//! Abandoned items are normally delayed, to protect workers from a bad item and to avoid a tight loop.
+//! Neither applies here, and no attempt is counted.
 //!
-//! The published SDKs send no filter unless they are asked to, so that a worker is handed what only another program
-//! has. One that says so gets no more of that name and version for as long as it is connected: SDKs register nothing
-//! meanwhile. Where no worker is left, the work waits as if none were connected. A worker of Outlast's own stream says
-//! that it takes no more; of the others that is known when they have gone. Not here: how workers say it
-//! (`ingress::grpc::workers`), and what a worker still held when it went (`matcher`).
+//! Published SDKs send no filter by default, so a worker may receive another program's task. Once it reports
+//! that, it gets no more of that name and version on this connection; SDKs register nothing while connected.
+//! If no worker remains, the work waits.
+//!
+//! A worker on the batched stream announces its shutdown. For others it is known only when they disconnect.
 
 use std::collections::BTreeSet;
 
@@ -16,12 +16,12 @@ use engine::id::Epoch;
 use super::{End, HandOutId, ItemId, Matcher, PerKind, State, StreamId, Work};
 use crate::dispatch::lanes::LaneKey;
 
-/// So many names are remembered of a worker, for each kind. What is beyond them it may be handed again.
+/// Unregistered names remembered per worker and kind. Further names may be delivered again.
 const LACKED_MAX: usize = 1_000;
-/// Paused items that are looked at when a worker goes.
+/// Maximum delayed items examined when a worker disconnects.
 const PAUSED_MAX: usize = 10_000;
 
-/// The name of what a worker lacks whose SDK does not say it: that of what it was handed.
+/// Stands for the delivered task's name when the SDK's error omits it.
 pub const NAME_UNSAID: &str = "*";
 
 impl Matcher {
@@ -30,8 +30,8 @@ impl Matcher {
         self.hand_outs.values().any(|out| out.stream == id)
     }
 
-    /// A worker has not registered what it was handed and calls `name`. Others may have it at once, and this does not
-    /// count as an attempt. An answer that names something else cannot be used.
+    /// Reassigns an item that the worker has not registered, without counting an attempt. The response is
+    /// invalid if `name` is not the item's.
     pub(in crate::dispatch) fn lacked(
         &mut self,
         (hand_out, epoch): (HandOutId, Epoch),
@@ -54,7 +54,7 @@ impl Matcher {
         self.pass(hand_out);
     }
 
-    /// Whoever takes it next has it at once.
+    /// Requeues the item without delay.
     fn pass(&mut self, hand_out: HandOutId) {
         if let Some((id, item)) = self.held(hand_out).and_then(|id| Some((id, self.items.get_mut(&id)?))) {
             item.attempts = item.attempts.saturating_sub(1);
@@ -64,7 +64,7 @@ impl Matcher {
         self.free(hand_out);
     }
 
-    /// A worker gets nothing more of a lane. `false`: it lacks too much for that to be remembered.
+    /// Excludes a worker from a lane. `false` if it already has too many exclusions.
     fn forgoes(&mut self, id: StreamId, key: &LaneKey) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else { return true };
         let Some(mut taker) = self.lanes.taker(stream.class).cloned() else { return true };
@@ -79,7 +79,7 @@ impl Matcher {
         true
     }
 
-    /// Hands an item out again at once, if its worker takes no more. `false`: it does.
+    /// Redelivers at once if the item's worker is shutting down; otherwise returns `false`.
     pub(super) fn pass_on(&mut self, hand_out: HandOutId) -> bool {
         let stream = self.hand_outs.get(&hand_out).and_then(|out| self.streams.get(&out.stream));
         if stream.is_none_or(|stream| stream.limits != PerKind::default()) {
@@ -89,7 +89,7 @@ impl Matcher {
         true
     }
 
-    /// A worker has gone: what it gave back pauses no longer.
+    /// Ends the delay of items abandoned by a worker that has disconnected.
     pub(super) fn end_pauses(&mut self, stream: StreamId) {
         let is_of = |id: &ItemId| {
             self.items.get(id).is_some_and(|item| item.avoid == Some(stream) && item.given_back > 0)

@@ -1,6 +1,4 @@
-//! Why work waits: how much there is, each item of an instance, and the items that workers keep giving back.
-//!
-//! Not here: changing anything. This is for people, and read only when somebody asks.
+//! Read-only diagnostics: total load, why an instance's work is waiting, and repeatedly abandoned items.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -14,64 +12,61 @@ use crate::dispatch::filter::Whose;
 use crate::dispatch::lanes::LaneKey;
 use crate::dispatch::offer::{Kind, PerKind, Work};
 
-/// Activities of one instance that are looked at.
+/// Maximum activities examined per instance.
 const ACTIVITIES_MAX: usize = 100;
-/// Items that are looked at for how often they were given back.
+/// Maximum items examined for repeated abandonment.
 const GIVEN_BACK_MAX: usize = 10_000;
 
-/// Where one item stands.
+/// The dispatch status of one item.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ItemStatus {
     /// A turn or an activity.
     pub kind: Kind,
-    /// Its name.
     pub name: String,
     /// Its version, or "".
     pub version: String,
     /// Whose workers may take it.
     pub whose: Whose,
-    /// Workers that would take it if they were of its owner.
+    /// Workers that would accept it if they belonged to the owner.
     pub standing_by: usize,
     /// What it waits for.
     pub stage: Stage,
-    /// How often workers gave it back.
+    /// Number of times that workers abandoned it.
     pub given_back: u32,
-    /// How often it was handed out without an answer, the present time included.
+    /// Deliveries without a response, including the current one.
     pub attempts: u32,
 }
 
 /// What an item waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// A worker that takes its name and version: none is connected.
+    /// No connected worker accepts its name and version.
     NoWorker,
     /// A free slot.
     Slot,
-    /// Its next try.
+    /// The end of its backoff.
     NextTry {
-        /// In so long.
+        /// Remaining delay.
         after: Duration,
     },
-    /// The worker that has it, or the partition that has its answer.
+    /// The worker's response, or the partition applying it.
     Answer,
 }
 
-/// Work of one name and version that workers keep giving back.
+/// Repeatedly abandoned work of one name and version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbandonedItem {
     /// Turns or activities.
     pub kind: Kind,
-    /// Their name.
     pub name: String,
     /// Their version, or "".
     pub version: String,
-    /// How many items.
     pub items: usize,
-    /// How often the one was that was given back most.
+    /// The highest abandonment count among the items.
     pub most: u32,
 }
 
-/// How much there is on the board.
+/// Counts of the matcher's items and workers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
     /// Items that wait for a worker.
@@ -80,7 +75,7 @@ pub struct Load {
     pub in_flight: PerKind<usize>,
     /// Connected workers.
     pub workers: usize,
-    /// Items ever handed out again because their worker went away or was too slow.
+    /// Total redeliveries after a disconnect or timeout.
     pub redelivered: u64,
 }
 
@@ -94,7 +89,7 @@ impl Matcher {
         }
     }
 
-    /// Where the work of an instance stands that is on the board.
+    /// The status of each of an instance's items in the matcher.
     pub(in crate::dispatch) fn standings(&self, instance: &InstanceId) -> Vec<ItemStatus> {
         let turn = self.by_work.get(&Work::Turn { instance: instance.clone() });
         let text = instance.as_str();
@@ -126,7 +121,7 @@ impl Matcher {
         })
     }
 
-    /// What was given back at least `often` times and waits for its next try.
+    /// Delayed items that were abandoned at least `often` times.
     pub(in crate::dispatch) fn given_back(&self, often: u32) -> Vec<AbandonedItem> {
         let mut found: BTreeMap<&LaneKey, (usize, u32)> = BTreeMap::new();
         for (_, id) in self.delayed.iter().take(GIVEN_BACK_MAX) {

@@ -1,9 +1,8 @@
-//! Which worker has kept the code of an orchestration since its last turn.
+//! Sticky execution: routes a turn to the worker that has the orchestration cached.
 //!
-//! Where the past is long, a worker is told to keep the code after its answer. When that counts, the next turn goes
-//! to the same worker if it has a free slot, and without the past. This is a guess: the worker looks whether it saw
-//! the very turn last that is named to it, and gives the item back where it did not. Not here: what it is told
-//! (`work_item`).
+//! For a long history, the worker is asked to keep the orchestration in memory. If its response is accepted
+//! and it has a free slot, it gets the next turn without the history. This is only a hint: the worker checks
+//! that it ran the preceding turn, and otherwise abandons the item.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,23 +12,23 @@ use engine::id::PartitionId;
 use super::{End, HandOutId, ItemId, Kind, LaneId, Matcher, State, StreamId};
 use crate::dispatch::offer::Work;
 
-/// How long a worker is counted on.
+/// How long a worker's cache entry is assumed to last.
 const KEPT_FOR: Duration = Duration::from_secs(60);
-/// So many instances are remembered; others get their past again.
+/// Maximum sticky instances. Others are sent their full history.
 const KEPT_MAX: usize = 10_000;
 
-/// What the worker of a hand-out has of the code.
+/// How a delivery uses the worker's cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Code {
-    /// It is sent the past, and runs the code from its beginning.
+    /// The worker receives the history and replays it.
     Afresh,
-    /// The same, and it keeps the code.
+    /// The worker replays the history and caches the orchestration.
     Kept,
-    /// It has kept the code, and is sent no past.
+    /// The worker resumes from its cache and receives no history.
     GoesOn,
 }
 
-/// Who has an instance's code.
+/// The worker that has an instance cached.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct StickyWorker {
     pub(super) stream: StreamId,
@@ -38,14 +37,14 @@ pub(super) struct StickyWorker {
 }
 
 impl Matcher {
-    /// The worker of a hand-out is told to keep the code.
+    /// Records that the worker was asked to cache the orchestration.
     pub(in crate::dispatch) fn keeps(&mut self, hand_out: HandOutId) {
         if let Some(out) = self.hand_outs.get_mut(&hand_out).filter(|out| out.code == Code::Afresh) {
             out.code = Code::Kept;
         }
     }
 
-    /// A turn has counted: its worker has the code for the next one.
+    /// Makes the worker of an accepted turn sticky for the next one.
     pub(super) fn remember_keeper(&mut self, id: ItemId) {
         let Some(item) = self.items.get(&id) else { return };
         if let (Some(stream), true) = (item.keeper, self.keepers.len() < KEPT_MAX) {
@@ -54,12 +53,12 @@ impl Matcher {
         }
     }
 
-    /// Who has the code for this work, if anybody.
+    /// Removes and returns the sticky worker for this work.
     pub(super) fn take_keeper(&mut self, work: &Work) -> Option<StreamId> {
         self.keepers.remove(work).map(|keeper| keeper.stream)
     }
 
-    /// A worker has gone, a partition is led elsewhere, or time has passed.
+    /// Drops sticky entries after a disconnect, leader change or expiry.
     pub(super) fn forget_keepers(&mut self, is_gone: impl Fn(&StickyWorker) -> bool) {
         self.keepers.retain(|_, keeper| !is_gone(keeper));
     }
@@ -70,7 +69,7 @@ impl Matcher {
         stream.is_some_and(|stream| self.lanes.is_for(lane, stream.class))
     }
 
-    /// Hands an item out again with its past, if that was left out. `false`: it was not.
+    /// Redelivers an item with its history. `false` if the history had been sent already.
     pub(super) fn give_past(&mut self, hand_out: HandOutId) -> bool {
         if self.hand_outs.get(&hand_out).is_none_or(|out| out.code != Code::GoesOn) {
             return false;

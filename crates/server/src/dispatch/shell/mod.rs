@@ -1,8 +1,6 @@
-//! The board behind a lock, with channels to the workers' streams: what runner threads and gRPC
-//! tasks call.
+//! Wraps the matcher in a lock and connects it to worker streams. Called by runner threads and gRPC tasks.
 //!
-//! The lock is held for the board's own steps only: never while work is encoded, sent or claimed.
-//! Not here: which item goes to which worker (`matcher`), how it is encoded (`work_item`).
+//! The lock covers only matcher steps, never encoding, sending or claiming work.
 
 mod delivery;
 
@@ -37,12 +35,12 @@ use crate::observe::metrics::HubMetrics;
 pub trait Claims: Send + Sync + std::fmt::Debug {
     /// A worker has a free slot for work that was offered: build it and deliver the grant.
     fn claim(&self, partition: PartitionId, work: Work, grant: Grant);
-    /// Offers of this partition were dropped because the board was full. There is room again: go
-    /// through everything outstanding from the start. What is on the board already is recognised.
+    /// Asks a partition to offer all outstanding work again, after a full matcher dropped some. Duplicates
+    /// are recognised.
     fn refill(&self, partition: PartitionId);
 }
 
-/// Who gets which work item, for one task hub. Clones share one board.
+/// The work dispatcher of one task hub. Clones share one matcher.
 #[derive(Debug, Clone)]
 pub struct Dispatch(Arc<Shell>);
 
@@ -257,7 +255,7 @@ impl Dispatch {
         }
     }
 
-    /// Each slot has at most one item on its way, so a send never finds the channel full.
+    /// Each slot has at most one item in flight, so the channel is never full.
     fn connect_with(
         &self,
         worker: Worker,
@@ -379,7 +377,7 @@ impl Dispatch {
         .collect()
     }
 
-    /// Where the work of an instance stands that is on the board.
+    /// The status of each of an instance's items in the matcher.
     pub fn standings(&self, instance: &InstanceId) -> Vec<ItemStatus> {
         self.lock().board.standings(instance)
     }
@@ -405,7 +403,7 @@ impl Dispatch {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // The board is left consistent by each of its steps; a panic in one stops the process anyway.
+        // Each step leaves the matcher consistent, and a panic within one stops the process.
         self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

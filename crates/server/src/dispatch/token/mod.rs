@@ -1,9 +1,8 @@
-//! The completion token: what a worker sends back to say which work item it has done.
+//! The completion token, with which a worker identifies the work item that it completed.
 //!
-//! It carries all that the log does not know about a hand-out, so that nothing has to be logged
-//! when work is handed out. The MAC makes what it says as trustworthy as our own memory; it is not
-//! secret. Layout, golden vector and reasons: `docs/internals/worker-protocol.md`. Not here: whether the work
-//! item is still current; only the partition's log can say that.
+//! The token holds everything about a delivery that is not in the log, so dispatch writes nothing. A MAC
+//! authenticates it; it is not secret. Only the partition can tell whether the item is still current. See
+//! `docs/internals/worker-protocol.md` for the layout and test vector.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -49,15 +48,12 @@ pub struct Token {
     pub partition: PartitionId,
     /// The epoch it was handed out in.
     pub epoch: Epoch,
-    /// The instance.
     pub instance: InstanceId,
-    /// The execution.
     pub execution: String,
     /// Which work of it.
     pub task: Task,
     /// Which try, from 1.
     pub attempt: u32,
-    /// Which delivery.
     pub hand_out: HandOutId,
 }
 
@@ -66,14 +62,13 @@ pub struct Token {
 pub enum Task {
     /// An orchestrator turn.
     Turn {
-        /// From 1.
+        /// The turn number, starting at 1.
         turn: u64,
         /// How many inbox events it was given.
         delivered: u32,
         /// The timestamp of its `OrchestratorStarted`.
         started_at: Timestamp,
     },
-    /// An activity.
     Activity {
         /// The consensus term and index of the entry that scheduled it.
         scheduled_by: engine::id::LogId,
@@ -84,7 +79,7 @@ pub enum Task {
     },
     /// An entity's batch. The token's instance is the entity, its execution the entity's life.
     Batch {
-        /// From 1.
+        /// The turn number, starting at 1.
         turn: u64,
         /// How many operations it had.
         delivered: u32,
@@ -105,7 +100,7 @@ pub enum Invalid {
     /// Signed with a key that this hub does not have.
     #[error("the completion token was signed with key {0}, which this task hub does not have")]
     WrongKey(u32),
-    /// The signature does not fit: changed on its way, or made up.
+    /// The token was altered or forged.
     #[error("the completion token's signature is invalid")]
     WrongSignature,
     /// Of another task hub.

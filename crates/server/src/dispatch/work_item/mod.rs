@@ -1,8 +1,6 @@
-//! The bytes a worker gets: a `WorkItem` message, put together from stored bytes.
+//! Assembles `WorkItem` messages from stored bytes.
 //!
-//! History is kept in the form in which it is sent (`pastEvents`, field 3), so the past of an
-//! orchestration is copied and never encoded again, however long it is. Not here: what is in a turn
-//! (`engine::partition::view`) and who gets it.
+//! History is stored in its wire format (`pastEvents`, field 3), so it is copied and never re-encoded.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -52,7 +50,6 @@ const ECHO_BYTES_MAX: usize = 32;
 pub enum Item {
     /// An orchestrator turn.
     Turn(view::Turn, Epoch),
-    /// An activity.
     Activity(view::ActivityTask, Epoch),
     /// An entity's batch.
     Batch(view::Batch, Epoch),
@@ -134,7 +131,7 @@ fn add(counter: &AtomicU64, count: usize) {
     counter.fetch_add(u64::try_from(count).unwrap_or(0), Ordering::Relaxed);
 }
 
-/// A work item on its way, or why not.
+/// An encoded work item, or the reason that it cannot be sent.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Encoded {
     Bytes(Bytes),

@@ -1,6 +1,6 @@
-//! What the catalog answers about who may come in and who did what.
+//! Wire encoding of credentials and audit events.
 //!
-//! Not here: hubs, nodes and placements (`engine::catalog::encoding`).
+//! Hubs, nodes and placements are encoded in `engine::catalog::encoding`.
 
 use bytes::Bytes;
 use engine::catalog::{AuditEventView, AuditPage, CredentialView, Link, Outcome, Role};

@@ -1,6 +1,4 @@
-//! Entities and locks, as answers carry them.
-//!
-//! Not here: what is in them (`engine::partition::view`).
+//! Wire encoding of entities and locks in query results.
 
 use engine::partition::command::{Moment, Section};
 use engine::partition::view::{EntitiesPage, EntityView, LockView, LockedEntity};

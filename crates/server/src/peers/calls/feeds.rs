@@ -1,6 +1,4 @@
-//! Feeds of lifecycle events and schedules, as answers carry them.
-//!
-//! Not here: what is in them (`engine::partition::{feed, schedules}`).
+//! Wire encoding of event feeds and schedules in query results.
 
 use engine::partition::command::Moment;
 use engine::partition::feed::command::{LeaseEvent, LeasePlace};

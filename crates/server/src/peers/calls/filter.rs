@@ -1,6 +1,4 @@
-//! A worker's filter.
-//!
-//! Not here: what it means (`dispatch`).
+//! Wire encoding of a worker's filter.
 
 use std::collections::BTreeMap;
 

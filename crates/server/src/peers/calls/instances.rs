@@ -1,6 +1,4 @@
-//! Instances, their histories and counts, as answers carry them.
-//!
-//! Not here: what is in them (`engine::partition::view`).
+//! Wire encoding of instances, histories and counts in query results.
 
 use std::collections::BTreeMap;
 

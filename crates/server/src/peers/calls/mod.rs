@@ -1,7 +1,6 @@
-//! The encoding of what a call asks and of what comes of it, version 1. Field numbers are never reused.
+//! Wire encoding of peer requests and responses, version 1. Field numbers are never reused.
 //!
-//! Commands are encoded as they are in the log. Whatever is read here came from another node: it is
-//! validated, and what does not make sense is [`Malformed`]. Not here: the frames around it (`frame`).
+//! Commands use their log encoding. All input is validated, and invalid input is [`Malformed`].
 
 mod access;
 mod entities;

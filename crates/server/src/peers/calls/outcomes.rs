@@ -1,6 +1,4 @@
-//! What came of a command, and why there is no answer.
-//!
-//! Not here: answers to questions (`query_results`).
+//! Wire encoding of command outcomes and unavailability errors.
 
 use bytes::Bytes;
 use engine::catalog::encoding::WireReply as CatalogReply;

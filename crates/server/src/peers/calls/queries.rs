@@ -1,6 +1,4 @@
-//! Questions.
-//!
-//! Not here: their answers (`query_results`).
+//! Wire encoding of queries.
 
 use bytes::Bytes;
 use engine::id::{HubId, InstanceId};
@@ -72,14 +70,14 @@ enum Kind {
     Hubs(()),
     #[prost(message, tag = "17")]
     Nodes(()),
-    /// The hub.
+    /// By task hub id.
     #[prost(uint32, tag = "18")]
     Placements(u32),
     #[prost(message, tag = "19")]
     Members(()),
     #[prost(message, tag = "20")]
     Leases(()),
-    /// The hub.
+    /// By task hub id.
     #[prost(uint32, tag = "21")]
     LeaseChanges(u32),
     #[prost(message, tag = "22")]
@@ -171,7 +169,7 @@ struct Entities {
     kind: i32,
 }
 
-/// A read.
+/// Encodes a query.
 pub fn question(question: &Query) -> Bytes {
     let hub_name = if let Query::Placements { name, .. } = question { name.clone() } else { None };
     let lease_of = if let Query::Lease { hub } = question { Some(hub.0) } else { None };

@@ -1,6 +1,4 @@
-//! Answers to questions.
-//!
-//! Not here: the parts they are made of (`instances`, `entities`, `feeds`, `engine::catalog::encoding`).
+//! Wire encoding of query results.
 
 use std::collections::BTreeMap;
 

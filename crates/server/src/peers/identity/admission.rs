@@ -1,7 +1,7 @@
-//! Lets nodes in: checks their token, asks the catalog for a number, and signs a certificate for it.
+//! Admits a joining node: verifies its token, registers it in the catalog and signs its certificate.
 //!
-//! The catalog comes after the token and before the answer: if the answer is lost, the same node asks
-//! again with the same key and gets the same number. Not here: the catalog ([`Admits`]).
+//! Registration precedes the response. If the response is lost, the node retries with the same key and gets
+//! the same id.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -112,7 +112,7 @@ pub trait Admits: Send + Sync + fmt::Debug {
     fn admit(&self, asks: Asks) -> Admitted<'_>;
 }
 
-/// See the file's header.
+/// Serves join and certificate renewal requests.
 #[derive(Debug)]
 pub struct Joins {
     files: Files,
@@ -124,7 +124,7 @@ pub struct Joins {
 }
 
 impl Joins {
-    /// The authority's key need not be here yet; one that is and cannot be used is an error.
+    /// The CA key may be absent, but an unusable one is an error.
     pub fn new(
         files: Files,
         kept: NodeRecord,
@@ -142,8 +142,7 @@ impl Joins {
         self.files.authority(&self.kept)?.ok_or_else(none)
     }
 
-    /// Hears somebody who wants to join and answers him; `None`: it was a node already, and has a new certificate.
-    /// `nodes`: where all others are.
+    /// Serves one request; `None` if it was a renewal. `nodes` holds the addresses of the other nodes.
     pub(in crate::peers) async fn hear<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         mut stream: S,
@@ -169,8 +168,8 @@ impl Joins {
         admitted.map(|(node, _)| Some(node).filter(|_| !is_node)).map_err(HandshakeError::Refused)
     }
 
-    /// A new certificate for a node that shows its old one, for the same key: whoever else asks can do nothing with
-    /// it. So the old one may have ended. A node that was removed gets none.
+    /// Reissues a certificate for the same key, unless the node was removed. The result is useless without
+    /// that key, so the old certificate may be expired.
     fn renew(
         &self,
         request: &Request,
@@ -190,7 +189,7 @@ impl Joins {
         let certificate =
             certificate.map_err(|error| Refusal::new(&codes::JOIN_REFUSED, error.to_string()))?;
         tracing::debug!(node = node.0, "issued a new certificate to a node");
-        // Anybody can show a node's certificate: he is told nothing else.
+        // Anyone can present a node's certificate, so reveal nothing else.
         Ok((node, Answer { certificate, ..Answer::default() }))
     }
 
@@ -241,7 +240,7 @@ impl Joins {
         let authority = self.authority()?;
         self.bind(secret, public_key.clone()).await?;
         bootstrap::check(&name, &address)?;
-        // A key of the time before another authority was taken may be stolen, and is not its old node any more.
+        // A key from before a CA rotation may be stolen, and must not identify its old node.
         let join = *blake3::Hasher::new()
             .update(authority.certificate_pem().as_bytes())
             .update(&public_key)

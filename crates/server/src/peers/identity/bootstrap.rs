@@ -1,7 +1,7 @@
-//! The begin of a cluster: the node in a data directory becomes its first one.
+//! Creates a cluster, with the node in a data directory as its first member.
 //!
-//! Nothing that the node holds is moved or changed; a node that runs meanwhile notices when it is started
-//! again. Not here: what its catalog says of node 1, which is there from the first start on.
+//! Existing data is untouched, since the catalog has listed node 1 from the first start. A running node
+//! notices at its next restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,8 +1,7 @@
-//! A cluster's private authority: the key that says which node is which.
+//! The cluster's private certificate authority (CA), which certifies node identities.
 //!
-//! Its certificates are good from a week before they are made, so that a clock that is set badly
-//! does no harm, and for ten years; the authority's own for twenty. Not here: where the key is kept
-//! (`files`), and who may have a certificate (`join`).
+//! Certificates are backdated by a week to tolerate clock skew. They last ten years, and the CA's own lasts
+//! twenty.
 
 use std::time::Duration;
 
@@ -17,17 +16,17 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use super::validity::is_signed;
 use super::{ClusterId, Unusable, host_of};
 
-/// How much a clock may be behind the authority's: more than clocks differ that are merely set badly.
+/// How far a node's clock may be behind the issuer's.
 const BACKDATED: Duration = Duration::from_secs(7 * 86_400);
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
-/// How long a node's certificate is good.
+/// Lifetime of a node certificate.
 const NODE_YEARS: u32 = 10;
-/// How long the authority's own is.
+/// Lifetime of the CA certificate.
 const AUTHORITY_YEARS: u32 = 20;
-/// A point of the curve P-256: one byte of form and two coordinates.
+/// An uncompressed P-256 point: a format byte and two coordinates.
 const PUBLIC_KEY_BYTES: usize = 65;
 
-/// A key of a node, just made.
+/// A node's key pair.
 pub struct NewKey {
     /// The private key, PEM (PKCS 8).
     pub pem: String,
@@ -36,7 +35,7 @@ pub struct NewKey {
 }
 
 impl NewKey {
-    /// From its private half.
+    /// Derives the key pair from a private key.
     pub(super) fn load(pem: String) -> Result<Self, Unusable> {
         let key = KeyPair::from_pem(&pem).map_err(failed("read the node's key"))?;
         Ok(Self { pem, public: key.public_key_raw().to_vec() })
@@ -44,19 +43,19 @@ impl NewKey {
 }
 
 impl std::fmt::Debug for NewKey {
-    /// Without the private key.
+    /// Omits private keys.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("NewKey").field("public", &self.public).finish_non_exhaustive()
     }
 }
 
-/// Draws a key. The library takes it from the system's randomness.
+/// Generates a key from system randomness.
 pub fn new_key() -> Result<NewKey, Unusable> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed("generate a key"))?;
     Ok(NewKey { pem: key.serialize_pem(), public: key.public_key_raw().to_vec() })
 }
 
-/// See the file's header.
+/// The CA's certificate and signing key.
 #[derive(Debug)]
 pub struct CertificateAuthority {
     cluster: ClusterId,
@@ -65,7 +64,7 @@ pub struct CertificateAuthority {
 }
 
 impl CertificateAuthority {
-    /// A new one, at the wall clock's `now`.
+    /// Creates a CA; `now` is wall-clock time.
     pub fn found(cluster: ClusterId, now: Duration) -> Result<Self, Unusable> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed("generate a key"))?;
         let mut params = authority_params(cluster)?;
@@ -74,12 +73,12 @@ impl CertificateAuthority {
         Ok(Self { cluster, issuer: Issuer::new(params, key), certificate })
     }
 
-    /// From its files.
+    /// Loads a CA from its PEM certificate and key.
     pub fn load(cluster: ClusterId, certificate: String, key: &str) -> Result<Self, Unusable> {
         let key = KeyPair::from_pem(key).map_err(failed("read the CA key"))?;
         let parsed = CertificateDer::from_pem_slice(certificate.as_bytes())
             .map_err(|error| Unusable::Text { what: "the CA certificate", why: error.to_string() })?;
-        // What it signs would be worth nothing if the certificate were another's.
+        // Signatures would not verify if the certificate were for a different key.
         let public = key.public_key_raw();
         if !parsed.windows(public.len()).any(|window| window == public) {
             let why = "it does not match the CA certificate".to_owned();
@@ -98,8 +97,8 @@ impl CertificateAuthority {
         self.issuer.key().serialize_pem()
     }
 
-    /// A certificate, PEM, that says that whoever has the private half of `public_key` is this node.
-    /// A key that is no uncompressed point of P-256 is refused.
+    /// Issues a PEM certificate that binds `public_key` to this node. The key must be an uncompressed P-256
+    /// point.
     pub fn sign(&self, node: NodeId, public_key: &[u8], now: Duration) -> Result<String, Unusable> {
         if public_key.len() != PUBLIC_KEY_BYTES || public_key.first() != Some(&4) {
             let why = format!("{} bytes are not a P-256 point", public_key.len());
@@ -111,14 +110,14 @@ impl CertificateAuthority {
         Ok(signed.map_err(failed("sign a node's certificate"))?.pem())
     }
 
-    /// Whether it has signed a certificate for this public key, however long ago.
+    /// Whether this CA issued the certificate for this key, ignoring expiry.
     pub(super) fn has_signed(&self, certificate: &CertificateDer<'_>, public_key: &[u8]) -> bool {
         let own = CertificateDer::from_pem_slice(self.certificate.as_bytes());
         own.is_ok_and(|own| is_signed(certificate, &own, public_key))
     }
 
-    /// A certificate and its key, both PEM, for what clients and workers call a node. No node takes it for
-    /// another node's: it has none of their names and proves nobody who connects.
+    /// Issues a PEM certificate and key for the client listeners. It cannot impersonate a peer: it has no
+    /// node name and is not valid for client authentication.
     pub fn sign_for_clients(&self, names: &[String], now: Duration) -> Result<(String, NewKey), Unusable> {
         let is_a_nodes =
             |name: &&String| name.trim_end_matches('.').to_ascii_lowercase().ends_with(".outlast");

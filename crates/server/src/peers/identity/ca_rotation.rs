@@ -1,8 +1,8 @@
-//! A new authority takes the place of one whose key is lost or stolen.
+//! Replaces a CA whose key was lost or stolen.
 //!
-//! It is made once, and a person carries it to each node, which signs its own certificate with it while it is stopped.
-//! Nothing goes over the network, where the old authority would have to vouch for it. Number and data of a node stay;
-//! its key is drawn anew, since it lay beside the one that was stolen. Not here: the same authority signs again (`renewal`).
+//! An operator creates the new CA once and copies it to each stopped node, which signs its own certificate.
+//! The peer network is not used, because it trusts the old CA. A node keeps its id and data but gets a new
+//! key, since the old one was stored next to the stolen key.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::peers::Refusal;
 
 const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY-----";
 
-/// What becomes of the new authority's key on a node.
+/// Whether a node retains the new CA key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Key {
     /// It stays there, and the node lets others join.
@@ -23,15 +23,15 @@ pub enum Key {
     Forgotten,
 }
 
-/// A new authority for the cluster of a node: certificate and key, PEM. Nothing is changed.
+/// Generates a new CA for a node's cluster, as PEM certificate and key. Changes no file.
 pub fn make(files: &Files, now: Duration) -> Result<String, Refusal> {
     let authority =
         CertificateAuthority::found(files.of_a_node()?.cluster, now).map_err(|why| no_good(&why))?;
     Ok(format!("{}{}", authority.certificate_pem(), authority.key_pem()))
 }
 
-/// Makes a stopped node trust what [`make`] made, and no other; its join tokens end. What is no authority of its cluster
-/// is refused before anything is changed. After a crash on the way it can be done again.
+/// Makes a stopped node trust only the CA from [`make`], and invalidates its join tokens. A CA of another
+/// cluster is rejected before any change. Safe to repeat after a crash.
 pub fn take(files: &Files, made: &str, key: Key, now: Duration) -> Result<NodeRecord, Refusal> {
     let kept = files.of_a_node()?;
     let (ca, ca_key) = made.split_at(made.find(KEY_BEGINS).unwrap_or(made.len()));
@@ -39,7 +39,7 @@ pub fn take(files: &Files, made: &str, key: Key, now: Duration) -> Result<NodeRe
         CertificateAuthority::load(kept.cluster, ca.to_owned(), ca_key).map_err(|why| no_good(&why))?;
     let own = new_key().map_err(|why| no_good(&why))?;
     let signed = authority.sign(kept.node, &own.public, now).map_err(|why| no_good(&why))?;
-    // It signs in the name of this cluster's authority, which the certificate of another's does not have.
+    // The issuer name contains this cluster's id, so another cluster's CA fails verification.
     if !certificate("the new certificate", &signed).is_ok_and(|it| authority.has_signed(&it, &own.public)) {
         let why = format!("it was not issued for cluster {}", kept.cluster);
         return Err(no_good(&Unusable::Text { what: "the CA", why }));

@@ -1,6 +1,6 @@
-//! A certificate that clients, workers and operators see, from the cluster's own authority.
+//! Issues a server certificate for the client listeners from the cluster's CA.
 //!
-//! It is one proof of whom they speak with, and lets nobody in. Not here: showing it (`ingress::auth::tls`).
+//! It identifies the server to clients and grants no access.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::{NodeCredentials, Unusable};
 use crate::observe::codes;
 use crate::peers::Refusal;
 
-/// Makes a certificate for these host names and addresses, in a directory that has the authority's key.
+/// Issues a certificate for these host names and addresses. The directory must have the CA key.
 pub fn certificate(files: &Files, names: &[String], now: Duration) -> Result<NodeCredentials, Refusal> {
     let authority = files.needed_authority(&files.of_a_node()?)?;
     let unusable = |error: Unusable| Refusal::new(&codes::PARAMETER_INVALID, error.to_string());

@@ -1,16 +1,16 @@
-//! Where an identity is kept: `DATA_DIR/cluster`.
+//! A node's identity files in `DATA_DIR/cluster`.
 //!
 //! | file | what | who has it |
 //! |---|---|---|
 //! | `identity.json` | cluster, number, name, own address, the nodes known last | each node |
-//! | `ca.pem` | the authority's certificate | each node |
+//! | `ca.pem` | the CA's certificate | each node |
 //! | `node.pem`, `node.key` | the node's certificate and private key | each node |
-//! | `ca.key` | the authority's private key | nodes that let others join |
+//! | `ca.key` | the CA's private key | nodes that let others join |
 //! | `tokens/` | join tokens that were made here (`tokens`) | the same |
-//! | `has-run` | there is a node log that belongs to the identity | nodes that have run |
+//! | `has-run` | marks that a WAL belongs to this identity | nodes that have run |
 //!
-//! Files are replaced whole; `identity.json` comes last, so without it there is no identity. Private keys
-//! can be read by the owner of the process alone.
+//! Files are replaced atomically. `identity.json` is written last, and its presence marks a complete
+//! identity. Only the process's owner can read the private keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -41,9 +41,7 @@ const SCHEMA: u32 = 1;
 /// What a node knows of itself and of the others, without the proof.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeRecord {
-    /// Which cluster.
     pub cluster: ClusterId,
-    /// Which node.
     pub node: NodeId,
     /// What people call it.
     pub name: String,
@@ -75,7 +73,7 @@ pub(super) enum Readers {
     OwnerAlone,
 }
 
-/// See the file's header.
+/// Access to the identity files of one data directory.
 #[derive(Debug, Clone)]
 pub struct Files {
     disk: Arc<dyn Disk>,
@@ -96,7 +94,8 @@ impl Files {
     /// Whose they are; `None`: there is no identity, and never was one that a node has run with.
     pub fn read(&self) -> Result<Option<NodeRecord>, Refusal> {
         let Some(text) = self.read_file(IDENTITY)? else {
-            // Alone it would make anew what is elsewhere; a new cluster would take the place of the authority's key.
+            // Starting standalone would recreate data held elsewhere, and a new cluster would overwrite the
+            // CA key.
             let has_run = self.ran_before()? || self.of_log().read_file(OWNER)?.is_some();
             let gone = || self.spoilt(IDENTITY, "the file is missing, but the node has run in a cluster");
             return if has_run { Err(gone()) } else { Ok(None) };
@@ -133,7 +132,7 @@ impl Files {
         identity.map_err(|error| self.unusable(&error))
     }
 
-    /// The authority, where this node may let others join.
+    /// The CA, if this node has its key and can admit others.
     pub fn authority(&self, kept: &NodeRecord) -> Result<Option<CertificateAuthority>, Refusal> {
         let Some(key) = self.read_file(CA_KEY)? else { return Ok(None) };
         let authority = CertificateAuthority::load(kept.cluster, self.read_needed(CA)?, &key);
@@ -146,12 +145,12 @@ impl Files {
             .ok_or_else(|| Refusal::new(&codes::NO_IDENTITY, "the CA key (ca.key) is not on this node"))
     }
 
-    /// Keeps the authority's key: before the identity that rests on it.
+    /// Persists the CA key. Call it before persisting the identity that depends on it.
     pub(super) fn keep_authority(&self, authority: &CertificateAuthority) -> Result<(), Refusal> {
         self.write_file(CA_KEY, &authority.key_pem(), Readers::OwnerAlone)
     }
 
-    /// Removes the authority's key, if it is here. That is durable with the next file that is kept.
+    /// Removes the CA key, if present. The removal becomes durable with the next file written.
     pub(super) fn forget_authority(&self) -> Result<(), Refusal> {
         self.remove_file(CA_KEY)
     }
@@ -276,7 +275,7 @@ impl Files {
     pub(super) fn remove_file(&self, name: &str) -> Result<(), Refusal> {
         let path = self.dir.join(name);
         match self.disk.remove(&path) {
-            // Somebody else did.
+            // Already removed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed.map_err(|error| self.failed("remove", &path, &error)),
         }

@@ -1,7 +1,7 @@
-//! Joins a cluster: an empty data directory becomes a node's, with the help of a token.
+//! Joins an empty data directory to a cluster, using a join token.
 //!
-//! The key is drawn and kept before anybody is asked, and the identity after the answer: a crash at any
-//! point leaves a directory that can ask again with the same token. Not here: who answers (`admission`).
+//! The key is persisted before the request, and the identity after the response. After a crash at any point,
+//! the join can be retried with the same token. The other side is `admission`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub async fn join(
     clock: Arc<dyn Clock>,
 ) -> Result<NodeRecord, Refusal> {
     if let Some(kept) = files.read()? {
-        // Not by the authority, which may have been replaced since.
+        // Compare cluster ids, because the CA may have been rotated since.
         if kept.cluster == token.maker.0 {
             return Ok(kept);
         }
@@ -124,7 +124,7 @@ fn check_reached(token: &JoinToken, address: &str) -> Result<(), Refusal> {
     Err(Refusal::new(&codes::JOIN_REFUSED, text))
 }
 
-/// Asks the node at an address, which has to be of this authority; and where one is named, `only` that one.
+/// Sends the request to an address. The peer must be certified by this CA, and be the node `only` if given.
 pub(super) async fn ask(
     address: &str,
     (authority, only): (Fingerprint, Option<(ClusterId, NodeId)>),

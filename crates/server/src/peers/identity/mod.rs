@@ -1,11 +1,11 @@
-//! Who a node is, and how it proves it to the others.
+//! Node identity and certificates.
 //!
-//! A cluster has an id and a private authority; each node has a number, a key and a certificate of that
-//! authority for the name `node-NUMBER.CLUSTER.outlast`. [`ca`] makes certificates, [`files`] keeps
-//! all of it in the data directory, [`bootstrap`] begins a cluster, [`clients`] makes certificates for those who are no
-//! nodes to see, [`tokens`] let others join, [`admission`] lets them in and [`joining`] asks for it, [`renewal`] has a
-//! certificate signed anew before it ends, [`ca_rotation`] by a new authority. Not here: the connection that the
-//! certificate is shown on (`net`).
+//! A cluster has an id and a private CA. Each node has a number, a key and a certificate for
+//! `node-NUMBER.CLUSTER.outlast`.
+//!
+//! - [`ca`] issues certificates, [`clients`] those for client listeners, and [`files`] stores them.
+//! - [`bootstrap`] creates a cluster. [`tokens`], [`joining`] and [`admission`] add nodes.
+//! - [`renewal`] renews a certificate before it expires. [`ca_rotation`] replaces the CA.
 
 pub mod admission;
 pub mod bootstrap;
@@ -51,7 +51,7 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// What an authority is recognised by: the SHA-256 of its certificate, as other tools show it too.
+/// The standard SHA-256 fingerprint of a CA certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fingerprint(pub [u8; 32]);
 
@@ -69,7 +69,7 @@ pub fn host_of(cluster: ClusterId, node: NodeId) -> String {
 /// The proof of an identity, as its files hold it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NodeCredentials {
-    /// The authority's certificate, PEM.
+    /// The CA certificate, in PEM.
     pub ca: String,
     /// The node's certificate, PEM.
     pub certificate: String,
@@ -90,7 +90,7 @@ pub enum Unusable {
     /// A text is not what it should be.
     #[error("{what}: {why}")]
     Text {
-        /// Which.
+        /// The item or operation that failed.
         what: &'static str,
         /// What the reader says.
         why: String,
@@ -150,7 +150,7 @@ impl Identity {
         Ok(Self { cluster, node, name, ca, shown: renewal::Shown::new(own), key })
     }
 
-    /// What the cluster's authority is recognised by.
+    /// The fingerprint of the cluster's CA.
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.ca)
     }
@@ -161,7 +161,7 @@ fn certificate(what: &'static str, pem: &str) -> Result<CertificateDer<'static>,
         .map_err(|error| Unusable::Text { what, why: error.to_string() })
 }
 
-/// Whether a certificate names this node of this cluster. Not whether the authority signed it.
+/// Whether a certificate names this node of this cluster. Does not verify the signature.
 pub(super) fn is_for(certificate: &CertificateDer<'_>, cluster: ClusterId, node: NodeId) -> bool {
     let Ok(host) = ServerName::try_from(host_of(cluster, node)) else { return false };
     rustls::server::ParsedCertificate::try_from(certificate)

@@ -1,8 +1,8 @@
-//! Keeps a node's certificate good: in its last year it is signed anew, for the same key.
+//! Renews a node's certificate, for the same key, in its last year.
 //!
-//! Where the authority's key is, the node does so itself. Others ask the nodes that they know until one has it, and
-//! show it their old certificate, which may have ended: so a cluster whose certificates have all ended goes on as
-//! soon as a node with the authority's key has started. Not here: who signs for others (`admission`).
+//! A node with the CA key signs its own. Others try their known peers and present the old certificate, which
+//! may be expired. A cluster whose certificates have all expired therefore recovers once a node with the CA
+//! key starts.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,7 +24,7 @@ use crate::peers::Refusal;
 use crate::peers::net::Connector;
 use crate::peers::net::wire::{PROTOCOL, PROTOCOL_OLDEST};
 
-/// So long before it ends, a certificate is signed anew.
+/// How long before expiry a certificate is renewed.
 const EARLY: Duration = Duration::from_secs(365 * 86_400);
 /// How often a node looks.
 const LOOK_EVERY: Duration = Duration::from_secs(3_600);
@@ -33,7 +33,7 @@ const HURRY: Duration = Duration::from_secs(5);
 /// The same trouble is told as often at most.
 const TELL_EVERY: Duration = Duration::from_secs(60);
 
-/// See the file's header.
+/// Renews this node's certificate when it is due.
 #[derive(Debug)]
 pub struct Renewing {
     /// Where the certificate is kept.
@@ -70,7 +70,7 @@ impl Renewing {
         }
     }
 
-    /// Tells when the node's certificate and the authority's end.
+    /// Exports the expiry times of the node and CA certificates.
     fn tell(&self, metrics: &Metrics) {
         metrics.certificates.ends(Certificate::Node, Some(self.ends()));
         metrics.certificates.ends(Certificate::Authority, end_of(&self.identity.ca));
@@ -80,7 +80,7 @@ impl Renewing {
         end_of(&self.identity.shown.now()).unwrap_or_default()
     }
 
-    /// Has the certificate signed anew, if it is time for that.
+    /// Renews the certificate if it is due.
     pub async fn look(&self, nodes: BTreeMap<NodeId, String>) -> Result<(), Refusal> {
         if self.is_good() || self.sign_here()? {
             return Ok(());
@@ -100,14 +100,15 @@ impl Renewing {
         self.clock.wall() + EARLY < self.ends() && !self.is_of_the_future()
     }
 
-    /// Whether it was signed by a clock that was far ahead. A clock that is before the authority's beginning is the one
-    /// that is wrong.
+    /// Whether the issuer's clock was far ahead. If the local time precedes even the CA certificate, the
+    /// local clock is the wrong one.
     fn is_of_the_future(&self) -> bool {
         let now = self.clock.wall();
         begins_after(&self.identity.shown.now(), now) && !begins_after(&self.identity.ca, now)
     }
 
-    /// Signs the certificate where the authority's key is, if it is time for that; whether it is good now.
+    /// Renews locally if it is due and this node has the CA key. Returns whether the certificate is now up to
+    /// date.
     pub fn sign_here(&self) -> Result<bool, Refusal> {
         if self.is_good() {
             return Ok(true);

@@ -1,9 +1,8 @@
-//! Join tokens: a text that lets one node into the cluster, until its time is over.
+//! Join tokens, each of which admits one node until it expires.
 //!
-//! It holds whom to ask and where, what the authority is recognised by, a random secret and its time, and a few
-//! digits that show when it was copied badly. The node that made it keeps only a hash of the secret, in
-//! `cluster/tokens/HASH.json`. The first key that is shown with it is its only one: the same node may ask
-//! again when an answer was lost, another one may not. Not here: asking (`joining`).
+//! A token holds the issuer's id and address, the CA fingerprint, a random secret, the expiry and a checksum
+//! against copying errors. The issuer stores only the secret's hash, in `cluster/tokens/HASH.json`. A token
+//! is bound to the first key presented with it, so only that node can retry.
 
 use std::time::Duration;
 
@@ -30,7 +29,7 @@ const DIR: &str = "tokens";
 pub struct JoinToken {
     /// Where to ask, `HOST:PORT`.
     pub address: String,
-    /// The cluster's authority.
+    /// The fingerprint of the cluster's CA.
     pub fingerprint: Fingerprint,
     /// When it is over, by the wall clock.
     pub expires: Duration,
@@ -146,8 +145,8 @@ fn load(files: &Files, name: &str) -> Result<Option<Stored>, Refusal> {
     serde_json::from_str(&text).map(Some).map_err(spoilt)
 }
 
-/// Makes a token that is good for `valid` from `now` on, in a directory that has the authority's key.
-/// Those whose time is over go.
+/// Creates a token that lasts `valid` from `now`, and deletes expired ones. The directory must have the CA
+/// key.
 pub fn make(
     files: &Files,
     valid: Duration,

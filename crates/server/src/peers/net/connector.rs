@@ -1,7 +1,6 @@
-//! The way out: connections to other nodes are made straight, or through a proxy.
+//! Opens outbound peer connections, directly or through a proxy.
 //!
-//! The proxy speaks HTTP (`CONNECT`, RFC 9110, 9.3.6) and carries bytes both ways; what nodes say stays
-//! encrypted from end to end. Not here: who is reached (`dialler`, `identity::joining`).
+//! The proxy uses HTTP `CONNECT` (RFC 9110, 9.3.6), so peer traffic stays encrypted end to end.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,13 +10,13 @@ use outlast_proto::Host;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// A proxy's answer is a few lines.
+/// Size limit of a proxy's response head.
 const ANSWER_BYTES_MAX: usize = 8 << 10;
-/// What the system may hold of a connection and not have sent. By itself it takes megabytes, which nothing overtakes.
+/// Limit on unsent bytes in the kernel. The default is megabytes, which urgent frames could not overtake.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
-/// See the file's header. Without a proxy it is straight.
+/// Connects to peers, through a proxy if one is configured.
 #[derive(Debug, Clone, Default)]
 pub struct Connector {
     proxy: Option<String>,
@@ -26,19 +25,19 @@ pub struct Connector {
 }
 
 impl Connector {
-    /// Through a proxy at `HOST:PORT`, or straight.
+    /// `proxy` is `HOST:PORT`, or `None` for direct connections.
     pub fn new(proxy: Option<String>) -> Self {
         Self { proxy, hosts: Arc::default() }
     }
 
-    /// To whom a connection for `HOST:PORT` is made.
+    /// The host to dial for `address`: the proxy or the peer itself.
     pub(in crate::peers) fn first_hop(&self, address: &str) -> Host {
         let name = self.proxy.as_deref().unwrap_or(address);
         let mut hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
         hosts.entry(name.to_owned()).or_insert_with(|| Host::new(name)).clone()
     }
 
-    /// Connects to `HOST:PORT`. Whoever calls sets the limit of time.
+    /// Connects to `HOST:PORT`. The caller applies the timeout.
     pub(in crate::peers) async fn connect(&self, address: &str) -> io::Result<TcpStream> {
         self.reach(address).await.inspect(hurry)
     }
@@ -59,14 +58,14 @@ impl Connector {
     }
 }
 
-/// Short frames are to wait neither for a second packet nor behind long ones. Failing to say so costs time only.
+/// Disables Nagle's algorithm and limits unsent bytes. A failure only costs latency.
 pub(super) fn hurry(stream: &TcpStream) {
     let _unset = stream.set_nodelay(true);
     #[cfg(target_os = "linux")]
     let _unset = socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
 }
 
-/// Up to the empty line and not a byte further: what follows is the other node's.
+/// Reads exactly up to the empty line, because later bytes come from the peer.
 async fn read_head(stream: &mut TcpStream) -> io::Result<String> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {

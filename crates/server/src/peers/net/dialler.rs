@@ -1,9 +1,8 @@
-//! Reaches for one node whenever there is no session with it.
+//! Dials one peer whenever there is no session with it.
 //!
-//! Attempts come with growing pauses, drawn so that nodes that lost each other at once do not meet again
-//! at once. The node with the higher number waits a little longer before its own attempts: the other
-//! one's are as good. Where there is no straight way, a detour is taken, and a straight one is tried again
-//! until it takes its place. Not here: which nodes there are (`sessions`).
+//! Retries use jittered backoff, so that both sides do not redial simultaneously, and the node with the
+//! higher id waits slightly longer. If the direct path fails, a relay is used until a direct connection
+//! replaces it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +25,7 @@ use crate::observe::codes;
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// So many times `silence_max` a detour is enough, before a straight way is tried again.
+/// Interval between direct attempts while relayed, in multiples of `silence_max`.
 const DETOUR: u32 = 2;
 /// What the node with the higher number waits before each attempt, besides the pause.
 const YIELDED: Duration = Duration::from_millis(300);
@@ -34,7 +33,7 @@ const YIELDED: Duration = Duration::from_millis(300);
 /// Runs until the node is known no more.
 pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Receiver<Addresses>) {
     let mut pause = Duration::ZERO;
-    // A session by a detour, which ends with this dialler.
+    // The relayed session, which ends with this dialler.
     let mut detours = JoinSet::new();
     loop {
         shared.table.lacks_straight(node).await;

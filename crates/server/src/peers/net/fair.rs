@@ -1,9 +1,8 @@
-//! A queue in which who has little to say does not wait for who has much.
+//! Fair queueing of frames, so that light flows do not wait behind heavy ones.
 //!
-//! On a narrow link the entries of one group may wait for many seconds. Behind them, heartbeats would
-//! come too late, and so would a node's lease. So each [`Flow`] gets as many bytes in a round as any other (self-clocked
-//! fair queueing: Golestani, 1994). Frames of one flow keep their order, and so do all while little waits. Not here:
-//! which lane goes first (`lanes`).
+//! On a slow link one group's entries may queue for many seconds, which would delay heartbeats and node
+//! leases. Each [`Flow`] therefore gets the same bytes per round (self-clocked fair queueing: Golestani,
+//! 1994). Order is kept within a flow, and across flows while the queue is short.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +49,7 @@ impl Flow {
     }
 }
 
-/// See the file's header.
+/// A queue that shares bandwidth equally between flows.
 #[derive(Debug, Default)]
 pub(super) struct Fair {
     /// With their bytes: by the round in which each ends, then as they came.

@@ -1,12 +1,11 @@
-//! The first words on a connection: each side says who it is, checks the other, and tells its verdict.
+//! The peer handshake, which follows TLS.
 //!
-//! 1. Both say hello at once: cluster, node, process, versions.
-//! 2. Both check what they hear against the certificate and against whom they wanted or have already.
-//! 3. The node with the higher number tells its verdict; then the one with the lower number tells its own,
-//!    and by that makes this connection the session, unless there is one.
+//! 1. Both sides send a hello with cluster, node, process and versions.
+//! 2. Each checks the hello against the certificate, the node that it dialled and its existing sessions.
+//! 3. The node with the higher id sends its verdict. The other then sends its own, which makes this
+//!    connection the session unless one exists.
 //!
-//! So the two can never hold different connections for the session: only one of them chooses.
-//! Not here: TLS (`tls`), deadlines (whoever calls).
+//! Only one side chooses, so the two cannot pick different connections. The caller applies the timeout.
 
 use std::io;
 use std::sync::Arc;
@@ -27,9 +26,9 @@ use crate::transport::links::Peer;
 /// Why a connection did not become a session.
 #[derive(Debug)]
 pub(in crate::peers) enum HandshakeError {
-    /// This node does not want it.
+    /// This node rejected the peer.
     Refused(Refusal),
-    /// The other one does not.
+    /// The peer rejected this node.
     RefusedBy(Refusal),
     /// There is a session already.
     Spare,
@@ -39,36 +38,36 @@ pub(in crate::peers) enum HandshakeError {
     Late,
 }
 
-/// A stream and who is at its other end.
+/// A connection that has completed the handshake.
 #[derive(Debug)]
 pub(super) struct Greeted<S> {
     pub(super) stream: S,
     /// May hold frames already.
     pub(super) incoming: Incoming,
     pub(super) place: Place,
-    /// What people call the other node, as far as it can be shown.
+    /// The peer's name, sanitised for display.
     pub(super) name: String,
 }
 
-/// What a dialler meant to reach.
+/// The intended target of an outbound connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Dialled {
     pub(super) node: NodeId,
-    /// Whether another node carries the connection.
+    /// Whether the connection is relayed.
     pub(super) is_detour: bool,
 }
 
-/// This process.
+/// This process's side of the handshake.
 #[derive(Debug)]
 pub(super) struct Own {
-    /// An older node is not spoken with any more.
+    /// The cluster version. Peers that do not support it are rejected.
     pub(super) agreed: Agreed,
     pub(super) identity: Arc<Identity>,
     pub(super) incarnation: u64,
 }
 
 impl Own {
-    /// Goes through the steps of the file's header. `dialled`: what a dialler meant to reach.
+    /// Runs the handshake. `dialled` is set for outbound connections.
     pub(super) async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         mut stream: S,
@@ -111,7 +110,7 @@ impl Own {
             agreed(&incoming.hear(&mut stream).await.map_err(tls::trouble)?)?;
             take(table, &peer, is_detour).await?
         };
-        // Whoever is put out while he greets has no place yet that could be cut.
+        // Check again: a node expelled during the handshake had no session to close.
         self.check(&hello, certificate.as_ref(), dialled.map(|it| it.node), table)
             .map_err(HandshakeError::Refused)?;
         let name = hello.name.chars().filter(|letter| !letter.is_control()).take(100).collect();
@@ -195,7 +194,7 @@ impl Own {
     }
 }
 
-/// Two live processes with one number.
+/// The error for two live processes with the same node id.
 fn twice(peer: &Peer, other: u64) -> Refusal {
     let Peer { node, incarnation } = peer;
     let text = format!(
@@ -218,7 +217,7 @@ fn agreed(verdict: &Verdict) -> Result<(), HandshakeError> {
     Err(HandshakeError::RefusedBy(Refusal::told(&verdict.code, &verdict.text)))
 }
 
-/// A place for a session that this side chooses: a detour gives way to a straight one.
+/// Claims the session slot as the choosing side. A direct connection replaces a relayed one.
 async fn claim(table: &Arc<Table>, peer: &Peer, is_detour: bool) -> Result<Place, Occupied> {
     loop {
         match table.claim(peer, is_detour) {
@@ -231,8 +230,8 @@ async fn claim(table: &Arc<Table>, peer: &Peer, is_detour: bool) -> Result<Place
     }
 }
 
-/// The other side has made this connection the session: one that this side still holds with the same
-/// process has ended there.
+/// Takes the session slot after the peer chose this connection. The peer has already closed any older session
+/// with the same process.
 async fn take(table: &Arc<Table>, peer: &Peer, is_detour: bool) -> Result<Place, HandshakeError> {
     loop {
         match table.claim(peer, is_detour) {
@@ -253,8 +252,8 @@ async fn refuse(stream: impl AsyncRead + AsyncWrite + Unpin, refusal: &Refusal) 
     finish(stream, &verdict).await;
 }
 
-/// Says the last word, and waits until the other side has ended: a connection that is closed while
-/// something of the other side is unread would be reset, and the word lost.
+/// Sends the final message and waits for the peer to close. Closing with unread input would reset the
+/// connection and lose the message.
 async fn finish(mut stream: impl AsyncRead + AsyncWrite + Unpin, verdict: &Verdict) {
     let ending = async {
         say(&mut stream, verdict).await?;
@@ -265,6 +264,6 @@ async fn finish(mut stream: impl AsyncRead + AsyncWrite + Unpin, verdict: &Verdi
         }
         io::Result::Ok(())
     };
-    // Whether it was heard cannot be known.
+    // Delivery cannot be confirmed.
     drop(ending.await);
 }

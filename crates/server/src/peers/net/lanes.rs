@@ -1,9 +1,9 @@
-//! Frames that wait to be written to one session.
+//! The send queues of one session.
 //!
-//! Putting one in never waits: where there is no room, it is refused. Urgent ones go first; of the bulk
-//! one at a time goes between them, so that an urgent frame waits for at most one part of rows. That holds also
-//! where urgent ones never end: a copy that does not get on is given up, and its group stays a replica short.
-//! Not here: the order within a lane (`fair`).
+//! Enqueueing never blocks; a full lane rejects the frame. Urgent frames go first, interleaved with single
+//! bulk frames, so they wait for at most one snapshot chunk. Bulk frames progress even under constant urgent
+//! traffic, because a stalled snapshot would be aborted and leave its group a replica short. `fair` orders
+//! frames within a lane.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -82,7 +82,7 @@ struct Inner {
     phase: Phase,
 }
 
-/// See the file's header.
+/// A session's bounded urgent and bulk queues.
 #[derive(Debug)]
 pub(super) struct Lanes {
     inner: Mutex<Inner>,

@@ -1,7 +1,7 @@
-//! Says what is wrong with other nodes, the same thing once a minute.
+//! Logs each peer connection error at most once a minute.
 //!
-//! A node that cannot be reached is tried every two seconds for as long as it takes: the log must still
-//! be readable then. Not here: sessions that end, each of which is a line of its own.
+//! An unreachable node is redialled every two seconds indefinitely, which would flood the log. The end of a
+//! session is always logged.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ use super::handshake::HandshakeError;
 use crate::observe::codes::{self, Code};
 
 const AGAIN_AFTER: Duration = Duration::from_secs(60);
-/// What is remembered as said; more come only from somebody who tries many addresses.
+/// Maximum tracked errors. Only a client that uses many addresses can exceed it.
 const REMEMBERED_MAX: usize = 1_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ enum About {
     Address(IpAddr),
 }
 
-/// See the file's header.
+/// When each error was last logged, by peer or address.
 #[derive(Debug)]
 pub(super) struct LogThrottle {
     said: Mutex<BTreeMap<About, (&'static str, Duration)>>,
@@ -36,7 +36,7 @@ impl LogThrottle {
         Self { said: Mutex::default(), clock }
     }
 
-    /// A node was not reached.
+    /// Logs a failed outbound connection.
     pub(super) fn tell_dialled(&self, node: NodeId, address: &str, trouble: &HandshakeError) {
         let Some((code, why)) = told(trouble) else { return };
         if self.is_new(About::Node(node), code) {
@@ -45,9 +45,9 @@ impl LogThrottle {
         }
     }
 
-    /// Somebody who reached this node was turned away.
+    /// Logs a rejected inbound connection.
     pub(super) fn tell_heard(&self, from: IpAddr, trouble: &HandshakeError) {
-        // Whoever only opens and closes connections is no news.
+        // Connections that merely open and close are not worth logging.
         let (HandshakeError::Refused(_) | HandshakeError::RefusedBy(_)) = trouble else { return };
         let Some((code, why)) = told(trouble) else { return };
         if self.is_new(About::Address(from), code) {
@@ -55,7 +55,7 @@ impl LogThrottle {
         }
     }
 
-    /// It is all right with a node: the next trouble is news.
+    /// Resets a node's throttle, so that its next error is logged at once.
     pub(super) fn forget(&self, node: NodeId) {
         self.said.lock().unwrap_or_else(PoisonError::into_inner).remove(&About::Node(node));
     }
@@ -74,7 +74,7 @@ impl LogThrottle {
     }
 }
 
-/// The code and the words for it; `None`: it is as it should be.
+/// The error code and message; `None` for an expected outcome.
 fn told(trouble: &HandshakeError) -> Option<(&'static Code, String)> {
     match trouble {
         HandshakeError::Spare => None,

@@ -1,23 +1,13 @@
-//! Sessions over TCP: mutual TLS, one for each pair of nodes, made again when they break.
+//! Peer sessions over TCP with mutual TLS: one per pair of nodes, reconnected on failure.
 //!
-//! | file | what |
-//! |---|---|
-//! | [`sessions`] | the door: what a node starts and stops, and the listener |
-//! | `dialler` | reaches for one node, again and again |
-//! | `relay` | through a third node, where there is no straight way |
-//! | `handshake` | the first words: each side says who it is and checks the other |
-//! | `table` | with whom there is a session |
-//! | `session` | one session: reads, writes, notices silence |
-//! | `lanes` | frames that wait to be written |
-//! | `fair` | which of them goes next |
-//! | `log_throttle` | says what is wrong, not too often |
-//! | `tls` | what certificates are asked for, and what a failure of TLS means |
-//! | [`connector`] | straight to other nodes, or through a proxy |
-//! | `wire` | messages with their length, and the messages of the greeting |
+//! - [`sessions`]: the public API and the listener. `table`: the current sessions.
+//! - `dialler`, [`connector`], `relay`: outbound connections.
+//! - `tls`, `handshake`: authentication. `wire`: framing and handshake messages.
+//! - `session`: reading, writing and timeouts. `lanes`, `fair`: send queues.
+//! - `log_throttle`: rate-limited error logging.
 //!
-//! Which of two connections between the same nodes becomes the session is decided by the node with the
-//! lower number alone: it says so on that connection, and refuses others while the session lives.
-//! Not here: what frames mean (`frame`), and who may join (`identity`), for which connections come here too.
+//! If two nodes have several connections, the node with the lower id chooses one and rejects the others while
+//! it lasts. Join requests arrive on the same listener and go to `identity`.
 
 pub mod connector;
 mod dialler;

@@ -1,8 +1,7 @@
-//! A detour: the way to a node that cannot be reached, through a third one that hears both.
+//! Relays a connection through a third node when there is no direct path.
 //!
-//! Whoever finds no straight way asks nodes with which it has a session to carry its bytes. What the two ends
-//! say stays encrypted between them, and each proves who it is to the other: who carries is trusted with
-//! nothing. Not here: when a detour is tried, and that a straight session takes its place (`dialler`).
+//! The dialler asks its connected peers to forward bytes. The endpoints run mutual TLS through the relay, so
+//! the relay need not be trusted. `dialler` decides when to use one.
 
 use std::io;
 use std::time::Duration;
@@ -21,13 +20,13 @@ use crate::observe::codes;
 use crate::peers::Refusal;
 use crate::peers::identity::is_for;
 
-/// Nodes that are asked one after the other. Of many the next attempt asks others.
+/// Relay candidates per attempt. In a larger cluster the next attempt tries others.
 const ASKED_MAX: usize = 3;
-/// Connections that a node carries for others at once.
+/// Maximum connections that one node relays at once.
 pub(super) const CARRIED_MAX: usize = 256;
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// A connection to a node, and who carries it; `None`: nobody that was asked hears it.
+/// Returns a relayed connection and its relay; `None` if no candidate can reach the node.
 pub(super) async fn find(
     shared: &Shared,
     node: NodeId,
@@ -58,7 +57,7 @@ async fn ask(
     let connector = tokio_rustls::TlsConnector::from(shared.detours.clone());
     let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
     say(&mut stream, &Relay { node: node.0 }).await.map_err(tls::trouble)?;
-    // The other end waits for this side's first words, so that nothing comes after the verdict yet.
+    // The target waits for this side to send first, so no data follows the verdict yet.
     let verdict: Verdict = Incoming::new(GREETING_BYTES_MAX).hear(&mut stream).await.map_err(tls::trouble)?;
     match verdict.code.is_empty() {
         true => Ok(stream),
@@ -66,8 +65,7 @@ async fn ask(
     }
 }
 
-/// Carries a connection of another node to the one that it asks for, if there is a straight session with
-/// that; returns when it has ended.
+/// Relays a peer's connection until it ends, provided that this node has a direct session with the target.
 pub(super) async fn carry(
     shared: &Shared,
     mut stream: server::TlsStream<TcpStream>,
@@ -109,7 +107,7 @@ pub(super) async fn carry(
     Ok(())
 }
 
-/// Passes bytes on until they end, or until neither a byte nor a sign of life comes for `silence_max`.
+/// Copies bytes until the stream ends or has been silent for `silence_max`.
 async fn pass(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,

@@ -1,7 +1,6 @@
-//! One session: what is heard goes up, what waits is written, silence ends it.
+//! Runs one session: delivers received frames, writes queued ones and closes on timeout.
 //!
-//! Each direction has a task of its own: in one, the busier could starve the other. Not here: how it came about
-//! (`handshake`), and what happens afterwards (`dialler`).
+//! Each direction has its own task, so that neither can starve the other.
 
 use std::io;
 use std::sync::Arc;
@@ -123,7 +122,7 @@ async fn listen<S: AsyncRead>(
 }
 
 fn hear_all(incoming: &mut Incoming, hears: &dyn FrameHandler, peer: &Peer) -> Result<(), Why> {
-    // Replicas of many partitions say little, all at once: whoever deals with that is woken once.
+    // Many partitions send small frames together; wake their runner only once.
     let _gathering = BatchGuard::begin();
     while let Some(bytes) = incoming.take()? {
         let frame = Frame::decode(bytes)?;

@@ -1,7 +1,6 @@
-//! The door: what a node starts, tells about the others, and stops.
+//! The public API of peer networking: start, update the peer list, and stop.
 //!
-//! One task accepts connections and keeps a dialler for each node that is known. Not here: what is said
-//! (`frame`), and who is believed (`handshake`).
+//! One task accepts connections and keeps a dialler for each known node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -38,7 +37,7 @@ use crate::transport::links::{Carrier, FrameHandler, Lane, Peer};
 const STRANGERS_MAX: usize = 128;
 /// Those of one address. More are closed at once, or it could keep all nodes out.
 const STRANGERS_OF_ONE_MAX: usize = 32;
-/// A greeting takes a few round trips and two signatures of each side.
+/// A handshake takes a few round trips and two signatures per side.
 const GREETING: u32 = 2;
 
 /// Where each known node is reached, `HOST:PORT`.
@@ -71,7 +70,6 @@ pub struct Start {
     pub listener: TcpListener,
     /// What becomes of what is heard.
     pub hears: Arc<dyn FrameHandler>,
-    /// Times.
     pub settings: Settings,
     /// How others are reached.
     pub way: Connector,
@@ -79,7 +77,7 @@ pub struct Start {
     pub joins: Option<Arc<Joins>>,
     /// For certificates and pauses.
     pub clock: Arc<dyn Clock>,
-    /// For pauses.
+    /// Source of backoff jitter.
     pub entropy: Arc<dyn Entropy>,
 }
 
@@ -156,8 +154,8 @@ impl Sessions {
         });
     }
 
-    /// A node has been removed for good: its session is ended and none begins any more, although its
-    /// certificate is good. Holds for this process.
+    /// Closes a removed node's session and rejects it from now on, although its certificate is valid. Not
+    /// persisted.
     pub fn expel(&self, node: NodeId) {
         self.shared.table.expel(node);
     }
@@ -261,7 +259,7 @@ impl Supervisor {
     }
 }
 
-/// Hears somebody who came by himself.
+/// Handles an inbound connection.
 async fn hear(
     shared: Arc<Shared>,
     known: watch::Receiver<Addresses>,
@@ -298,13 +296,13 @@ async fn hear(
     }
 }
 
-/// Who came.
+/// The kind of an inbound connection.
 enum Met {
     /// Another node.
     Node(Greeted<TlsStream<TcpStream>>),
     /// One that wants to be carried to a third.
     Carried(TlsStream<TcpStream>),
-    /// Somebody who wants to be one.
+    /// A node that wants to join.
     Joiner(TlsStream<TcpStream>, Arc<Joins>),
 }
 

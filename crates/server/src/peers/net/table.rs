@@ -1,7 +1,6 @@
-//! With whom there is a session: at most one for each node.
+//! The session table, with at most one session per node.
 //!
-//! A session has its place here from before it is announced until after its loss was. Not here: who
-//! decides between two connections (`handshake`).
+//! An entry exists from before the session is announced until after its loss is announced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -20,7 +19,7 @@ struct Entry {
     lanes: Arc<Lanes>,
 }
 
-/// See the file's header.
+/// Current sessions by node.
 #[derive(Debug)]
 pub(super) struct Table {
     entries: RwLock<BTreeMap<NodeId, Entry>>,
@@ -36,7 +35,7 @@ pub(super) struct Table {
 pub(super) enum Occupied {
     /// There is a session with this process.
     Same(Gone),
-    /// There is one with this process that is a detour, and the new one is not.
+    /// A relayed session with this process exists, and the new connection is direct.
     Detour(Gone),
     /// There is one with another process of the node, of this incarnation.
     Other(u64),
@@ -49,7 +48,7 @@ pub(super) struct Gone(watch::Receiver<u64>);
 impl Gone {
     /// Returns when a session has ended since this was made.
     pub(super) async fn wait(mut self) {
-        // The table outlives whoever asks it.
+        // The table outlives its callers.
         drop(self.0.changed().await);
     }
 }
@@ -103,18 +102,18 @@ impl Table {
         self.read().get(&node).map(|entry| entry.incarnation)
     }
 
-    /// Whether a session with a node is a detour; `None`: there is none.
+    /// Whether the session with a node is relayed; `None` if there is no session.
     pub(super) fn is_detour(&self, node: NodeId) -> Option<bool> {
         self.read().get(&node).map(|entry| entry.is_detour)
     }
 
-    /// Nodes with which there is a session that is no detour.
+    /// Nodes with a direct session.
     pub(super) fn straight(&self) -> Vec<NodeId> {
         self.read().iter().filter(|(_, entry)| !entry.is_detour).map(|(node, _)| *node).collect()
     }
 
-    /// Returns when there is no session with a node but a detour, if any. None takes a straight one's place
-    /// before that has ended, so ends are all that has to be noticed.
+    /// Returns once there is no direct session with the node. A direct session ends before it is replaced, so
+    /// watching for ends is enough.
     pub(super) async fn lacks_straight(&self, node: NodeId) {
         let mut ended = self.ended.subscribe();
         // The sender is a field of this very table.

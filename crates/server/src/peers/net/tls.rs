@@ -1,7 +1,6 @@
-//! TLS between nodes: version 1.3 only, certificates of the cluster's own authority, both sides show one.
+//! Mutual TLS 1.3 between nodes, with certificates from the cluster's CA.
 //!
-//! The name in a certificate is not checked here but with the first words (`handshake`), where both sides
-//! can be told what is wrong. Not here: the files (`identity`).
+//! Certificate names are checked in `handshake`, where both sides can be told what is wrong.
 
 use std::borrow::Cow;
 use std::io;
@@ -87,7 +86,7 @@ pub(super) fn detours(dialling: &ClientConfig) -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-/// What somebody does who joins: he knows the authority by its fingerprint and has no certificate.
+/// TLS for a joining node, which has no certificate and knows only the CA's fingerprint.
 pub(in crate::peers) fn joining(
     fingerprint: Fingerprint,
     clock: Arc<dyn Clock>,
@@ -111,7 +110,7 @@ pub(in crate::peers) fn any_name() -> ServerName<'static> {
     ServerName::try_from("node.outlast").expect("a name of two labels")
 }
 
-/// Shows a node's certificate as it is when a connection begins: it may have been signed anew.
+/// Presents the node's current certificate, which may have been renewed.
 #[derive(Debug)]
 struct Shows {
     shown: Shown,
@@ -160,14 +159,14 @@ fn algorithms(provider: &CryptoProvider) -> WebPkiSupportedAlgorithms {
     provider.signature_verification_algorithms
 }
 
-/// Whoever has a certificate of the authority, under whatever name.
+/// Accepts any certificate from the cluster's CA, regardless of its name.
 #[derive(Debug)]
 struct OfCluster {
     trust: Trust,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-/// How the authority is known.
+/// How the CA is identified.
 #[derive(Debug)]
 enum Trust {
     Authority(RootCertStore),
@@ -175,7 +174,7 @@ enum Trust {
 }
 
 impl Trust {
-    /// The authority, which is shown along with a node's certificate.
+    /// The trusted CA. Peers present it along with their own certificate.
     fn roots(&self, shown: &[CertificateDer<'_>]) -> Result<Cow<'_, RootCertStore>, rustls::Error> {
         match self {
             Self::Authority(roots) => Ok(Cow::Borrowed(roots)),
@@ -207,7 +206,8 @@ impl ServerCertVerifier for OfCluster {
             now,
             self.algorithms.all,
         )?;
-        // No greeting follows a join that would ask for a node's name. What is signed for clients is for servers only.
+        // A join has no handshake to check the node name. Certificates for client listeners are told apart by
+        // being valid for server authentication only.
         if matches!(self.trust, Trust::Fingerprint(_)) {
             let roots = Arc::new(self.trust.roots(intermediates)?.into_owned());
             let of_nodes =

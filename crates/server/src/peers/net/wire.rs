@@ -1,6 +1,6 @@
-//! Messages on a stream: four bytes of length, the greatest first, and so many bytes.
+//! Framing: each message is a big-endian `u32` length followed by the payload.
 //!
-//! A length of 0 is a sign of life and nothing else. Not here: what frames say (`frame`).
+//! A length of 0 is a keepalive.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// The longest message of a greeting: names and texts are short.
+/// Size limit of a handshake message, which holds only short names and texts.
 pub(in crate::peers) const GREETING_BYTES_MAX: usize = 8 << 10;
 /// What is asked of the stream at once.
 const READ_BYTES: usize = 64 << 10;
@@ -33,10 +33,9 @@ pub(super) struct Hello {
     /// Its cluster, 16 bytes.
     #[prost(bytes = "vec", tag = "3")]
     pub cluster: Vec<u8>,
-    /// Its number.
     #[prost(uint64, tag = "4")]
     pub node: u64,
-    /// Which process.
+    /// Distinguishes processes of the same node.
     #[prost(uint64, tag = "5")]
     pub incarnation: u64,
     /// The version of the program.
@@ -45,19 +44,19 @@ pub(super) struct Hello {
     /// What people call it.
     #[prost(string, tag = "7")]
     pub name: String,
-    /// This connection is a detour, as who dialled it knows.
+    /// Set by the dialler if the connection is relayed.
     #[prost(bool, tag = "8")]
     pub detour: bool,
-    /// Fills whole packets, as IS-IS does (RFC 3719, 6). On a path that loses only those, one session after another
-    /// would begin and hang; so none begins, and a detour is taken.
+    /// Pads the hello to full-size packets, as IS-IS does (RFC 3719, 6). On a path that drops them, the
+    /// handshake fails and a relay is used, instead of each session hanging later.
     #[prost(bytes = "vec", tag = "9")]
     pub padding: Vec<u8>,
 }
 
-/// What somebody says who wants to be carried to a node.
+/// A request to relay this connection.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct Relay {
-    /// Its number.
+    /// The target node.
     #[prost(uint64, tag = "1")]
     pub node: u64,
 }

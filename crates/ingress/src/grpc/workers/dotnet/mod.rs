@@ -1,10 +1,11 @@
-//! Entities as the .NET SDK's orchestrations speak of them: with events whose data is JSON.
+//! Translates the .NET SDK's legacy entity protocol, which uses events with JSON data.
 //!
-//! Its package for Azure's scheduler turns these events into entity messages itself; the plain one sends them as they
-//! are. Here they become the same messages before anything else sees them, so that neither log nor engine knows two
-//! forms. The answers of entities both packages read. What they asked of entities only one can read in its past, so
-//! both are shown the events that they sent: a replay compares no more than their ids. So it does not matter which
-//! form an execution has spoken, nor whether that changes on its way.
+//! The package for Azure's scheduler converts these events to entity messages itself; the plain package does
+//! not. They are converted here, so the log and the engine see one form.
+//!
+//! Both packages read entity responses. Only one reads entity requests in a history, so both are given the
+//! events that they sent; replay compares only their ids. An execution may therefore use either form, and
+//! switch between them.
 
 use bytes::Bytes;
 use engine::event::{

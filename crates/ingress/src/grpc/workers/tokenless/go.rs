@@ -1,14 +1,13 @@
-//! Workers of Microsoft's Go SDK, which speaks a protocol of 2023 without completion tokens.
+//! Support for Microsoft's Go SDK, whose 2023 protocol has no completion tokens.
 //!
-//! The token travels in what the SDK sends back without looking at it:
+//! The token is carried in data that the SDK echoes unread:
 //!
-//! - An **activity's** answer repeats the instance of its work item, which the SDK shows to nobody. The token stands in
-//!   its place.
-//! - A **turn** has one more event behind all others, a termination. The SDK runs none of the user's code for it and
-//!   answers with an action that repeats its text, which is the token. That action is taken out again.
+//! - An **activity** response repeats the work item's instance id, which user code never sees. The token
+//!   replaces it.
+//! - A **turn** gets an extra final termination event whose text is the token. The SDK runs no user code for
+//!   it and echoes the text in an action, which is removed again.
 //!
-//! What is left is an answer as of any other worker. An answer without an echo never counts. Not here: what a token
-//! says (`dispatch`), and whether an answer still counts (the partition).
+//! The rest is an ordinary response. A response without the echo is never accepted.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

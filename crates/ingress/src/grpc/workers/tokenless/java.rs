@@ -1,15 +1,12 @@
-//! Workers of Microsoft's Java SDK: what their work items and answers need that nobody else's do.
+//! Workarounds for Microsoft's Java SDK.
 //!
-//! - They send no completion token back, but the instance's id as it came with the work item, which they use for
-//!   nothing else: orchestrations learn their id from the history. So the token stands in its place, and their
-//!   answers say as exactly as anybody's which delivery they are for. Later versions send both back.
-//! - They fail an orchestration in whose history an event was sent. Of a child that was begun they do what they should
-//!   do there, which is to note that this action is done; both events have the same fields.
-//! - They do one thing after the other, and take a refusal for the end of their stream, which they leave open and read
-//!   no further. So they are told of none: work whose answer was not taken is handed out again without them.
-//! - They complain of pings.
-//!
-//! Not here: SDKs whose orchestrations see the id of the work item.
+//! - It returns no completion token, but echoes the work item's instance id and uses it for nothing else
+//!   (orchestrations read their id from the history). The token replaces that id. Later versions return both.
+//! - It fails an orchestration whose history has a sent event. A created sub-orchestration has the same
+//!   fields and is handled as needed, by marking the action done, so that event is sent instead.
+//! - It works sequentially, and after a rejected response it stops reading its stream without closing it.
+//!   Rejections are therefore not reported, and the work is redelivered.
+//! - It complains about pings.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,8 +25,8 @@ use crate::grpc::call::Call;
 
 /// What gRPC for Java calls itself.
 const AGENT: &str = "grpc-java";
-/// Items that a worker has which states no slots. The next is on its way before the answer to the last is durable, and
-/// more would only wait with it while other workers have time.
+/// Concurrency of a worker that declares none. The next item is sent before the previous response is durable,
+/// so more would only queue at this worker while others are free.
 const AT_ONCE: u32 = 1;
 
 // Field numbers of `orchestrator_service.proto`.

@@ -1,8 +1,7 @@
-//! SDKs that know of no completion tokens: Microsoft's for Java, and for Go.
+//! Support for SDKs without completion tokens: Microsoft's Java and Go SDKs.
 //!
-//! Such a worker says only which instance its answer is for: that of its work item, as it came. An SDK that uses this
-//! for nothing else is given the token in its place, so that its answers say as exactly as anybody's which delivery
-//! they are for. Not here: what else each of them needs (`java`, `go`).
+//! Such a worker only echoes the work item's instance id. Where the SDK uses that id for nothing else, the
+//! token replaces it, so the response still identifies the exact delivery.
 
 pub(super) mod go;
 pub(super) mod java;

@@ -1,9 +1,8 @@
-//! What an orchestration may ask for in a turn.
+//! Validates the actions of an orchestration turn.
 //!
-//! Two kinds of "no". What no SDK sends is an unusable answer: the turn is handed out again, and the
-//! reason ends up at the instance. What an orchestration's code can cause (values that are too large,
-//! names that are none, things this version does not have) fails the orchestration: doing the turn
-//! again would not change it.
+//! A response that no SDK would send is invalid: the turn is redelivered, and the reason is eventually
+//! recorded on the instance. An error that user code can cause (an oversized value, invalid name or
+//! unsupported feature) fails the orchestration, since a retry would not help.
 
 use std::collections::BTreeMap;
 
@@ -29,8 +28,8 @@ const TOO_LARGE: &str = "PayloadTooLarge";
 const INVALID: &str = "InvalidAction";
 /// The error type of a failure for something that comes later.
 const NOT_SUPPORTED: &str = "NotSupported";
-/// Levels of a failure's own fields. Whoever reads protobuf, our log among them, takes no more than 100 levels of
-/// messages: 32 causes, three for each of these, and what is around them.
+/// Maximum nesting of a failure's properties. Protobuf decoders, including the log's, accept 100 levels: 32
+/// causes, three per property level, and the enclosing messages.
 const PROPERTY_DEPTH_MAX: usize = 8;
 /// Id of the action that fails an orchestration in place of its own.
 const ACTION_OURS: i32 = -1;

@@ -1,7 +1,6 @@
-//! Answers of workers, decoded straight into the engine's types: a turn's answer may be large, and
-//! the engine's events and actions have the wire's numbers anyway.
+//! Worker responses, decoded directly into engine types to avoid converting large turns.
 //!
-//! Field numbers are those of `orchestrator_service.proto`; a test holds them together.
+//! Field numbers match `orchestrator_service.proto`, which a test verifies.
 
 use engine::event::{Action, FailureDetails, OrchestrationTraceContext};
 use outlast_proto::durable_task::{EntityBatchResult, GetWorkItemsRequest};

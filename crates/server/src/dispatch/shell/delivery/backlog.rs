@@ -1,8 +1,8 @@
-//! Work is built no faster than its worker reads it.
+//! Backpressure: work items are built no faster than their worker reads them.
 //!
-//! A worker may have ten thousand slots, and each item megabytes. Slots are reserved at once, as ever; while too much is
-//! built and unread, their grants wait here, and are claimed again in their order.
-//! Not here: what lies unread at another node, which says so (`peers::gate`).
+//! A worker may have ten thousand slots, and an item may be megabytes. Slots are still reserved at once, but
+//! while too many bytes are unread, their grants queue here in order. `peers::limiter` covers items unread at
+//! another node.
 
 /// Bytes of items that wait for one worker, from which on no more are built.
 pub const BACKLOG_BYTES_MAX: usize = 8 << 20;
@@ -42,7 +42,7 @@ impl<G> Backlog<G> {
         None
     }
 
-    /// An item is on its way.
+    /// Accounts for an item sent to the worker.
     pub(super) fn sent(&mut self, bytes: usize) {
         self.bytes += bytes;
     }

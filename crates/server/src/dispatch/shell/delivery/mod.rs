@@ -1,6 +1,4 @@
-//! From a worker's free slot to the bytes on its stream.
-//!
-//! Not here: whose slot it is (`matcher`), and how an item is encoded (`work_item`).
+//! Delivers a work item, from a granted slot to the bytes on the worker's stream.
 
 pub(super) mod backlog;
 pub(super) mod narrowing;
@@ -128,7 +126,7 @@ impl Grant {
         None
     }
 
-    /// The item is on its way, and its worker may keep the code; `false`: nobody wants it any more.
+    /// Marks the item as sent, and as sticky if `is_kept`. `false` if it is no longer wanted.
     fn hand_out(&self, epoch: Epoch, is_kept: bool) -> bool {
         let Assignment { hand_out, work, attempt, .. } = &self.assignment;
         let measure = &self.dispatch.0.measure;

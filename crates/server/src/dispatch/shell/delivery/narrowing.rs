@@ -1,8 +1,8 @@
-//! An entity whose batch was answered with what cannot be kept gets shorter batches for a while.
+//! Temporarily shrinks an entity's batches after an unacceptable response.
 //!
-//! The answer is one for all operations, and does not say which of them is at fault; where it is only too large, none
-//! need be. Each such answer quarters the batch, until it passes or one operation is left to fail alone. Not here:
-//! what can be kept (`ingress`). What is forgotten here is learnt again in the same way.
+//! The response does not identify the faulty operation, and if it is merely too large there may be none. Each
+//! such response quarters the batch size, until the batch passes or a single operation fails. Lost state is
+//! relearned the same way.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ const SHORTER_BY: usize = 4;
 /// Entities that are kept in mind.
 const ENTITIES_MAX: usize = 4_096;
 
-/// See the file's header.
+/// Reduced batch sizes by entity.
 #[derive(Debug, Default)]
 pub(in crate::dispatch) struct Narrowing {
     entities: BTreeMap<Work, Narrow>,
