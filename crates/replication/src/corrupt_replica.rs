@@ -20,7 +20,7 @@ use crate::wire::{self, Heard};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CorruptReplica {
     group: GroupKey,
-    pub(crate) doubt: UnverifiedTail,
+    pub(crate) unverified: UnverifiedTail,
 }
 
 impl CorruptReplica {
@@ -30,19 +30,19 @@ impl CorruptReplica {
         let entry = EntryBytes::decode(remains.entry.clone()).ok()?;
         let last = LogId { term: entry.term, index: remains.index };
         // A snapshot may have replaced the log since, or the replica may have been wiped before.
-        let floor = last.max(state.compacted()).max(state.doubt().floor);
-        Some(Self { group, doubt: UnverifiedTail { term: state.term.max(floor.term), floor } })
+        let floor = last.max(state.compacted()).max(state.unverified().floor);
+        Some(Self { group, unverified: UnverifiedTail { term: state.term.max(floor.term), floor } })
     }
 
     /// The last entry that it had.
     pub fn floor(&self) -> LogId {
-        self.doubt.floor
+        self.unverified.floor
     }
 
     /// Whether the message shows that `from` is a candidate whose log covers this replica's.
     pub fn is_covered_by(&self, from: ReplicaId, message: Bytes) -> bool {
         let Ok(Heard::Consensus(incoming)) = wire::decode(self.group, from, message) else { return false };
         // A witness cannot provide a snapshot.
-        !from.is_witness() && incoming.candidacy().is_some_and(|last| last >= self.doubt.floor)
+        !from.is_witness() && incoming.candidacy().is_some_and(|last| last >= self.unverified.floor)
     }
 }

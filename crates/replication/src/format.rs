@@ -95,7 +95,7 @@ pub(crate) struct StateBytes {
     pub(crate) compacted_term: u64,
     /// What this replica acknowledged in this term and before may be lost; 0: nothing may.
     #[prost(uint64, tag = "8")]
-    pub(crate) doubted_term: u64,
+    pub(crate) unverified_term: u64,
     /// With `voters`, the membership as of the compaction point: later changes are in the entries.
     #[prost(uint64, repeated, tag = "9")]
     pub(crate) outgoing: Vec<u64>,
@@ -115,7 +115,7 @@ impl StateBytes {
         hard: &HardState,
         members: &Membership,
         compacted: LogId,
-        doubt: UnverifiedTail,
+        unverified: UnverifiedTail,
     ) -> Self {
         let conf = members.conf_state();
         Self {
@@ -126,12 +126,12 @@ impl StateBytes {
             voters: conf.voters,
             compacted_index: compacted.index,
             compacted_term: compacted.term,
-            doubted_term: doubt.term,
+            unverified_term: unverified.term,
             outgoing: conf.voters_outgoing,
             learners: conf.learners,
             learners_next: conf.learners_next,
-            floor_index: doubt.floor.index,
-            floor_term: doubt.floor.term,
+            floor_index: unverified.floor.index,
+            floor_term: unverified.floor.term,
         }
     }
 
@@ -162,9 +162,9 @@ impl StateBytes {
         }
     }
 
-    pub(crate) fn doubt(&self) -> UnverifiedTail {
+    pub(crate) fn unverified(&self) -> UnverifiedTail {
         UnverifiedTail {
-            term: self.doubted_term,
+            term: self.unverified_term,
             floor: LogId { term: self.floor_term, index: self.floor_index },
         }
     }
@@ -189,13 +189,13 @@ mod tests {
             voters: vec![1, 2, 3],
             compacted_index: 4,
             compacted_term: 3,
-            doubted_term: 0,
+            unverified_term: 0,
             ..StateBytes::default()
         };
         assert_eq!(state.encoded(), golden);
         assert_eq!(StateBytes::decoded(&golden).unwrap(), state);
         let golden = Bytes::from([&golden[..], &[64, 6]].concat());
-        let state = StateBytes { doubted_term: 6, ..state };
+        let state = StateBytes { unverified_term: 6, ..state };
         assert_eq!(state.encoded(), golden);
         assert_eq!(StateBytes::decoded(&golden).unwrap(), state);
         let golden = Bytes::from([&golden[..], &[74, 2, 1, 2, 82, 1, 5, 90, 1, 1]].concat());
@@ -207,7 +207,7 @@ mod tests {
         assert_eq!(state.encoded(), golden);
         assert_eq!(StateBytes::decoded(&golden).unwrap(), state);
         let again =
-            StateBytes::of(&state.hard_state(), &state.membership(), state.compacted(), state.doubt());
+            StateBytes::of(&state.hard_state(), &state.membership(), state.compacted(), state.unverified());
         assert_eq!(again, state);
     }
 

@@ -36,7 +36,7 @@ impl Group {
     /// Opens a damaged replica without entries, once a candidate [covers](CorruptReplica::is_covered_by) it. The caller's state
     /// is durably gone by now; the first output ends the damaged log and begins the new one, and is written whole.
     pub fn open_blank(config: Config, suspect: CorruptReplica) -> Result<Self, Error> {
-        Self::of(config.group, || Driver::open_blank(config, suspect.doubt))
+        Self::of(config.group, || Driver::open_blank(config, suspect.unverified))
     }
 
     fn of(key: GroupKey, open: impl FnOnce() -> Result<Driver, Error>) -> Result<Self, Error> {

@@ -26,8 +26,8 @@ impl RecoveringReplica {
         let entry = log.entries.last().cloned().map(EntryBytes::decode).transpose().ok()?;
         let entry = entry.map(|entry| LogId { term: entry.term, index: log.last() });
         let last = entry.filter(|entry| entry.index > state.compacted_index).unwrap_or(state.compacted());
-        let doubts = log.tail == Tail::Cut || state.doubt().lasts_at(last);
-        (doubts && !state.doubt().is_above(last)).then_some(Self { group, state, last })
+        let doubts = log.tail == Tail::Cut || state.unverified().lasts_at(last);
+        (doubts && !state.unverified().is_above(last)).then_some(Self { group, state, last })
     }
 
     pub fn group(&self) -> GroupKey {
@@ -43,7 +43,7 @@ impl RecoveringReplica {
     pub fn end(&self) -> Record {
         Record::State {
             group: self.group,
-            state: StateBytes { doubted_term: 0, ..self.state.clone() }.encoded(),
+            state: StateBytes { unverified_term: 0, ..self.state.clone() }.encoded(),
         }
     }
 }
@@ -59,9 +59,9 @@ mod tests {
     const GROUP: GroupKey = GroupKey { partition: 1, lineage: 1, replica: 1 };
     const LAST: LogId = LogId { term: 4, index: 20 };
 
-    fn state(doubt: UnverifiedTail) -> bytes::Bytes {
+    fn state(unverified: UnverifiedTail) -> bytes::Bytes {
         let hard = HardState { term: 5, vote: 2, commit: LAST.index, ..HardState::default() };
-        StateBytes::of(&hard, &Membership::default(), LAST, doubt).encoded()
+        StateBytes::of(&hard, &Membership::default(), LAST, unverified).encoded()
     }
 
     fn ended(term: u64, floor: LogId, tail: Tail) -> Option<Record> {

@@ -68,10 +68,10 @@ pub(crate) struct Envelope {
     pub(crate) all_matched: u64,
     /// Of a vote: who gives it may have lost what it acknowledged.
     #[prost(bool, tag = "17")]
-    pub(crate) doubtful: bool,
+    pub(crate) recovering: bool,
     /// From a follower: a durability marker covers its log up to this index.
     #[prost(uint64, tag = "18")]
-    pub(crate) vouched: u64,
+    pub(crate) marked_durable: u64,
     /// [`Sum::value`] of the entries up to `index`.
     #[prost(fixed64, tag = "19")]
     pub(crate) sum: u64,
@@ -153,10 +153,10 @@ impl Kind {
 pub(crate) struct Extra {
     /// See [`Envelope::all_matched`].
     pub(crate) all_matched: u64,
-    /// See [`Envelope::doubtful`].
-    pub(crate) doubtful: bool,
-    /// See [`Envelope::vouched`].
-    pub(crate) vouched: u64,
+    /// See [`Envelope::recovering`].
+    pub(crate) recovering: bool,
+    /// See [`Envelope::marked_durable`].
+    pub(crate) marked_durable: u64,
     /// See [`Envelope::in_full`].
     pub(crate) in_full: u64,
     /// See [`Envelope::dozes`].
@@ -185,8 +185,8 @@ pub(crate) fn encode(group: GroupKey, message: &Message, extra: Extra) -> Option
         reject_hint: message.reject_hint,
         context: message.context.clone(),
         all_matched: extra.all_matched,
-        doubtful: extra.doubtful,
-        vouched: extra.vouched,
+        recovering: extra.recovering,
+        marked_durable: extra.marked_durable,
         in_full: extra.in_full,
         dozes: extra.dozes,
         full: extra.full,
@@ -291,8 +291,8 @@ pub(crate) fn decode(group: GroupKey, from: ReplicaId, bytes: Bytes) -> Result<H
         Kind::ReadReady => return Ok(Heard::ReadReady { read: envelope.read, index: envelope.index }),
         kind => kind.message_type().ok_or(Refusal::Kind(envelope.kind))?,
     };
-    let Envelope { all_matched, doubtful, vouched, in_full, dozes, full, .. } = envelope;
-    let extra = Extra { all_matched, doubtful, vouched, in_full, dozes, full };
+    let Envelope { all_matched, recovering, marked_durable, in_full, dozes, full, .. } = envelope;
+    let extra = Extra { all_matched, recovering, marked_durable, in_full, dozes, full };
     Ok(Heard::Consensus(Incoming { kind, message: message(envelope, message_type)?, extra }))
 }
 
@@ -305,7 +305,7 @@ fn bounded(envelope: &Envelope) -> Result<(), Refusal> {
         (envelope.commit_term, "commit_term"),
         (envelope.reject_hint, "reject_hint"),
         (envelope.all_matched, "all_matched"),
-        (envelope.vouched, "vouched"),
+        (envelope.marked_durable, "marked_durable"),
         (envelope.in_full, "in_full"),
     ];
     match positions.iter().find(|(value, _)| *value > POSITION_MAX) {
@@ -358,7 +358,14 @@ mod tests {
 
     #[test]
     fn message_arrives_as_it_was_sent() {
-        let extra = Extra { all_matched: 3, doubtful: true, vouched: 2, in_full: 1, dozes: true, full: true };
+        let extra = Extra {
+            all_matched: 3,
+            recovering: true,
+            marked_durable: 2,
+            in_full: 1,
+            dozes: true,
+            full: true,
+        };
         let bytes = encode(group(2), &append(), extra).unwrap();
         let Heard::Consensus(incoming) = decode(group(1), ReplicaId(2), bytes).unwrap() else {
             panic!("it is an append");

@@ -86,7 +86,7 @@ impl Driver {
 
     pub(super) fn state_record(&self) -> Record {
         let store = self.node.store();
-        let mut state = StateBytes::of(&store.hard, store.base(), store.compacted(), self.doubt);
+        let mut state = StateBytes::of(&store.hard, store.base(), store.compacted(), self.unverified);
         if mutants::active("vote-forgotten") {
             state.vote = 0;
         }
@@ -103,7 +103,7 @@ impl Driver {
         if changes && !mutants::active("change-written-before-the-commit-of-the-last") {
             let store = self.node.store();
             let hard = HardState { commit: commit.min(first.index - 1), ..store.hard.clone() };
-            let state = StateBytes::of(&hard, store.base(), store.compacted(), self.doubt).encoded();
+            let state = StateBytes::of(&hard, store.base(), store.compacted(), self.unverified).encoded();
             output.records.push(Record::State { group, state });
         }
         let bytes = entries.iter().map(|entry| EntryBytes::of(entry).encode_to_vec().into()).collect();
@@ -131,16 +131,16 @@ impl Driver {
 
     fn outgoing(&self, messages: &[Message], reach: Extra) -> Vec<Outgoing> {
         let group = self.config.group;
-        let doubtful = self.is_doubtful();
+        let recovering = self.is_doubtful();
         let outgoing = |message: &Message| {
             let extra = match message.get_msg_type() {
                 MessageType::MsgAppend => reach,
-                MessageType::MsgHeartbeat => Extra { dozes: self.may_doze(), ..reach },
+                MessageType::MsgHeartbeat => Extra { dozes: self.may_go_idle(), ..reach },
                 MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse => {
-                    Extra { doubtful, ..Extra::default() }
+                    Extra { recovering, ..Extra::default() }
                 }
                 MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse => Extra {
-                    vouched: self.vouched,
+                    marked_durable: self.marked_durable,
                     dozes: self.dozes(),
                     full: self.is_full(),
                     ..Extra::default()

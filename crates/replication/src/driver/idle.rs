@@ -33,17 +33,19 @@ impl Driver {
     /// See [`crate::Group::dozes`].
     pub(crate) fn dozes(&self) -> bool {
         let others_do =
-            |id: &u64| self.dozing.others.contains(id) || mutants::active("dozes-before-the-others");
+            |id: &u64| self.idle_state.others.contains(id) || mutants::active("dozes-before-the-others");
         let own = self.node.raft.id;
         match self.is_leader() {
-            true => self.may_doze() && self.node.raft.prs().iter().all(|(id, _)| *id == own || others_do(id)),
-            false => self.dozing.told,
+            true => {
+                self.may_go_idle() && self.node.raft.prs().iter().all(|(id, _)| *id == own || others_do(id))
+            }
+            false => self.idle_state.told,
         }
     }
 
     /// Whether this leader has no pending work and has had no recent request.
-    pub(super) fn may_doze(&self) -> bool {
-        if self.dozing.idle < self.config.doze_ticks || self.role() != Role::Established {
+    pub(super) fn may_go_idle(&self) -> bool {
+        if self.idle_state.idle < self.config.doze_ticks || self.role() != Role::Established {
             return false;
         }
         let raft = &self.node.raft;
@@ -56,34 +58,34 @@ impl Driver {
     }
 
     /// Leaves idle mode.
-    pub(super) fn stir(&mut self) {
-        self.dozing = IdleState::default();
+    pub(super) fn wake(&mut self) {
+        self.idle_state = IdleState::default();
     }
 
     pub(super) fn grow_idle(&mut self) {
-        self.dozing.idle = self.dozing.idle.saturating_add(1);
+        self.idle_state.idle = self.idle_state.idle.saturating_add(1);
     }
 
     /// Handles a node connecting or disconnecting.
-    pub(super) fn stirred(&mut self) {
+    pub(super) fn on_peer_change(&mut self) {
         if !mutants::active("lost-node-wakes-nobody") {
-            self.stir();
+            self.wake();
         }
     }
 
     /// Updates idle mode from a message of the current term, by its flag or its kind.
-    pub(super) fn heard_of_dozing(&mut self, from: u64, kind: Kind, dozes: bool) {
+    pub(super) fn update_idle_mode(&mut self, from: u64, kind: Kind, dozes: bool) {
         match kind {
-            Kind::Heartbeat => self.dozing.told = dozes,
+            Kind::Heartbeat => self.idle_state.told = dozes,
             Kind::HeartbeatResponse if dozes => {
-                self.dozing.others.insert(from);
+                self.idle_state.others.insert(from);
             }
             Kind::HeartbeatResponse => {
-                self.dozing.others.remove(&from);
+                self.idle_state.others.remove(&from);
             }
             // A response to an earlier append is not new activity.
             Kind::AppendResponse => {}
-            _ => self.stir(),
+            _ => self.wake(),
         }
     }
 }

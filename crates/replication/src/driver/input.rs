@@ -32,7 +32,7 @@ impl Driver {
         message.set_msg_type(MessageType::MsgPropose);
         message.set_entries(vec![Entry { data, ..Entry::default() }].into());
         self.node.raft.step(message).map_err(|_| ProposeError::Busy)?;
-        self.stir();
+        self.wake();
         self.observe();
         Ok(LogId { term: self.node.raft.term, index: self.node.raft.raft_log.last_index() })
     }
@@ -42,7 +42,7 @@ impl Driver {
         self.note_end();
         self.count_silence();
         self.pacing.tick();
-        self.vouch_for_a_new_witness();
+        self.mark_durable_for_new_witness();
         self.node.tick();
     }
 
@@ -54,7 +54,7 @@ impl Driver {
             Heard::ReadReady { read, index } => return self.heard_read(from, read, index),
         };
         if matches!(incoming.kind, Kind::Append | Kind::Heartbeat) {
-            self.listen_anew();
+            self.restart_leader_wait();
         }
         let verdict = validate::check(&self.node.raft, &incoming, self.durable >= self.urgent);
         self.note_fork(&incoming, verdict);
@@ -64,7 +64,7 @@ impl Driver {
         }
         let is_replaced = self.installing.is_some();
         let is_no_heir = is_replaced || self.is_witness() || self.is_below_floor();
-        let lacks_what_was_lost = incoming.candidacy().is_some_and(|last| self.doubt.is_above(last))
+        let lacks_what_was_lost = incoming.candidacy().is_some_and(|last| self.unverified.is_above(last))
             && !mutants::active("blank-replica-votes-below-its-floor");
         if verdict == Verdict::Stale
             || lacks_what_was_lost
@@ -76,16 +76,16 @@ impl Driver {
         let said = if message.term >= self.node.raft.term { extra } else { Extra::default() };
         let (peer, term) = (message.from, message.term);
         if term >= self.node.raft.term {
-            self.heard_of_dozing(peer, kind, extra.dozes);
+            self.update_idle_mode(peer, kind, extra.dozes);
         }
         let is_vote = matches!(kind, Kind::VoteResponse | Kind::PreVoteResponse) && !message.reject;
         let counts = match is_vote {
-            true => self.ballot(message, extra.doubtful),
+            true => self.ballot(message, extra.recovering),
             false => vec![self.as_much_as_fits(message)],
         };
-        let says_vouched = matches!(kind, Kind::AppendResponse | Kind::HeartbeatResponse);
-        if says_vouched && self.is_leader() && term == self.node.raft.term {
-            self.told_vouched.insert(peer, extra.vouched);
+        let reports_durable = matches!(kind, Kind::AppendResponse | Kind::HeartbeatResponse);
+        if reports_durable && self.is_leader() && term == self.node.raft.term {
+            self.reported_durable.insert(peer, extra.marked_durable);
             self.full.heard_of_room(from, extra);
         }
         let held_back = self.holds_back(peer);
@@ -122,7 +122,7 @@ impl Driver {
         while self.in_flight.front().is_some_and(|front| front.number <= number) {
             let Some(front) = self.in_flight.pop_front() else { break };
             ready = ready.max(front.ready);
-            self.vouched = self.vouched.max(front.vouches);
+            self.marked_durable = self.marked_durable.max(front.marks_durable);
         }
         self.durable = self.durable.max(number);
         if self.settling.take_if(|change| *change <= number).is_some() {
@@ -193,8 +193,8 @@ impl Driver {
 
     /// Entries from `first` on were overwritten, so no durability marker covers them.
     pub(super) fn replaced_from(&mut self, first: u64) {
-        self.vouched = self.vouched.min(first - 1);
-        self.in_flight.iter_mut().for_each(|front| front.vouches = front.vouches.min(first - 1));
+        self.marked_durable = self.marked_durable.min(first - 1);
+        self.in_flight.iter_mut().for_each(|front| front.marks_durable = front.marks_durable.min(first - 1));
     }
 
     /// Drops entries that the caller does not need and that every member has; what members lack who
@@ -262,13 +262,13 @@ impl Driver {
         let forgotten = self.node.store().forgotten().index;
         // A member that already needs a snapshot does not hold back compaction.
         let members = self.node.raft.prs().iter().filter(|(_, progress)| progress.next_idx > forgotten);
-        members.map(|(id, _)| self.vouched_by(ReplicaId(*id))).min().unwrap_or(0)
+        members.map(|(id, _)| self.marked_durable_by(ReplicaId(*id))).min().unwrap_or(0)
     }
 
     /// The highest index that a member reports as matched and covered by a durability marker.
-    pub(super) fn vouched_by(&self, member: ReplicaId) -> u64 {
-        let told = self.told_vouched.get(&member.0).copied().unwrap_or(0);
-        let vouched = if member == self.replica() { self.vouched } else { told };
-        self.node.raft.prs().get(member.0).map_or(0, |progress| progress.matched.min(vouched))
+    pub(super) fn marked_durable_by(&self, member: ReplicaId) -> u64 {
+        let told = self.reported_durable.get(&member.0).copied().unwrap_or(0);
+        let marked_durable = if member == self.replica() { self.marked_durable } else { told };
+        self.node.raft.prs().get(member.0).map_or(0, |progress| progress.matched.min(marked_durable))
     }
 }

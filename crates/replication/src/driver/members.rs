@@ -257,7 +257,7 @@ impl Driver {
             output.records.push(Record::Entries { group, first: id.index + 1, entries: Vec::new() });
         }
         store.install(id, members);
-        let state = StateBytes::of(&store.hard, store.base(), id, self.doubt).encoded();
+        let state = StateBytes::of(&store.hard, store.base(), id, self.unverified).encoded();
         output.records.push(Record::State { group, state });
         output.records.push(Record::Compacted { group, upto: id.index });
         (self.installing, self.settling) = (Some((number, id)), Some(number));

@@ -49,7 +49,7 @@ struct InFlight {
     /// The library's newest `Ready` that is durable with it; 0: none.
     ready: u64,
     /// The durable index when this output was emitted. Once synced, the output is a durability marker for it.
-    vouches: u64,
+    marks_durable: u64,
 }
 
 /// One replica of one group, without containment.
@@ -93,9 +93,9 @@ pub(crate) struct Driver {
     ends: VecDeque<u64>,
     full: Full,
     /// A durability marker covers this replica's log up to this index.
-    vouched: u64,
+    marked_durable: u64,
     /// ... and for the others', as they told this leader.
-    told_vouched: BTreeMap<u64, u64>,
+    reported_durable: BTreeMap<u64, u64>,
     compact_wanted: u64,
     /// A state that takes the log's place, and the output that says so.
     installing: Option<(u64, LogId)>,
@@ -103,7 +103,7 @@ pub(crate) struct Driver {
     settled: Membership,
     /// The output that makes the newest change so.
     settling: Option<u64>,
-    doubt: UnverifiedTail,
+    unverified: UnverifiedTail,
     /// Heartbeats in a row that counted on entries which this replica does not have.
     heartbeats_beyond: u8,
     /// Votes for this replica that do not count yet.
@@ -113,7 +113,7 @@ pub(crate) struct Driver {
     forked: BTreeSet<ReplicaId>,
     /// For how long this leader has not heard some members.
     silent_ticks: BTreeMap<u64, u32>,
-    dozing: IdleState,
+    idle_state: IdleState,
     pacing: Pacing,
     /// To others, of what the library does not know: sums and reads.
     own_words: Vec<Outgoing>,
@@ -126,7 +126,7 @@ pub(crate) struct Driver {
 impl Driver {
     pub(crate) fn step(&mut self, input: Input) -> Result<(), Error> {
         if input.is_use() {
-            self.stir();
+            self.wake();
         }
         let outcome = match input {
             // A replica whose log is being replaced is no candidate.
@@ -140,7 +140,7 @@ impl Driver {
                 Ok(())
             }
             Input::Stir => {
-                self.stirred();
+                self.on_peer_change();
                 Ok(())
             }
             Input::Message { from, bytes } => self.message(from, bytes),
@@ -179,9 +179,9 @@ impl Driver {
         if now != self.standing {
             self.standing = now;
             self.ballot = Ballot::default();
-            self.dozing = IdleState::default();
+            self.idle_state = IdleState::default();
             self.pacing = Pacing::default();
-            self.told_vouched.clear();
+            self.reported_durable.clear();
             self.forked.clear();
             self.timeout = self.timeouts.draw();
             self.full.begin_term(raft.raft_log.last_index());
@@ -227,8 +227,8 @@ impl Driver {
         let ready = if self.node.has_ready() { self.collect(&mut output, number) } else { 0 };
         if !output.records.is_empty() {
             self.number = number;
-            let vouches = self.durable_end();
-            self.in_flight.push_back(InFlight { number, ready, vouches });
+            let marks_durable = self.durable_end();
+            self.in_flight.push_back(InFlight { number, ready, marks_durable });
         } else if let Some(newest) = self.in_flight.back_mut() {
             newest.ready = newest.ready.max(ready);
         } else if ready > 0 {

@@ -56,24 +56,25 @@ impl Driver {
     }
 
     /// See [`crate::Group::open_blank`].
-    pub(crate) fn open_blank(config: Config, doubt: UnverifiedTail) -> Result<Self, Error> {
+    pub(crate) fn open_blank(config: Config, unverified: UnverifiedTail) -> Result<Self, Error> {
         check_config(&config)?;
         let group = config.group;
-        let opened = created(&config, vec![Record::Destroyed { group }, Record::Opened { group }], doubt);
+        let opened =
+            created(&config, vec![Record::Destroyed { group }, Record::Opened { group }], unverified);
         Self::of(config, opened, LogId::default())
     }
 
     fn of(
         config: Config,
-        Opened { mut store, records, doubt }: Opened,
+        Opened { mut store, records, unverified }: Opened,
         applied: LogId,
     ) -> Result<Self, Error> {
         let replica = ReplicaId(config.group.replica);
-        let lone = store.members().is_only_voter(replica) && !doubt.is_above(store.last());
+        let lone = store.members().is_only_voter(replica) && !unverified.is_above(store.last());
         // The tables may be of when it had company, and the log say that all have left since.
         let may_be_alone =
             if mutants::active("alone-by-its-tables-only") { lone } else { store.leaves_alone(replica) };
-        let listens = may_be_alone && config.may_have_company && !doubt.is_above(store.last());
+        let listens = may_be_alone && config.may_have_company && !unverified.is_above(store.last());
         if lone && store.members().learners.is_empty() {
             store.forget(applied.index);
         }
@@ -108,19 +109,19 @@ impl Driver {
             pacing: super::Pacing::default(),
             ends: VecDeque::new(),
             full: Full::default(),
-            vouched: 0,
+            marked_durable: 0,
             agreement: ConsistencyCheck::default(),
             silent_ticks: BTreeMap::new(),
             forked: BTreeSet::new(),
-            dozing: IdleState::default(),
+            idle_state: IdleState::default(),
             own_words: Vec::new(),
             reads_wait: Haste::None,
-            told_vouched: BTreeMap::new(),
+            reported_durable: BTreeMap::new(),
             compact_wanted: compact_wanted(replica, applied),
             installing: None,
             settled: node.store().members().clone(),
             settling: None,
-            doubt,
+            unverified,
             heartbeats_beyond: 0,
             ballot: Ballot::default(),
             config,
@@ -163,17 +164,17 @@ struct Opened {
     store: LogStore,
     /// To be written before anything else.
     records: Vec<Record>,
-    doubt: UnverifiedTail,
+    unverified: UnverifiedTail,
 }
 
 /// A replica without entries; `records` and its first state make it exist.
-fn created(config: &Config, mut records: Vec<Record>, doubt: UnverifiedTail) -> Opened {
+fn created(config: &Config, mut records: Vec<Record>, unverified: UnverifiedTail) -> Opened {
     let members = Membership::of_voters(config.voters.iter().copied());
-    let hard = HardState { term: doubt.next_term(), ..HardState::default() };
-    let state = StateBytes::of(&hard, &members, LogId::default(), doubt).encoded();
+    let hard = HardState { term: unverified.next_term(), ..HardState::default() };
+    let state = StateBytes::of(&hard, &members, LogId::default(), unverified).encoded();
     records.push(Record::State { group: config.group, state });
     let store = LogStore::new(LogId::default(), VecDeque::new(), hard, members);
-    Opened { store, records, doubt }
+    Opened { store, records, unverified }
 }
 
 fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, Error> {
@@ -201,17 +202,17 @@ fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, E
     if applied.index > 0 && in_log.is_some_and(|term| term != applied.term) {
         return Err(corrupt(config, format!("applied {applied:?}, the log has {in_log:?} there")));
     }
-    let (mut doubt, mut records) = (state.doubt(), Vec::new());
+    let (mut unverified, mut records) = (state.unverified(), Vec::new());
     let mut store = LogStore::new(compacted, entries, hard.clone(), state.membership());
     replay_changes(config, &mut store, applied.index)?;
     let replica = ReplicaId(config.group.replica);
     // Others may have come after what is applied: the log says so, and they count on this vote too.
     let was_joined = store.changes_upto(u64::MAX).iter().any(|(index, _)| *index > applied.index);
-    let is_heard = was_joined || doubt.is_above(last) || !store.members().is_only_voter(replica);
+    let is_heard = was_joined || unverified.is_above(last) || !store.members().is_only_voter(replica);
     if log.tail == Tail::Cut && is_heard && !mutants::active("doubt-not-taken-up") {
-        doubt.term = hard.term;
-        (hard.term, hard.vote) = (doubt.next_term(), 0);
-        let state = StateBytes::of(&hard, store.base(), compacted, doubt).encoded();
+        unverified.term = hard.term;
+        (hard.term, hard.vote) = (unverified.next_term(), 0);
+        let state = StateBytes::of(&hard, store.base(), compacted, unverified).encoded();
         records.push(Record::State { group: config.group, state });
     }
     if log.compacted < compacted.index {
@@ -219,7 +220,7 @@ fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, E
         records.push(Record::Compacted { group: config.group, upto: compacted.index });
     }
     store.hard = hard;
-    Ok(Opened { store, records, doubt })
+    Ok(Opened { store, records, unverified })
 }
 
 /// What the entries up to `applied` have made of the membership.

@@ -34,13 +34,13 @@ pub(super) struct Ballot(BTreeMap<u64, (bool, Message)>);
 impl Ballot {
     /// Whether the votes elect `own` in this half of the membership.
     fn elects(&self, half: &BTreeSet<ReplicaId>, own: (ReplicaId, bool)) -> bool {
-        let others = self.0.iter().map(|(voter, (doubtful, _))| (ReplicaId(*voter), *doubtful));
+        let others = self.0.iter().map(|(voter, (recovering, _))| (ReplicaId(*voter), *recovering));
         let votes: Vec<bool> = others
             .chain([own])
             .filter(|(voter, _)| half.contains(voter))
-            .map(|(_, doubtful)| doubtful)
+            .map(|(_, recovering)| recovering)
             .collect();
-        let firm = votes.iter().filter(|doubtful| !**doubtful).count();
+        let firm = votes.iter().filter(|recovering| !**recovering).count();
         elects(half.len(), votes.len(), firm)
     }
 }
@@ -97,13 +97,13 @@ impl Driver {
     /// See [`crate::Group::is_doubtful`]. An entry of a later term ends recovery: its leader was elected
     /// without relying on the lost tail, and the entry follows anything committed there.
     pub(crate) fn is_doubtful(&self) -> bool {
-        self.doubt.lasts_at(self.node.store().last())
+        self.unverified.lasts_at(self.node.store().last())
     }
 
     /// Whether this replica was wiped and has not regained its former last entry. Its membership may then be
     /// outdated, and may list only itself.
     pub(super) fn is_below_floor(&self) -> bool {
-        self.doubt.is_above(self.node.store().last()) && !mutants::active("blank-replica-is-a-candidate")
+        self.unverified.is_above(self.node.store().last()) && !mutants::active("blank-replica-is-a-candidate")
     }
 
     /// See [`crate::Group::listens`].
@@ -113,7 +113,7 @@ impl Driver {
 
     /// Restarts the wait on a leader's message. Even a message that a restored older copy must reject proves
     /// that the leader exists.
-    pub(super) fn listen_anew(&mut self) {
+    pub(super) fn restart_leader_wait(&mut self) {
         if self.listens() {
             let is_alone = self.node.store().leaves_alone(self.replica());
             self.listens_ticks = if is_alone { listens_ticks(&self.config) } else { 0 };
@@ -147,7 +147,7 @@ impl Driver {
     }
 
     /// Records a vote for this replica, and releases the held votes once they form a quorum.
-    pub(super) fn ballot(&mut self, vote: Message, doubtful: bool) -> Vec<Message> {
+    pub(super) fn ballot(&mut self, vote: Message, recovering: bool) -> Vec<Message> {
         let (state, term) = (self.node.raft.state, self.node.raft.term);
         let awaited = match vote.get_msg_type() {
             MessageType::MsgRequestVoteResponse => state == StateRole::Candidate && vote.term == term,
@@ -156,8 +156,8 @@ impl Driver {
         if !awaited {
             return Vec::new();
         }
-        let doubtful = doubtful && !mutants::active("doubtful-vote-counts-in-full");
-        self.ballot.0.insert(vote.from, (doubtful, vote));
+        let recovering = recovering && !mutants::active("doubtful-vote-counts-in-full");
+        self.ballot.0.insert(vote.from, (recovering, vote));
         let own = (self.replica(), self.is_doubtful());
         // Consecutive memberships share a half, so each half is checked separately.
         if !self.members().halves().all(|half| self.ballot.elects(half, own)) {

@@ -82,7 +82,7 @@ impl Driver {
             (self.has_heard(**learner) && self.has_caught_up(**learner)) || self.is_being_promoted(**learner)
         });
         let with_state = members.halves().flatten().chain(learners).filter(|member| !member.is_witness());
-        with_state.map(|member| self.vouched_by(*member)).min().unwrap_or(0)
+        with_state.map(|member| self.marked_durable_by(*member)).min().unwrap_or(0)
     }
 
     fn matched_by(&self, member: ReplicaId) -> u64 {
@@ -91,10 +91,10 @@ impl Driver {
 
     /// A joining witness waits for durability markers on all logs, which only a later write provides. An idle
     /// group has no such write, so this rewrites the state record.
-    pub(super) fn vouch_for_a_new_witness(&mut self) {
+    pub(super) fn mark_durable_for_new_witness(&mut self) {
         let is_awaited = !self.is_witness() && self.members().learners.iter().any(|it| it.is_witness());
         let is_quiet = self.in_flight.is_empty() && self.records.is_empty();
-        if is_awaited && is_quiet && self.vouched < self.durable_end() {
+        if is_awaited && is_quiet && self.marked_durable < self.durable_end() {
             self.records.push(self.state_record());
         }
     }

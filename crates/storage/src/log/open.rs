@@ -332,7 +332,7 @@ impl Wal {
         self.sequence = reading.last_sequence;
         self.crc = reading.last_crc;
         self.durable = reading.last_sequence;
-        self.vouched = reading.watermark;
+        self.marked_durable = reading.watermark;
         self.index = index;
         self.previous = previous;
         self.usage = Usage::default();

@@ -42,7 +42,7 @@ pub struct Wal {
     /// Sequence of the newest frame known to be durable.
     pub(super) durable: u64,
     /// The watermark in the newest frame.
-    pub(super) vouched: u64,
+    pub(super) marked_durable: u64,
     /// The highest watermark in a frame that is durable itself.
     proven: u64,
     /// Whether a tail was truncated, which the next frame must record.
@@ -142,7 +142,7 @@ impl Wal {
         }
         self.unsynced = false;
         self.durable = self.sequence;
-        self.proven = self.vouched;
+        self.proven = self.marked_durable;
         Ok(())
     }
 
@@ -153,14 +153,14 @@ impl Wal {
         if self.proven >= self.durable {
             return Ok(());
         }
-        let vouched_for = self.durable;
-        let noted = self.vouched >= vouched_for || self.note()?;
+        let marked_upto = self.durable;
+        let noted = self.marked_durable >= marked_upto || self.note()?;
         self.unsynced = !mutants::active("vouched-without-sync");
         self.sync()?;
-        self.proven = self.proven.max(vouched_for);
+        self.proven = self.proven.max(marked_upto);
         if noted {
             // The marker itself needs no marker.
-            self.durable = vouched_for;
+            self.durable = marked_upto;
         }
         Ok(())
     }
@@ -169,7 +169,7 @@ impl Wal {
     /// mistaken for a torn write. Call it when idle. It is not synced, because losing it is harmless.
     pub fn note_durable(&mut self) -> Result<(), Error> {
         self.check_alive()?;
-        if self.unsynced || self.vouched >= self.durable {
+        if self.unsynced || self.marked_durable >= self.durable {
             return Ok(());
         }
         match self.note() {
@@ -225,7 +225,7 @@ impl Wal {
             sequence: 0,
             crc: 0,
             durable: 0,
-            vouched: 0,
+            marked_durable: 0,
             proven: 0,
             end: Tail::Whole,
             unsynced: false,
@@ -388,7 +388,7 @@ impl Wal {
         let first = self.sequence + 1;
         self.sequence += count;
         self.crc = crc;
-        self.vouched = self.durable;
+        self.marked_durable = self.durable;
         if append.cut {
             self.index.note_cut(ordinal);
             self.end = Tail::Whole;

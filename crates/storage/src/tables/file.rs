@@ -17,7 +17,7 @@ use redb::{
 };
 
 use super::backend::Backend;
-use super::row::{self, Facts};
+use super::row::{self, TableMeta};
 use super::{Applied, Batch, Durability, Options};
 use crate::directory;
 use crate::error::Error;
@@ -53,13 +53,13 @@ impl fmt::Debug for Tables {
 }
 
 /// What happened inside redb.
-pub(super) enum Trouble {
+pub(super) enum TableError {
     Redb(redb::Error),
     /// A checksum or an order of ours does not fit; the key, if one is known, and why.
-    Rot(Option<Vec<u8>>, String),
+    Corrupt(Option<Vec<u8>>, String),
 }
 
-impl<E: Into<redb::Error>> From<E> for Trouble {
+impl<E: Into<redb::Error>> From<E> for TableError {
     fn from(error: E) -> Self {
         Self::Redb(error.into())
     }
@@ -122,7 +122,7 @@ impl Tables {
                 in_order(found.last().map(|(last, _)| &last[..]), key)?;
                 let (_, value) = verified(key, stored.value())?;
                 if key < from {
-                    return Err(Trouble::Rot(Some(key.to_vec()), "the key is misplaced".to_owned()));
+                    return Err(TableError::Corrupt(Some(key.to_vec()), "the key is misplaced".to_owned()));
                 }
                 if key >= to {
                     break;
@@ -194,7 +194,7 @@ impl Tables {
         let Some(idle) = open.take_if(|database| Arc::strong_count(database) == 1) else { return Ok(()) };
         let closed = self.guarded(|| match Arc::into_inner(idle).map(Database::close) {
             None | Some(Ok(())) => Ok(()),
-            Some(Err(trouble)) => Err(Trouble::Redb(trouble.into())),
+            Some(Err(trouble)) => Err(TableError::Redb(trouble.into())),
         });
         match closed {
             // It is as if the process had ended: the next use makes up for it.
@@ -230,7 +230,7 @@ impl Tables {
     }
 
     /// The file as redb knows it.
-    pub(super) fn database(&self) -> Result<Arc<Database>, Trouble> {
+    pub(super) fn database(&self) -> Result<Arc<Database>, TableError> {
         self.used.store(true, Ordering::Relaxed);
         let mut open = self.database.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(database) = &*open {
@@ -242,7 +242,7 @@ impl Tables {
     }
 
     /// Reads what is there at one moment. The file does not rest before `work` has ended, however long that takes.
-    fn read<T>(&self, work: impl Fn(&ReadTransaction) -> Result<T, Trouble>) -> Result<T, Error> {
+    fn read<T>(&self, work: impl Fn(&ReadTransaction) -> Result<T, TableError>) -> Result<T, Error> {
         loop {
             let mut read = None;
             let outcome = self.guarded(|| {
@@ -260,7 +260,7 @@ impl Tables {
     pub fn scrub(&self) -> Result<ScrubReport, Error> {
         self.read(|transaction| {
             let rows = transaction.open_table(ROWS)?;
-            let (mut report, mut seen) = (ScrubReport::default(), Facts::default());
+            let (mut report, mut seen) = (ScrubReport::default(), TableMeta::default());
             let mut last: Option<Vec<u8>> = None;
             for row in rows.iter()? {
                 let (key, stored) = row?;
@@ -273,13 +273,13 @@ impl Tables {
                 }
                 last = Some(key.to_vec());
             }
-            let facts = facts_of(&transaction.open_table(FACTS)?)?;
+            let facts = read_table_meta(&transaction.open_table(FACTS)?)?;
             if report.damage.is_empty() && (facts.rows, facts.digest) != (seen.rows, seen.digest) {
                 let why = format!(
                     "row count or checksum mismatch: expected {} rows, found {}",
                     facts.rows, seen.rows
                 );
-                report.damage.push(self.error(Trouble::Rot(None, why)).to_string());
+                report.damage.push(self.error(TableError::Corrupt(None, why)).to_string());
             }
             Ok(report)
         })
@@ -289,17 +289,17 @@ impl Tables {
     /// Nobody needs these rows, so whatever is wrong with them does not end the tables.
     pub fn scrub_from(&self, from: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>, Error> {
         let _storing = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
-        let read = || -> Result<Option<Vec<u8>>, Trouble> {
+        let read = || -> Result<Option<Vec<u8>>, TableError> {
             let database = self.database()?;
             let transaction = database.begin_read()?;
             let rows = transaction.open_table(ROWS)?;
-            facts_of(&transaction.open_table(FACTS)?)?;
+            read_table_meta(&transaction.open_table(FACTS)?)?;
             check_from(&rows, from, bytes_max)
         };
         self.guarded(|| {
             let outcome = catch_unwind(AssertUnwindSafe(read))
-                .unwrap_or_else(|_panic| Err(Trouble::Rot(None, PANICKED.to_owned())));
-            let has_failed = matches!(outcome, Err(Trouble::Redb(redb::Error::Io(_))));
+                .unwrap_or_else(|_panic| Err(TableError::Corrupt(None, PANICKED.to_owned())));
+            let has_failed = matches!(outcome, Err(TableError::Redb(redb::Error::Io(_))));
             if has_failed && !self.buffered.load(Ordering::Acquire) {
                 self.give_up();
             }
@@ -307,12 +307,12 @@ impl Tables {
         })
     }
 
-    pub(super) fn facts(&self) -> Result<Facts, Error> {
-        self.read(|transaction| facts_of(&transaction.open_table(FACTS)?))
+    pub(super) fn facts(&self) -> Result<TableMeta, Error> {
+        self.read(|transaction| read_table_meta(&transaction.open_table(FACTS)?))
     }
 
     /// One transaction: rows and facts become visible, and durable, together or not at all.
-    fn write(&self, batch: &Batch, durability: Durability) -> Result<(), Trouble> {
+    fn write(&self, batch: &Batch, durability: Durability) -> Result<(), TableError> {
         let database = self.database()?;
         let mut transaction = database.begin_write()?;
         match durability {
@@ -321,7 +321,7 @@ impl Tables {
         }
         {
             let mut facts_table = transaction.open_table(FACTS)?;
-            let mut facts = facts_of(&facts_table)?;
+            let mut facts = read_table_meta(&facts_table)?;
             let mut rows = transaction.open_table(ROWS)?;
             let mut stored = Vec::new();
             for (key, value) in &batch.writes {
@@ -365,10 +365,10 @@ impl Tables {
         poison.get_or_insert_with(|| (error.to_string(), error.is_damage()));
     }
 
-    pub(super) fn guarded<T>(&self, work: impl FnOnce() -> Result<T, Trouble>) -> Result<T, Error> {
+    pub(super) fn guarded<T>(&self, work: impl FnOnce() -> Result<T, TableError>) -> Result<T, Error> {
         match &*self.poison.lock().unwrap_or_else(PoisonError::into_inner) {
             Some((why, true)) => {
-                return Err(self.error(Trouble::Rot(None, format!("detected earlier: {why}"))));
+                return Err(self.error(TableError::Corrupt(None, format!("detected earlier: {why}"))));
             }
             Some((why, false)) => return Err(Error::Poisoned { why: why.clone() }),
             None => {}
@@ -383,11 +383,11 @@ impl Tables {
         }
     }
 
-    fn error(&self, trouble: Trouble) -> Error {
+    fn error(&self, trouble: TableError) -> Error {
         match (trouble, self.backend.bad_sector.get()) {
             // redb tells only the first who meets it why it has stopped, and the replica may halt for the second.
-            (Trouble::Redb(redb::Error::PreviousIo), Some(why)) => {
-                error(&self.path, Trouble::Rot(None, format!("detected earlier: {why}")))
+            (TableError::Redb(redb::Error::PreviousIo), Some(why)) => {
+                error(&self.path, TableError::Corrupt(None, format!("detected earlier: {why}")))
             }
             (trouble, _) => error(&self.path, trouble),
         }
@@ -403,23 +403,23 @@ fn panicked(path: &Path) -> Error {
     Error::CorruptTable { file: path.to_owned(), key: None, why: PANICKED.to_owned() }
 }
 
-fn error(path: &Path, trouble: Trouble) -> Error {
+fn error(path: &Path, trouble: TableError) -> Error {
     let file = path.to_owned();
     match trouble {
-        Trouble::Rot(key, why) => Error::CorruptTable { file, key: key.as_deref().map(hex), why },
-        Trouble::Redb(redb::Error::UpgradeRequired(found)) => {
+        TableError::Corrupt(key, why) => Error::CorruptTable { file, key: key.as_deref().map(hex), why },
+        TableError::Redb(redb::Error::UpgradeRequired(found)) => {
             let why = format!("its header names redb format {found}, which no Outlast version writes");
             Error::CorruptTable { file, key: None, why }
         }
-        Trouble::Redb(redb::Error::Io(source)) => match source.kind() {
+        TableError::Redb(redb::Error::Io(source)) => match source.kind() {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData => {
                 Error::CorruptTable { file, key: None, why: source.to_string() }
             }
             _other => Error::io("use", path)(source),
         },
-        Trouble::Redb(redb::Error::PreviousIo) => Error::Poisoned { why: format!("{}", path.display()) },
+        TableError::Redb(redb::Error::PreviousIo) => Error::Poisoned { why: format!("{}", path.display()) },
         // Open-ended by nature: redb's errors are not ours, and what remains are contradictions.
-        Trouble::Redb(other) => Error::CorruptTable { file, key: None, why: other.to_string() },
+        TableError::Redb(other) => Error::CorruptTable { file, key: None, why: other.to_string() },
     }
 }
 
@@ -433,7 +433,7 @@ fn create(disk: &Arc<dyn Disk>, path: &Path, options: Options) -> Result<Tables,
     tables.guarded(|| {
         let mut transaction = tables.database()?.begin_write()?;
         transaction.set_quick_repair(true);
-        let facts = Facts { format: row::FORMAT, bytes: Some(0), ..Facts::default() };
+        let facts = TableMeta { format: row::FORMAT, bytes: Some(0), ..TableMeta::default() };
         transaction.open_table(FACTS)?.insert(row::FACTS_KEY, &facts.wrapped()[..])?;
         transaction.open_table(ROWS)?;
         Ok(transaction.commit()?)
@@ -474,26 +474,26 @@ fn opened(backend: Backend, options: &Options, is_verified: bool) -> Result<Data
     builder.create_with_backend(backend)
 }
 
-pub(super) fn facts_of(
+pub(super) fn read_table_meta(
     table: &impl redb::ReadableTable<&'static [u8], &'static [u8]>,
-) -> Result<Facts, Trouble> {
-    let rot = |why| Trouble::Rot(Some(row::FACTS_KEY.to_vec()), why);
+) -> Result<TableMeta, TableError> {
+    let rot = |why| TableError::Corrupt(Some(row::FACTS_KEY.to_vec()), why);
     let Some(stored) = table.get(row::FACTS_KEY)? else {
         return Err(rot("the table's metadata is missing".to_owned()));
     };
-    Facts::parse(stored.value()).map_err(rot)
+    TableMeta::parse(stored.value()).map_err(rot)
 }
 
 /// Verifies a stored value and splits it into checksum and data.
-pub(super) fn verified<'a>(key: &[u8], stored: &'a [u8]) -> Result<(u32, &'a [u8]), Trouble> {
-    row::unwrap(key, stored).map_err(|why| Trouble::Rot(Some(key.to_vec()), why))
+pub(super) fn verified<'a>(key: &[u8], stored: &'a [u8]) -> Result<(u32, &'a [u8]), TableError> {
+    row::unwrap(key, stored).map_err(|why| TableError::Corrupt(Some(key.to_vec()), why))
 }
 
 /// See [`Tables::get`].
 fn value_of(
     rows: &ReadOnlyTable<&'static [u8], &'static [u8]>,
     key: &[u8],
-) -> Result<Option<Bytes>, Trouble> {
+) -> Result<Option<Bytes>, TableError> {
     let Some(stored) = rows.get(key)? else {
         check_before(rows, key)?;
         if let Some((after, stored)) = rows.range::<&[u8]>(key..)?.next().transpose()? {
@@ -507,7 +507,7 @@ fn value_of(
 }
 
 /// Verifies the checksum and order of the row before `key`, since redb validates nothing during a search.
-fn check_before(rows: &ReadOnlyTable<&'static [u8], &'static [u8]>, key: &[u8]) -> Result<(), Trouble> {
+fn check_before(rows: &ReadOnlyTable<&'static [u8], &'static [u8]>, key: &[u8]) -> Result<(), TableError> {
     let Some((before, stored)) = rows.range::<&[u8]>(..key)?.next_back().transpose()? else { return Ok(()) };
     in_order(Some(before.value()), key)?;
     verified(before.value(), stored.value()).map(drop)
@@ -518,7 +518,7 @@ fn check_from(
     rows: &ReadOnlyTable<&'static [u8], &'static [u8]>,
     from: &[u8],
     bytes_max: usize,
-) -> Result<Option<Vec<u8>>, Trouble> {
+) -> Result<Option<Vec<u8>>, TableError> {
     check_before(rows, from)?;
     let (mut next, mut bytes) = (from.to_vec(), 0);
     for row in rows.range::<&[u8]>(from..)? {
@@ -528,7 +528,7 @@ fn check_from(
         let (key, stored) = row?;
         let (key, stored) = (key.value(), stored.value());
         if key < next.as_slice() {
-            return Err(Trouble::Rot(Some(key.to_vec()), "the key is misplaced".to_owned()));
+            return Err(TableError::Corrupt(Some(key.to_vec()), "the key is misplaced".to_owned()));
         }
         verified(key, stored)?;
         bytes += key.len() + stored.len();
@@ -540,11 +540,11 @@ fn check_from(
     Ok(None)
 }
 
-pub(super) fn in_order(last: Option<&[u8]>, key: &[u8]) -> Result<(), Trouble> {
+pub(super) fn in_order(last: Option<&[u8]>, key: &[u8]) -> Result<(), TableError> {
     if last.is_none_or(|last| last < key) {
         return Ok(());
     }
-    Err(Trouble::Rot(Some(key.to_vec()), "the key is out of order".to_owned()))
+    Err(TableError::Corrupt(Some(key.to_vec()), "the key is out of order".to_owned()))
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -1,4 +1,4 @@
-//! On-disk format of rows and table metadata (`Facts`), version 1.
+//! On-disk format of rows and table metadata (`TableMeta`), version 1.
 //!
 //! A value is stored as `CRC32C (4 bytes, little endian) · value`. The checksum covers the key's length, the
 //! key and the value. The metadata is a protobuf message stored the same way.
@@ -16,7 +16,7 @@ pub(super) const FORMAT: u32 = 1;
 
 /// What a table knows about itself. Field numbers are for ever.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Facts {
+pub(super) struct TableMeta {
     /// Version of this format.
     #[prost(uint32, tag = "1")]
     pub(super) format: u32,
@@ -40,7 +40,7 @@ pub(super) struct Facts {
     pub(super) name: String,
 }
 
-impl Facts {
+impl TableMeta {
     pub(super) fn applied(&self) -> Applied {
         Applied { index: self.index, term: self.term, meta: self.meta.clone() }
     }

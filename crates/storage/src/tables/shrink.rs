@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError};
 
 use redb::{Database, ReadableDatabase as _};
 
-use super::file::{FACTS, Tables, Trouble, facts_of};
+use super::file::{FACTS, TableError, Tables, read_table_meta};
 use crate::error::Error;
 
 /// What a row is taken for where the file does not say how long its rows are: the longest that is usual.
@@ -57,7 +57,7 @@ impl Tables {
     }
 }
 
-fn row_bytes(database: &Database) -> Result<u64, Trouble> {
-    let facts = facts_of(&database.begin_read()?.open_table(FACTS)?)?;
+fn row_bytes(database: &Database) -> Result<u64, TableError> {
+    let facts = read_table_meta(&database.begin_read()?.open_table(FACTS)?)?;
     Ok(facts.bytes.unwrap_or(facts.rows.saturating_mul(ROW_BYTES)))
 }

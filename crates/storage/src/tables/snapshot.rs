@@ -14,8 +14,8 @@ use platform::{Disk, File};
 use redb::{Database, OwnedRange, ReadableDatabase as _};
 
 use super::coalescing::{CoalescingFile, LONG_BYTES};
-use super::file::{FACTS, ROWS, Tables, Trouble, facts_of, in_order, verified};
-use super::row::{self, Facts};
+use super::file::{FACTS, ROWS, TableError, Tables, in_order, read_table_meta, verified};
+use super::row::{self, TableMeta};
 use super::{Applied, Batch, Durability, Options};
 use crate::directory;
 use crate::error::Error;
@@ -39,9 +39,9 @@ pub struct Rows {
     rest: Option<OwnedRange<&'static [u8], &'static [u8]>>,
     /// Declared after `rest`, so that the file is not closed before the read transaction ends.
     open: Arc<Database>,
-    facts: Facts,
+    facts: TableMeta,
     /// Totals of the rows read so far.
-    read: Facts,
+    read: TableMeta,
 }
 
 impl fmt::Debug for Rows {
@@ -56,16 +56,16 @@ impl Rows {
         let (open, rest, facts) = tables.guarded(|| {
             let open = tables.database()?;
             let transaction = open.begin_read()?;
-            let facts = facts_of(&transaction.open_table(FACTS)?)?;
+            let facts = read_table_meta(&transaction.open_table(FACTS)?)?;
             Ok((open, transaction.open_table(ROWS)?.range_owned::<&[u8]>(..)?, facts))
         })?;
-        Ok(Self { tables: Arc::clone(tables), rest: Some(rest), open, facts, read: Facts::default() })
+        Ok(Self { tables: Arc::clone(tables), rest: Some(rest), open, facts, read: TableMeta::default() })
     }
 
     /// Keeps only the log position, for a witness.
     #[must_use]
     pub fn left_out(self) -> Self {
-        Self { rest: None, facts: Facts { rows: 0, digest: 0, bytes: Some(0), ..self.facts }, ..self }
+        Self { rest: None, facts: TableMeta { rows: 0, digest: 0, bytes: Some(0), ..self.facts }, ..self }
     }
 
     /// The log position of these rows.
@@ -119,7 +119,7 @@ impl Rows {
                     "row count or checksum mismatch: expected {} rows, found {}",
                     self.facts.rows, self.read.rows
                 );
-                return Err(Trouble::Rot(None, why));
+                return Err(TableError::Corrupt(None, why));
             }
             Ok(page)
         });
@@ -200,11 +200,11 @@ impl SnapshotWriter {
 
 /// Appends rows page by page, with one sync. Unlike a checkpoint it writes no quick-repair data, since a
 /// partial snapshot is discarded after a crash.
-fn append(database: &Database, rows: &[(Bytes, Bytes)]) -> Result<(), Trouble> {
+fn append(database: &Database, rows: &[(Bytes, Bytes)]) -> Result<(), TableError> {
     let transaction = database.begin_write()?;
     {
         let (mut facts_table, mut table) = (transaction.open_table(FACTS)?, transaction.open_table(ROWS)?);
-        let (mut facts, mut stored) = (facts_of(&facts_table)?, Vec::new());
+        let (mut facts, mut stored) = (read_table_meta(&facts_table)?, Vec::new());
         let mut end = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
         for (key, value) in rows {
             facts.add(row::wrap(key, value, &mut stored));
