@@ -1,8 +1,8 @@
-//! Who calls, and who may do what: one function that every operation of every protocol asks.
+//! Authorization: the single check that every operation of every protocol goes through.
 //!
-//! [`access`] knows the credentials of the cluster, [`unauthenticated`] counts who has proved nothing yet. What a role may
-//! do is the table below; the page `docs/reference/roles.md` shows it by call and route. Not here: keeping
-//! credentials (`engine::catalog`), and looking at a connection's proof (`ingress::auth`).
+//! The table below defines the roles; `docs/reference/roles.md` lists them by call and route.
+//! [`unauthenticated`] limits connections that have not authenticated. Credentials are stored in
+//! `engine::catalog` and verified by `ingress::auth`.
 
 pub mod unauthenticated;
 
@@ -12,14 +12,14 @@ use std::sync::Arc;
 use engine::catalog::{CredentialView, Role};
 use engine::id::{InstanceId, NodeId};
 
-/// Marks what a node posts to an address that a caller has named. No node carries such a request out: at a loopback
-/// address it would be [`Principal::Local`]'s, whoever named it.
+/// Marks requests that a node sends to a caller-supplied address. Nodes reject them, because on a loopback
+/// listener they would run as [`Principal::Local`].
 pub const PROBE_HEADER: &str = "outlast-probe";
 
-/// Who asks.
+/// The identity of a caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Principal {
-    /// Somebody who could connect to an address that needs no proof.
+    /// A caller on a listener that requires no credentials.
     Local,
     /// Another node of the cluster, as its session has proved.
     Node(NodeId),
@@ -63,7 +63,7 @@ pub enum Action {
     Relay,
 }
 
-/// On what.
+/// The target of an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resource<'a> {
     /// The node itself, and what belongs to no task hub.
@@ -133,8 +133,8 @@ pub fn authorize(principal: &Principal, action: Action, resource: Resource<'_>) 
     if is_allowed { Ok(()) } else { Err(denied(principal, action, resource)) }
 }
 
-/// Whether `principal` may see, give and revoke a credential for these task hubs; none: for all of them. So nobody
-/// lets anybody in where he has no say himself.
+/// Whether `principal` may view, create and revoke a credential for these task hubs (empty means all). A
+/// principal cannot grant access beyond its own.
 pub fn authorize_credential(principal: &Principal, hubs: &[String]) -> Result<(), Denied> {
     if hubs.is_empty() {
         return authorize(principal, Action::Secure, Resource::Node);

@@ -1,17 +1,16 @@
-//! Connections on which nothing has been proved yet, by address: one address has only so many.
+//! Limits unauthenticated connections per address, so that one client cannot occupy every connection slot.
 //!
-//! Each takes the place of another, so without this anybody could keep all others out. Who has proved who he
-//! is counts no more. Not here: how long they may stay (`ingress::auth`, `peers::net`).
+//! A connection stops counting once it authenticates. Timeouts are in `ingress::auth` and `peers::net`.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// See the file's header. Invariant: no count is 0.
+/// Connection counts by address. Invariant: no count is 0.
 #[derive(Debug, Default)]
 pub struct UnauthenticatedConnections(Mutex<BTreeMap<IpAddr, usize>>);
 
-/// One that counts until it is dropped.
+/// Counts against its address until dropped.
 #[derive(Debug)]
 pub struct UnauthenticatedConnection {
     among: Arc<UnauthenticatedConnections>,
@@ -19,7 +18,7 @@ pub struct UnauthenticatedConnection {
 }
 
 impl UnauthenticatedConnections {
-    /// One more; `None`: its address has `max`.
+    /// Counts a new connection; `None` if its address already has `max`.
     pub fn admit(self: &Arc<Self>, address: IpAddr, max: usize) -> Option<UnauthenticatedConnection> {
         let (mut counts, network) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), network(address));
         let count = counts.entry(network).or_default();
@@ -40,7 +39,7 @@ impl Drop for UnauthenticatedConnection {
     }
 }
 
-/// Whoever has one address of IPv6 has all of its network.
+/// Groups IPv6 addresses by network, since a client controls its whole prefix.
 pub fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => address.into(),

@@ -1,8 +1,8 @@
-//! Keeps couriers going: one for each subscription of each partition of each open hub.
+//! Runs one webhook sender per subscription and partition of each open task hub.
 //!
-//! Whoever begins to lead a partition configures its feed as the settings say, then its couriers begin.
-//! They end with the leadership, the hub or the server; what they knew is in the log. Posts at once are bounded
-//! for each subscription by itself, so that a receiver that hangs delays no other.
+//! A new leader configures the partition's feed from the settings, then starts its senders. They stop with
+//! the leadership, hub or server; their progress is in the log. Concurrency is limited per subscription, so a
+//! stalled receiver delays no other.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -77,7 +77,7 @@ struct Serving {
 }
 
 impl Serving {
-    /// Configures the partition's feed and runs its couriers, for as long as somebody lets it.
+    /// Configures the partition's feed and runs its senders until cancelled.
     async fn serve(self: Arc<Self>, partition: PartitionId) {
         let standing = self.configured(partition).await;
         let mut couriers = JoinSet::new();
@@ -149,7 +149,7 @@ impl Serving {
     }
 }
 
-/// One courier at work.
+/// A running webhook sender.
 #[derive(Debug)]
 struct Run {
     shared: Arc<Shared>,
@@ -290,7 +290,7 @@ impl Run {
     }
 }
 
-/// `asked` is how often letters had been asked for when the courier was last told.
+/// `asked` is the count of dead-letter resend requests at the sender's last notification.
 fn tell_growth(courier: &mut WebhookSender, growth: &mut watch::Receiver<u64>, asked: &mut u64) {
     courier.on_grown(Growth::Events);
     if std::mem::replace(asked, *growth.borrow_and_update()) != *asked {

@@ -1,7 +1,7 @@
-//! What becomes of a hub's lease, told to the feed of the hub's first partition by whoever leads that.
+//! Appends app lease events to the feed of a task hub's first partition, on that partition's leader.
 //!
-//! The news are made from what the catalog keeps, and the feed remembers how far it was told, so it does not
-//! matter which nodes live on. Not here: which news there are (`engine::catalog::news_of_lease`).
+//! The events are derived from the catalog (`engine::catalog::news_of_lease`) and the feed stores its
+//! position, so any leader can resume.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(super) const TOLD_IN: PartitionId = PartitionId(0);
 /// How often it is tried to tell of a worker that was refused.
 const REFUSED_ATTEMPTS: u32 = 4;
 
-/// Tells the feed for as long as somebody lets it; `told`: how far it is.
+/// Appends lease events after position `told`, until cancelled.
 pub(super) async fn tell(node: &Node, hub: &Hub, mut told: Option<LeasePlace>) {
     let mut moved = hub.lease();
     let mut failures = 0;
@@ -58,7 +58,7 @@ async fn tell_once(
     let command = Command::TellOfLease(TellOfLease { after, upto, events });
     match hub.ask_partition(TOLD_IN, command).await? {
         Reply::Done => Ok(Some(upto)),
-        // Somebody else has told it.
+        // Already appended by another request.
         Reply::Unchanged | Reply::Started { .. } | Reply::Purged { .. } | Reply::Refused(_) => {
             Ok(hub.feed(TOLD_IN).await?.lease)
         }

@@ -1,10 +1,10 @@
-//! One subscription's way through one partition's feed, step by step.
+//! The delivery state machine for one subscription and partition.
 //!
-//! Synchronous and without a clock: [`WebhookSender::next`] says what to do, the `on_` verbs say what came
-//! of it. `delivery` does it in a server, the simulation plays it.
+//! It does no I/O and reads no clock: [`WebhookSender::next`] returns a step, and the `on_` methods take its
+//! result. `delivery` and the simulator both drive it.
 //!
-//! The one rule: an event is acknowledged only after somebody has answered for it: the receiver by
-//! taking it, or we by keeping a letter.
+//! An event is acknowledged only once it is *settled*: accepted by the receiver, filtered out, or kept as a
+//! dead letter.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,31 +16,30 @@ use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent};
 use crate::partition::mutants;
 use crate::webhook::post::Outcome;
 
-/// Pause after the first failure; it doubles with each further one.
+/// Initial backoff, doubled after each further failure.
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
-/// The longest pause.
+/// Maximum backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// What is settled is acknowledged after so long, although more is on its way.
+/// Settled events are acknowledged within this time, even while more are in flight.
 const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(1);
 
-/// How long to wait after so many failures in a row, the last one included.
+/// Backoff after `failures` consecutive failures.
 pub fn pause_after(failures: u32) -> Duration {
     PAUSE_FIRST.saturating_mul(1 << failures.saturating_sub(1).min(10)).min(PAUSE_MAX)
 }
 
-/// What a subscription asks of its courier.
+/// A subscription's delivery settings.
 #[derive(Debug, Clone)]
 pub struct Terms {
-    /// The subscription.
     pub subscription: String,
-    /// Events that are wanted; none named: all.
+    /// Event types to deliver; empty means all.
     pub wanted: Vec<Lifecycle>,
-    /// Events of one post.
+    /// Maximum events per request.
     pub batch: usize,
-    /// How long to try before an event becomes a letter.
+    /// How long to retry before an event becomes a dead letter.
     pub retry_for: Duration,
-    /// Events acknowledged together while more are on their way.
+    /// Events per acknowledgement while more are pending.
     pub acknowledged_together: u64,
 }
 
@@ -49,19 +48,19 @@ pub struct Terms {
 pub enum Step {
     /// Read committed events beyond this one; then [`WebhookSender::on_read`].
     Read {
-        /// The last one that is known.
+        /// The last event already read.
         after: u64,
     },
-    /// Read a page of letters; then [`WebhookSender::on_letters`].
+    /// Read a page of dead letters; then [`WebhookSender::on_letters`].
     ReadLetters {
-        /// The event of the last one that is known.
+        /// The event number of the last dead letter already read.
         after: u64,
     },
     /// Post these; then [`WebhookSender::on_posted`].
     Post(Vec<LifecycleEvent>),
     /// Propose this; then [`WebhookSender::on_acknowledged`] or [`WebhookSender::on_unavailable`].
     Acknowledge(AcknowledgeFeed),
-    /// Ask again after so long, or once the feed grows.
+    /// Call `next` again after this delay, or when the feed grows.
     Pause(Duration),
     /// Nothing to do until the feed grows.
     Rest,
@@ -75,49 +74,50 @@ struct Batch {
     since: Duration,
 }
 
-/// See the file's header.
+/// A subscription's delivery progress through one partition's feed.
 #[derive(Debug)]
 pub struct WebhookSender {
     terms: Terms,
-    /// The last event that somebody has answered for.
+    /// The last settled event.
     settled: u64,
     acknowledged: u64,
-    /// Since when something may be settled and not acknowledged.
+    /// Since when settled events may have been awaiting acknowledgement.
     owes_since: Duration,
     read: VecDeque<LifecycleEvent>,
     batch: Option<Batch>,
     dead: Vec<Undelivered>,
     delivered: Vec<u64>,
-    /// Not before then.
+    /// End of the current backoff.
     pause_until: Duration,
     for_events: Look,
-    /// All letters are gone through for it, so it is due only where somebody has asked.
+    /// This scans all dead letters, so it is due only after a resend request.
     for_letters: Look,
-    /// How far that has come, and which it has found that are not posted yet.
+    /// Position of that scan, and the dead letters found but not yet posted.
     letters_after: u64,
     wanted_again: VecDeque<LifecycleEvent>,
-    /// Steps for letters before the next read of events, which may never run out: as many as the last read had posts.
+    /// Dead-letter steps allowed before the next read of events: as many as the last read had posts. This
+    /// keeps a busy feed from starving resends.
     letters_turn: usize,
 }
 
-/// How far a look for something new is.
+/// Progress of a poll for new items.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Look {
-    /// Also where the feed has grown since the last was begun: what that finds may be old.
+    /// Also set if the feed grew after the last poll began, since that result may be stale.
     Due,
     Begun,
     Done,
 }
 
 impl Look {
-    /// What follows on an answer.
+    /// The state after a poll returns.
     fn after(self, has_found: bool) -> Self {
         if self == Self::Begun && !has_found { Self::Done } else { Self::Due }
     }
 }
 
 impl WebhookSender {
-    /// Goes on after the last acknowledged event.
+    /// Resumes after the last acknowledged event.
     pub fn new(terms: Terms, acknowledged: u64) -> Self {
         Self {
             terms,
@@ -137,7 +137,7 @@ impl WebhookSender {
         }
     }
 
-    /// What to do now, on a clock that never goes back.
+    /// The next step. `now` must be monotonic.
     pub fn next(&mut self, now: Duration) -> Step {
         if now < self.pause_until {
             return Step::Pause(self.pause_until - now);
@@ -171,7 +171,7 @@ impl WebhookSender {
             let batch = Batch { events: vec![event], is_letter: true, attempts: 0, since: now };
             return Step::Post(self.batch.insert(batch).events.clone());
         }
-        // Or letters that have just been posted would be found wanted again.
+        // Acknowledge first, or the scan would find dead letters that were just resent.
         if self.for_letters != Look::Done && self.dead.is_empty() && self.delivered.is_empty() {
             self.for_letters = Look::Begun;
             return Step::ReadLetters { after: self.letters_after };
@@ -179,7 +179,7 @@ impl WebhookSender {
         if self.owed() > 0 { self.acknowledgement() } else { Step::Rest }
     }
 
-    /// About how many events and letters are settled and not acknowledged.
+    /// Approximate number of settled but unacknowledged events and dead letters.
     fn owed(&self) -> u64 {
         (self.settled - self.acknowledged).max((self.dead.len() + self.delivered.len()) as u64)
     }
@@ -193,7 +193,7 @@ impl WebhookSender {
         })
     }
 
-    /// The next events to post together; those that nobody wants are settled on the way.
+    /// Builds the next batch, settling filtered-out events as it goes.
     fn take(&mut self, now: Duration) -> Option<Batch> {
         let mut events = Vec::new();
         while let Some(event) = self.read.front() {
@@ -209,14 +209,14 @@ impl WebhookSender {
         (!events.is_empty()).then_some(Batch { events, is_letter: false, attempts: 0, since: now })
     }
 
-    /// Committed events beyond those known; none: there are no more for now.
+    /// Takes newly read events. An empty list means that the sender has caught up.
     pub fn on_read(&mut self, events: Vec<LifecycleEvent>) {
         self.for_events = self.for_events.after(!events.is_empty());
         self.letters_turn = events.len().div_ceil(self.terms.batch.max(1));
         self.read.extend(events);
     }
 
-    /// Letters beyond those known, of which those that are wanted again are posted; none: there are no more.
+    /// Takes a page of dead letters and queues those marked for resending. An empty page ends the scan.
     pub fn on_letters(&mut self, letters: Vec<DeadLetter>) {
         if let (Look::Begun, Some(last)) = (self.for_letters, letters.last()) {
             self.letters_after = last.event.number;
@@ -226,7 +226,7 @@ impl WebhookSender {
             .extend(letters.into_iter().filter(|letter| letter.again).map(|letter| letter.event));
     }
 
-    /// The feed has grown, or somebody wants letters again.
+    /// Notes new events or a resend request.
     pub fn on_grown(&mut self, by: Growth) {
         match by {
             Growth::Events => self.for_events = Look::Due,
@@ -234,14 +234,14 @@ impl WebhookSender {
         }
     }
 
-    /// What a post came to.
+    /// Takes the result of a post.
     pub fn on_posted(&mut self, outcome: Outcome, now: Duration) {
         let Some(mut batch) = self.batch.take() else { return };
         batch.attempts = batch.attempts.saturating_add(1);
         match outcome {
             Outcome::Taken => self.settle(&batch, None),
             Outcome::Refused(why) => self.settle(&batch, Some(&why)),
-            // A letter is tried once each time that somebody asks for it.
+            // A dead letter gets one attempt per resend request.
             Outcome::Failed(why) if batch.is_letter => self.settle(&batch, Some(&why)),
             Outcome::Failed(why) if now.saturating_sub(batch.since) >= self.terms.retry_for => {
                 self.settle(&batch, Some(&why));
@@ -276,7 +276,7 @@ impl WebhookSender {
         self.delivered.clear();
     }
 
-    /// The partition does not answer now.
+    /// The partition is temporarily unavailable.
     pub fn on_unavailable(&mut self, now: Duration) {
         self.pause_until = now + PAUSE_FIRST;
     }

@@ -1,7 +1,7 @@
-//! Frames that must not get lost while a session lasts.
+//! Buffers frames that must not be dropped while a session lasts.
 //!
-//! What finds the session's queue full is kept, in order, and sent when there is room; it goes with
-//! the session. Not here: rows and messages between replicas, which are sent again anyway.
+//! Frames that find the session's queue full are kept in order until there is space, or the session ends.
+//! Raft messages and snapshot chunks bypass this, because they are retransmitted anyway.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,12 +15,12 @@ use crate::transport::frame::FRAME_BYTES_MAX;
 use crate::transport::frame::Kind;
 use crate::transport::links::{Lane, Links};
 
-/// Frames kept for one node, and their bytes. The session with a node that is so far behind is ended: both make up
-/// for all that was lost with a session, and for nothing else.
+/// Limits on one peer's backlog, in frames and bytes. Exceeding them closes the session, because both sides
+/// can recover from a lost session but not from a single lost frame.
 const KEPT_MAX: usize = 65_536;
 const KEPT_BYTES_MAX: usize = 64 << 20;
 
-/// Frames of one session that found no room, in order.
+/// One session's buffered frames, in order.
 #[derive(Debug, Default)]
 struct SessionBacklog {
     frames: VecDeque<Kind>,
@@ -53,14 +53,14 @@ impl SessionBacklog {
     }
 }
 
-/// See the file's header. The lock is held while a frame is sent: a carrier only queues.
+/// The backlogs of all sessions. The lock is held during a send, which only enqueues.
 #[derive(Debug)]
 pub(super) struct SendBacklog {
     links: Links,
     kept: Mutex<BTreeMap<NodeId, SessionBacklog>>,
-    /// Something may be kept.
+    /// Whether any backlog may be non-empty.
     keeps: AtomicBool,
-    /// Told while something is.
+    /// Notified while a backlog is non-empty.
     pub(super) alarm: Arc<Notify>,
 }
 
@@ -77,22 +77,22 @@ impl SendBacklog {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A session begins: from now on frames for this node are kept.
+    /// Creates the backlog for a new session.
     pub(super) fn connected(&self, node: NodeId) {
         self.lock().insert(node, SessionBacklog::default());
     }
 
-    /// The session has ended, and with it what was kept.
+    /// Discards the backlog of a closed session.
     pub(super) fn lost(&self, node: NodeId) {
         self.lock().remove(&node);
     }
 
-    /// Whether there is a session with anybody.
+    /// Whether any session exists.
     pub(super) fn has_sessions(&self) -> bool {
         !self.lock().is_empty()
     }
 
-    /// Sends a frame, now or later. Without a session it is gone.
+    /// Sends or buffers a frame. Drops it if there is no session.
     pub(super) fn send(&self, to: NodeId, kind: Kind) {
         let mut kept = self.lock();
         let Some(queue) = kept.get_mut(&to) else { return };
@@ -102,7 +102,7 @@ impl SendBacklog {
         }
         let bytes = kind.encoded_len();
         if bytes > FRAME_BYTES_MAX {
-            // It would never find room, nor what comes after it.
+            // It would never fit, and would block all later frames.
             tracing::error!(code = codes::INTERNAL.id, %to, bytes, "frame exceeds the size limit");
             return;
         }
@@ -115,13 +115,13 @@ impl SendBacklog {
         self.alarm.notify_one();
     }
 
-    /// Sends a frame now, behind all others; `false`: it is gone.
+    /// Sends a frame in order without buffering it. `false` if it was dropped.
     pub(super) fn send_now(&self, to: NodeId, kind: Kind) -> bool {
         let kept = self.lock();
         kept.get(&to).is_some_and(SessionBacklog::is_empty) && self.links.send(to, Lane::Urgent, kind)
     }
 
-    /// Sends what was kept, as far as there is room. To be called a while after each alarm.
+    /// Sends as many buffered frames as fit. Call it shortly after each alarm.
     pub(super) fn catch_up(&self) {
         if !self.keeps.load(Ordering::Relaxed) {
             return;

@@ -1,7 +1,7 @@
-//! Calls that ask partitions many things go a few at a time: lists, whole histories, purges of many.
+//! Limits the concurrency of expensive calls: lists, whole histories and bulk purges.
 //!
-//! Each is worth a thousand others, and holds its page while it grows. All at once they would take every place that a
-//! hub admits, that of workers' answers too, and none would end. Not here: a runner's time (`partition::runner`).
+//! Each costs as much as a thousand ordinary calls and holds its growing page in memory. Unlimited, they
+//! would take all of a hub's admission slots, including those for worker responses, and none would finish.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
-//! What another node has asked of a partition here is answered once, whatever comes of it.
+//! Sends exactly one reply to each call that a peer makes to a local partition.
 //!
-//! Not here: how the call gets to its partition (`gateway`), and the side that asks (`pending_calls`).
+//! The calling side is `pending_calls`.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ const TOLD_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
 /// An answer that waits for room in a full session: as many as may be asked for take a quarter of what `post` keeps.
 const KEPT_BYTES_MAX: usize = 256;
 
-/// Somebody on another node who waits for what comes of a call.
+/// The reply handle of a peer's call.
 #[derive(Debug)]
 pub(super) struct Caller {
     post: Arc<SendBacklog>,
@@ -94,7 +94,8 @@ impl Tells<QueryResult> for Caller {
     }
 }
 
-/// A caller who comes again in his turn if an answer is too large (`downloads`). For a full session nearly any is.
+/// A caller that retries with a reservation if the result is too large (`downloads`). On a congested session
+/// nearly every result is.
 #[derive(Debug)]
 struct TakesTurns(Caller);
 

@@ -1,8 +1,8 @@
-//! Large answers take turns on their way from partitions to this node.
+//! Bounds the bytes of large query results in flight to this node.
 //!
-//! A question of a hundred bytes may be answered with ten million, and nobody knows beforehand. So it says how much it
-//! has room for; a partition with more to say says only how much, and is asked again when there is that room. What is
-//! short waits for nothing. Not here: answers that wait for their caller to read them (`ingress::unread`).
+//! A result's size is not known in advance and may be ten megabytes. Each query therefore carries a size
+//! limit. A partition with a larger result returns only its size, and the query is repeated once that much is
+//! reserved. Small results never wait.
 
 use engine::limits::PAYLOAD_BYTES_MIN;
 use tokio::sync::Semaphore;
@@ -10,8 +10,8 @@ use tokio::sync::Semaphore;
 use super::hold;
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 
-/// Bytes of large answers on their way to one node. A link of 2 MB/s carries them while a call is held, and a leader's
-/// node keeps three times as much for a session before it ends it.
+/// A 2 MB/s link transfers this much within a call's hold time, and the leader's node buffers three times as
+/// much before it closes a session.
 const BYTES_MAX: u32 = 20 << 20;
 
 /// The room that a node has for large answers.

@@ -1,8 +1,7 @@
-//! What this node does for clients and workers of others, and they for its own.
+//! Lets any node serve any client or worker, as a *gateway* to the partitions' leaders.
 //!
-//! Any node serves any client and worker of any hub: it is their *gateway* to the nodes that lead the
-//! hub's partitions. Here frames become calls of local partitions, and leadership becomes news for
-//! others. Not here: the way to a partition (`route`), what is known of leaders (`routing`).
+//! This module turns incoming frames into calls to local partitions and announces leadership changes. `route`
+//! sends calls, and `routing` tracks leaders.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,7 +34,7 @@ use crate::transport::edition::Agreed;
 use crate::transport::frame::{Call, Frame, GivenBack, Kind, Leads};
 use crate::transport::links::{FrameHandler, Links, Peer};
 
-/// See the file's header.
+/// A node's state for forwarding calls and work to and from its peers.
 #[derive(Debug)]
 pub struct Gateway {
     me: NodeId,
@@ -48,7 +47,7 @@ pub struct Gateway {
     desk: WorkerRegistry,
     downloads: Downloads,
     served: RwLock<Served>,
-    /// Whether this node may act for its partitions, and its disk is full, as soon as somebody has said so.
+    /// The node lease and the disk-full gauge, once the node has provided them.
     able: OnceLock<(Serving, Gauge)>,
     here: Mutex<BTreeMap<Key, u32>>,
     /// Whether others say that this node was removed.
@@ -126,7 +125,7 @@ impl Gateway {
         self.links().agreed()
     }
 
-    /// Whether others say that this node was removed from the cluster. It is for good.
+    /// Whether peers report that this node was permanently removed from the cluster.
     pub fn is_removed(&self) -> bool {
         self.removed.load(Ordering::Relaxed)
     }
@@ -203,7 +202,7 @@ impl Gateway {
         self.served.write().unwrap_or_else(PoisonError::into_inner).hubs.remove(&hub);
     }
 
-    /// A hub is gone for good.
+    /// Drops all state of a permanently removed task hub.
     pub(crate) fn forget_hub(&self, hub: HubId) {
         self.close_hub(hub);
         self.routing.forget(hub);
@@ -243,7 +242,7 @@ impl Gateway {
         &self.desk
     }
 
-    /// A worker's answer passes through here, on its way to wherever it goes.
+    /// Notes a worker's response before it is forwarded.
     pub(crate) fn answered(&self, dispatch: &Dispatch, token: &Token) {
         if !self.is_alone() {
             self.came_through(self.me, dispatch, token);

@@ -1,7 +1,6 @@
-//! For how long a call is held while nobody leads its partition.
+//! How long a call waits while its partition has no leader.
 //!
-//! That is a matter of the whole call, so it goes around what is done and every request of it finds it. Not here:
-//! the holding (`route`), and ending a call whose deadline is near (`ingress`).
+//! The limit is scoped around the whole call and shared by all of its requests. `route` does the waiting.
 
 use std::time::Duration;
 

@@ -1,12 +1,11 @@
-//! The last step before a worker: it never has more items at once than it has slots.
+//! Enforces a worker's concurrency limit across the nodes of a cluster.
 //!
-//! Several boards hand out to one worker, each for a share of its slots, and shares of at least one may
-//! be more than the slots together. So what comes on top waits here. Only where there are other nodes.
-//! Not here: which board has which share (`work`).
+//! Several nodes dispatch to one worker, each with a share of its slots (`work`). Every share is at least
+//! one, so together they may exceed the limit. The excess waits here.
 //!
-//! An item counts until this node hears of its answer: it passes through here, or the node that handed the item out
-//! says so. If that got lost, it is noticed when that board, which never has more out than its share, hands out the
-//! next. Where that board has forgotten the item, nobody hears of the answer, and it does not count either.
+//! An item counts until its response passes through this node, or the dispatching node reports it. A lost
+//! report is noticed at that node's next delivery, since it never exceeds its share. An item that the
+//! dispatcher has forgotten stops counting, because its response will not be reported.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,7 +18,7 @@ use super::routing::Rank;
 use crate::dispatch::{BACKLOG_BYTES_MAX, HandOutId, Kind, PerKind, Task, Token};
 use crate::partition::mutants;
 
-/// Which hand-out: unique for ever.
+/// Globally unique identity of a delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Out {
     hub: HubId,
@@ -41,7 +40,7 @@ impl From<&Token> for Out {
     }
 }
 
-/// Items waiting for one worker. More are given back.
+/// Maximum items waiting per worker. Further items are abandoned.
 const WAITING_MAX: usize = 4_096;
 
 #[derive(Debug)]
@@ -51,7 +50,7 @@ struct Item {
     bytes: Bytes,
 }
 
-/// See the file's header.
+/// The in-flight and waiting items of one worker.
 #[derive(Debug)]
 pub(super) struct WorkerLimiter(Mutex<Inner>);
 
@@ -59,18 +58,18 @@ pub(super) struct WorkerLimiter(Mutex<Inner>);
 struct Inner {
     slots: PerKind<u32>,
     shares: BTreeMap<NodeId, PerKind<u32>>,
-    /// With the worker, by whom they were handed out, in the order of hand-outs.
+    /// Items that the worker holds, by dispatching node, in delivery order.
     out: BTreeMap<NodeId, PerKind<BTreeSet<Out>>>,
     waiting: VecDeque<Item>,
-    /// Who was heard last to lead a partition, and since when.
+    /// The last known leader of each partition, with its rank.
     leaders: BTreeMap<PartitionId, (Rank, NodeId)>,
     stream: Option<Waker>,
-    /// Too many bytes waited, and the worker has not taken all that it has slots for since.
+    /// Set when too many bytes are waiting, until the worker has read everything that it has slots for.
     is_behind: bool,
 }
 
 impl WorkerLimiter {
-    /// For a worker with so many slots.
+    /// Creates a limiter for a worker with these slots.
     pub(super) fn new(slots: PerKind<u32>) -> Self {
         Self(Mutex::new(Inner {
             slots,
@@ -87,12 +86,12 @@ impl WorkerLimiter {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A node's board has this share of the slots.
+    /// Sets a node's share of the slots.
     pub(super) fn share(&self, node: NodeId, share: PerKind<u32>) {
         self.lock().shares.insert(node, share);
     }
 
-    /// A node hands out no more: its board has forgotten what it handed out, and others hand it out again.
+    /// Releases the items of a node that has stopped dispatching. Other nodes redeliver them.
     #[must_use = "nobody holds these any more"]
     pub(super) fn gone(&self, node: NodeId) -> Vec<Out> {
         let mut inside = self.lock();
@@ -106,7 +105,7 @@ impl WorkerLimiter {
         gone.into_iter().filter_map(|item| item.out).chain(out).collect()
     }
 
-    /// A node leads a partition: the boards of others have forgotten what they handed out for it.
+    /// Records a partition's new leader. Other nodes have forgotten their deliveries for it.
     #[must_use = "nobody hears of their answers"]
     pub(super) fn led_by(&self, partition: PartitionId, (rank, node): (Rank, NodeId)) -> Vec<Out> {
         let mut inside = self.lock();
@@ -131,12 +130,13 @@ impl WorkerLimiter {
         gone
     }
 
-    /// An item has come. Whether it is taken, and which others the worker has answered elsewhere.
+    /// Takes an incoming item. Returns whether it was accepted, and the items found to be completed
+    /// elsewhere.
     #[must_use = "an item that is not taken must be given back"]
     pub(super) fn arrived(&self, from: NodeId, token: Option<&Token>, bytes: Bytes) -> (bool, Vec<Out>) {
         let mut inside = self.lock();
         let out = token.map(Out::from);
-        // It was on its way when another began to lead, and nobody would hear of its answer.
+        // An item in flight during a leader change would never be reported as completed.
         let is_forgotten = |out: Out| {
             let leader = inside.leaders.get(&out.partition);
             leader.is_some_and(|(rank, node)| *node != from && *rank > Rank::from(out.epoch))
@@ -152,7 +152,7 @@ impl WorkerLimiter {
         (true, done)
     }
 
-    /// The worker has answered or given back what it had.
+    /// Releases a completed or abandoned item.
     pub(super) fn answered(&self, token: &Token) {
         let out = Out::from(token);
         let mut inside = self.lock();
@@ -162,7 +162,7 @@ impl WorkerLimiter {
         }
     }
 
-    /// Whether other nodes are to build nothing more for the worker until it has read what is here.
+    /// Whether other nodes should pause until the worker has read the waiting items.
     pub(super) fn is_behind(&self) -> bool {
         self.lock().is_behind
     }
@@ -174,8 +174,7 @@ impl WorkerLimiter {
         inside.waiting.is_empty() && [Kind::Turn, Kind::Activity, Kind::Batch].into_iter().all(has_none)
     }
 
-    /// The next item that the worker has a slot for. Where there is none, `stream` is woken when there
-    /// may be.
+    /// The next item for which the worker has a slot. Otherwise registers `stream` for a wakeup.
     pub(super) fn next(&self, stream: &Waker) -> Option<Bytes> {
         let mut inside = self.lock();
         let next = (0..inside.waiting.len()).find(|index| {
@@ -206,7 +205,8 @@ impl Inner {
         u32::try_from(count).unwrap_or(u32::MAX)
     }
 
-    /// A board hands out one more: it has at most its share less one out, the oldest are done.
+    /// A node that delivers an item has at most its share minus one outstanding, so older items must be
+    /// complete.
     fn clip(&mut self, from: NodeId, kind: Kind) -> Vec<Out> {
         let waiting = self.waiting.iter().filter(|item| item.from == from);
         let waiting = waiting.filter(|item| item.out.is_some_and(|out| out.kind == kind)).count();

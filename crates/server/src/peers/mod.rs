@@ -1,14 +1,14 @@
-//! Other nodes of the cluster: what is said to them, and by which way.
+//! Communication with the other nodes of the cluster.
 //!
-//! - [`net`]: carries `transport` frames over TCP · [`calls`]: encodes requests and replies
-//! - [`identity`]: how a node proves who it is
-//! - [`gateway`]: hears other nodes and makes what they say calls of local partitions · `caller`: answers them
-//! - [`route`]: the way to a partition wherever it is led, as [`routing`] knows · `hold`: for how long
-//! - `downloads`, [`bulk`]: large answers and long lists take turns on that way
-//! - [`work`]: workers that take work of other nodes · `waits`: those who wait there
+//! - [`net`]: carries `transport` frames over TCP. [`calls`]: encodes requests and replies.
+//! - [`identity`]: node certificates and joining.
+//! - [`gateway`], `caller`: serve peers' calls to local partitions.
+//! - [`route`], [`routing`], `hold`: send calls to a partition's leader.
+//! - `downloads`, [`bulk`]: limit large results and expensive calls.
+//! - [`work`]: dispatch to remote workers. `waits`: waits on remote instances.
 //!
-//! A frame may be lost with its session, never doubled or reordered within one: whoever needs an answer
-//! learns from `Hears::lost` that none will come.
+//! Frames may be lost when a session ends, but are never duplicated or reordered within one.
+//! `FrameHandler::lost` tells pending callers that no reply will arrive.
 
 mod backlog;
 pub mod bulk;

@@ -1,7 +1,7 @@
-//! Calls to other nodes that are not answered yet.
+//! Tracks calls to peers that await a reply.
 //!
-//! Whoever calls waits on a channel of its own: it hears what was told, or that nothing will be,
-//! because the session has ended. Not here: what is asked and how long somebody waits (`route`).
+//! Each caller waits on its own channel, which yields the reply or closes with the session. Timeouts are in
+//! `route`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use super::backlog::SendBacklog;
 use crate::transport::frame::{Call, Kind, Told};
 
-/// See the file's header. Numbers of calls are never used again within a process.
+/// Pending calls by number. Numbers are never reused within a process.
 #[derive(Debug, Default)]
 pub(super) struct PendingCalls {
     last: AtomicU64,
@@ -28,7 +28,7 @@ struct Open {
     told: oneshot::Sender<Bytes>,
 }
 
-/// One call that is open for as long as somebody waits.
+/// A pending call, which is unregistered on drop.
 #[derive(Debug)]
 pub(super) struct Called<'a> {
     asking: &'a PendingCalls,
@@ -37,7 +37,7 @@ pub(super) struct Called<'a> {
 }
 
 impl PendingCalls {
-    /// Its numbers are not those of this node's process before, whose answers may still come.
+    /// Starts at a random number, because replies to this node's previous process may still arrive.
     pub(super) fn new(entropy: &dyn Entropy) -> Self {
         Self { last: AtomicU64::new(entropy.next_u64() >> 8), open: Mutex::default() }
     }
@@ -50,32 +50,32 @@ impl PendingCalls {
     pub(super) fn call(&self, post: &SendBacklog, node: NodeId, mut call: Call) -> Option<Called<'_>> {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let (told, receiver) = oneshot::channel();
-        // Open before it is sent: the session may end in between, and must find it.
+        // Register before sending, so that a session ending in between fails this call.
         self.lock().insert(number, Open { node, told });
         let called = Called { asking: self, number, told: receiver };
         call.call = number;
         post.send_now(node, Kind::Call(call)).then_some(called)
     }
 
-    /// What came of a call.
+    /// Completes a call with its reply.
     pub(super) fn told(&self, from: NodeId, told: Told) {
         let mut open = self.lock();
         if open.get(&told.call).is_some_and(|open| open.node == from)
             && let Some(called) = open.remove(&told.call)
         {
-            // Whoever went away meanwhile needs no answer.
+            // The caller may have stopped waiting.
             drop(called.told.send(told.outcome));
         }
     }
 
-    /// Nothing will come of the calls to a node.
+    /// Fails all pending calls to a node.
     pub(super) fn lost(&self, node: NodeId) {
         self.lock().retain(|_, open| open.node != node);
     }
 }
 
 impl Called<'_> {
-    /// What was told; `None`: nothing will be.
+    /// Waits for the reply; `None` if the session ended.
     pub(super) async fn told(mut self) -> Option<Bytes> {
         (&mut self.told).await.ok()
     }

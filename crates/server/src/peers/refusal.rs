@@ -1,6 +1,4 @@
-//! A "no" between two nodes, with its code: each side logs the same one.
-//!
-//! Not here: how it travels (`net::wire`).
+//! A rejection between two nodes. It carries an error code, so that both sides log the same one.
 
 use crate::observe::codes::{self, Code};
 

@@ -1,8 +1,7 @@
-//! Numbers the calls of this node's clients, so that a leader knows one again that another has had.
+//! Assigns request ids to client commands, so that a new leader can deduplicate retries.
 //!
-//! Published clients do not try again, so this node does it for them when a leader dies. Not here: trying
-//! again (`route`), and what is remembered (`engine`). A node alone gives no numbers: there is
-//! no other leader to ask.
+//! Published clients do not retry, so this node retries for them after a leader failure (`route`). A
+//! single-node deployment assigns no ids, because it has no other leader.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,10 +9,10 @@ use engine::id::NodeId;
 use engine::partition::command::{Command, RequestId};
 use platform::entropy::Entropy;
 
-/// See the file's header.
+/// This process's request id generator.
 #[derive(Debug, Default)]
 pub struct RequestIds {
-    /// Of this process alone, since the next one counts anew. `None`: there are no numbers.
+    /// Unique per process, because the counter restarts with each. `None` disables ids.
     source: Option<String>,
     last: AtomicU64,
 }
@@ -24,9 +23,9 @@ impl RequestIds {
         Self { source, last: AtomicU64::new(0) }
     }
 
-    /// Numbers a client's command that has no id yet. Whether it will be known again if it is sent again.
+    /// Assigns an id to a client command that has none. Returns whether the command is safe to retry.
     pub(super) fn number(&self, command: &mut Command) -> bool {
-        // By its execution; by its token; by its content; by the lease that is raised already.
+        // These are deduplicated by execution, token, content or lease epoch.
         let is_known = matches!(
             command,
             Command::StartOrchestration(_)
@@ -43,14 +42,14 @@ impl RequestIds {
         request.is_some()
     }
 
-    /// A number that was not given before, where there are any.
+    /// A fresh id, unless ids are disabled.
     pub(crate) fn next(&self) -> Option<RequestId> {
         let source = self.source.clone()?;
         Some(RequestId { source, counter: self.last.fetch_add(1, Ordering::Relaxed) + 1 })
     }
 }
 
-/// A command is sent again. Only a start has to say so: its instance may be gone by now.
+/// Marks a command as a retry. Only a start needs this, because its instance may have been purged since.
 pub(super) fn is_sent_again(command: &mut Command) {
     if let Command::StartOrchestration(start) = command {
         start.request.get_or_insert_with(|| RequestId::of_start(&start.execution));

@@ -1,9 +1,7 @@
-//! The way to one partition, wherever it is led.
+//! Routes commands and queries to a partition's leader, local or remote.
 //!
-//! What is asked goes to the local replica while that leads, else to the leader's node, and waits a
-//! while for a leader where there is none. What was answered "nothing was changed" because leadership
-//! was elsewhere is asked again; so is what its next leader knows again (`request_ids`), where nobody knows
-//! what came of it. Not here: who leads (`routing`), and what the other node does with a call (`gateway`).
+//! Without a leader, a request waits for a while. It is retried after a "not the leader" rejection, and after
+//! an unknown outcome if the next leader can deduplicate it (`request_ids`).
 
 use std::cell::Cell;
 use std::sync::{Arc, OnceLock};
@@ -37,7 +35,7 @@ const SESSION_DOUBTED: Duration = Duration::from_secs(30);
 const KEPT_BACK_MAX: Duration = Duration::from_secs(60 * 60);
 /// How long a leader is waited for once another is known: it may know what came of a call, and the next does not.
 const LAST_WORD_WAIT: Duration = Duration::from_secs(1);
-/// Before somebody is asked again who said that he does not lead.
+/// Delay before retrying a node that replied that it is not the leader.
 const AGAIN: Duration = Duration::from_millis(50);
 
 /// The way to one partition. Clones are the same way.
@@ -134,7 +132,7 @@ enum Posted<A: Asked> {
     Back(Box<A>),
 }
 
-/// One question or command on its way.
+/// A query or command in flight.
 struct Going<'a, A> {
     admission: &'a Admission,
     asked: Box<A>,
@@ -198,7 +196,7 @@ impl Route {
 
     /// Waits until another node than this one leads, for as long as an election may take.
     pub async fn await_other_than(&self, node: NodeId) {
-        // Whoever waited looks who leads, either way.
+        // The caller rechecks the leader whether or not this times out.
         let _late = tokio::time::timeout(ELECTION_MAX, self.until_led_by(|leader| leader != node)).await;
     }
 
@@ -220,7 +218,7 @@ impl Route {
         !matches!(&*self.leading.borrow(), Leading::Nobody)
     }
 
-    /// Whether what is asked now is held until somebody leads.
+    /// Whether a new request would wait for a leader.
     pub(super) fn awaits_a_leader(&self) -> bool {
         !self.is_led() && self.check().is_ok()
     }
@@ -233,7 +231,7 @@ impl Route {
         }
     }
 
-    /// Waits until somebody leads, at most [`LEADER_WAIT`].
+    /// Waits for a leader, for at most [`LEADER_WAIT`].
     pub(crate) async fn leads(&self) -> Result<(), Unavailable> {
         self.leads_within(LEADER_WAIT).await
     }
@@ -462,7 +460,8 @@ impl Route {
         });
     }
 
-    /// Whoever handed the item out may lead all the same, unheard by this node, and still hear its worker by another.
+    /// The dispatching node may still lead while unreachable from here, and may reach the worker through
+    /// another node.
     fn send_back_later(&self, back: frame::GivenBack) {
         let (route, Ok(runtime)) = (self.clone(), tokio::runtime::Handle::try_current()) else { return };
         runtime.spawn(async move {

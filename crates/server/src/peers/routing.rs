@@ -1,8 +1,8 @@
-//! Who leads which partition, as far as this node knows.
+//! This node's view of each partition's leader.
 //!
-//! The table believes whoever leads in the highest consensus term of the youngest lineage, whatever is heard
-//! when; a node that nobody hears any more leads nothing. It may be wrong for a moment: who is asked
-//! and does not lead says so. Not here: what is asked (`route`), and who is told (`gateway`).
+//! The highest term of the newest lineage wins, in whatever order announcements arrive. An unreachable node
+//! leads nothing. The table may be briefly stale, in which case the addressed node replies that it is not the
+//! leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -43,16 +43,15 @@ pub enum Leading {
     Nobody,
     /// This node.
     Here {
-        /// Since when.
+        /// Lineage and term of this leadership.
         rank: Rank,
         /// Where it is reached.
         address: Address,
     },
-    /// Another one.
+    /// A remote node.
     At {
-        /// Which.
         node: NodeId,
-        /// Since when.
+        /// Lineage and term of this leadership.
         rank: Rank,
     },
 }
@@ -88,7 +87,7 @@ impl<H> Default for Known<H> {
 }
 
 impl<H> Known<H> {
-    /// Somebody leads; whether this is news.
+    /// Records a leader, and returns whether that changed the entry.
     fn begins(&mut self, holder: Holder<H>, rank: Rank) -> bool {
         if rank < self.highest && !mutants::active("older-leader-comes-back") {
             return false;

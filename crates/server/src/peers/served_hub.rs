@@ -75,7 +75,7 @@ impl Claims for Claimed {
             }
         };
         route(&self.0, partition).and_then(|route| route.at_home(claim));
-        // Not led here any more: the board is about to be told.
+        // Leadership has moved, and the matcher is about to be notified.
         grant.into_iter().for_each(Grant::nothing);
     }
 

@@ -1,8 +1,7 @@
-//! Waiting for instances whose partition is led elsewhere.
+//! Waits for instances whose partition has a remote leader.
 //!
-//! Whoever waits here is registered at the leader's node, once however many wait; a change comes back
-//! as a frame. With another leader it is registered again, and everybody reads again. Not here: who
-//! waits (`partition::watch`).
+//! One watch per instance is registered with the leader's node, which sends a frame on each change. After a
+//! leader change it is registered again and all waiters reread. Local waiters are in `partition::watch`.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! Workers that take work of other nodes: ours of theirs, and theirs of ours.
+//! Dispatches work between nodes and workers that are connected elsewhere.
 //!
-//! A worker's stream is connected to the board of its own node, and mirrored to each node that leads
-//! partitions of its hub, with a share of its slots. Shares are divided again whenever others lead.
-//! Not here: which items a worker gets (`dispatch`), and that it never has too many (`limiter`).
+//! A worker's stream attaches to its own node's matcher. It is mirrored, with a share of its slots, to every
+//! node that leads a partition of its hub. Shares are recomputed when leaders change, and `limiter` enforces
+//! the total.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -208,7 +208,7 @@ impl WorkerRegistry {
     ) {
         let near = self.near();
         let known = near.get(&work.worker).filter(|near| near.told.contains_key(&from));
-        // One that has just gone: its board was told, or will be.
+        // The worker has just disconnected; the dispatching node has been or will be notified.
         let Some((id, gate)) = known.map(|near| (near.hub, Arc::clone(&near.gate))) else { return };
         drop(near);
         let Some(hub) = hub(id) else { return };
@@ -304,7 +304,7 @@ async fn pump(mut stream: WorkerStream, post: Arc<SendBacklog>, (node, worker): 
     }
 }
 
-/// Another node's worker has not done what a board of this one handed out.
+/// Handles an item from this node that a remote worker did not complete.
 pub(super) fn given_back(hub: &ServedHub, back: &GivenBack) {
     let dispatch = hub.dispatch();
     match (dispatch.token(&back.token), InstanceId::parse(&back.instance)) {
@@ -330,7 +330,7 @@ pub fn token_of(item: &Bytes, dispatch: &Dispatch) -> Option<Token> {
     dispatch.token(&handed.token).ok()
 }
 
-/// The work items of a worker, whoever hands them out. Dropping it is the worker going away.
+/// A worker's work items from all nodes. Dropping it disconnects the worker.
 #[derive(Debug)]
 pub struct Items {
     here: WorkerStream,
@@ -382,7 +382,7 @@ impl Items {
         Self { here, mirror: Some(mirror) }
     }
 
-    /// No board hands out to this worker any more. What it has it keeps.
+    /// Stops all deliveries to this worker. It keeps the items that it holds.
     pub fn take_no_more(&self) {
         self.here.slots().set(PerKind::default());
         if let Some(Mirror { number, gateway, .. }) = &self.mirror {

@@ -1,8 +1,8 @@
-//! Which edition all nodes of the cluster know, as this one has heard last.
+//! The cluster version (edition) as last known to this node.
 //!
-//! Who would use what older nodes do not know asks here first. It rises only once the data directory says so, and
-//! each frame carries it: so nothing of an edition is in a log or in tables that an older program would open. Not
-//! here: raising it (`node::cluster::editions`), and what an edition is (`engine::catalog`).
+//! Check it before using a feature that older nodes lack. It rises only after being recorded in the data
+//! directory, and every frame carries it. No data of a newer version can therefore reach a WAL or table that
+//! an older binary would open. `engine::catalog` defines the versions.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -19,7 +19,7 @@ const NOTED_SINCE: u32 = 4;
 /// A disk that has not taken the note is left alone for so long: every frame asks again, and its session waits.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// See the file's header. Clones are the same.
+/// A shared handle to the known cluster version.
 #[derive(Debug, Clone)]
 pub struct Agreed {
     edition: Arc<AtomicU32>,
@@ -43,7 +43,7 @@ impl Default for Agreed {
 }
 
 impl Agreed {
-    /// The catalog has not been heard: somebody may be older.
+    /// The initial value, which assumes older nodes until the catalog has been read.
     pub fn not_yet() -> Self {
         Self::at(EDITION_OLDEST)
     }

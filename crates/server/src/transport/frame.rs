@@ -1,7 +1,7 @@
-//! What two nodes say to each other, version 1. Field numbers are never reused.
+//! Peer protocol frames, version 1. Field numbers are never reused.
 //!
-//! A frame is believed to come from the node at the other end of its session, and nothing else in it
-//! is: receivers validate. Not here: the encoding of requests and answers inside (`calls`).
+//! The session authenticates a frame's sender; receivers validate everything else. `peers::calls` encodes the
+//! requests and replies inside.
 
 use bytes::Bytes;
 
@@ -52,7 +52,7 @@ pub enum Kind {
     /// A worker has given an item back, or answered it in a way that cannot be used.
     #[prost(message, tag = "8")]
     GivenBack(GivenBack),
-    /// Somebody waits on an instance.
+    /// Subscribes to changes of an instance.
     #[prost(message, tag = "9")]
     Watch(Watch),
     /// Nobody waits on it any more.
@@ -82,7 +82,7 @@ pub enum Kind {
     /// The sender asks a seed whether it may serve.
     #[prost(message, tag = "18")]
     AsksLease(AsksLease),
-    /// It may.
+    /// Grants a node lease.
     #[prost(message, tag = "19")]
     GrantsLease(GrantsLease),
     /// A group begins a new history: a seed is to keep that.
@@ -99,7 +99,6 @@ pub struct Raft {
     /// The hub, 0 for the catalog.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The partition.
     #[prost(uint32, tag = "2")]
     pub partition: u32,
     /// The group's lineage.
@@ -111,7 +110,6 @@ pub struct Raft {
     /// The receiving one.
     #[prost(uint64, tag = "5")]
     pub to: u64,
-    /// The message.
     #[prost(bytes = "bytes", tag = "6")]
     pub bytes: Bytes,
 }
@@ -123,7 +121,6 @@ pub struct Leads {
     /// The hub, 0 for the catalog.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The partition.
     #[prost(uint32, tag = "2")]
     pub partition: u32,
     /// The group's lineage.
@@ -146,7 +143,6 @@ pub struct Call {
     /// The hub, 0 for the catalog.
     #[prost(uint32, tag = "2")]
     pub hub: u32,
-    /// The partition.
     #[prost(uint32, tag = "3")]
     pub partition: u32,
     /// A request (see `calls`), or empty.
@@ -178,7 +174,6 @@ pub struct Worker {
     /// Chosen by the sender, unique within the session.
     #[prost(uint64, tag = "1")]
     pub worker: u64,
-    /// The hub.
     #[prost(uint32, tag = "2")]
     pub hub: u32,
     /// What it takes (see `calls`).
@@ -187,10 +182,10 @@ pub struct Worker {
     /// Turns that the receiver may have with it at once.
     #[prost(uint32, tag = "4")]
     pub turns: u32,
-    /// Activities.
+    /// Slots for activities.
     #[prost(uint32, tag = "5")]
     pub activities: u32,
-    /// Entity batches.
+    /// Slots for entity batches.
     #[prost(uint32, tag = "6")]
     pub batches: u32,
     /// It reads a long past by itself.
@@ -199,7 +194,6 @@ pub struct Worker {
     /// The site that it is connected to; a node of an earlier version says none.
     #[prost(string, optional, tag = "8")]
     pub site: Option<String>,
-    /// Its app.
     #[prost(string, tag = "9")]
     pub app: String,
     /// It keeps orchestrations' code between their turns.
@@ -216,7 +210,6 @@ pub struct Worker {
 /// See [`Worker::worker`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct WorkerGone {
-    /// Which.
     #[prost(uint64, tag = "1")]
     pub worker: u64,
 }
@@ -224,10 +217,9 @@ pub struct WorkerGone {
 /// A work item, as it goes to the worker.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Work {
-    /// For which.
     #[prost(uint64, tag = "1")]
     pub worker: u64,
-    /// The item.
+    /// The encoded work item.
     #[prost(bytes = "bytes", tag = "2")]
     pub item: Bytes,
 }
@@ -235,7 +227,6 @@ pub struct Work {
 /// An item that a worker has not done.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GivenBack {
-    /// The hub.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
     /// Its completion token; empty where the worker named none.
@@ -252,13 +243,11 @@ pub struct GivenBack {
     pub lacked: String,
 }
 
-/// Somebody waits on an instance of a partition that the receiver leads.
+/// Subscribes to an instance in a partition that the receiver leads.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Watch {
-    /// The hub.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The instance.
     #[prost(string, tag = "2")]
     pub instance: String,
     /// For its end only.
@@ -266,13 +255,11 @@ pub struct Watch {
     pub until_ended: bool,
 }
 
-/// See [`Watch`].
+/// Cancels a [`Watch`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Unwatch {
-    /// The hub.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The instance.
     #[prost(string, tag = "2")]
     pub instance: String,
 }
@@ -280,10 +267,8 @@ pub struct Unwatch {
 /// An instance that the receiver waits on has changed.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Changed {
-    /// The hub.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The instance.
     #[prost(string, tag = "2")]
     pub instance: String,
     /// It has ended or is gone.
@@ -300,7 +285,6 @@ pub struct Rows {
     /// The hub, 0 for the catalog.
     #[prost(uint32, tag = "2")]
     pub hub: u32,
-    /// The partition.
     #[prost(uint32, tag = "3")]
     pub partition: u32,
     /// The group's lineage.
@@ -330,13 +314,10 @@ pub struct Rows {
     pub digest: Option<u64>,
 }
 
-/// One row.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Row {
-    /// Its key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// Its value.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
 }
@@ -364,7 +345,7 @@ pub struct SnapshotBegin {
 /// What all parts of a copy come to.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SnapshotEnd {
-    /// Rows.
+    /// Total row count.
     #[prost(uint64, tag = "1")]
     pub rows: u64,
     /// A digest of them.
@@ -378,7 +359,6 @@ pub struct RowsTaken {
     /// See [`Rows::copy`].
     #[prost(uint64, tag = "1")]
     pub copy: u64,
-    /// The part.
     #[prost(uint32, tag = "2")]
     pub part: u32,
     /// The copy is of no use to the receiver: stop sending.
@@ -401,7 +381,6 @@ pub struct CatalogMoved {
 #[expect(clippy::struct_excessive_bools, reason = "the wire's fields")]
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Hears {
-    /// Their numbers.
     #[prost(uint64, repeated, tag = "1")]
     pub nodes: Vec<u64>,
     /// The sender's edition; 0 is 1.
@@ -427,13 +406,10 @@ pub struct Hears {
 /// A person wants a partition to be led by a node for a while.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Hold {
-    /// The hub.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The partition.
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// The node.
     #[prost(uint64, tag = "3")]
     pub node: u64,
     /// For so long; 0: not any more.
@@ -475,7 +451,6 @@ pub struct Begun {
     /// The hub, 0 for the catalog.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The partition.
     #[prost(uint32, tag = "2")]
     pub partition: u32,
     /// The lineage of that history. Older ones count no more.

@@ -1,7 +1,7 @@
-//! Sending frames to other nodes, and hearing theirs.
+//! Interfaces for sending frames to peers and receiving theirs.
 //!
-//! A *session* is the time during which two nodes hear each other. Not here: sockets and proof of who
-//! is at the other end; what carries frames has both, or is a test's loop.
+//! A *session* is a period of connectivity between two nodes. The carrier provides sockets and
+//! authentication, or an in-memory link in tests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use engine::id::NodeId;
 use super::edition::Agreed;
 use super::frame::Frame;
 
-/// Which queue a frame waits in: a large state on its way must not delay a heartbeat.
+/// A frame's send queue. Separate lanes keep snapshots from delaying heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// Consensus, calls and work items, in the order they were sent while little waits. What keeps its order
@@ -26,7 +26,7 @@ pub enum Lane {
 pub struct Peer {
     /// Its number in the catalog.
     pub node: NodeId,
-    /// Drawn anew for each process: two sessions with one incarnation are with one process.
+    /// Random per process, so equal values identify the same process.
     pub incarnation: u64,
 }
 
@@ -66,7 +66,7 @@ impl Links {
         Self { carrier: Some(carrier), agreed: Agreed::not_yet() }
     }
 
-    /// To nobody.
+    /// Links with no peers.
     pub fn none() -> Self {
         Self { carrier: None, agreed: Agreed::not_yet() }
     }

@@ -1,6 +1,6 @@
-//! What a receiver is sent: CloudEvents 1.0, or the Event Grid schema of Durable Functions.
+//! Webhook bodies: CloudEvents 1.0, or the Event Grid schema of Durable Functions.
 //!
-//! Ids are for ever: the same event has the same id however often it is sent, and no other has it.
+//! An event's id is unique and stays the same across redeliveries.
 
 use engine::catalog::LeaseCause;
 use engine::partition::feed::command::LeaseEvent;
@@ -25,7 +25,6 @@ pub struct Origin {
     pub hub: String,
     /// Its number in the catalog, because names may be used again.
     pub hub_id: u32,
-    /// The partition.
     pub partition: u32,
     /// Its history of the world.
     pub lineage: u64,

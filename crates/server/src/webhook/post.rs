@@ -1,7 +1,7 @@
-//! One post to a receiver: bounded in time, and what its answer means.
+//! Sends one webhook request with a timeout, and classifies the response.
 //!
-//! Redirects are not followed: a receiver says where it is in the settings, where somebody can see it.
-//! A receiver by https must show a certificate that the system trusts.
+//! Redirects are not followed, so the settings always show the real destination. An HTTPS receiver needs a
+//! certificate that the system trusts.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Whom an event is from: the signature of Standard Webhooks, HMAC-SHA256 over id, time and body.
+//! Standard Webhooks signatures: HMAC-SHA256 over id, timestamp and body.
 //!
-//! A receiver checks it with any of the libraries of <https://www.standardwebhooks.com>; the time in
-//! it keeps old posts from being played again.
+//! Receivers can verify them with any library from <https://www.standardwebhooks.com>. The timestamp prevents
+//! replay.
 
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};

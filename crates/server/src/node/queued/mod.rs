@@ -1,9 +1,8 @@
-//! Writes that nobody could carry out, since no leader of their partition was reached: kept by the node that
-//! was asked, and sent when there is one again, where the caller wanted that.
+//! Queued writes. If the caller opts in and no leader is reachable, the receiving node stores the write and
+//! sends it later.
 //!
-//! What a caller wants is a matter of the whole request, so a [`QueueRequest`] goes around it, as
-//! `partition::replica::stale_reads` does; `Hub::ask` finds it. Not here: the file (`store`), and how a partition
-//! knows a request again (`engine::partition`).
+//! The option applies to a whole request, so a [`QueueRequest`] is scoped around it, where `Hub::ask` finds
+//! it. `store` persists the writes, and `engine::partition` deduplicates them.
 
 #[cfg(test)]
 mod accidents_tests;
@@ -89,8 +88,8 @@ impl Queued {
         outcome
     }
 
-    /// Waits a while for the writes that are queued for the same instance. They go one for each round trip: a caller who
-    /// is told at once that his is queued as well would keep them from ever running out.
+    /// Waits briefly for the instance's queued writes. They drain at one per round trip, so a caller whose
+    /// writes were queued instantly would keep the queue from ever emptying.
     async fn lets_pass(&self, write: &Write) {
         let passed = async {
             loop {
@@ -141,7 +140,7 @@ impl Queued {
         self.summary().trouble
     }
 
-    /// Somebody has found out that a write was not carried out: it is sent. `false`: none waits of that number.
+    /// Resends a write that an operator has confirmed was not applied. `false` if no such write is pending.
     pub fn send(&self, number: u64) -> Result<bool, Trouble> {
         self.change(|store| store.decide(number))
     }
@@ -152,7 +151,7 @@ impl Queued {
     }
 }
 
-/// Somebody wants a write queued that nobody can carry out now.
+/// A caller's request to queue its write if no leader is reachable.
 #[derive(Debug)]
 pub struct QueueRequest {
     queued: Arc<Queued>,
@@ -184,7 +183,7 @@ impl QueueRequest {
         Ok((done, came_to.transpose()?))
     }
 
-    /// Whoever has one in this task.
+    /// The current task's queue request, if any.
     pub fn now() -> Option<Arc<Self>> {
         WISH.try_with(Arc::clone).ok()
     }

@@ -1,6 +1,6 @@
-//! Sends queued writes when their partition is led again: those of an instance one after the other, in order.
+//! Sends queued writes once their partition has a leader, sequentially per instance.
 //!
-//! Not here: which of them may be sent without a person (`store`).
+//! `store` decides which writes need an operator's decision first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::partition::mutants;
 const EVERY: Duration = Duration::from_millis(500);
 /// The same, after the disk did not work.
 const EVERY_BROKEN: Duration = Duration::from_secs(30);
-/// Instances of one partition of which a write is on its way.
+/// Maximum instances per partition with a write in flight.
 const AT_ONCE: usize = 32;
 /// How often those are sent in a round. More may keep coming, and the others wait for the round's end.
 const ROUND_MAX: usize = 256;

@@ -1,9 +1,8 @@
-//! The file of queued writes, `DATA_DIR/queued.redb`: what was asked, since when, and what came of it.
+//! Persists queued writes and their outcomes in `DATA_DIR/queued.redb`.
 //!
-//! Not here: sending (`sending`). The one thing to know is how a write is never carried out twice: the time of
-//! the first attempt that may have succeeded is durable before that attempt, and a partition knows a request
-//! again for [`REQUEST_WINDOW_SECONDS`]. What is older than half of that waits for a person, since two nodes'
-//! clocks are compared.
+//! A write is never applied twice. The time of the first attempt that may succeed is made durable before that
+//! attempt, and partitions deduplicate requests for [`REQUEST_WINDOW_SECONDS`]. After half of that window, a
+//! margin for clock skew between nodes, the write waits for an operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -43,7 +42,6 @@ pub struct Write {
     /// The hub's number in the catalog.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// Its name.
     #[prost(string, tag = "2")]
     pub hub_name: String,
     /// Where the instance is.
@@ -85,11 +83,11 @@ pub struct Write {
 /// How a write has ended. Numbers are never used again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 pub enum Ended {
-    /// Carried out.
+    /// Applied by its partition.
     Done = 0,
     /// The partition said no.
     Refused = 1,
-    /// Somebody has dropped it.
+    /// Dropped by an operator.
     Dropped = 2,
 }
 
@@ -120,12 +118,7 @@ impl Write {
 pub enum Trouble {
     /// As much waits as may.
     #[error("this node's write queue is full ({writes} writes, {bytes} bytes)")]
-    Full {
-        /// How many.
-        writes: usize,
-        /// How large.
-        bytes: u64,
-    },
+    Full { writes: usize, bytes: u64 },
     /// The file cannot be read or written.
     #[error("cannot access this node's write queue: {0}")]
     File(String),
@@ -149,7 +142,7 @@ pub(super) struct Attempt {
     pub(super) is_first: bool,
 }
 
-/// See the file's header. Blocks while it writes.
+/// The durable write queue. Its methods block on disk I/O.
 #[derive(Debug)]
 pub(super) struct Store {
     disk: Arc<dyn Disk>,
@@ -174,7 +167,7 @@ impl Store {
         let (tables, trouble, writes, unmeasured) = (None, None, BTreeMap::new(), BTreeSet::new());
         let mut store =
             Self { disk, path, clock, opened, limits, tables, trouble, last: 0, writes, unmeasured };
-        // Whoever cannot tell whether there is a file finds out by opening it.
+        // If the existence check fails, opening the file will tell.
         if store.disk.exists(&store.path).unwrap_or(true) {
             store.trouble = store.read().err();
         }
@@ -314,7 +307,8 @@ impl Store {
         starts.map(|(number, write)| (number, write.clone())).collect()
     }
 
-    /// In order; nothing overtakes an earlier write of its instance about which somebody has to decide, or may have to.
+    /// In queue order. No write overtakes an earlier one of its instance that needs, or may need, an
+    /// operator's decision.
     fn sendable(&self) -> impl Iterator<Item = (u64, &Write)> {
         let (now, mut held) = (self.now_ms(), BTreeSet::new());
         self.open_writes().filter(move |(number, write)| {
@@ -441,8 +435,9 @@ impl Store {
         let applied = Applied { index: last, ..Applied::default() };
         let again = Batch { writes: Vec::new(), applied: applied.clone() };
         match tables.store(Batch { writes, applied }, Durability::Checkpoint) {
-            // One bit without a checksum says which of the file's last two commits counts, and no log would miss this
-            // one. It is durable in any case, and whoever comes next meets what has failed.
+            // Commit twice: one unchecksummed bit selects between the file's last two commits, and no log
+            // would reveal a rollback. The write is already durable, so an error here is left to the next
+            // operation.
             Ok(()) => drop(tables.store(again, Durability::Checkpoint)),
             Err(full @ storage::Error::Full { .. }) => return Err(file(full)),
             Err(error) => return Err(self.trouble.insert(file(error)).clone()),
