@@ -1,14 +1,10 @@
-//! Bytes as hex digits: ids, hashes, cursors.
-//!
-//! Not here: reading them, which each place does with a refusal of its own.
+//! Ids and hashes as hexadecimal text.
 
-const DIGITS: &[u8; 16] = b"0123456789abcdef";
-
-/// Two digits a byte, in lower case.
+/// Encodes in lower case. Ids are on the request path, and `hex::encode` appends one `char` at a time.
 pub fn encode(bytes: &[u8]) -> String {
-    let digit = |value: u8| DIGITS[usize::from(value & 15)];
-    let pairs: Vec<_> = bytes.iter().map(|byte| [digit(byte >> 4), digit(*byte)]).collect();
-    String::from_utf8(pairs.into_flattened()).expect("digits are ASCII")
+    let mut digits = vec![0; 2 * bytes.len()];
+    hex::encode_to_slice(bytes, &mut digits).expect("the buffer has two digits per byte");
+    String::from_utf8(digits).expect("digits are ASCII")
 }
 
 /// 32 digits that go with these bytes alone. .NET reads them as a GUID.

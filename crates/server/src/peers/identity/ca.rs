@@ -13,7 +13,7 @@ use rcgen::{
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 
-use super::validity::is_signed;
+use super::validity::{has_key, is_signed};
 use super::{ClusterId, Unusable, host_of};
 
 /// How far a node's clock may be behind the issuer's.
@@ -79,8 +79,7 @@ impl CertificateAuthority {
         let parsed = CertificateDer::from_pem_slice(certificate.as_bytes())
             .map_err(|error| Unusable::Text { what: "the CA certificate", why: error.to_string() })?;
         // Signatures would not verify if the certificate were for a different key.
-        let public = key.public_key_raw();
-        if !parsed.windows(public.len()).any(|window| window == public) {
+        if !has_key(&parsed, key.public_key_raw()) {
             let why = "it does not match the CA certificate".to_owned();
             return Err(Unusable::Text { what: "the CA key", why });
         }

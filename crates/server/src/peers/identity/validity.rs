@@ -1,52 +1,64 @@
-//! Until when a certificate is good, whoever signed it.
-//!
-//! Not here: whether it is good now, which those look at to whom it is shown (`net::tls`).
+//! Reads the validity period and public key of a certificate. Handshakes are verified in `net::tls`.
 
 use std::time::Duration;
 
+use rustls::RootCertStore;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, Error, RootCertStore};
+use x509_parser::prelude::{ASN1Time, X509Certificate, parse_x509_certificate};
 
-/// When a certificate ends, since 1970. `None`: it is none that can be read.
+/// The expiry time since the Unix epoch, or `None` if the certificate is malformed.
 pub fn end_of(certificate: &CertificateDer<'_>) -> Option<Duration> {
-    // Whoever asks whether it is good at the end of time is told when it ends, before anything else is looked at.
-    match verify(certificate, &RootCertStore::empty(), Duration::MAX) {
-        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-            Some(Duration::from_secs(not_after.as_secs()))
-        }
-        Ok(()) | Err(_) => None,
-    }
+    since_epoch(parse(certificate)?.validity().not_after)
 }
 
-/// Whether a certificate's time has not come at `at`, since 1970.
+/// Whether the certificate is not yet valid at `at`, a time since the Unix epoch.
 pub(super) fn begins_after(certificate: &CertificateDer<'_>, at: Duration) -> bool {
-    let verdict = verify(certificate, &RootCertStore::empty(), at);
-    matches!(verdict, Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })))
+    parse(certificate).is_some_and(|parsed| since_epoch(parsed.validity().not_before) > Some(at))
 }
 
-/// Whether an authority has signed a certificate for the key of which this is the public half. The certificate may
-/// have ended.
+/// Whether `ca` issued the certificate for `public_key`. An expired certificate counts, so that it can be renewed.
 pub(super) fn is_signed(
     certificate: &CertificateDer<'_>,
-    by: &CertificateDer<'_>,
+    ca: &CertificateDer<'_>,
     public_key: &[u8],
 ) -> bool {
+    let (Ok(parsed), Some(expiry)) = (ParsedCertificate::try_from(certificate), end_of(certificate)) else {
+        return false;
+    };
     let mut roots = RootCertStore::empty();
-    let is_read = roots.add(by.clone().into_owned()).is_ok();
-    let is_good = |end| verify(certificate, &roots, end).is_ok();
-    is_read && has_key(certificate, public_key) && end_of(certificate).is_some_and(is_good)
-}
-
-/// Whether a certificate is for this public key, which stands in it as it is.
-pub(super) fn has_key(certificate: &CertificateDer<'_>, public_key: &[u8]) -> bool {
-    !public_key.is_empty() && certificate.windows(public_key.len()).any(|window| window == public_key)
-}
-
-fn verify(certificate: &CertificateDer<'_>, roots: &RootCertStore, at: Duration) -> Result<(), Error> {
     let algorithms = ring::default_provider().signature_verification_algorithms.all;
-    let parsed = ParsedCertificate::try_from(certificate)?;
-    let at = UnixTime::since_unix_epoch(at);
-    rustls::client::verify_server_cert_signed_by_trust_anchor(&parsed, roots, &[], at, algorithms)
+    let at = UnixTime::since_unix_epoch(expiry);
+    has_key(certificate, public_key)
+        && roots.add(ca.clone().into_owned()).is_ok()
+        && verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], at, algorithms).is_ok()
+}
+
+/// Whether `public_key`, in its raw encoding, is the certificate's subject key.
+pub(super) fn has_key(certificate: &CertificateDer<'_>, public_key: &[u8]) -> bool {
+    parse(certificate).is_some_and(|parsed| *parsed.public_key().subject_public_key.data == *public_key)
+}
+
+fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
+    parse_x509_certificate(der).ok().map(|(_, parsed)| parsed)
+}
+
+fn since_epoch(time: ASN1Time) -> Option<Duration> {
+    time.timestamp().try_into().ok().map(Duration::from_secs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_whole_subject_key_matches() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
+        assert!(has_key(certificate.der(), key.public_key_raw()));
+        assert!(!has_key(certificate.der(), &key.public_key_raw()[1..]));
+        assert_eq!(end_of(&certificate.der()[..40].into()), None);
+    }
 }

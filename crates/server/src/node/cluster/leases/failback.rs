@@ -184,7 +184,7 @@ impl Node {
                 let mut operation = [0; 16];
                 self.platform.entropy.fill(&mut operation);
                 catalog::Command::MoveLease(MoveLease {
-                    operation: operation.iter().map(|byte| format!("{byte:02x}")).collect(),
+                    operation: hex::encode(operation),
                     seconds_max: SECONDS_MAX,
                     ..steps::send(lease, site.to_owned(), LeaseCause::FailBack, 0)
                 })
