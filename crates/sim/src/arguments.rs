@@ -1,100 +1,94 @@
-//! What was asked for on the command line.
-//!
-//! Not here: doing it. Small enough to be read without a library.
+//! The simulator's command line.
 
 use std::time::Duration;
 
+use clap::Parser;
 use sim::mutants::{self, Mutant};
 use sim::{Shape, marks};
 
-/// So many seeds reach every rare situation.
+/// A run of at least this many partition seeds must reach every partition coverage mark.
 const SEEDS_FULL: u64 = 1_000;
-/// So many whole clusters do.
+/// The same for cluster seeds and their marks.
 const CLUSTERS_FULL: u64 = 200;
 
-/// Shown when the arguments make no sense.
-pub(crate) const USAGE: &str =
-    "usage: cargo sim [--seeds N] [--from S] [--seed S] [--voters 1|3 | --clusters] [--trace]
-                 [--seconds T] [--mutant NAME] [--mutants]
-  --seeds N    how many seeds to run (200)
-  --seconds T  and further ones, until so much time has passed
-  --from S     the first of them (0)
-  --seed S     this one only
-  --voters V   replicas of each partition; both 1 and 3 where it is left out
-  --clusters   whole clusters with their catalog instead
-  --trace      print every line of what happens to stdout
-  --mutant M   with this seeded bug (needs --features mutants)
-  --mutants    switch each seeded bug on in turn; fails if one is not found within the seeds";
-
-/// See the file's header.
-#[derive(Debug, PartialEq, Eq)]
+/// Run deterministic simulations of Outlast
+#[derive(Debug, Parser)]
+#[command(bin_name = "cargo sim")]
+#[expect(clippy::struct_excessive_bools, reason = "command-line switches")]
 pub(crate) struct Arguments {
-    pub(crate) from: u64,
-    pub(crate) seeds: u64,
-    /// Further seeds are begun until so many have passed.
-    pub(crate) seconds: u64,
-    /// Empty: what is usual.
-    shapes: Vec<Shape>,
+    /// Number of seeds to run
+    #[arg(long, value_name = "N", default_value_t = 200)]
+    seeds: u64,
+    /// First seed
+    #[arg(long, value_name = "SEED", default_value_t = 0)]
+    from: u64,
+    /// Run only this seed
+    #[arg(long, conflicts_with_all = ["seeds", "from"])]
+    seed: Option<u64>,
+    /// Run further seeds until this many seconds have passed
+    #[arg(long, default_value_t = 0)]
+    seconds: u64,
+    /// Run further seeds, up to N in total, while a required coverage mark is missing
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    cover_within: u64,
+    /// Replicas per partition, 1 or 3 [default: both]
+    #[arg(long, value_parser = voters)]
+    voters: Option<Shape>,
+    /// Simulate whole clusters, including the catalog
+    #[arg(long, conflicts_with = "voters")]
+    clusters: bool,
+    /// Print the full trace to stdout
+    #[arg(long)]
     pub(crate) trace: bool,
-    pub(crate) mutants: Mutants,
-}
-
-/// Which seeded bugs to switch on.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Mutants {
-    None,
-    One(Mutant),
-    Each,
+    /// Omit the coverage table and the summary
+    #[arg(long)]
+    pub(crate) quiet: bool,
+    /// Enable this seeded bug (needs --features mutants)
+    #[arg(long, value_name = "NAME", value_parser = mutant)]
+    pub(crate) mutant: Option<Mutant>,
+    /// Enable each seeded bug in turn, and fail if the seeds do not detect one
+    #[arg(long, conflicts_with = "mutant")]
+    pub(crate) mutants: bool,
 }
 
 impl Arguments {
-    /// The rare situations that must come up: those of whole clusters, or all others, if there are enough
-    /// seeds of all kinds.
-    pub(crate) fn must_reach(&self) -> Vec<&'static str> {
-        let of_clusters = self.shapes == [Shape::Cluster];
-        let is_full = self.seeds >= if of_clusters { CLUSTERS_FULL } else { SEEDS_FULL };
-        let due = if of_clusters { marks::WHOLE } else { marks::PARTITIONS };
-        if is_full && (of_clusters || self.shapes.is_empty()) { due.to_vec() } else { Vec::new() }
+    pub(crate) fn first_seed(&self) -> u64 {
+        self.seed.unwrap_or(self.from)
     }
 
-    /// Whether a seed is to be run, so long after the first.
-    pub(crate) fn wants(&self, seed: u64, after: Duration) -> bool {
-        seed - self.from < self.seeds || after.as_secs() < self.seconds
+    pub(crate) fn seed_count(&self) -> u64 {
+        if self.seed.is_some() { 1 } else { self.seeds }
     }
 
-    /// What is run with each seed; where nothing was said, `usual`.
-    pub(crate) fn shapes<'a>(&'a self, usual: &'a [Shape]) -> &'a [Shape] {
-        if self.shapes.is_empty() { usual } else { &self.shapes }
+    /// The coverage marks that the run must reach. A short run, or one limited by `--voters`, has none.
+    pub(crate) fn must_reach(&self) -> &'static [&'static str] {
+        let (full, marks) =
+            if self.clusters { (CLUSTERS_FULL, marks::WHOLE) } else { (SEEDS_FULL, marks::PARTITIONS) };
+        if self.seed_count() >= full && self.voters.is_none() { marks } else { &[] }
     }
 
-    /// Reads them, or says what is wrong.
-    pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Self, String> {
-        let mut arguments = Self {
-            from: 0,
-            seeds: 200,
-            seconds: 0,
-            shapes: Vec::new(),
-            trace: false,
-            mutants: Mutants::None,
-        };
-        while let Some(word) = words.next() {
-            match word.as_str() {
-                "--seeds" => arguments.seeds = number(&word, words.next())?,
-                "--seconds" => arguments.seconds = number(&word, words.next())?,
-                "--from" => arguments.from = number(&word, words.next())?,
-                "--seed" => (arguments.from, arguments.seeds) = (number(&word, words.next())?, 1),
-                "--voters" => match number(&word, words.next())? {
-                    voters @ (1 | 3) => arguments.shapes = vec![Shape::Voters(voters)],
-                    other => return Err(format!("voters must be 1 or 3, not {other}")),
-                },
-                "--clusters" => arguments.shapes = vec![Shape::Cluster],
-                "--trace" => arguments.trace = true,
-                "--mutant" => arguments.mutants = Mutants::One(mutant(&words.next().unwrap_or_default())?),
-                "--mutants" => arguments.mutants = Mutants::Each,
-                other => return Err(format!("unknown argument {other}")),
-            }
+    /// Whether to start `seed`, given the time since the first seed and the coverage so far.
+    pub(crate) fn wants(&self, seed: u64, elapsed: Duration, is_covered: bool) -> bool {
+        let started = seed - self.first_seed();
+        started < self.seed_count()
+            || elapsed.as_secs() < self.seconds
+            || (!is_covered && started < self.cover_within)
+    }
+
+    /// The shapes to run with each seed.
+    pub(crate) fn shapes<'a>(&'a self, default: &'a [Shape]) -> &'a [Shape] {
+        if self.clusters {
+            &[Shape::Cluster]
+        } else {
+            self.voters.as_ref().map_or(default, std::slice::from_ref)
         }
-        Ok(arguments)
+    }
+}
+
+fn voters(text: &str) -> Result<Shape, &'static str> {
+    match text.parse() {
+        Ok(count @ (1 | 3)) => Ok(Shape::Voters(count)),
+        _ => Err("use 1 or 3"),
     }
 }
 
@@ -103,35 +97,49 @@ fn mutant(name: &str) -> Result<Mutant, String> {
     let found = known.iter().find(|mutant| mutant.name == name);
     found.copied().ok_or_else(|| {
         let names: Vec<_> = known.iter().map(|mutant| mutant.name).collect();
-        format!("no seeded bug {name:?}; there are {}", names.join(", "))
+        format!("unknown seeded bug; choose from {}", names.join(", "))
     })
-}
-
-fn number(option: &str, word: Option<String>) -> Result<u64, String> {
-    let word = word.ok_or_else(|| format!("{option} needs a number"))?;
-    word.parse().map_err(|_| format!("{option} needs a number, not {word}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<Arguments, String> {
-        Arguments::parse(line.split_whitespace().map(str::to_owned))
+    fn parse(line: &str) -> Result<Arguments, clap::Error> {
+        Arguments::try_parse_from(std::iter::once("sim").chain(line.split_whitespace()))
     }
 
     #[test]
     fn one_seed_is_one_seed() {
         let arguments = parse("--seed 7 --voters 3").unwrap();
-        assert_eq!((arguments.from, arguments.seeds, arguments.shapes), (7, 1, vec![Shape::Voters(3)]));
+        assert_eq!((arguments.first_seed(), arguments.seed_count()), (7, 1));
+        assert_eq!(arguments.shapes(&[]), [Shape::Voters(3)]);
     }
 
     #[test]
     fn time_adds_seeds_and_takes_none_away() {
-        let wants = |line, seed, second| parse(line).unwrap().wants(seed, Duration::from_secs(second));
+        let wants = |line, seed, second| parse(line).unwrap().wants(seed, Duration::from_secs(second), false);
         let timed = "--from 5 --seeds 10 --seconds 60";
         assert!(wants(timed, 14, 600) && wants(timed, 15, 59));
         assert!(!wants(timed, 15, 60) && !wants("--seeds 10", 10, 0));
+    }
+
+    #[test]
+    fn missing_coverage_adds_seeds_up_to_the_limit() {
+        let arguments = parse("--clusters --seeds 200 --cover-within 300").unwrap();
+        let wants = |seed, is_covered| arguments.wants(seed, Duration::ZERO, is_covered);
+        assert_eq!(arguments.must_reach(), marks::WHOLE);
+        assert!(wants(199, true) && wants(299, false));
+        assert!(!wants(200, true) && !wants(300, false));
+    }
+
+    #[test]
+    fn each_regression_line_selects_one_seed() {
+        for line in
+            include_str!("../regressions.txt").lines().filter(|it| !it.is_empty() && !it.starts_with('#'))
+        {
+            assert_eq!(parse(line).unwrap().seed_count(), 1, "{line}");
+        }
     }
 
     #[test]

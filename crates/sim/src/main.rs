@@ -1,6 +1,6 @@
-//! `cargo sim`: runs seeds, and says which one failed and how to run it again.
+//! `cargo sim`: runs seeds and prints the command that reproduces the first failure.
 //!
-//! Not here: the runs (`sim`). Progress and verdicts go to stderr, a trace to stdout.
+//! Progress and results go to stderr, traces to stdout.
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line program speaks to people")]
 
@@ -10,13 +10,14 @@ mod cores;
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 
+use clap::Parser as _;
 use platform::Clock as _;
 use platform::real::Allocator;
 use sim::marks::Marks;
 use sim::mutants::{self, Mutant};
 use sim::{Failure, Options, run};
 
-use arguments::{Arguments, Mutants};
+use arguments::Arguments;
 
 /// With that of the system, a fifth of a run goes into it.
 #[global_allocator]
@@ -26,16 +27,8 @@ static ALLOCATOR: Allocator = Allocator;
 const SEARCH_LONG: u64 = 20;
 
 fn main() -> ExitCode {
-    match Arguments::parse(std::env::args().skip(1)) {
-        Ok(arguments) => match arguments.mutants {
-            Mutants::None | Mutants::One(_) => seeds(&arguments),
-            Mutants::Each => each_mutant(&arguments),
-        },
-        Err(problem) => {
-            eprintln!("{problem}\n{}", arguments::USAGE);
-            ExitCode::from(2)
-        }
-    }
+    let arguments = Arguments::parse();
+    if arguments.mutants { each_mutant(&arguments) } else { seeds(&arguments) }
 }
 
 /// What came of the runs so far.
@@ -52,11 +45,13 @@ fn seeds(arguments: &Arguments) -> ExitCode {
     let clock = platform::real::RealClock::new();
     let began = clock.monotonic();
     let sum = Mutex::new(Sum::default());
-    let numbers = (arguments.from..).take_while(|seed| arguments.wants(*seed, clock.monotonic() - began));
+    let numbers = (arguments.first_seed()..).take_while(|seed| {
+        let sum = sum.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_covered = arguments.must_reach().iter().all(|mark| sum.marks.reached(mark) > 0);
+        arguments.wants(*seed, clock.monotonic() - began, is_covered)
+    });
     let failure = cores::first(numbers, |seed| {
-        if let Mutants::One(mutant) = arguments.mutants {
-            mutants::set(Some(mutant));
-        }
+        mutants::set(arguments.mutant);
         for shape in arguments.shapes(mutants::PARTITIONS) {
             let options = Options { seed, shape: *shape, keep_trace: arguments.trace };
             match run(options) {
@@ -82,15 +77,17 @@ fn seeds(arguments: &Arguments) -> ExitCode {
     let Sum { marks, runs, simulated, .. } = sum.into_inner().unwrap_or_else(PoisonError::into_inner);
     let took = (clock.monotonic() - began).as_secs_f64();
     let must = arguments.must_reach();
-    let missing: Vec<_> = must.into_iter().filter(|mark| marks.reached(mark) == 0).collect();
-    eprint!("{}", marks.table());
-    eprintln!(
-        "{runs} runs clean in {took:.1} s ({:.0} a second), {:.0} simulated minutes",
-        per_second(runs, took),
-        per_second(simulated, 60e6)
-    );
+    let missing: Vec<_> = must.iter().filter(|mark| marks.reached(mark) == 0).collect();
+    if !arguments.quiet {
+        eprint!("{}", marks.table());
+        eprintln!(
+            "{runs} runs clean in {took:.1} s ({:.0} a second), {:.0} simulated minutes",
+            per_second(runs, took),
+            per_second(simulated, 60e6)
+        );
+    }
     if !missing.is_empty() {
-        eprintln!("never reached, so the generator is wrong: {missing:?}");
+        eprintln!("coverage marks not reached; run more seeds or fix the generator: {missing:?}");
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
@@ -129,7 +126,7 @@ fn each_mutant(arguments: &Arguments) -> ExitCode {
         None::<()>
     });
     let missed = missed.into_inner().unwrap_or_else(PoisonError::into_inner);
-    missed.iter().for_each(|name| eprintln!("{name}: NOT FOUND within {} seeds", arguments.seeds));
+    missed.iter().for_each(|name| eprintln!("{name}: NOT FOUND within {} seeds", arguments.seed_count()));
     if missed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -139,7 +136,9 @@ fn name(mutant: Mutant) -> String {
 
 /// The first run that fails, and how many seeds it took.
 fn found(arguments: &Arguments, mutant: Mutant) -> Option<(u64, Options, Box<Failure>)> {
-    for (tried, seed) in (1..).zip(mutant.search(arguments.from..arguments.from + arguments.seeds)) {
+    for (tried, seed) in
+        (1..).zip(mutant.search(arguments.first_seed()..arguments.first_seed() + arguments.seed_count()))
+    {
         for shape in arguments.shapes(mutant.shapes()) {
             let options = Options { seed, shape: *shape, keep_trace: false };
             if let Err(failure) = run(options) {
