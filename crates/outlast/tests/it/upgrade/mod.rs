@@ -1,18 +1,20 @@
-//! A rolling upgrade, with two real binaries: from the edition before to this one, while orders run.
+//! A rolling upgrade between two real binaries while orders run. Their cluster versions are equal or one apart.
 //!
-//! `cargo xtask upgrade` runs it. `OUTLAST_BIN` is the *older* binary here, so the cluster is founded by that one, and
-//! it is the operator's command line; `OUTLAST_NEWER` is this tree's. Not here: the orders (`work`).
+//! `cargo xtask upgrade` runs it. `OUTLAST_BIN` is the *older* binary, which creates the cluster and serves as the CLI;
+//! `OUTLAST_NEWER` is built from this tree.
 
 mod work;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::program::Program;
-use crate::server::outlast as older;
+use crate::scratch::Scratch;
+use crate::server::{Server, outlast as older};
 use crate::until::{until, until_it_is};
 use work::Work;
 
@@ -22,9 +24,11 @@ const PARTITIONS: usize = 4;
 const COMPARED_EVERY: u32 = 1_024;
 /// A replica has halted, is replaced as damaged, or differs where nobody knows who is right.
 const DAMAGE: [&str; 3] = ["OL-4005", "OL-4008", "OL-4013"];
-/// What a node logs when it sends rows.
-const COPIES: &str = "a copy of all rows";
-/// A node takes its addresses before it looks at its data.
+/// Counts the snapshot bytes that a node has received.
+const SNAPSHOT_BYTES: &str = "outlast_replica_copied_bytes_total ";
+/// The first cluster version in which a signal keeps its trace context.
+const TRACES_SINCE: u32 = 4;
+/// A node binds its addresses before it opens its data.
 const ANY_PORTS: [(&str, &str); 3] = [
     ("OUTLAST_GRPC__LISTEN", "127.0.0.1:0"),
     ("OUTLAST_HTTP__LISTEN", "127.0.0.1:0"),
@@ -33,6 +37,21 @@ const ANY_PORTS: [(&str, &str); 3] = [
 
 fn newer() -> Command {
     Command::new(std::env::var_os("OUTLAST_NEWER").expect("OUTLAST_NEWER is set: run `cargo xtask upgrade`"))
+}
+
+/// The cluster version recorded in a data directory. Version 3 recorded none.
+fn edition_in(data: &Path) -> u32 {
+    let format = std::fs::read_to_string(data.join("log/format")).expect("the node has a WAL");
+    format.trim().split_once(", edition ").map_or(3, |(_, number)| number.parse().expect("a number"))
+}
+
+/// The highest cluster version of a binary, which a standalone node adopts at startup.
+fn edition_of(mut binary: Command) -> u32 {
+    let scratch = Scratch::new();
+    let data = scratch.join("data");
+    let program = Program::start(binary.args(["serve", "--data"]).arg(&data).envs(ANY_PORTS));
+    assert!(Server::ready(&data, program).stop().success());
+    edition_in(&data)
 }
 
 /// The cluster and its work. Nodes go by their place in its list: 0 is `n1`.
@@ -76,7 +95,7 @@ impl Upgrade {
         self.lead(from);
         let show = format!("partition show default {partition}");
         let before = until(|| self.ask(older(), &show))["version"].as_u64().expect("a version");
-        let copies = self.cluster.nodes[from].log().matches(COPIES).count();
+        let received = self.snapshot_bytes(to);
         let rebuild = format!("partition rebuild default {partition} --on n{} --yes", to + 1);
         until(|| self.ask(older(), &rebuild));
         until(|| {
@@ -87,8 +106,19 @@ impl Upgrade {
             let is_whole = shown["version"].as_u64() > Some(before) && replicas.filter(votes).count() == 3;
             if is_whole { Ok(()) } else { Err(shown.to_string()) }
         });
-        let log = self.cluster.nodes[from].log();
-        assert!(log.matches(COPIES).count() > copies, "no rows were sent:\n{log}");
+        assert!(self.snapshot_bytes(to) > received, "the replica was rebuilt without a snapshot");
+    }
+
+    fn snapshot_bytes(&self, node: usize) -> u64 {
+        let metrics = self.cluster.nodes[node].server().metrics();
+        metrics
+            .iter()
+            .find_map(|line| line.strip_prefix(SNAPSHOT_BYTES)?.parse().ok())
+            .expect("the counter exists")
+    }
+
+    fn editions(&self) -> Vec<u32> {
+        self.cluster.nodes.iter().map(|node| edition_in(&node.data)).collect()
     }
 
     /// Takes each partition past a comparison of its digests, which are of all that has happened until then.
@@ -106,9 +136,10 @@ impl Upgrade {
     }
 
     /// What only this edition knows is not used, also where a new node leads.
-    fn holds_back_what_is_new(&mut self) {
+    fn holds_back_what_is_new(&mut self, from: u32) {
         self.lead(0);
-        assert!(!self.work.keeps_a_trace(), "an older node would have other rows");
+        assert_eq!(self.work.keeps_a_trace(), from >= TRACES_SINCE);
+        assert_eq!(self.editions(), [from; 3], "an older node is still a member");
     }
 }
 
@@ -122,6 +153,8 @@ fn is_sound(cluster: &mut Cluster) {
 
 #[test]
 fn orders_finish_once_while_nodes_go_from_the_edition_before_to_this_one() {
+    let (from, to) = (edition_of(older()), edition_of(newer()));
+    assert!(to == from || to == from + 1, "cluster version {from} cannot be upgraded directly to {to}");
     let cluster = Cluster::of_three_with(&[
         ("OUTLAST_PLACEMENT__REPLACE_AFTER", "10m"),
         // A new replica needs rows only once the log has let go of its beginning.
@@ -133,7 +166,7 @@ fn orders_finish_once_while_nodes_go_from_the_edition_before_to_this_one() {
 
     // One is new.
     upgrade.replace(0, Cluster::stop, newer());
-    upgrade.holds_back_what_is_new();
+    upgrade.holds_back_what_is_new(from);
     upgrade.compare("one-new");
     upgrade.copy(0, 1, 0);
 
@@ -144,18 +177,25 @@ fn orders_finish_once_while_nodes_go_from_the_edition_before_to_this_one() {
     upgrade.lead(1);
     upgrade.compare("one-back");
     upgrade.replace(1, Cluster::stop, newer());
-    upgrade.holds_back_what_is_new();
+    upgrade.holds_back_what_is_new(from);
     upgrade.lead(2);
 
     // All are new: the edition is raised.
     upgrade.replace(2, Cluster::stop, newer());
+    until_it_is(|| upgrade.editions(), |editions| *editions == [to; 3]);
     until_it_is(|| upgrade.work.keeps_a_trace(), |is_kept| *is_kept);
     upgrade.compare("all-new");
     let Upgrade { mut cluster, work } = upgrade;
     work.finish();
     is_sound(&mut cluster);
 
+    // A downgrade is possible only if the cluster version was not raised.
     cluster.stop(2);
+    if from == to {
+        cluster.start_again(2);
+        cluster.has_leaders();
+        return is_sound(&mut cluster);
+    }
     let back = Program::start(older().arg("serve").arg("--data").arg(&cluster.nodes[2].data).envs(ANY_PORTS));
     let said = back.failed_with(1);
     assert!(said.contains("OL-S005"), "{said}");
