@@ -1,0 +1,37 @@
+//! Compatibility with the last release, whose interface and data directories are recorded in `tests/released`.
+//!
+//! Records are never edited. With `RECORD=1`, a test first writes its record if it is missing; do that only on a
+//! released commit. `cargo xtask tidy` checks the SDK's API.
+
+mod cli;
+mod data;
+mod reference;
+mod workload;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// Returns the path of a record, after calling `write` if it is to be recorded.
+fn record(name: &str, write: impl FnOnce(&Path)) -> PathBuf {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name);
+    if std::env::var_os("RECORD").is_some() && !path.exists() {
+        write(&path);
+    }
+    path
+}
+
+/// The lines of a text record.
+fn released(name: &str, current: impl FnOnce() -> BTreeSet<String>) -> Vec<String> {
+    let path = record(name, |path| {
+        std::fs::write(path, Vec::from_iter(current()).join("\n") + "\n").expect("the record is writable");
+    });
+    let text = std::fs::read_to_string(path).expect("the record exists");
+    assert!(!text.trim().is_empty(), "{name} is empty");
+    text.lines().map(str::to_owned).collect()
+}
+
+#[track_caller]
+fn assert_supported(released: &[String], is_supported: impl Fn(&str) -> bool) {
+    let missing: Vec<_> = released.iter().filter(|line| !is_supported(line)).collect();
+    assert!(missing.is_empty(), "released, but no longer supported; restore or alias: {missing:#?}");
+}
