@@ -1,9 +1,9 @@
 //! Checks that the Rust SDK still declares everything in its released API.
 //!
 //! The comparison is syntactic: exports, signatures without parameter names, fields, variants and trait
-//! implementations. A renamed item passes if its old declaration remains as a deprecated forwarder.
+//! implementations. A renamed item passes if its old declaration remains as a forwarder or type alias.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use quote::{ToTokens, quote};
@@ -20,17 +20,17 @@ pub(super) fn check(repository: &Repository) -> Vec<String> {
         return vec![format!("{RELEASED} is missing")];
     };
     let current = declarations(repository);
-    let missing = released.lines().filter(|line| !current.contains(*line));
+    let missing = released.lines().filter(|line| !current.declares(line));
     missing.map(|line| format!("`{line}` was released: keep it, deprecated if necessary")).collect()
 }
 
 /// Prints the current API in the format of the released list.
 pub(crate) fn print() -> Result<()> {
-    declarations(&Repository::load()?).iter().for_each(|line| println!("{line}"));
+    declarations(&Repository::load()?).lines.iter().for_each(|line| println!("{line}"));
     Ok(())
 }
 
-fn declarations(repository: &Repository) -> BTreeSet<String> {
+fn declarations(repository: &Repository) -> Api {
     let files = repository.rust().filter(|(path, _)| path.starts_with(SOURCES) && !path.contains("tests"));
     let items: Vec<Item> = files.flat_map(|(_, text)| source::items(text)).collect();
     let mut api = Api::default();
@@ -41,7 +41,7 @@ fn declarations(repository: &Repository) -> BTreeSet<String> {
             api.add_impl(block);
         }
     }
-    api.lines
+    api
 }
 
 #[derive(Default)]
@@ -49,9 +49,16 @@ struct Api {
     lines: BTreeSet<String>,
     /// Names of public types and traits.
     types: BTreeSet<Ident>,
+    /// The target of each public type alias.
+    aliases: BTreeMap<String, String>,
 }
 
 impl Api {
+    fn declares(&self, line: &str) -> bool {
+        let resolved = line.split(' ').map(|word| self.aliases.get(word).map_or(word, String::as_str));
+        self.lines.contains(line) || self.lines.contains(&Vec::from_iter(resolved).join(" "))
+    }
+
     fn add(&mut self, declaration: impl ToTokens) {
         self.lines.insert(declaration.into_token_stream().to_string());
     }
@@ -63,6 +70,10 @@ impl Api {
             Item::Fn(function) if is_public(&function.vis) => self.add(signature(&function.sig)),
             Item::Const(syn::ItemConst { vis, ident, ty, .. }) if is_public(vis) => {
                 self.add(quote!(const #ident: #ty));
+            }
+            Item::Type(syn::ItemType { vis, ident, ty, .. }) if is_public(vis) => {
+                self.add(quote!(type #ident));
+                self.aliases.insert(ident.to_string(), quote!(#ty).to_string());
             }
             Item::Struct(syn::ItemStruct { vis, ident: name, attrs, fields, .. }) if is_public(vis) => {
                 self.add_type(name, attrs);
@@ -158,12 +169,13 @@ mod tests {
     fn additions_pass_and_removals_and_changed_signatures_do_not() {
         let path = format!("{SOURCES}lib.rs");
         let old = "#[derive(Clone)] pub struct A { pub b: u8 } impl A { pub fn c(mut self, d: u16) {} }";
-        let released = Vec::from_iter(declarations(&Repository::of(&[(&path, old)]))).join("\n");
+        let released = Vec::from_iter(declarations(&Repository::of(&[(&path, old)])).lines).join("\n");
         let found = |from, to| {
             check(&Repository::of(&[(&path, &old.replace(from, to)), (RELEASED, &released)])).len()
         };
         assert_eq!(found("mut self, d", "self, renamed"), 0);
         assert_eq!(found("{} }", "{} pub fn added() {} }"), 0);
+        assert_eq!(found("A { pub b: u8 } impl A", "B { pub b: u8 } pub type A = B; impl B"), 0);
         for (from, to) in [("u16", "u32"), ("pub b", "b"), ("Clone", "Debug"), ("pub fn", "pub(crate) fn")] {
             assert_eq!(found(from, to), 1, "{from}");
         }

@@ -27,6 +27,18 @@ const EXEMPT: &[(&str, &str, &str)] = &[
     ("crates/outlast/tests/stores/", "*", "names of third-party packages"),
 ];
 
+/// Former type names, and the standard terms that replaced them.
+const RETIRED_NAMES: &[(&str, &str)] = &[
+    ("Charter", "cluster settings"),
+    ("Courier", "webhook sender"),
+    ("Dozing", "idle mode"),
+    ("NodeLog", "WAL"),
+    ("Outlook", "fault tolerance"),
+    ("Porter", "authenticator"),
+    ("Seat", "replica handle"),
+    ("Tray", "runner handle"),
+];
+
 const EMPTY_NAMES: &[&str] = &["manager", "helper", "helpers", "util", "utils", "common", "base", "impl"];
 
 pub(super) fn check_synonyms(repository: &Repository) -> Vec<String> {
@@ -59,6 +71,9 @@ pub(super) fn check_names(repository: &Repository) -> Vec<String> {
                 && !find(text, &format!("{before} {name}"), Kind::Code).is_empty()
             {
                 found.push(format!("{path}: `{name}`: name it after what it does"));
+            }
+            if defines && let Some((_, term)) = RETIRED_NAMES.iter().find(|(retired, _)| *retired == name) {
+                found.push(format!("{path}: `{name}`: the standard term is {term}"));
             }
             before = name;
         }
@@ -146,6 +161,7 @@ mod tests {
     fn a_name_that_says_nothing_is_found() {
         assert_eq!(names("a/lib.rs", "struct LogManager; mod utils; enum BaseKind {}"), 3);
         assert_eq!(names("a/helpers.rs", ""), 1);
+        assert_eq!(names("a/lib.rs", "struct Courier;"), 1);
         assert_eq!(names("a/lib.rs", "impl Database { fn manage_common() {} }"), 0);
     }
 }
