@@ -4,8 +4,8 @@
 //! prints data, `failed` prints what went wrong, `node` runs a server in this process, `demo` hurts one.
 //! Not here: anything a server decides. Commands use the public HTTP API and nothing else.
 
-mod api;
 mod cli;
+mod client;
 mod commands;
 mod demo;
 mod endpoints;

@@ -10,8 +10,8 @@ use ingress::http::Specification;
 use serde_json::{Value, json};
 use server::observe::codes;
 
-use crate::api::{Api, note};
 use crate::cli::{Form, Global};
+use crate::client::{Api, note};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, cell, column};
 

@@ -16,8 +16,8 @@ use server::peers::Refusal;
 use server::peers::identity::files::{Files, NodeRecord};
 use server::peers::identity::{bootstrap, ca_rotation, clients, tokens};
 
-use crate::api::{Api, note};
 use crate::cli::Global;
+use crate::client::{Api, note};
 use crate::commands::apply::Apply;
 use crate::commands::config::Directory;
 use crate::commands::{ask, doctor, plan};

@@ -10,8 +10,8 @@ use super::consent::Consent;
 use super::instance::queue::{Queue, tell_queued};
 use super::instance::{each, ids, value};
 use super::pages::{Pages, at_least_one};
-use crate::api::{Api, path};
 use crate::cli::Global;
+use crate::client::{Api, path};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Look, Single, cell, column, wide};
 

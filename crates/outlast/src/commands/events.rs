@@ -5,8 +5,8 @@
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use crate::api::{Api, note, path};
 use crate::cli::Global;
+use crate::client::{Api, note, path};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, cell, column, wide};
 

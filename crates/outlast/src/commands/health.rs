@@ -6,8 +6,8 @@ use clap::builder::RangedI64ValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use crate::api::{Api, note, path};
 use crate::cli::{Form, Global};
+use crate::client::{Api, note, path};
 use crate::commands::node::tell_heard;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, cell, column};

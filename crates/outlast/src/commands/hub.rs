@@ -8,8 +8,8 @@ use ingress::http::HubPlacement;
 use serde_json::{Value, json};
 use server::observe::codes;
 
-use crate::api::{Api, note, path};
 use crate::cli::Global;
+use crate::client::{Api, note, path};
 use crate::commands::consent::Consent;
 use crate::commands::instance::local::{Local, tell_age};
 use crate::commands::lease::party;

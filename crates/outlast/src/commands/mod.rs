@@ -28,8 +28,8 @@ pub(crate) mod status;
 
 use std::future::Future;
 
-use crate::api::{interrupted, note};
 use crate::cli::{Cli, Command, Global};
+use crate::client::{interrupted, note};
 use crate::failed::{Exit, Failed};
 
 /// Does what was typed.

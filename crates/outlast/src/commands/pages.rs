@@ -5,7 +5,7 @@
 use clap::builder::RangedU64ValueParser;
 use serde_json::{Value, json};
 
-use crate::api::{Api, note, path};
+use crate::client::{Api, note, path};
 use crate::commands::instance::local::tell_age;
 use crate::failed::Failed;
 use crate::output::{self, Column, List, Look};

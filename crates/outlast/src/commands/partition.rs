@@ -5,8 +5,8 @@
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
-use crate::api::{Api, note, path};
 use crate::cli::Global;
+use crate::client::{Api, note, path};
 use crate::commands::consent::Consent;
 use crate::commands::node::tell_heard;
 use crate::commands::tell_dry_run;

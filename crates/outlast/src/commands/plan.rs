@@ -4,8 +4,8 @@
 
 use serde_json::Value;
 
-use crate::api::{Api, note};
 use crate::cli::{Form, Global};
+use crate::client::{Api, note};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, cell, column, wide};
 

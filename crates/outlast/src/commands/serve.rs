@@ -17,8 +17,8 @@ use server::peers::net::Connector;
 
 use super::cluster::failed;
 use super::{ask, config};
-use crate::api::note;
 use crate::cli::Global;
+use crate::client::note;
 use crate::failed::{Exit, Failed};
 use crate::node;
 

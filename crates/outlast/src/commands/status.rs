@@ -6,8 +6,8 @@ use clap::Args;
 use serde_json::Value;
 
 use super::hub;
-use crate::api::Api;
 use crate::cli::{Form, Global};
+use crate::client::Api;
 use crate::endpoints::marked;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, List, Look, cell};

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 
 use super::child::{Child, Launch};
 use super::places::{self, Place};
-use crate::api::Api;
+use crate::client::Api;
 use crate::commands::cluster::failed;
 use crate::failed::Failed;
 use outlast::net::Net;

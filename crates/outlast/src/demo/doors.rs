@@ -10,7 +10,7 @@ use outlast_sdk::Access;
 use tokio::net::TcpListener;
 
 use super::cluster::{Cluster, GRPC, GRPC_GUARDED, HTTP, HTTP_GUARDED, Proofs};
-use crate::api::Api;
+use crate::client::Api;
 use crate::failed::Failed;
 
 /// The port of the emulator, which its samples look at.

@@ -36,8 +36,8 @@ use std::sync::Arc;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::api::note;
 use crate::cli::Global;
+use crate::client::note;
 use crate::failed::{Exit, Failed};
 use crate::output;
 use story::{Reader, Story};

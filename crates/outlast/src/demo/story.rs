@@ -5,7 +5,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::api::note;
+use crate::client::note;
 
 /// Lines that are kept.
 const KEPT_MAX: usize = 100;

@@ -17,8 +17,8 @@ use server::node::Platform;
 use server::observe::log::{self, Output};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::api::note;
 use crate::cli::Global;
+use crate::client::note;
 use crate::endpoints::{Endpoints, marked};
 use crate::failed::{Exit, Failed};
 

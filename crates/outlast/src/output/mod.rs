@@ -105,7 +105,7 @@ pub(crate) fn print(text: &str) -> Result<(), Failed> {
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         // Whoever read it has seen enough, as `head` does.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
-        Err(error) => Err(crate::api::after_changes(Failed::local(format!("standard output: {error}")))),
+        Err(error) => Err(crate::client::after_changes(Failed::local(format!("standard output: {error}")))),
         Ok(()) => Ok(()),
     }
 }

@@ -6,8 +6,8 @@
 use clap::Subcommand;
 use serde_json::json;
 
-use crate::api::{Api, note};
 use crate::cli::Global;
+use crate::client::{Api, note};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, cell, column};
 

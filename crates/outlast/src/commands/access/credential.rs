@@ -8,8 +8,8 @@ use clap::{Subcommand, ValueEnum};
 use serde_json::json;
 use server::config::{Kind, Value as Setting};
 
-use crate::api::{Api, note, path};
 use crate::cli::Global;
+use crate::client::{Api, note, path};
 use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, Single, cell, column};

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::queue::{Queue, tell_queued};
 use super::{Call, value};
-use crate::api::{note, path};
+use crate::client::{note, path};
 use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, cell, column};

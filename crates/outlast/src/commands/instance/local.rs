@@ -9,7 +9,7 @@ use clap::Args;
 use http::HeaderValue;
 use serde_json::Value;
 
-use crate::api::{Api, note};
+use crate::client::{Api, note};
 use crate::output::{Look, cell};
 
 /// Arguments of commands that can read so.

@@ -15,8 +15,8 @@ use clap::Subcommand;
 
 use self::local::Local;
 use self::queue::Queue;
-use crate::api::Api;
 use crate::cli::Global;
+use crate::client::Api;
 use crate::failed::{Exit, Failed};
 use crate::output::Look;
 

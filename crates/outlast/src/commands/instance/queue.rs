@@ -5,7 +5,7 @@
 use clap::Args;
 use serde_json::Value;
 
-use crate::api::{Api, note};
+use crate::client::{Api, note};
 
 /// Arguments of commands whose writes can wait.
 #[derive(Debug, Clone, Copy, Default, Args)]

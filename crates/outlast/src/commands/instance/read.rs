@@ -12,7 +12,7 @@ use server::observe::codes;
 
 use super::local::{Local, tell_age};
 use super::{Call, span};
-use crate::api::{note, path};
+use crate::client::{note, path};
 use crate::commands::pages::{Pages, at_least_one};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Single, cell, column, wide};

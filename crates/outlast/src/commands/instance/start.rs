@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::queue::{Queue, tell_queued};
 use super::{Call, read, span, value};
-use crate::api::path;
+use crate::client::path;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Single, cell, column};
 

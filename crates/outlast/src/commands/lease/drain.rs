@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::moving::{Moving, WAIT_MAX, is_on_its_way};
 use super::tables::{listed, party};
-use crate::api::{Api, path};
 use crate::cli::Global;
+use crate::client::{Api, path};
 use crate::commands::tell_dry_run;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, cell, column};

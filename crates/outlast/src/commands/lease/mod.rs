@@ -13,8 +13,8 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use crate::api::{Api, path};
 use crate::cli::Global;
+use crate::client::{Api, path};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, List, Look, Single};
 

@@ -8,8 +8,8 @@ use clap::Args;
 use serde_json::Value;
 
 use super::tables::{LEASE, PLAN, RECEIPT};
-use crate::api::{Api, note};
 use crate::cli::Global;
+use crate::client::{Api, note};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Look, Single, cell};
 

@@ -4,8 +4,8 @@
 
 use serde_json::Value;
 
-use crate::api::{Api, path};
 use crate::cli::Global;
+use crate::client::{Api, path};
 use crate::commands::tell_dry_run;
 use crate::failed::Failed;
 

@@ -5,8 +5,8 @@
 use clap::Subcommand;
 use serde_json::json;
 
-use crate::api::{Api, path};
 use crate::cli::Global;
+use crate::client::{Api, path};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Look, Single, cell, column};
 

@@ -11,8 +11,8 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 use server::observe::codes;
 
-use crate::api::{Api, note, path};
 use crate::cli::Global;
+use crate::client::{Api, note, path};
 use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, Single, cell, column, wide};

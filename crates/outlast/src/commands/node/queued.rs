@@ -4,8 +4,8 @@
 
 use clap::Subcommand;
 
-use crate::api::Api;
 use crate::cli::Global;
+use crate::client::Api;
 use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, List, Look, Single, cell, column, wide};
