@@ -1,19 +1,18 @@
-//! Keys as they are pressed.
+//! Reads single key presses from the terminal.
 //!
-//! The terminal is switched by `stty`, which is on every system that has a terminal, and switched back when
-//! this ends. Not here: what keys do (`keys`).
+//! Signal keys such as Ctrl-C keep working.
 
-use std::io::{IsTerminal, Read};
-use std::process::{Command, Stdio};
+use std::io::{Read, stdin};
 
+use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 use tokio::sync::mpsc;
 
-/// Keys as they are pressed; line ends are none. The thread that reads them ends with the process,
-/// because reading a terminal cannot be called off.
+/// Key presses, without line ends. The reader thread runs until the process exits, because a terminal read
+/// cannot be cancelled.
 pub(super) fn pressed_keys() -> mpsc::Receiver<char> {
     let (pressed, keys) = mpsc::channel(16);
     std::thread::spawn(move || {
-        for byte in std::io::stdin().lock().bytes() {
+        for byte in stdin().lock().bytes() {
             let Ok(byte) = byte else { break };
             let key = char::from(byte).to_ascii_lowercase();
             if !matches!(key, '\n' | '\r') && pressed.blocking_send(key).is_err() {
@@ -24,31 +23,29 @@ pub(super) fn pressed_keys() -> mpsc::Receiver<char> {
     keys
 }
 
-/// A terminal that gives keys as they are pressed, until this is dropped.
+/// Turns off line buffering and echo until it is dropped.
 pub(super) struct Terminal {
-    before: Option<String>,
+    saved: Option<Termios>,
 }
 
 impl Terminal {
     pub(super) fn single_keys() -> Self {
-        let before = std::io::stdin().is_terminal().then(|| stty(&["-g"])).flatten();
-        if before.is_some() {
-            stty(&["-icanon", "-echo", "min", "1"]);
+        let saved = tcgetattr(stdin()).ok();
+        if let Some(mut modes) = saved.clone() {
+            modes.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO);
+            modes.special_codes[SpecialCodeIndex::VMIN] = 1;
+            // If this fails, keys still work when followed by Enter.
+            let _ = tcsetattr(stdin(), OptionalActions::Now, &modes);
         }
-        Self { before }
+        Self { saved }
     }
 }
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        if let Some(before) = &self.before {
-            stty(&[before]);
+        if let Some(saved) = &self.saved {
+            // The terminal may have been closed.
+            let _ = tcsetattr(stdin(), OptionalActions::Now, saved);
         }
     }
-}
-
-fn stty(arguments: &[&str]) -> Option<String> {
-    let done =
-        Command::new("stty").args(arguments).stdin(Stdio::inherit()).stderr(Stdio::null()).output().ok()?;
-    done.status.success().then(|| String::from_utf8_lossy(&done.stdout).trim().to_owned())
 }
