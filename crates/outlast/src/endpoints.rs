@@ -1,7 +1,6 @@
-//! Where a server on this machine listens: written by the server, read by commands.
+//! `endpoints.json`: the addresses of a local server, written by the server and read by commands.
 //!
-//! `DIR/endpoints.json` is how tests and the demo find a server that chose its ports itself. It is
-//! replaced whole, so a reader sees an old one or a new one, never half of one.
+//! Tests and the demo use it to find a server that chose its own ports. It is replaced atomically.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -19,7 +18,7 @@ const FILE: &str = "endpoints.json";
 /// The contents of `endpoints.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Endpoints {
-    /// The version of this shape.
+    /// Version of the file format.
     pub(crate) schema: u32,
     /// The server's process.
     pub(crate) pid: u32,
@@ -27,7 +26,7 @@ pub(crate) struct Endpoints {
     pub(crate) grpc: Vec<SocketAddr>,
     /// Where commands and browsers reach it.
     pub(crate) http: Vec<SocketAddr>,
-    /// Those of `grpc` and `http` that ask for TLS and a proof.
+    /// The addresses in `grpc` and `http` that require TLS and authentication.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) guarded: Vec<SocketAddr>,
     /// Where other nodes of its cluster reach it.
@@ -52,29 +51,28 @@ impl Endpoints {
         serde_json::from_str(&text).ok()
     }
 
-    /// Where commands go: an open address before one that asks for TLS and a proof.
+    /// The URL for commands, preferring an address that requires no authentication.
     fn url(&self) -> Option<String> {
         let open = self.http.iter().find(|address| !self.guarded.contains(address));
         let open = open.map(|address| format!("http://{address}"));
         open.or_else(|| self.http.first().map(|address| format!("https://{address}")))
     }
 
-    /// Takes the file away if it is still this server's.
+    /// Removes the file unless another server has replaced it.
     pub(crate) fn remove(&self, data_dir: &Path) {
         if Self::read(data_dir).as_ref() == Some(self) {
-            // A file that stays is stale, which readers must expect anyhow: servers get killed.
+            // Readers must tolerate a stale file anyway, because servers can be killed.
             let _ = std::fs::remove_file(Self::path(data_dir));
         }
     }
 }
 
-/// An address for people, who are to see whether it asks for TLS and a proof.
+/// Formats an address, marking it if it requires TLS and authentication.
 pub(crate) fn marked(address: &str, is_guarded: bool) -> String {
-    if is_guarded { format!("{address} (guarded)") } else { address.to_owned() }
+    if is_guarded { format!("{address} (TLS)") } else { address.to_owned() }
 }
 
-/// The server that a command is for: the flag or variable, else the one of this directory, else the
-/// default.
+/// The server to call: `--server`, else the one in `./.outlast`, else the default.
 pub(crate) fn server(global: &Global) -> String {
     if let Some(server) = &global.server {
         let server = server.trim_end_matches('/');
@@ -88,7 +86,7 @@ pub(crate) fn server(global: &Global) -> String {
     here.unwrap_or_else(|| SERVER_DEFAULT.to_owned())
 }
 
-/// Whether an address, with its scheme or without, leads to this machine without crossing a network.
+/// Whether an address, with or without a scheme, is loopback.
 pub(crate) fn is_here(server: &str) -> bool {
     server.parse::<http::Uri>().is_ok_and(|uri| uri.host().is_some_and(server::config::is_this_machine))
 }

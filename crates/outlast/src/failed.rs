@@ -1,7 +1,6 @@
-//! How a command ends that did not do what it was told.
+//! Command errors and exit codes.
 //!
-//! Every error says four things: what happened, what did not happen, what to do next, and its code. The
-//! exit code follows from the kind of trouble, so that scripts can decide (`outlast explain EXIT-CODES`).
+//! An error states its cause, its effect, the next step and its code. See also `outlast explain EXIT-CODES`.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -11,25 +10,23 @@ use server::observe::codes::{self, Code};
 /// The exit codes; scripts rely on the numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// It is done.
     Done = 0,
-    /// It failed.
+    /// A failure that no other code describes.
     Failure = 1,
-    /// The command line or a value on it cannot be used.
+    /// An argument is invalid.
     Usage = 2,
-    /// The server does not know who asks.
+    /// Credentials are missing or invalid.
     NotAuthenticated = 3,
-    /// There is no such thing.
     NotFound = 4,
-    /// It would destroy something and was not confirmed.
+    /// A destructive command was not confirmed or approved.
     RefusedForSafety = 5,
-    /// Nobody answers, or nobody who may; nothing happened.
+    /// No server or no quorum. Nothing was changed, so a retry is safe.
     Unavailable = 6,
-    /// No answer came in time.
+    /// The change may or may not have been applied.
     OutcomeUnknown = 7,
     /// A drill or check ran and did not pass.
     NotPassed = 8,
-    /// Somebody pressed ^C.
+    /// Ctrl-C.
     Interrupted = 130,
 }
 
@@ -51,7 +48,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// What went wrong, as it is told.
+/// An error for the user. `happened` is its cause and `not_happened` its effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failed {
     exit: Exit,
@@ -62,7 +59,7 @@ pub(crate) struct Failed {
 }
 
 impl Failed {
-    /// A failure with a code of the register; the next step is the code's unless replaced.
+    /// An error with a registered code, which supplies the default next step.
     pub(crate) fn new(exit: Exit, code: &Code, happened: impl Into<String>) -> Self {
         Self {
             exit,
@@ -73,10 +70,10 @@ impl Failed {
         }
     }
 
-    /// A failure as a server told it, whose code this program may not know.
+    /// An error from a server, whose code this build may not know.
     pub(crate) fn told(exit: Exit, code: &str, happened: &str, next: &str) -> Self {
         let not_happened = match exit {
-            Exit::OutcomeUnknown => "whether anything was changed is not known",
+            Exit::OutcomeUnknown => "the change may or may not have been applied",
             Exit::Done
             | Exit::Failure
             | Exit::Usage
@@ -96,20 +93,20 @@ impl Failed {
         }
     }
 
-    /// No failure: the command was to say what it would do, and has.
+    /// Stops a command at its first write under `--explain`, with exit code 0.
     pub(crate) fn explained() -> Self {
         Self::told(Exit::Done, "", "", "")
     }
 
-    /// A value on the command line that cannot be used.
+    /// An invalid argument.
     pub(crate) fn usage(happened: impl Into<String>) -> Self {
         Self::new(Exit::Usage, &codes::PARAMETER_INVALID, happened)
     }
 
-    /// Something of this machine that does not work.
+    /// A failure on this machine, such as an I/O error.
     pub(crate) fn local(happened: impl Into<String>) -> Self {
         Self::new(Exit::Failure, &codes::INTERNAL, happened)
-            .next("see the message; if it makes no sense, run the command again with -v")
+            .next("fix the cause above; for more detail, run the command again with -v")
     }
 
     pub(crate) fn not_happened(mut self, text: impl Into<String>) -> Self {
@@ -117,7 +114,7 @@ impl Failed {
         self
     }
 
-    /// The same after something was `done`: no script may take it for a command that did nothing.
+    /// Records that part of the command was `done`, so that no script assumes nothing was changed.
     pub(crate) fn after_change(mut self, done: String) -> Self {
         if self.exit == Exit::Unavailable {
             self.exit = Exit::OutcomeUnknown;
@@ -125,10 +122,10 @@ impl Failed {
         self.not_happened(done)
     }
 
-    /// The same of the one with this id among so many, of which some were `done` before it.
+    /// Records that a batch of `all` items failed at `id`, after `done` had succeeded.
     pub(crate) fn after(self, done: usize, all: usize, id: &str) -> Self {
         let (of_it, left) = (&self.not_happened, all - done - 1);
-        let told = format!("{done} of {all} were done; of {id:?} {of_it}; {left} after it were not tried");
+        let told = format!("{done} of {all} succeeded; for {id:?}, {of_it}; {left} not attempted");
         self.after_change(told)
     }
 
@@ -147,14 +144,13 @@ impl Failed {
         self.code == code.id
     }
 
-    /// How the command ends.
     pub(crate) fn exit(&self) -> Exit {
         self.exit
     }
 
-    /// Tells it on standard error and gives the exit code.
+    /// Prints the error on standard error and returns the exit code.
     pub(crate) fn report(&self) -> ExitCode {
-        // Nobody is left to be told that standard error is closed.
+        // There is nowhere to report that standard error is closed.
         let _ = std::io::stderr().lock().write_all(self.text().as_bytes());
         self.exit.into()
     }
@@ -162,7 +158,7 @@ impl Failed {
     fn text(&self) -> String {
         let Self { exit, happened, not_happened, next, code } = self;
         if *exit == Exit::Done {
-            return "not sent, nor anything after it: that is what --explain is for\n".to_owned();
+            return "--explain: this request was not sent, and the command stops here\n".to_owned();
         }
         format!(
             "error: {happened}\n  effect: {not_happened}\n  next:   {next}\n  code:   {code} (outlast explain {code})\n"

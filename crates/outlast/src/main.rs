@@ -1,8 +1,7 @@
 //! `outlast`: the server and its command line.
 //!
-//! `cli` says what can be typed, `commands` does it, one file each. `api` speaks to a server, `output`
-//! prints data, `failed` prints what went wrong, `node` runs a server in this process, `demo` hurts one.
-//! Not here: anything a server decides. Commands use the public HTTP API and nothing else.
+//! `cli` defines the arguments and `commands` executes them. `client` calls a server through its public HTTP
+//! API, `output` prints data, `failed` prints errors, and `node` runs a server in this process.
 
 mod cli;
 mod client;
@@ -27,7 +26,7 @@ fn main() -> ExitCode {
             Err(failed) => failed.report(),
         },
         Err(error) => {
-            // Help and version are answers, everything else is wrong usage; clap knows which is which.
+            // clap reports --help and --version as errors with exit code 0.
             let _ = error.print();
             ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
         }

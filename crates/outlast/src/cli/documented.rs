@@ -48,7 +48,7 @@ fn commands(page: &str) -> Vec<Shown<'_>> {
 }
 
 /// The words of a command as a shell has them, with a value for each that stands for one.
-fn words(command: &str) -> Vec<String> {
+pub(super) fn words(command: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     for (number, part) in command.split('\'').enumerate() {
         let is_quoted = number % 2 == 1;
@@ -61,7 +61,7 @@ fn words(command: &str) -> Vec<String> {
         }
     }
     words.retain(|word| !word.is_empty());
-    let stands_for_number = ["NUMBER", "SECONDS", "PARTITION"];
+    let stands_for_number = ["NUMBER", "SECONDS", "DURATION", "PARTITION"];
     words
         .iter_mut()
         .filter(|word| stands_for_number.contains(&word.as_str()))

@@ -1,12 +1,18 @@
-//! What can be typed.
+//! The command tree and the global options.
 //!
-//! One place for the flags that every command has; each command's own arguments stand with the command.
-//! Not here: doing anything.
+//! Each command's own arguments are defined with the command. `help` adds grouping and examples.
+
+pub(crate) mod duration;
+mod help;
+#[cfg(test)]
+mod reference;
 
 use std::path::PathBuf;
+use std::str::FromStr;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::{
@@ -18,16 +24,16 @@ use crate::commands::{
 #[derive(Debug, Parser)]
 #[command(name = "outlast", version, about)]
 pub(crate) struct Cli {
-    #[command(flatten)]
-    pub(crate) global: Global,
     #[command(subcommand)]
     pub(crate) command: Command,
+    #[command(flatten)]
+    pub(crate) global: Global,
 }
 
 impl Cli {
     /// Reads the command line.
     pub(crate) fn read() -> Result<Self, clap::Error> {
-        let typed = Self::command().try_get_matches()?;
+        let typed = help::command().try_get_matches()?;
         let mut cli = Self::from_arg_matches(&typed)?;
         cli.global.is_hub_typed = typed.value_source("hub") == Some(ValueSource::CommandLine);
         Ok(cli)
@@ -36,117 +42,133 @@ impl Cli {
 
 /// Flags of every command.
 #[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// HTTP address of a server [default: what ./.outlast/endpoints.json says, else
-    /// http://127.0.0.1:4002]
+    /// HTTP address of a server [default: from ./.outlast/endpoints.json, otherwise http://127.0.0.1:4002]
     #[arg(long, global = true, env = "OUTLAST_SERVER", value_name = "URL")]
     pub(crate) server: Option<String>,
-    /// File with the authority that signed the server's certificate, for an https address [default: those
-    /// that this machine trusts]
+    /// CA certificate (PEM) to trust for an https address [default: the system's CAs]
     #[arg(long, global = true, env = "OUTLAST_CA", value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
-    /// File with the token that proves who asks [default: the variable OUTLAST_TOKEN]
+    /// File that contains the bearer token [default: the token in OUTLAST_TOKEN]
     #[arg(long, global = true, env = "OUTLAST_TOKEN_FILE", value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
     /// Task hub
     #[arg(long, global = true, env = "OUTLAST_HUB", value_name = "NAME", default_value = "default")]
     pub(crate) hub: String,
-    /// Whether `--hub` stands on the command line. Where all hubs are meant without it, the variable narrows nothing.
+    /// Whether `--hub` was given explicitly. `OUTLAST_HUB` does not narrow commands that default to all hubs.
     #[arg(skip)]
     pub(crate) is_hub_typed: bool,
-    /// Form of the data on standard output
-    #[arg(short, long, global = true, value_enum, value_name = "FORM", default_value = "table")]
+    /// Output format
+    #[arg(short, long, global = true, value_enum, value_name = "FORMAT", default_value = "table")]
     pub(crate) output: Form,
-    /// Absolute times instead of ages in tables
+    /// Show UTC timestamps instead of ages in tables
     #[arg(long, global = true)]
     pub(crate) utc: bool,
-    /// Print the calls of the API on standard error, and stop before the first that would change something
+    /// Print API calls on standard error, and stop before the first write
     #[arg(long, global = true)]
     pub(crate) explain: bool,
-    /// No hints and no progress on standard error
+    /// Suppress hints and progress messages
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,
-    /// More on standard error
+    /// Print API calls, or raise a server's log level (-v debug, -vv trace)
     #[arg(short, long, global = true, action = clap::ArgAction::Count)]
     pub(crate) verbose: u8,
 }
 
-/// Forms of data on standard output.
+impl Global {
+    /// Prints a line on standard error, unless `--quiet` is set.
+    pub(crate) fn hint(&self, text: &str) {
+        if !self.quiet {
+            crate::output::note(text);
+        }
+    }
+}
+
+/// Parses one of `names` into an API enum, whose JSON names use `_` where arguments use `-`.
+pub(crate) fn choice<T>(names: &'static [&'static str]) -> impl TypedValueParser<Value = T>
+where
+    T: FromStr<Err = serde::de::value::Error> + Clone + Send + Sync + 'static,
+{
+    PossibleValuesParser::new(names).try_map(|name| name.replace('-', "_").parse::<T>())
+}
+
+/// Output formats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Form {
-    /// For people
+    /// Table with the main columns
     Table,
-    /// For people with wide screens
+    /// Table with all columns
     Wide,
     /// One JSON document
     Json,
-    /// One JSON object a line
+    /// One JSON object per line
     Jsonl,
-    /// Names or ids, one a line
+    /// One name or id per line
     Ids,
 }
 
-/// The commands.
+/// Top-level commands. Each also needs a group and an example in `help`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run one node on this machine, ready in a moment: no settings, hubs made on first use
+    /// Run a local development node that creates task hubs on first use
     Dev(dev::Dev),
-    /// Run a node as its configuration says
+    /// Run a configured node, standalone or in a cluster
     Serve(serve::Serve),
-    /// Run orders through a cluster over three regions, break it on the way, and count what was lost
+    /// Run orders through a three-region cluster, inject faults, and verify the results
     Demo(demo::Demo),
-    /// Say how the server is
+    /// Show server status
     Status(status::Status),
-    /// Health: how the cluster and its parts are, and what watchdogs say of them
+    /// Show cluster health, and submit health reports
     #[command(subcommand)]
     Health(health::Health),
-    /// Task hubs: list, create, delete, bring back, remove
+    /// Create, configure and delete task hubs
     #[command(subcommand)]
     Hub(hub::Hub),
-    /// Instances: start, look, wait, and act on them
+    /// Start, inspect and control orchestration instances
     #[command(subcommand)]
     Instance(instance::Instance),
-    /// Entities: what they keep, who holds them, signals
+    /// Inspect, signal and delete entities
     #[command(subcommand)]
     Entity(entity::Entity),
-    /// Lifecycle events: the feed, who is told, what could not be delivered
+    /// Inspect lifecycle events, webhook subscriptions and dead letters
     #[command(subcommand)]
     Events(events::Events),
-    /// Schedules: recurring starts of an orchestration
+    /// Start orchestrations on a schedule
     #[command(subcommand)]
     Schedule(schedule::Schedule),
-    /// Singletons: rights that one program at a time holds
+    /// Acquire and release exclusive leases with fencing tokens
     #[command(subcommand)]
     Singleton(lease::singleton::Singleton),
-    /// Leases: which site owns a task hub, and moving it
+    /// Control which site owns a task hub: handover, failover and failback
     #[command(subcommand)]
     Lease(lease::Lease),
-    /// Nodes of the cluster: list, drain, resume, remove
+    /// List, drain and remove nodes
     #[command(subcommand)]
     Node(node::Node),
-    /// Partitions: where their replicas are
+    /// Inspect partitions, and move their leaders and replicas
     #[command(subcommand)]
     Partition(partition::Partition),
-    /// Who may come in from outside: list, create, revoke
+    /// Create and revoke credentials
     #[command(subcommand)]
     Credential(credential::Credential),
-    /// Deeds that need a second person: what waits, and approving it
+    /// List and approve operations that need two-person approval
     #[command(subcommand)]
     Approval(approval::Approval),
-    /// The audit log: who did what, and whether that was changed
+    /// Read and verify the audit log
     #[command(subcommand)]
     Audit(audit::Audit),
-    /// Clusters: begin one, let nodes join, see what one survives
+    /// Create a cluster, manage its certificates, and check its fault tolerance
     #[command(subcommand)]
     Cluster(cluster::Cluster),
-    /// Say what a code means
+    /// Explain an error code
     Explain(explain::Explain),
-    /// Settings: what is in force and why
+    /// Show the effective configuration
     #[command(subcommand)]
     Config(config::Config),
-    /// Examine a data directory; nothing is changed unless it is told to
+    /// Check the data directory of a stopped node
     Doctor(doctor::Doctor),
-    /// Print a completion script for a shell
+    /// Print a shell completion script
     Completions(completions::Completions),
 }
 

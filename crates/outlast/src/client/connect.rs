@@ -1,7 +1,6 @@
-//! How a server is reached, encrypted where its address says `https`, and the proof of who asks.
+//! TLS and authentication for connections to a server.
 //!
-//! A token never comes from the command line itself, where every user of the machine could read it. Not
-//! here: what is asked (`super`).
+//! A token is never taken from a command-line argument, which every user of the machine could read.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -29,10 +28,9 @@ const FIRST_FRAME_MAX: Duration = Duration::from_secs(1);
 /// How long a server may take to accept a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
 
-/// Makes connections.
 pub(super) type Http = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
-/// Connections that trust these authorities.
+/// Builds an HTTP client that trusts these CAs.
 pub(super) fn http(authorities: RootCertStore) -> Http {
     let config = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
         .with_safe_default_protocol_versions()
@@ -47,21 +45,21 @@ pub(super) fn http(authorities: RootCertStore) -> Http {
     Client::builder(TokioExecutor::new()).build(builder.wrap_connector(connector))
 }
 
-/// Whom to trust where the server's address is encrypted: the file of `--ca`, else whom the system trusts.
-pub(super) fn authorities(global: &Global, server: &str) -> Result<RootCertStore, Failed> {
+/// The CAs to trust: those in `--ca`, or else the system's.
+pub(super) fn trusted_roots(global: &Global, server: &str) -> Result<RootCertStore, Failed> {
     if let Some(path) = &global.ca {
-        return authorities_in(path);
+        return read_roots(path);
     }
     let mut roots = RootCertStore::empty();
     if server.starts_with("https://") {
-        // A system may trust some that are not good any more.
+        // The system store may hold certificates that cannot be parsed.
         let _counts = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     }
     Ok(roots)
 }
 
-/// The authorities of a file, PEM.
-pub(super) fn authorities_in(path: &Path) -> Result<RootCertStore, Failed> {
+/// Reads CA certificates from a PEM file.
+pub(super) fn read_roots(path: &Path) -> Result<RootCertStore, Failed> {
     let mut roots = RootCertStore::empty();
     let unusable = |why: String| Failed::usage(format!("--ca {}: {why}", path.display()));
     let all = CertificateDer::pem_file_iter(path).map_err(|error| unusable(error.to_string()))?;
@@ -71,35 +69,36 @@ pub(super) fn authorities_in(path: &Path) -> Result<RootCertStore, Failed> {
         added.map_err(unusable)?;
     }
     if roots.is_empty() {
-        return Err(unusable("there is no certificate in it".to_owned()));
+        return Err(unusable("the file contains no certificate".to_owned()));
     }
     Ok(roots)
 }
 
-/// What proves who asks: the token of a file, or of the variable. It never crosses a network unencrypted.
-pub(super) fn proof(global: &Global, server: &str) -> Result<Option<HeaderValue>, Failed> {
+/// The `authorization` header, from `--token-file` or `OUTLAST_TOKEN`. Fails if the token would cross a
+/// network unencrypted.
+pub(super) fn authorization(global: &Global, server: &str) -> Result<Option<HeaderValue>, Failed> {
     let unreadable = |path: &Path, error| Failed::usage(format!("--token-file {}: {error}", path.display()));
     let token = match &global.token_file {
         Some(path) => Some(std::fs::read_to_string(path).map_err(|error| unreadable(path, error))?),
         None => std::env::var("OUTLAST_TOKEN").ok(),
     };
     if token.is_some() && !server.starts_with("https://") && !endpoints::is_here(server) {
-        return Err(Failed::usage(format!("the token could be read on its way to {server}"))
+        return Err(Failed::usage(format!("refusing to send the token unencrypted to {server}"))
             .not_happened("nothing was sent")
-            .next("name the server by https://, or leave out --token-file and OUTLAST_TOKEN if it wants no proof"));
+            .next("use an https:// address, or omit --token-file and OUTLAST_TOKEN if no token is needed"));
     }
     token.as_deref().map(bearer).transpose()
 }
 
-/// A token, as it is shown.
 pub(super) fn bearer(token: &str) -> Result<HeaderValue, Failed> {
     let mut proof = HeaderValue::try_from(format!("Bearer {}", token.trim()))
-        .map_err(|_| Failed::usage("the token cannot be one: it has characters that none has"))?;
+        .map_err(|_| Failed::usage("the token contains invalid characters"))?;
     proof.set_sensitive(true);
     Ok(proof)
 }
 
-/// Whether HTTP/2 alone is spoken there. Such a port may end a connection before one could see why.
+/// Whether the address speaks only HTTP/2, as the gRPC port does. It may close an HTTP/1.1 connection without
+/// a response.
 pub(super) fn is_for_sdks(server: &str) -> bool {
     let Some(address) = server.strip_prefix("http://") else { return false };
     let mut frame = [0; 9];

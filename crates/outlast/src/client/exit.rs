@@ -1,13 +1,12 @@
-//! Which exit code a server's refusal ends a command with.
+//! Maps a server's error response to an exit code.
 //!
-//! Not here: what the codes mean to a script (`failed`).
+//! The exit codes are defined in `failed`.
 
 use http::StatusCode;
 use server::observe::codes;
 
 use crate::failed::Exit;
 
-/// The exit code that goes with an error answer.
 pub(super) fn exit_of(status: StatusCode, code: &str) -> Exit {
     if [codes::CONFIRMATION_MISSING.id, codes::APPROVAL_MISSING.id].contains(&code) {
         return Exit::RefusedForSafety;

@@ -1,47 +1,47 @@
-//! What a command that is ended by ^C, or cannot print, has to say of the changes that it has sent.
+//! Tracks whether a write was sent.
 //!
-//! Not here: hearing the signal (`commands`).
+//! A command that is interrupted, or cannot print its result, must not claim that nothing was changed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use server::observe::codes;
 
-use super::note;
 use crate::failed::{Exit, Failed};
+use crate::output::note;
 
-/// Whether this process has begun to send something that may change anything. It outlives a command that is dropped.
+/// Whether this process has started to send a write. Static, because Ctrl-C drops the command's future.
 static HAS_SENT_CHANGE: AtomicBool = AtomicBool::new(false);
-/// Whether the server has yet to say that it has done the last of these.
+/// Whether the latest write is still unacknowledged.
 static IS_CHANGE_UNANSWERED: AtomicBool = AtomicBool::new(false);
 
-/// A change is about to be sent.
+/// Call before sending a write.
 pub(super) fn sent() {
     HAS_SENT_CHANGE.store(true, Ordering::Relaxed);
     IS_CHANGE_UNANSWERED.store(true, Ordering::Relaxed);
 }
 
-/// The server has done it.
+/// Call when the server has acknowledged the write.
 pub(super) fn done() {
     IS_CHANGE_UNANSWERED.store(false, Ordering::Relaxed);
 }
 
-/// The same failure, of a command that may have changed something before.
+/// Adds a warning to the error if a write was already sent.
 pub(crate) fn after_changes(failed: Failed) -> Failed {
     if !HAS_SENT_CHANGE.load(Ordering::Relaxed) {
         return failed;
     }
     failed
-        .not_happened("what was sent is not taken back; only the answer could not be shown")
-        .next("look at what it was to change before you repeat it")
+        .not_happened("changes already sent are not rolled back; only the output failed")
+        .next("check the current state before you retry")
 }
 
-/// How a command ends at ^C: silently if it has only looked.
+/// The result of a command on Ctrl-C. Prints nothing if the command only read.
 pub(crate) fn interrupted() -> Result<Exit, Failed> {
-    const SAID: &str = "interrupted; what was sent is not taken back";
+    const SAID: &str = "interrupted; changes already sent are not rolled back";
     if IS_CHANGE_UNANSWERED.load(Ordering::Relaxed) {
         return Err(Failed::new(Exit::Interrupted, &codes::OUTCOME_UNKNOWN, SAID)
-            .not_happened("whether anything was changed is not known")
-            .next("look at what it was to change before you repeat it"));
+            .not_happened("the change may or may not have been applied")
+            .next("check the current state before you retry"));
     }
     if HAS_SENT_CHANGE.load(Ordering::Relaxed) {
         note(SAID);

@@ -1,13 +1,10 @@
-//! Speaks to a server: one request, one JSON answer or one [`Failed`].
+//! Sends the typed requests of the `api` crate over HTTP.
 //!
-//! `path` puts addresses together, `connect` reaches the server and says who asks. Every change carries an
-//! idempotency key, so that repeating a command's request by hand or by proxy does nothing twice. Not here:
-//! what answers look like (`commands`).
+//! Every write carries an idempotency key, so a request that a proxy repeats is applied once.
 
 mod connect;
 mod exit;
 mod interrupt;
-pub(crate) mod path;
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,6 +13,7 @@ use http::{HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use rustls::RootCertStore;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use server::observe::codes;
 
@@ -25,273 +23,207 @@ pub(crate) use self::interrupt::{after_changes, interrupted};
 use crate::cli::Global;
 use crate::endpoints;
 use crate::failed::{Exit, Failed};
+use crate::output::{Document, note};
 
-/// How long a server may take to answer anything but a wait.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+/// Response timeout, not counting time that a request asks the server to wait.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A server, as commands see it.
+/// A connection pool for one server.
 #[derive(Debug, Clone)]
-pub(crate) struct Api {
+pub(crate) struct Client {
     server: String,
     http: Http,
-    /// `authorization` of each request.
-    proof: Option<HeaderValue>,
-    /// How old what is read may be, where it need not be current.
-    pub(crate) age_max: Option<HeaderValue>,
-    /// Whether what is changed may wait on the server for a leader.
-    pub(crate) queues: bool,
-    /// Why nothing can be asked; the first request tells it.
-    trouble: Option<Failed>,
-    telling: Telling,
-    run: Run,
+    authorization: Option<HeaderValue>,
+    /// An unusable CA file or token, which the first request reports.
+    setup_error: Option<Failed>,
+    trace: Trace,
+    is_dry_run: bool,
+    timeout: Duration,
 }
 
-/// Whether changes are meant.
+/// What is printed about each request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Run {
-    Real,
-    /// The requests tell the server to change nothing.
-    Dry,
+enum Trace {
+    Off,
+    /// The method and URL.
+    Verbose,
+    /// Also the body of the first write, which is not sent.
+    Explain,
 }
 
-/// What is told of each call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Telling {
-    Nothing,
-    Address,
-    /// Its body too; and one that would change something is not made.
-    InsteadOfChanging,
-}
-
-/// An answer that is no error.
-#[derive(Debug)]
-pub(crate) struct Answer {
-    pub(crate) status: StatusCode,
-    pub(crate) body: Value,
-}
-
-impl Api {
-    /// The server that the command line names.
+impl Client {
+    /// A client for the server that the global options select.
     pub(crate) fn of(global: &Global) -> Self {
         let server = endpoints::server(global);
-        let known = connect::authorities(global, &server);
-        let (known, proof, trouble) = match (known, connect::proof(global, &server)) {
-            (Ok(known), Ok(proof)) => (known, proof, None),
-            (Err(failed), _) | (_, Err(failed)) => (RootCertStore::empty(), None, Some(failed)),
+        let (roots, token) =
+            (connect::trusted_roots(global, &server), connect::authorization(global, &server));
+        let trace = match (global.explain, global.verbose) {
+            (true, _) => Trace::Explain,
+            (false, 0) => Trace::Off,
+            (false, _) => Trace::Verbose,
         };
-        Self {
-            server,
-            http: connect::http(known),
-            proof,
-            age_max: None,
-            queues: false,
-            trouble,
-            telling: match (global.explain, global.verbose) {
-                (true, _) => Telling::InsteadOfChanging,
-                (false, 0) => Telling::Nothing,
-                (false, _) => Telling::Address,
-            },
-            run: Run::Real,
-        }
+        Self { trace, ..Self::at(server).secured(roots, token) }
     }
 
-    /// The server at an address of this machine, `http://HOST:PORT`.
+    /// A client without credentials.
     pub(crate) fn at(server: String) -> Self {
         let http = connect::http(RootCertStore::empty());
         Self {
             server,
             http,
-            proof: None,
-            age_max: None,
-            queues: false,
-            trouble: None,
-            telling: Telling::Nothing,
-            run: Run::Real,
+            authorization: None,
+            setup_error: None,
+            trace: Trace::Off,
+            is_dry_run: false,
+            timeout: TIMEOUT,
         }
     }
 
-    /// The same for an `https` address: trusts the authority in this file, and shows this token.
-    pub(crate) fn proving(self, authority: &Path, token: &str) -> Self {
-        match (connect::authorities_in(authority), connect::bearer(token)) {
-            (Ok(known), Ok(proof)) => Self { http: connect::http(known), proof: Some(proof), ..self },
-            (Err(failed), _) | (_, Err(failed)) => Self { trouble: Some(failed), ..self },
+    /// Trusts the CA in this file and authenticates with this token.
+    pub(crate) fn with_credentials(self, ca: &Path, token: &str) -> Self {
+        self.secured(connect::read_roots(ca), connect::bearer(token).map(Some))
+    }
+
+    fn secured(
+        self,
+        roots: Result<RootCertStore, Failed>,
+        token: Result<Option<HeaderValue>, Failed>,
+    ) -> Self {
+        match (roots, token) {
+            (Ok(roots), Ok(authorization)) => Self { http: connect::http(roots), authorization, ..self },
+            (Err(failed), _) | (_, Err(failed)) => Self { setup_error: Some(failed), ..self },
         }
     }
 
-    /// For requests that may say themselves that they are a dry run: without an answer, too, nothing was changed.
-    pub(crate) fn dry_if(&self, dry_run: bool) -> Self {
-        Self { run: if dry_run { Run::Dry } else { Run::Real }, ..self.clone() }
+    /// For requests that themselves ask for a dry run: a lost response then means that nothing changed.
+    pub(crate) fn dry_if(&self, is_dry_run: bool) -> Self {
+        Self { is_dry_run, ..self.clone() }
     }
 
-    /// Reads.
-    pub(crate) async fn get(&self, path: &str) -> Result<Value, Failed> {
-        Ok(self.call(&Method::GET, path, None, ANSWER_MAX).await?.body)
+    /// For requests that the server may hold for up to `wait`.
+    pub(crate) fn waiting(&self, wait: Duration) -> Self {
+        Self { timeout: TIMEOUT.saturating_add(wait), ..self.clone() }
     }
 
-    /// Reads what may take as long as `patience` to come.
-    pub(crate) async fn get_within(&self, path: &str, patience: Duration) -> Result<Answer, Failed> {
-        self.call(&Method::GET, path, None, patience + ANSWER_MAX).await
-    }
-
-    /// Changes.
-    pub(crate) async fn post(&self, path: &str, body: Option<&Value>) -> Result<Value, Failed> {
-        Ok(self.call(&Method::POST, path, body, ANSWER_MAX).await?.body)
-    }
-
-    /// Changes what may take as long as `patience` until it has happened.
-    pub(crate) async fn post_within(
+    pub(crate) async fn send<T: DeserializeOwned>(
         &self,
-        path: &str,
-        body: &Value,
-        patience: Duration,
-    ) -> Result<Value, Failed> {
-        Ok(self.call(&Method::POST, path, Some(body), patience + ANSWER_MAX).await?.body)
-    }
-
-    /// Replaces.
-    pub(crate) async fn put(&self, path: &str, body: &Value) -> Result<Value, Failed> {
-        Ok(self.call(&Method::PUT, path, Some(body), ANSWER_MAX).await?.body)
-    }
-
-    /// Deletes.
-    pub(crate) async fn delete(&self, path: &str) -> Result<Value, Failed> {
-        Ok(self.call(&Method::DELETE, path, None, ANSWER_MAX).await?.body)
-    }
-
-    async fn call(
-        &self,
-        method: &Method,
-        path: &str,
-        body: Option<&Value>,
-        limit: Duration,
-    ) -> Result<Answer, Failed> {
-        if let Some(trouble) = &self.trouble {
-            return Err(trouble.clone());
+        request: api::Request<T>,
+    ) -> Result<Document<T>, Failed> {
+        if let Some(failed) = &self.setup_error {
+            return Err(failed.clone());
         }
-        let changes = *method != Method::GET && self.run == Run::Real;
-        if self.telling != Telling::Nothing {
-            note(&format!("{method} {}{path}", self.server));
+        let is_write = request.method != Method::GET;
+        if self.trace != Trace::Off {
+            note(&format!("{} {}{}", request.method, self.server, request.target()));
         }
-        if self.telling == Telling::InsteadOfChanging && *method != Method::GET {
-            body.inspect(|body| note(&body.to_string()));
+        if self.trace == Trace::Explain && is_write {
+            request.body.iter().for_each(|body| note(body));
             return Err(Failed::explained());
         }
-        let request = self.request(method, path, body)?;
+        let request = if is_write { request.idempotency_key(idempotency_key()) } else { request };
+        let body = self.exchange(self.encode(&request)?, is_write && !self.is_dry_run).await?;
+        decode(&request, &body).map_err(|error| after_changes(self.not_the_api(&error.to_string())))
+    }
+
+    fn encode<T>(&self, request: &api::Request<T>) -> Result<Request<Full<Bytes>>, Failed> {
+        let mut builder =
+            Request::builder().method(&request.method).uri(self.server.clone() + &request.target());
+        for (name, value) in &request.headers {
+            builder = builder.header(*name, value);
+        }
+        if let Some(authorization) = &self.authorization {
+            builder = builder.header(header::AUTHORIZATION, authorization);
+        }
+        if request.body.is_some() {
+            builder = builder.header(header::CONTENT_TYPE, "application/json");
+        }
+        builder
+            .body(Full::from(request.body.clone().unwrap_or_default()))
+            .map_err(|_| Failed::usage(format!("{:?} is not a valid server address", self.server)))
+    }
+
+    /// Returns the body of a 2xx response.
+    async fn exchange(&self, request: Request<Full<Bytes>>, changes: bool) -> Result<Bytes, Failed> {
         if changes {
             interrupt::sent();
         }
         let exchange = async {
-            let answer =
+            let response =
                 self.http.request(request).await.map_err(|error| self.unreachable(&error, changes))?;
-            let status = answer.status();
-            let bytes = answer.into_body().collect().await.map_err(|_| self.lost(changes))?.to_bytes();
-            Ok((status, bytes))
+            let status = response.status();
+            Ok((status, response.into_body().collect().await.map_err(|_| self.lost(changes))?.to_bytes()))
         };
-        let (status, bytes) =
-            tokio::time::timeout(limit, exchange).await.unwrap_or_else(|_| Err(self.lost(changes)))?;
-        if changes && status.is_success() {
+        let (status, body) =
+            tokio::time::timeout(self.timeout, exchange).await.unwrap_or_else(|_| Err(self.lost(changes)))?;
+        if !status.is_success() {
+            return Err(self.problem(status, &body, changes));
+        }
+        if changes {
             interrupt::done();
         }
-        let body = if bytes.is_empty() { Ok(Value::Null) } else { serde_json::from_slice(&bytes) };
-        // A proxy says so, also where the server has got the request.
-        let is_ours = body.as_ref().is_ok_and(|body: &Value| body["code"].is_string());
-        match body {
-            _ if matches!(status.as_u16(), 502 | 504) && !is_ours => Err(self.lost(changes)),
-            Ok(body) if status.is_success() => Ok(Answer { status, body }),
-            Ok(body) => Err(self.problem(status, &body)),
-            Err(_) => Err(self.stranger(&status.to_string())),
-        }
-    }
-
-    fn request(
-        &self,
-        method: &Method,
-        path: &str,
-        body: Option<&Value>,
-    ) -> Result<Request<Full<Bytes>>, Failed> {
-        let mut request = Request::builder().method(method).uri(format!("{}{path}", self.server));
-        if *method != Method::GET {
-            request = request.header("idempotency-key", idempotency_key());
-        }
-        if let Some(proof) = &self.proof {
-            request = request.header(header::AUTHORIZATION, proof);
-        }
-        if let Some(age_max) = self.age_max.as_ref().filter(|_| *method == Method::GET) {
-            request = request.header("outlast-age-max", age_max);
-        }
-        if self.queues && *method != Method::GET {
-            request = request.header("outlast-when-unreachable", "queue");
-        }
-        if body.is_some() {
-            request = request.header(header::CONTENT_TYPE, "application/json");
-        }
-        let bytes = body.map(Value::to_string).unwrap_or_default();
-        request
-            .body(Full::new(Bytes::from(bytes)))
-            .map_err(|_| Failed::usage(format!("{:?} is not the address of a server", self.server)))
+        Ok(body)
     }
 
     fn unreachable(&self, error: &hyper_util::client::legacy::Error, changes: bool) -> Failed {
         let causes = || std::iter::successors(std::error::Error::source(error), |cause| cause.source());
         let is_strange = causes().any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_parse));
         if is_strange || (!error.is_connect() && connect::is_for_sdks(&self.server)) {
-            return self.stranger("it speaks no HTTP/1.1");
+            return self.not_the_api("not HTTP/1.1");
         }
         if !error.is_connect() {
             return self.lost(changes);
         }
         let why = causes().map(|cause| format!(": {cause}")).collect::<String>();
-        // The library's error is wrapped so that only its words are left.
+        // The rustls error is wrapped in a way that leaves only its message.
         if why.contains("invalid peer certificate") {
             let happened = format!("the certificate of {} is not trusted{why}", self.server);
-            return Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, happened).next(
-                "name the authority that signed it with --ca FILE, and the server by a name that is in it",
-            );
+            return Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, happened)
+                .next("pass its CA with --ca FILE, and use a host name that the certificate contains");
         }
-        let happened = format!("no server answers at {}{why}", self.server);
-        Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, happened)
-            .next("start one with `outlast dev`, or name another with --server URL")
+        Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, format!("cannot connect to {}{why}", self.server))
+            .next("start a server with `outlast dev`, or select another with --server URL")
     }
 
-    /// The connection ended before the answer came.
+    /// The request may have arrived, but no response did.
     fn lost(&self, changes: bool) -> Failed {
-        let happened = format!("{} gave no answer", self.server);
+        let happened = format!("no response from {}", self.server);
         if !changes {
             return Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, happened);
         }
         Failed::new(Exit::OutcomeUnknown, &codes::OUTCOME_UNKNOWN, happened)
-            .not_happened("whether anything was changed is not known")
-            .next("look with `outlast instance show` or `outlast hub list` before you repeat it")
+            .not_happened("the change may or may not have been applied")
+            .next("check the current state before you retry, for example with `outlast instance show`")
     }
 
-    fn problem(&self, status: StatusCode, body: &Value) -> Failed {
-        let text = |name: &str| body[name].as_str();
-        let (Some(code), Some(detail)) = (text("code"), text("detail")) else {
-            return self.stranger(&status.to_string());
-        };
-        Failed::told(exit_of(status, code), code, detail, text("next").unwrap_or("outlast status"))
+    fn problem(&self, status: StatusCode, body: &[u8], changes: bool) -> Failed {
+        match serde_json::from_slice(body) {
+            Ok(api::ProblemBody { code, detail, next, .. }) => {
+                Failed::told(exit_of(status, &code), &code, &detail, &next)
+            }
+            // A proxy returns these even if the server received the request.
+            Err(_) if matches!(status.as_u16(), 502 | 504) => self.lost(changes),
+            Err(_) => self.not_the_api(&status.to_string()),
+        }
     }
 
-    fn stranger(&self, how: &str) -> Failed {
-        let happened = format!("what answers at {} ({how}) is not the HTTP API of a server", self.server);
+    fn not_the_api(&self, evidence: &str) -> Failed {
+        let happened = format!("unexpected response from {}: {evidence}", self.server);
         Failed::new(Exit::Failure, &codes::ROUTE_NOT_FOUND, happened).next(
-            "name the server's HTTP address with --server URL, by https:// if it has a certificate; its default port is 4002, and 4001 is for SDKs",
+            "check that --server is the HTTP API (port 4002 by default; 4001 is gRPC), with https:// if it uses TLS",
         )
     }
 }
 
-/// 128 bits that no other command has; the standard library seeds its hash maps at random.
+fn decode<T: DeserializeOwned>(request: &api::Request<T>, body: &[u8]) -> serde_json::Result<Document<T>> {
+    let json = if body.is_empty() { Value::Null } else { serde_json::from_slice(body)? };
+    Ok(Document { value: request.decode(body)?, json })
+}
+
+/// 128 random bits, taken from the standard library's hash seeds.
 fn idempotency_key() -> String {
     use std::hash::{BuildHasher, RandomState};
     let half = || RandomState::new().hash_one(std::process::id());
     format!("cli-{:016x}{:016x}", half(), half())
-}
-
-/// A line for people.
-pub(crate) fn note(text: &str) {
-    use std::io::Write;
-    // Progress that nobody can see is no reason to stop.
-    let _ = writeln!(std::io::stderr().lock(), "{text}");
 }
 
 #[cfg(test)]
@@ -300,21 +232,49 @@ mod tests {
 
     #[test]
     fn a_problem_keeps_its_code_and_gets_its_exit_code() {
-        let api = Api::at("http://h".to_owned());
-        let body =
-            serde_json::json!({ "code": "OL-2010", "detail": "there is no instance \"x\"", "next": "look" });
-        let failed = api.problem(StatusCode::NOT_FOUND, &body);
-        assert_eq!(failed, Failed::told(Exit::NotFound, "OL-2010", "there is no instance \"x\"", "look"));
-        let body = serde_json::json!({ "code": codes::CONFIRMATION_MISSING.id, "detail": "no" });
-        assert_eq!(api.problem(StatusCode::CONFLICT, &body).exit(), Exit::RefusedForSafety);
-        assert_eq!(api.problem(StatusCode::BAD_GATEWAY, &Value::Null).exit(), Exit::Failure);
+        let client = Client::at("http://h".to_owned());
+        let problem = |status, code: &str| {
+            let body = api::ProblemBody {
+                code: code.into(),
+                detail: "why".into(),
+                next: "look".into(),
+                ..Default::default()
+            };
+            client.problem(status, &serde_json::to_vec(&body).unwrap(), true)
+        };
+        assert_eq!(
+            problem(StatusCode::NOT_FOUND, "OL-2010"),
+            Failed::told(Exit::NotFound, "OL-2010", "why", "look")
+        );
+        assert_eq!(
+            problem(StatusCode::CONFLICT, codes::CONFIRMATION_MISSING.id).exit(),
+            Exit::RefusedForSafety
+        );
+        assert_eq!(client.problem(StatusCode::NOT_FOUND, b"", true).exit(), Exit::Failure);
+        assert_eq!(client.problem(StatusCode::BAD_GATEWAY, b"", true).exit(), Exit::OutcomeUnknown);
+    }
+
+    #[test]
+    fn json_output_keeps_unknown_fields_and_the_digits_of_numbers() {
+        let body = r#"{"added":[10.10,12345678901234567890123],"id":"i","queued":7,"schema":1}"#;
+        let response = decode(&api::restart_instance("h", "i").or_queue(true), body.as_bytes()).unwrap();
+        assert_eq!(response.json.to_string(), body);
+        assert!(matches!(response.value, api::MaybeQueued::Queued(write) if write.queued == 7));
+    }
+
+    #[test]
+    fn any_id_fits_into_a_url() {
+        let client = Client::at("http://h".to_owned());
+        let url = |id| client.encode(&api::show_instance("h", id)).unwrap().uri().to_string();
+        assert_eq!(url("a/b ü?"), "http://h/api/v1/hubs/h/instances/a%2Fb%20%C3%BC%3F");
+        assert_eq!(url(".."), "http://h/api/v1/hubs/h/instances/..");
     }
 
     #[test]
     fn only_a_change_has_an_unknown_outcome() {
-        let api = Api::at("http://h".to_owned());
-        assert_eq!(api.lost(true).exit(), Exit::OutcomeUnknown);
-        assert_eq!(api.lost(false).exit(), Exit::Unavailable);
+        let client = Client::at("http://h".to_owned());
+        assert_eq!(client.lost(true).exit(), Exit::OutcomeUnknown);
+        assert_eq!(client.lost(false).exit(), Exit::Unavailable);
     }
 
     #[test]

@@ -1,83 +1,67 @@
-//! `outlast cluster apply`: the cluster as a file says it should be.
+//! `outlast cluster apply`: declarative cluster configuration.
 //!
-//! Without a plan nothing is changed: one looks first, and then carries out exactly what one has seen. Not here:
-//! comparing (the server).
+//! The first run only prints a plan. A second run with `--plan` applies exactly that plan.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ingress::http::Specification;
-use serde_json::{Value, json};
 use server::observe::codes;
 
 use crate::cli::{Form, Global};
-use crate::client::{Api, note};
+use crate::client::Client;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, cell, column};
+use crate::output::{self, Column, cell, column};
 
 /// Arguments of `outlast cluster apply`.
 #[derive(Debug, Args)]
 pub(crate) struct Apply {
-    /// What the cluster should be, as TOML
+    /// Cluster specification (TOML)
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Carry out this plan, as the command without it has named it
+    /// Apply the plan with this id. Without it, the command only prints the plan and its id
     #[arg(long, value_name = "PLAN")]
     plan: Option<String>,
 }
 
-const COLUMNS: &[Column] = &[
-    column("CHANGE", |it, _| cell::plain(&it["verb"])),
-    column("ON", |it, _| cell::plain(&it["on"])),
-    column("DETAIL", |it, _| cell::plain(&it["detail"])),
-    column("DANGER", |it, _| cell::plain(&it["danger"])),
+const COLUMNS: &[Column<api::PlannedChange>] = &[
+    column("CHANGE", |it, _| cell::plain(&it.verb)),
+    column("TARGET", |it, _| cell::plain(&it.on)),
+    column("DETAIL", |it, _| cell::plain(&it.detail)),
+    column("RISK", |it, _| cell::plain(&it.danger)),
 ];
 
 impl Apply {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { file, plan } = self;
-        let mut body = json!({ "specification": read(&file)? });
-        let api = Api::of(global).dry_if(plan.is_none());
-        if let Some(plan) = plan {
-            body["plan"] = plan.into();
-        }
-        let planned = api.post("/api/v1/cluster/apply", Some(&body)).await?;
-        let items = planned["changes"].as_array().map_or(&[][..], Vec::as_slice);
+        let client = Client::of(global).dry_if(plan.is_none());
+        let request = api::ApplyRequest { specification: read(&file)?, plan };
+        let planned = client.send(api::apply_specification(&request)).await?;
+        let plan = cell::plain(&planned.plan);
         if global.output == Form::Ids {
-            // What `--plan` wants.
-            output::print(&format!("{}\n", cell::plain(&planned["plan"])))?;
+            // The value for `--plan`.
+            output::print(&format!("{plan}\n"))?;
             return Ok(Exit::Done);
         }
-        output::print(
-            &List { document: &planned, items, columns: COLUMNS, id: "on" }.text(&Look::of(global)),
-        )?;
-        if !global.quiet {
-            tell(&planned, items, &file);
-        }
+        output::show_list(&planned, "changes", &planned.changes, COLUMNS, global)?;
+        global.hint(&if planned.applied {
+            format!("applied plan {plan}")
+        } else if planned.changes.is_empty() {
+            "nothing to change".to_owned()
+        } else {
+            format!(
+                "nothing was changed yet; to apply: outlast cluster apply {} --plan {plan}",
+                file.display()
+            )
+        });
         Ok(Exit::Done)
     }
 }
 
-fn tell(planned: &Value, changes: &[Value], file: &Path) {
-    let plan = cell::plain(&planned["plan"]);
-    note(&match (planned["applied"].as_bool(), changes.len()) {
-        (Some(true), _) => format!("plan {plan} is carried out"),
-        (_, 0) => "nothing to change".to_owned(),
-        _ => format!(
-            "nothing was changed yet; to do exactly this: outlast cluster apply {} --plan {plan}",
-            file.display()
-        ),
-    });
-}
-
-fn read(file: &Path) -> Result<Value, Failed> {
+fn read(file: &Path) -> Result<api::Specification, Failed> {
     let wrong = |why: String| {
-        let happened = format!("read {}: {why}", file.display());
+        let happened = format!("cannot read {}: {why}", file.display());
         Failed::new(Exit::Usage, &codes::BODY_INVALID, happened).not_happened("nothing was changed")
     };
     let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
-    // The server would point into JSON, which nobody has written.
-    toml::from_str::<Specification>(&text)
-        .and_then(|_| toml::from_str(&text))
-        .map_err(|error| wrong(error.to_string()))
+    toml::from_str(&text).map_err(|error| wrong(error.to_string()))
 }

@@ -1,50 +1,53 @@
-//! `outlast cluster`: begins a cluster in a data directory, and makes tokens that let others join.
+//! `outlast cluster`: cluster creation, join tokens and certificates.
 //!
-//! These work on files of this machine, most with or without a server at work on them. Not here: joining, which
-//! `outlast serve --join` does, and what a cluster survives (`plan`), which a server knows.
+//! These commands work on local files, and most can run while the node is up. A node joins with `outlast
+//! serve --join`. `plan`, `apply` and `break-lock` call a server.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
-use server::config::{Kind, Value as Setting, host_of, is_this_machine};
+use serde::Serialize;
+use serde_json::json;
+use server::config::{host_of, is_this_machine};
 use server::node::Platform;
 use server::observe::codes;
 use server::peers::Refusal;
 use server::peers::identity::files::{Files, NodeRecord};
 use server::peers::identity::{bootstrap, ca_rotation, clients, tokens};
 
-use crate::cli::Global;
-use crate::client::{Api, note};
+use crate::cli::{Global, duration};
+use crate::client::Client;
 use crate::commands::apply::Apply;
 use crate::commands::config::Directory;
 use crate::commands::{ask, doctor, plan};
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Look, Single, cell, column};
+use crate::output::{self, Column, Document, cell, column, note};
 
-/// The verbs of `outlast cluster`.
+/// Subcommands of `outlast cluster`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
-    /// Make the node in a data directory, which may be new, the first one of a cluster; its data stays
+    /// Create a cluster with this data directory as its first node, keeping any existing data
     Init(Init),
-    /// Make a token that lets one node join, in the data directory in which the cluster began
+    /// Create a token that lets one node join. Run it on a node that has the CA key
     Token(Token),
-    /// Make a certificate for what clients and workers call a node, signed by the cluster's authority
+    /// Issue a server certificate for client and worker connections, signed by the cluster CA
     Certificate(Certificate),
-    /// Make an authority to take the place of one whose key is lost or stolen; no node is changed
-    NewAuthority(NewAuthority),
-    /// Make a stopped node trust a new authority and no other; its data stays
-    TakeAuthority(TakeAuthority),
-    /// Which single and double failures the layout survives, and what would be moved next
+    /// Create a CA to replace one whose key is lost or stolen. Changes no node
+    #[command(alias = "new-authority")]
+    CreateCa(CreateCa),
+    /// Replace the CA of a stopped node, keeping its data
+    #[command(alias = "take-authority")]
+    InstallCa(InstallCa),
+    /// Show which single and double failures the cluster tolerates, and pending replica moves
     Plan,
-    /// Say what has to change so that the cluster is as a file says, and then change exactly that
+    /// Compare the cluster with a specification file, and apply the resulting plan
     Apply(Apply),
-    /// Let task hubs and nodes of a locked cluster be changed without a plan, in an emergency
+    /// Allow direct changes to the task hubs and nodes of a locked cluster, in an emergency
     BreakLock {
-        /// For the audit log
-        #[arg(long, value_name = "WHY")]
+        /// Reason to record in the audit log
+        #[arg(long, value_name = "TEXT")]
         reason: String,
     },
 }
@@ -54,10 +57,10 @@ pub(crate) enum Cluster {
 pub(crate) struct Init {
     #[command(flatten)]
     directory: Directory,
-    /// What the node is called
+    /// Node name
     #[arg(long, default_value = "node-1", value_name = "NAME")]
     name: String,
-    /// Where other nodes reach it
+    /// Address at which other nodes reach this node
     #[arg(long, default_value = "127.0.0.1:4003", value_name = "HOST:PORT")]
     address: String,
 }
@@ -67,8 +70,8 @@ pub(crate) struct Init {
 pub(crate) struct Token {
     #[command(flatten)]
     directory: Directory,
-    /// How long it is good: `30m`, `24h`
-    #[arg(long, default_value = "24h", value_name = "TIME")]
+    /// Lifetime of the token, from 1m to 30d
+    #[arg(long = "ttl", alias = "valid", default_value = "24h", value_name = "DURATION")]
     valid: String,
 }
 
@@ -80,47 +83,63 @@ pub(crate) struct Certificate {
     names: Vec<String>,
     #[command(flatten)]
     directory: Directory,
-    /// Where to put `server.pem`, `server.key` and `ca.pem`
+    /// Directory for `server.pem`, `server.key` and `ca.pem`
     #[arg(long, default_value = ".", value_name = "DIR")]
     out: PathBuf,
 }
 
-/// Arguments of `outlast cluster new-authority`.
+/// Arguments of `outlast cluster create-ca`.
 #[derive(Debug, Args)]
-pub(crate) struct NewAuthority {
-    /// Where to put it. Whoever has this file can be any node
+pub(crate) struct CreateCa {
+    /// File to create. It contains the CA key, which can impersonate any node
     file: PathBuf,
     #[command(flatten)]
     directory: Directory,
 }
 
-/// Arguments of `outlast cluster take-authority`.
+/// Arguments of `outlast cluster install-ca`.
 #[derive(Debug, Args)]
-pub(crate) struct TakeAuthority {
-    /// What `outlast cluster new-authority` made: the same for all nodes
+pub(crate) struct InstallCa {
+    /// File from `outlast cluster create-ca`. Use the same file on all nodes
     file: PathBuf,
     #[command(flatten)]
     directory: Directory,
-    /// Keep its key on this node, so that others can join through it
+    /// Keep the CA key on this node, so that new nodes can join through it
     #[arg(long)]
     keep_key: bool,
 }
 
-const FILES: &[Column] = &[
-    column("CERTIFICATE", |it, _| cell::plain(&it["certificate"])),
-    column("KEY", |it, _| cell::plain(&it["key"])),
-    column("AUTHORITY", |it, _| cell::plain(&it["authority"])),
+/// The paths that `cluster certificate` wrote.
+#[derive(Serialize)]
+struct CertificateFiles {
+    schema: u32,
+    key: String,
+    certificate: String,
+    authority: String,
+}
+
+/// The identity of the node in a data directory.
+#[derive(Serialize)]
+struct LocalNode {
+    schema: u32,
+    node: u64,
+    name: String,
+    address: String,
+    cluster: String,
+}
+
+const FILES: &[Column<CertificateFiles>] = &[
+    column("CERTIFICATE", |it, _| cell::plain(&it.certificate)),
+    column("KEY", |it, _| cell::plain(&it.key)),
+    column("CA", |it, _| cell::plain(&it.authority)),
 ];
 
-const NODE: &[Column] = &[
-    column("NODE", |it, _| cell::plain(&it["node"])),
-    column("NAME", |it, _| cell::plain(&it["name"])),
-    column("ADDRESS", |it, _| cell::plain(&it["address"])),
-    column("CLUSTER", |it, _| cell::plain(&it["cluster"])),
+const NODE: &[Column<LocalNode>] = &[
+    column("NODE", |it, _| cell::plain(&it.node)),
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("ADDRESS", |it, _| cell::plain(&it.address)),
+    column("CLUSTER", |it, _| cell::plain(&it.cluster)),
 ];
-
-const MINUTE: u64 = 60_000;
-const DAY: u64 = 24 * 60 * MINUTE;
 
 impl Cluster {
     pub(crate) fn run(self, global: &Global) -> Result<Exit, Failed> {
@@ -128,8 +147,8 @@ impl Cluster {
             Self::Init(init) => init.run(global),
             Self::Token(token) => token.run(global),
             Self::Certificate(certificate) => certificate.run(global),
-            Self::NewAuthority(new) => new.run(global),
-            Self::TakeAuthority(take) => take.run(global),
+            Self::CreateCa(new) => new.run(global),
+            Self::InstallCa(take) => take.run(global),
             Self::Plan => ask(plan::run(global)),
             Self::Apply(apply) => ask(apply.run(global)),
             Self::BreakLock { reason } => ask(break_lock(reason, global)),
@@ -138,13 +157,14 @@ impl Cluster {
 }
 
 async fn break_lock(reason: String, global: &Global) -> Result<Exit, Failed> {
-    let done = Api::of(global).post("/api/v1/cluster/break-lock", Some(&json!({ "reason": reason }))).await?;
-    output::print_done(&json!({ "schema": 1, "reason": reason, "changed": done["changed"] }), global)?;
+    let done =
+        Client::of(global).send(api::break_lock(&api::BreakLockRequest { reason: reason.clone() })).await?;
+    output::print_done(&json!({ "schema": 1, "reason": reason, "changed": done.changed }), global)?;
     if !global.quiet {
-        note(if done["changed"] == false {
+        note(if !done.changed {
             "the cluster is not locked; nothing was changed"
         } else {
-            "the lock is broken; `outlast status` says so until a file is applied that locks or opens the cluster"
+            "lock broken; `outlast status` warns until you apply a file that locks or unlocks the cluster"
         });
     }
     Ok(Exit::Done)
@@ -158,12 +178,12 @@ impl Init {
         let files = Files::new(Arc::clone(&disk), &data);
         let kept = bootstrap::found(&files, &name, &address, clock.wall(), &*entropy);
         let kept = kept.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
-        output::print(&Single { item: &shown(&kept), columns: NODE, id: "node" }.text(&Look::of(global)))?;
+        output::show(&shown(kept), NODE, global)?;
         if !global.quiet {
             let data = data.display();
-            note(&format!("start it, again if it runs: outlast serve --data {data}"));
-            note(&format!("let others join:            outlast cluster token --data {data}"));
-            note(&format!("keep a safe copy of:        {data}/cluster/ca.key"));
+            note(&format!("start or restart the node:  outlast serve --data {data}"));
+            note(&format!("create a join token:        outlast cluster token --data {data}"));
+            note(&format!("back up the CA key:         {data}/cluster/ca.key"));
         }
         Ok(Exit::Done)
     }
@@ -178,14 +198,10 @@ impl Token {
         let made = tokens::make(&Files::new(disk, &data), valid, clock.wall(), &*entropy);
         let made = made.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
         let token = made.encode();
-        // A table of one cell would only be in the way of `--join $(outlast cluster token)`.
-        let columns: &[Column] = &[];
-        let item = json!({ "schema": 1, "token": token, "valid_seconds": valid.as_secs() });
-        let look = Look::of(global);
-        let text = Single { item: &item, columns, id: "token" }.text(&look);
-        output::print(&if text.trim().is_empty() { token + "\n" } else { text })?;
+        let json = json!({ "schema": 1, "token": token, "valid_seconds": valid.as_secs() });
+        output::print_token(Some(&token), &json, global)?;
         if !global.quiet {
-            note("\nwhoever has it can make one node part of the cluster; on that machine:");
+            note("\nkeep the token secret: it lets one node join the cluster. On the new machine, run:");
             note("  outlast serve --join TOKEN --address HOST:4003");
             near_only(&made.address).iter().for_each(|line| note(line));
         }
@@ -203,7 +219,7 @@ impl Certificate {
         let made = made.map_err(|refusal| failed(&place, &refusal))?;
         let put = |name: &str, text: &str, mode| {
             let path = out.join(name);
-            // What is there already may be readable by others, and in use: it is replaced whole.
+            // Replace the file atomically: the old one may be in use, or have looser permissions.
             let new = out.join(format!("{name}.new"));
             let written = std::fs::create_dir_all(&out).and_then(|()| write_new(&new, text, mode));
             written
@@ -211,26 +227,26 @@ impl Certificate {
                 .map_err(|error| Failed::local(format!("{}: {error}", path.display())))?;
             Ok::<String, Failed>(path.display().to_string())
         };
-        let item = json!({
-            "schema": 1,
-            "key": put("server.key", &made.key, 0o600)?,
-            "certificate": put("server.pem", &made.certificate, 0o644)?,
-            "authority": put("ca.pem", &made.ca, 0o644)?,
-        });
-        output::print(&Single { item: &item, columns: FILES, id: "certificate" }.text(&Look::of(global)))?;
+        let files = CertificateFiles {
+            schema: 1,
+            key: put("server.key", &made.key, 0o600)?,
+            certificate: put("server.pem", &made.certificate, 0o644)?,
+            authority: put("ca.pem", &made.ca, 0o644)?,
+        };
+        output::show(&Document::new(files), FILES, global)?;
         if !global.quiet {
-            note("the node:              tls.certificate and tls.key");
-            note("clients and workers:   ca.pem is the root that they trust; `--ca` of this command line");
+            note("on the node:             set tls.certificate and tls.key");
+            note("on clients and workers:  trust ca.pem (for this CLI, pass it with --ca)");
         }
         Ok(Exit::Done)
     }
 }
 
-impl NewAuthority {
+impl CreateCa {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
         let (data, file) = (self.directory.find()?, self.file.display().to_string());
         if self.file.exists() {
-            return Err(Failed::usage(format!("{file} is there already, and nodes may have taken it")));
+            return Err(Failed::usage(format!("{file} already exists, and may be installed on nodes")));
         }
         let Platform { disk, clock, .. } = Platform::real();
         let made = ca_rotation::make(&Files::new(disk, &data), clock.wall());
@@ -239,17 +255,17 @@ impl NewAuthority {
         output::print_done(&json!({ "schema": 1, "authority": file }), global)?;
         if !global.quiet {
             note(&format!(
-                "{file} is made; whoever has it can be any node. Stop each node in turn, and run there:"
+                "created {file}; keep it secret, as it can impersonate any node. Stop each node in turn and run:"
             ));
             note(&format!(
-                "  outlast cluster take-authority {file} --data DIR    (on one or two with --keep-key)"
+                "  outlast cluster install-ca {file} --data DIR    (add --keep-key on one or two nodes)"
             ));
         }
         Ok(Exit::Done)
     }
 }
 
-impl TakeAuthority {
+impl InstallCa {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
         let data = self.directory.find_to_write()?;
         doctor::check(&data)?;
@@ -261,27 +277,29 @@ impl TakeAuthority {
             ca_rotation::take(&Files::new(disk, &data), &made, key, clock.wall()).map_err(|refusal| {
                 let failed = failed(&data.display().to_string(), &refusal);
                 if refusal.code == &codes::DATA_DIR_UNUSABLE {
-                    failed.not_happened("it may be half done: run it again before the node starts")
+                    failed.not_happened(
+                        "the CA may be partly installed: run this again before starting the node",
+                    )
                 } else {
                     failed
                 }
             })?;
-        output::print(&Single { item: &shown(&kept), columns: NODE, id: "node" }.text(&Look::of(global)))?;
+        output::show(&shown(kept), NODE, global)?;
         if !global.quiet {
             note(
-                "start it: it speaks only with nodes that have taken the same. Remove the file from this machine",
+                "delete the file from this machine and start the node; it connects only to nodes with the same CA",
             );
         }
         Ok(Exit::Done)
     }
 }
 
-/// What to know of a token with an address that only this machine reaches.
+/// A warning for a token that contains a loopback address.
 fn near_only(address: &str) -> Option<String> {
     is_this_machine(host_of(address)).then(|| {
         format!(
-            "\nit is good on this machine only: this node is reached at {address}. For others start it once with \
-             OUTLAST_PEERS__ADVERTISE=HOST:PORT, then make another token"
+            "\nthis token works only on this machine, because the node advertises {address}. For other \
+             machines, start the node once with OUTLAST_PEERS__ADVERTISE=HOST:PORT and create a new token"
         )
     })
 }
@@ -298,20 +316,16 @@ fn write_new(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
 }
 
 fn parse_valid(text: &str) -> Result<Duration, Failed> {
-    match Setting::parse(Kind::Duration { min: MINUTE, max: 30 * DAY }, text) {
-        Ok(Setting::Duration(valid)) => Ok(valid),
-        Ok(_) => Err(Failed::usage("--valid is a time")),
-        Err(why) => Err(Failed::usage(format!("--valid {text:?}: {why}"))),
-    }
+    duration::parse_within(text, duration::MINUTE..=30 * duration::DAY)
+        .map_err(|why| Failed::usage(format!("--ttl must be from 1m to 30d: {why}")))
 }
 
-/// A node as it is shown.
-pub(crate) fn shown(kept: &NodeRecord) -> Value {
+fn shown(kept: NodeRecord) -> Document<LocalNode> {
     let NodeRecord { cluster, node, name, address, .. } = kept;
-    json!({ "schema": 1, "node": node.0, "name": name, "address": address, "cluster": cluster.to_string() })
+    Document::new(LocalNode { schema: 1, node: node.0, name, address, cluster: cluster.to_string() })
 }
 
-/// A refusal with the place that it is about.
+/// Converts a refusal into an error about `place`.
 pub(crate) fn failed(place: &str, refusal: &Refusal) -> Failed {
     if refusal.code.id == codes::PARAMETER_INVALID.id {
         return Failed::usage(refusal.text.as_str());

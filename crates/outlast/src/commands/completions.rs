@@ -1,6 +1,6 @@
-//! `outlast completions SHELL`: a script that completes this command line.
+//! `outlast completions`: shell completion scripts.
 //!
-//! Made from the very definitions that parse it, so the two cannot disagree.
+//! They are generated from the same definitions that parse the command line.
 
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
@@ -12,7 +12,7 @@ use crate::output;
 /// Arguments of `outlast completions`.
 #[derive(Debug, Args)]
 pub(crate) struct Completions {
-    /// For which shell
+    /// Shell to generate the script for
     #[arg(value_enum)]
     shell: Shell,
 }

@@ -1,57 +1,57 @@
-//! `outlast config show`: every setting in force, and where its value came from.
+//! `outlast config show`, and configuration loading for other commands.
 //!
-//! Reads what a server would read, starts nothing. Other commands find their settings and their directory here.
+//! It reads the same sources as a server, and starts nothing.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use rustix::process::geteuid;
-use serde_json::{Value, json};
-use server::config::{Loaded, Loader, Origin, Problems, Profile, Setting};
+use serde::Serialize;
+use server::config::{Loaded, Loader, Origin, Problems, Profile, Setting, Shown};
 use server::observe::codes;
 
 use crate::cli::{Form, Global};
 use crate::endpoints::DATA_DIR_DEFAULT;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, cell, column};
+use crate::output::{self, Column, Document, cell, column};
 
-/// The verbs of `outlast config`.
+/// Subcommands of `outlast config`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
-    /// Show every setting in force
+    /// Show the effective value of every setting
     Show(Show),
 }
 
 /// Arguments of `outlast config show`.
 #[derive(Debug, Args)]
 pub(crate) struct Show {
-    /// The file that `serve` or `dev` would be given [default: that of `OUTLAST_CONFIG`, but not with --dev]
+    /// Configuration file [default: `OUTLAST_CONFIG`, except with --dev]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// With the defaults of `dev`
+    /// Use the defaults of `outlast dev`
     #[arg(long)]
     dev: bool,
-    /// Say where each value came from: a flag, a variable, a file and line, or the default
+    /// Show the source of each value: flag, environment variable, file and line, or default
     #[arg(long)]
     origin: bool,
 }
 
-/// The flags that say which data directory is meant.
+/// Options that select a data directory.
 #[derive(Debug, Args)]
 pub(crate) struct Directory {
-    /// The node's data directory [default: node.data_dir if there are settings, else ./.outlast]
+    /// Data directory of the node [default: node.data_dir if configured, otherwise ./.outlast]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// The node's configuration file
+    /// Configuration file of the node
     #[arg(long, env = "OUTLAST_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
 }
 
 impl Directory {
-    /// The one that `serve` would take; where there is no file and nothing names one, that of `dev`.
+    /// The directory that `serve` would use, or that of `dev` if nothing is configured.
     pub(crate) fn find(self) -> Result<PathBuf, Failed> {
-        // Settings that are wrong do not keep anybody from a directory that is named.
+        // An explicit directory works even if the configuration is invalid.
         if let Some(data) = self.data {
             return Ok(data);
         }
@@ -65,32 +65,41 @@ impl Directory {
         })
     }
 
-    /// The same for a command that adds files, which the node must be able to read: those of root it could not.
+    /// Like `find`, but refuses to let root create files that the node could not read.
     pub(crate) fn find_to_write(self) -> Result<PathBuf, Failed> {
         let data = self.find()?;
         let found = ["cluster", "log", "."].into_iter().find_map(|folder| data.join(folder).metadata().ok());
         match found.map(|folder| folder.uid()).filter(|owner| *owner != 0 && geteuid().is_root()) {
             None => Ok(data),
             Some(owner) => {
-                let happened =
-                    format!("{} is of user {owner}, who could not read what root writes", data.display());
+                let happened = format!(
+                    "{} belongs to user {owner}, who could not read files written by root",
+                    data.display()
+                );
                 Err(Failed::new(Exit::Failure, &codes::DATA_DIR_UNUSABLE, happened)
                     .not_happened("nothing was written")
-                    .next(format!("run it as that user: sudo -u '#{owner}' outlast …; if the node runs as root, give it the directory")))
+                    .next(format!("run `sudo -u '#{owner}' outlast …`; if the node runs as root, chown the directory to root")))
             }
         }
     }
 }
 
-const PLAIN: &[Column] = &[
-    column("SETTING", |it, _| cell::plain(&it["setting"])),
-    column("VALUE", |it, _| cell::plain(&it["value"])),
-];
+#[derive(Serialize)]
+struct Entry {
+    setting: &'static str,
+    value: String,
+    origin: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    alias_of: Option<&'static str>,
+}
 
-const WITH_ORIGIN: &[Column] = &[
-    column("SETTING", |it, _| cell::plain(&it["setting"])),
-    column("VALUE", |it, _| cell::plain(&it["value"])),
-    column("ORIGIN", |it, _| cell::plain(&it["origin"])),
+const PLAIN: &[Column<Entry>] =
+    &[column("SETTING", |it, _| cell::plain(&it.setting)), column("VALUE", |it, _| cell::plain(&it.value))];
+
+const WITH_ORIGIN: &[Column<Entry>] = &[
+    column("SETTING", |it, _| cell::plain(&it.setting)),
+    column("VALUE", |it, _| cell::plain(&it.value)),
+    column("ORIGIN", |it, _| cell::plain(&it.origin)),
 ];
 
 impl Config {
@@ -99,29 +108,28 @@ impl Config {
         let profile = if show.dev { Profile::Dev } else { Profile::Serve };
         let of_serve = std::env::var_os("OUTLAST_CONFIG").filter(|_| !show.dev).map(PathBuf::from);
         let loaded = load(loader(profile, show.config.or(of_serve).as_deref())?)?;
-        let entry = |shown: &server::config::Shown| json!({ "setting": shown.key, "value": shown.value, "origin": shown.origin.to_string() });
-        let mut items: Vec<Value> = loaded.shown.iter().map(entry).collect();
+        let entry = |it: &Shown| Entry {
+            setting: it.key,
+            value: it.value.clone(),
+            origin: it.origin.to_string(),
+            alias_of: None,
+        };
+        let mut entries: Vec<Entry> = loaded.shown.iter().map(entry).collect();
         // Scripts look settings up by key, so machine-readable output also lists the aliases.
-        if !matches!(Look::of(global).form, Form::Table | Form::Wide) {
-            items.extend(loaded.shown.iter().filter_map(|shown| {
-                let mut item = entry(shown);
-                item["setting"] = Setting::find(shown.key)?.alias()?.into();
-                item["alias_of"] = shown.key.into();
-                Some(item)
+        if !matches!(global.output, Form::Table | Form::Wide) {
+            entries.extend(loaded.shown.iter().filter_map(|it| {
+                Some(Entry { setting: Setting::find(it.key)?.alias()?, alias_of: Some(it.key), ..entry(it) })
             }));
         }
-        let document = json!({ "schema": 1, "settings": items });
-        let columns = if show.origin { WITH_ORIGIN } else { PLAIN };
-        let list = List { document: &document, items: &items, columns, id: "setting" };
-        output::print(&list.text(&Look::of(global)))?;
-        Ok(Exit::Done)
+        let list = Document::list("settings", entries.into_iter().map(Document::new).collect());
+        output::show_rows(&list, if show.origin { WITH_ORIGIN } else { PLAIN }, global)
     }
 }
 
-/// File and environment; a command adds its flags.
+/// A loader for the file and the environment. The caller adds its flags.
 pub(crate) fn loader(profile: Profile, file: Option<&Path>) -> Result<Loader, Failed> {
     let loader = Loader::new(profile).environment(std::env::vars_os().filter_map(|(name, value)| {
-        // What is not text cannot be a setting's value; its name is what matters to the others.
+        // A variable that is not UTF-8 cannot be a setting.
         Some((name.into_string().ok()?, value.into_string().ok()?))
     }));
     let Some(file) = file else { return Ok(loader) };
@@ -132,7 +140,7 @@ pub(crate) fn loader(profile: Profile, file: Option<&Path>) -> Result<Loader, Fa
     Ok(loader.file(&file.display().to_string(), &text))
 }
 
-/// Decides, or tells everything that is wrong.
+/// Resolves the configuration, reporting all problems at once.
 pub(crate) fn load(loader: Loader) -> Result<Loaded, Failed> {
     loader.load().map_err(|Problems(problems)| {
         let lines: Vec<String> =

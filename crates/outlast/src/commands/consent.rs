@@ -1,7 +1,7 @@
-//! Asks before something ends or goes away that a person may miss.
+//! Confirmation of destructive commands.
 //!
-//! On a terminal by a question, elsewhere by a flag: a script never hangs, and never destroys by accident.
-//! What cannot be undone at all wants more than this (`hub remove`).
+//! Prompts on a terminal and requires `--yes` elsewhere, so a script neither hangs nor destroys data by
+//! accident. `hub remove` has a stricter check of its own.
 
 use std::io::{BufRead, IsTerminal, Write};
 
@@ -10,10 +10,9 @@ use server::observe::codes;
 
 use crate::failed::{Exit, Failed};
 
-/// The flag that answers the question.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct Consent {
-    /// Do it without asking
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
@@ -26,9 +25,9 @@ impl Consent {
         Err(Failed::new(
             Exit::RefusedForSafety,
             &codes::CONFIRMATION_MISSING,
-            format!("to {what} was not confirmed"),
+            format!("confirmation is required to {what}"),
         )
-        .next("give the same command with --yes"))
+        .next("run the command again with --yes"))
     }
 }
 

@@ -1,6 +1,6 @@
-//! `outlast demo`: orders, a cluster that things happen to, and a verdict.
+//! The arguments of `outlast demo`.
 //!
-//! Here: its arguments. What happens is in `crate::demo`.
+//! The demo itself is in `crate::demo`.
 
 use clap::Args;
 
@@ -11,17 +11,17 @@ use crate::failed::{Exit, Failed};
 /// Arguments of `outlast demo`.
 #[derive(Debug, Args)]
 pub(crate) struct Demo {
-    /// Kill a node, a fault domain and the region that owns the hub in turn, and hand the hub back, without
-    /// keys: exit 0 if nothing was lost or done twice, else 8
+    /// Run without interaction: kill a node, a fault domain and the owner region in turn, then fail back.
+    /// Exits with 8 if a check fails
     #[arg(long)]
     once: bool,
-    /// How many nodes: nine or three in three regions, or one alone
+    /// Number of nodes: 9 or 3 across three regions, or 1
     #[arg(long, default_value_t = 9, value_name = "COUNT", value_parser = nodes)]
     nodes: usize,
-    /// With --once: at least so many orders
+    /// Minimum number of orders, with --once
     #[arg(long, default_value_t = 100, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     orders: u32,
-    /// Keep the data directory also when all went well
+    /// Keep the data directory even if the demo passes
     #[arg(long)]
     keep: bool,
 }
@@ -36,5 +36,5 @@ impl Demo {
 
 fn nodes(text: &str) -> Result<usize, String> {
     let allowed = text.parse().ok().filter(|count| [1, 3, 9].contains(count));
-    allowed.ok_or_else(|| "1, 3 or 9".to_owned())
+    allowed.ok_or_else(|| "expected 1, 3 or 9".to_owned())
 }

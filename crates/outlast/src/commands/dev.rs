@@ -1,7 +1,8 @@
-//! `outlast dev`: one node on this machine, ready in a moment.
+//! `outlast dev`: a single local node that needs no configuration.
 //!
-//! Its flags are settings like any others, so that what `config show --dev` says is what runs. But it takes no
-//! directory and no file from the environment: those are `serve`'s, and whoever finds that node down is told to try `dev`.
+//! Its flags are ordinary settings, so `config show --dev` shows what runs. It takes neither a data directory
+//! nor a configuration file from the environment: those belong to `serve`, and the error for an unreachable
+//! server suggests running `dev`.
 
 use std::path::PathBuf;
 
@@ -16,17 +17,17 @@ use crate::node;
 /// Arguments of `outlast dev`.
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// A configuration file, over the defaults of `dev`; `OUTLAST_CONFIG` is not read
+    /// Configuration file that overrides the development defaults; `OUTLAST_CONFIG` is ignored
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Where it keeps everything [default: ./.outlast, unless the file names another]
+    /// Data directory [default: ./.outlast, unless the file sets one]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Where workers and clients reach it; port 0 takes a free one [default: 127.0.0.1:4001, and 8080 if
-    /// it is free]
+    /// gRPC address for workers and clients; port 0 picks a free port [default: 127.0.0.1:4001, and port 8080
+    /// if free]
     #[arg(long, value_name = "ADDRESS")]
     grpc: Option<String>,
-    /// Where commands, and programs that speak HTTP, reach it; port 0 takes a free one [default: 127.0.0.1:4002]
+    /// Address of the HTTP API; port 0 picks a free port [default: 127.0.0.1:4002]
     #[arg(long, value_name = "ADDRESS")]
     http: Option<String>,
 }
@@ -42,10 +43,10 @@ impl Dev {
         if let Some(Origin::Variable(name)) = origin {
             let directory = loaded.config.node.data_dir.display();
             return Err(Failed::usage(format!(
-                "{name} names {directory}, which may be that of `outlast serve`"
+                "{name} is set to {directory}, which may be the data directory of `outlast serve`"
             ))
             .not_happened("nothing was started")
-            .next("say with --data DIR where `outlast dev` is to keep its data"));
+            .next("choose a directory for `outlast dev` with --data DIR"));
         }
         Ok(loaded)
     }
@@ -55,7 +56,7 @@ impl Dev {
             loader = loader.flag("--data", "node.data_dir", &data.display().to_string());
         }
         if let Some(grpc) = &self.grpc {
-            // Whoever names an address wants that one and no other.
+            // An explicit address also turns off the optional port 8080.
             loader = loader.flag("--grpc", "grpc.listen", grpc).flag("--grpc", "grpc.listen_if_free", "");
         }
         if let Some(http) = &self.http {

@@ -1,43 +1,54 @@
-//! `outlast doctor`: examines a data directory, and changes it only when told to salvage or to end doubt.
+//! `outlast doctor`: checks the data directory of a stopped node.
 //!
-//! Works when the server does not, which is when it is needed. Exit code 8 if it found damage. Not here:
-//! what makes a file damaged (`server::doctor`).
+//! It writes only with `--salvage` or `--force-end-recovery`, and exits with 8 if it finds corruption. The
+//! checks are in `server::doctor`.
 
 use std::fs::{File, TryLockError};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde::Serialize;
 use server::doctor::{Finding, end_doubt, examine, salvage};
 use server::observe::codes;
 
 use crate::cli::Global;
 use crate::commands::config::Directory;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, cell, column};
+use crate::output::{self, Column, Document, Look, cell, column, id_column};
 
 /// Arguments of `outlast doctor`.
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
     #[command(flatten)]
     directory: Directory,
-    /// First let those partitions go on whose log is damaged only where they need it no more
+    /// Before checking, recover partitions whose log corruption affects only obsolete records
     #[arg(long)]
     salvage: bool,
-    /// Let replicas in doubt (OL-5005) vote in full, because the node that they wait for is lost for good
-    #[arg(long)]
+    /// Restore full voting rights to recovering replicas (OL-5005) when the node they wait for is permanently
+    /// lost. Can lose acknowledged writes
+    #[arg(long = "force-end-recovery", alias = "end-doubt")]
     end_doubt: bool,
-    /// End it, instead of saying what that risks
+    /// Confirm --force-end-recovery, which otherwise only explains the risk
     #[arg(long, requires = "end_doubt")]
     yes: bool,
 }
 
-const COLUMNS: &[Column] = &[
-    column("STATE", |it, _| cell::plain(&it["state"])),
-    column("CODE", |it, _| cell::plain(&it["code"])),
-    column("PLACE", |it, _| cell::plain(&it["place"])),
-    column("FOUND", |it, _| cell::plain(&it["found"])),
+#[derive(Serialize)]
+struct Entry {
+    state: &'static str,
+    code: Option<&'static str>,
+    place: String,
+    found: String,
+    next: Option<&'static str>,
+}
+
+const COLUMNS: &[Column<Entry>] = &[
+    id_column(|it, _| cell::plain(&it.place)),
+    column("STATE", |it, _| cell::plain(&it.state)),
+    column("CODE", |it, _| cell::plain(&it.code)),
+    column("LOCATION", |it, _| cell::plain(&it.place)),
+    column("DETAIL", |it, _| cell::plain(&it.found)),
 ];
 
 impl Doctor {
@@ -49,7 +60,7 @@ impl Doctor {
         }
         let failed = |code, happened| {
             let code = codes::find(code).unwrap_or(&codes::DATA_DIR_UNUSABLE);
-            Failed::new(Exit::Failure, code, happened).not_happened("nothing was taken away")
+            Failed::new(Exit::Failure, code, happened).not_happened("no data was removed")
         };
         let is_salvaged =
             self.salvage && salvage(&data).map_err(|error| failed(error.code(), error.to_string()))?;
@@ -65,77 +76,76 @@ impl Doctor {
         }
         let damaged = findings.iter().find(|finding| finding.is_damage());
         let Some(code) = damaged.and_then(|finding| finding.code) else { return Ok(Exit::Done) };
-        let happened = format!("{} is damaged, as told above", data.display());
-        let untouched = if is_changed { "nothing was taken away" } else { "no file was changed" };
+        let happened = format!("{} is corrupt; see the findings above", data.display());
+        let untouched = if is_changed { "no data was removed" } else { "no file was changed" };
         Err(Failed::new(Exit::NotPassed, code, happened).not_happened(untouched))
     }
 }
 
 fn unconfirmed() -> Failed {
-    let happened = "ending doubt was not confirmed. If this node's last write was not torn but has rotted since, \
-                    and only the lost node had it too, the steps that it held are gone although they were acknowledged";
+    let happened = "--force-end-recovery was not confirmed. If this node's last write completed but was \
+     corrupted later, and only the lost node had a copy, its steps are lost although they were acknowledged";
     Failed::new(Exit::RefusedForSafety, &codes::REPLICA_IN_DOUBT, happened)
-        .not_happened("no doubt was ended")
-        .next("bring the other node back if its disk is left; if it will never run again, add --yes")
+        .not_happened("the replicas are still recovering")
+        .next("restart the other node if its disk survives; if it is permanently lost, add --yes")
 }
 
-/// There is a directory, and no server is writing to it.
+/// Checks that the directory exists and that no server is using it.
 pub(super) fn check(data: &Path) -> Result<(), Failed> {
     if !data.is_dir() {
-        let happened = format!("there is no directory {}", data.display());
+        let happened = format!("directory {} does not exist", data.display());
         return Err(Failed::new(Exit::NotFound, &codes::DATA_DIR_UNUSABLE, happened)
-            .next("name the data directory with --data DIR"));
+            .next("specify the data directory with --data DIR"));
     }
     match at_work(data) {
         Some(holder) => {
-            let happened = format!("{} is a server at work on {}", holder.trim(), data.display());
+            let happened = format!("{} is running a server on {}", holder.trim(), data.display());
             Err(Failed::new(Exit::Failure, &codes::DATA_DIR_IN_USE, happened)
-                .next("ask it with `outlast status`, or stop it first"))
+                .next("check it with `outlast status`, or stop it first"))
         }
         None => Ok(()),
     }
 }
 
-/// Files that another user leaves in the log, as root would, are none that the server can open.
+/// The server could not open WAL files created by another user, such as root.
 fn check_owner(data: &Path, user: u32) -> Result<(), Failed> {
     let lock = data.join("log/lock");
     let Some(owner) = std::fs::metadata(&lock).ok().map(|it| it.uid()).filter(|owner| *owner != user) else {
         return Ok(());
     };
-    let happened =
-        format!("the server has run as user {owner}, and could not open what user {user} writes there");
+    let happened = format!("the server runs as user {owner} and could not open files written by user {user}");
     Err(Failed::new(Exit::RefusedForSafety, &codes::DATA_DIR_UNUSABLE, happened)
         .next(format!("run the same command with `sudo -u '#{owner}'`")))
 }
 
-/// Who has locked the log: the number of a process says nothing from within another container.
+/// The holder of the WAL lock. Tests the lock itself, because a process id means nothing in another
+/// container.
 fn at_work(data: &Path) -> Option<String> {
     let path = data.join("log/lock");
     let lock = File::open(&path).ok()?;
     let is_held = matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock));
-    // It may be between locking and writing its name: then it stays unnamed.
+    // The holder may not have written its name yet.
     let holder = std::fs::read_to_string(path).ok().filter(|holder| !holder.is_empty());
     is_held.then(|| holder.unwrap_or_else(|| "another process".to_owned()))
 }
 
 fn text(findings: &[Finding], look: &Look) -> String {
-    let items: Vec<Value> = findings.iter().map(entry).collect();
-    let document = json!({ "schema": 1, "findings": items });
-    List { document: &document, items: &items, columns: COLUMNS, id: "place" }.text(look)
+    let list = Document::list("findings", findings.iter().map(entry).collect());
+    output::format_list(&list.json, &list, COLUMNS, look)
 }
 
-fn entry(finding: &Finding) -> Value {
+fn entry(finding: &Finding) -> Document<Entry> {
     let state = match finding.code {
         None => "ok",
         Some(_) if finding.is_damage() => "DAMAGED",
         Some(_) => "notice",
     };
-    json!({
-        "state": state,
-        "code": finding.code.map(|code| code.id),
-        "place": finding.place,
-        "found": finding.detail,
-        "next": finding.code.map(|code| code.next),
+    Document::new(Entry {
+        state,
+        code: finding.code.map(|code| code.id),
+        place: finding.place.clone(),
+        found: finding.detail.clone(),
+        next: finding.code.map(|code| code.next),
     })
 }
 
@@ -152,7 +162,7 @@ mod tests {
             let look = Look { form, is_utc: false, now: Some(jiff::Timestamp::UNIX_EPOCH) };
             assert!(text(std::slice::from_ref(&finding), &look).contains("position 77"));
         }
-        assert_eq!(entry(&finding)["state"], "DAMAGED");
+        assert_eq!(entry(&finding).state, "DAMAGED");
     }
 
     #[test]
@@ -175,7 +185,7 @@ mod tests {
 
     #[test]
     fn only_the_user_of_the_server_repairs_its_log() {
-        let data = std::env::temp_dir().join(format!("outlast-doctor-{}", std::process::id()));
+        let data = std::env::temp_dir().join(format!("outlast-doctor-owner-{}", std::process::id()));
         std::fs::create_dir_all(data.join("log")).expect("a directory");
         std::fs::write(data.join("log/lock"), "").expect("a file");
         let user = rustix::process::geteuid().as_raw();

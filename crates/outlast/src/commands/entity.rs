@@ -1,44 +1,43 @@
-//! `outlast entity`: entities, what they keep, who holds them, what waits for them.
+//! `outlast entity`: entity state, locks and signals.
 //!
-//! An entity's id is `@name@key`. Not here: calling one and waiting for its answer, which only
-//! orchestrations can.
+//! An entity id is `@name@key`. Only orchestrations can call an entity and wait for the result.
 
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 
+use super::batch::{self, CHANGED, Outcome};
 use super::consent::Consent;
-use super::instance::queue::{Queue, tell_queued};
-use super::instance::{each, ids, value};
-use super::pages::{Pages, at_least_one};
-use crate::cli::Global;
-use crate::client::{Api, path};
+use super::instance::queue::Queue;
+use super::instance::value;
+use super::pages::{self, at_least_one};
+use crate::cli::{Form, Global};
+use crate::client::Client;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Look, Single, cell, column, wide};
+use crate::output::{self, Column, Document, cell, column, wide};
 
 /// Letters of a state in a table's cell.
 const VALUE_LETTERS_MAX: usize = 60;
 
-/// The verbs of `outlast entity`.
+/// Subcommands of `outlast entity`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Entity {
-    /// Entities of the task hub
+    /// List the entities of the task hub
     List(List),
-    /// One entity with its state
+    /// Show an entity and its state
     Show {
-        /// Its id: @name@key
+        /// Entity id: @name@key
         id: String,
     },
-    /// Have an entity do an operation; nobody is told what comes of it
+    /// Send a one-way operation to an entity
     Signal(Signal),
-    /// Let entities go on that no worker could run
+    /// Retry stuck entities
     Resume {
-        /// The entities' ids, or - for standard input
+        /// Entity ids, or - to read them from standard input
         #[arg(required = true)]
         ids: Vec<String>,
     },
-    /// Remove the states of entities; what waits for them finds them without one
+    /// Delete the state of entities. Pending operations then run without state
     Delete {
-        /// The entities' ids, or - for standard input
+        /// Entity ids, or - to read them from standard input
         #[arg(required = true)]
         ids: Vec<String>,
         #[command(flatten)]
@@ -49,31 +48,31 @@ pub(crate) enum Entity {
 /// Arguments of `outlast entity list`.
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// Only those of this name
+    /// Only entities with this name
     #[arg(long, conflicts_with = "prefix")]
     name: Option<String>,
-    /// Only ids that begin so
+    /// Only ids with this prefix
     #[arg(long)]
     prefix: Option<String>,
-    /// Only those changed then or later (RFC 3339)
+    /// Only entities modified at or after this time (RFC 3339)
     #[arg(long, value_name = "TIME")]
     modified_from: Option<String>,
-    /// Only those changed before (RFC 3339)
+    /// Only entities modified before this time (RFC 3339)
     #[arg(long, value_name = "TIME")]
     modified_before: Option<String>,
-    /// Only those that no worker can run
+    /// Only entities that no worker can run
     #[arg(long)]
     stuck: bool,
-    /// Only those that are locked, with who waits, and whether it is for ever
+    /// Only locked entities, with waiters and any deadlock
     #[arg(long, conflicts_with_all = ["stuck", "values", "modified_from", "modified_before"])]
     locked: bool,
-    /// With their states
+    /// Include entity state
     #[arg(long)]
     values: bool,
-    /// At most so many
+    /// Maximum number of entities
     #[arg(long, default_value_t = 100, value_parser = at_least_one())]
     limit: usize,
-    /// All there are
+    /// List all matches
     #[arg(long, conflicts_with = "limit")]
     all: bool,
 }
@@ -81,122 +80,117 @@ pub(crate) struct List {
 /// Arguments of `outlast entity signal`.
 #[derive(Debug, Args)]
 pub(crate) struct Signal {
-    /// The entity's id: @name@key
+    /// Entity id: @name@key
     id: String,
-    /// The operation's name
+    /// Operation name
     operation: String,
-    /// The operation's input: JSON, @FILE, or - for standard input
+    /// Operation input: JSON, @FILE, or - for standard input
     #[arg(long, value_name = "JSON")]
     data: Option<String>,
-    /// Not before this time (RFC 3339)
+    /// Deliver no earlier than this time (RFC 3339)
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
     #[command(flatten)]
     queue: Queue,
 }
 
-const COLUMNS: &[Column] = &[
-    column("ID", |it, _| cell::plain(&it["id"])),
-    column("MODIFIED", |it, look| cell::time(&it["modified_at"], look)),
-    column("WAITING", |it, _| cell::plain(&it["backlog"])),
-    column("LOCKED BY", |it, _| cell::plain(&it["locked_by"]["instance"])),
-    column("STUCK", |it, _| cell::short(&it["stuck"], VALUE_LETTERS_MAX)),
-    wide("STATE", |it, _| cell::short(&it["state"], VALUE_LETTERS_MAX)),
-    wide("BYTES", |it, _| cell::plain(&it["state_bytes"])),
-    wide("PARTITION", |it, _| cell::plain(&it["partition"])),
+const COLUMNS: &[Column<api::Entity>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("MODIFIED", |it, look| cell::time(&it.modified_at, look)),
+    column("BACKLOG", |it, _| cell::plain(&it.backlog)),
+    column("LOCKED BY", |it, _| cell::plain(&it.locked_by.as_ref().map(|it| &it.instance))),
+    column("STUCK", |it, _| cell::short(&it.stuck, VALUE_LETTERS_MAX)),
+    wide("STATE", |it, _| cell::short(&it.state, VALUE_LETTERS_MAX)),
+    wide("BYTES", |it, _| cell::plain(&it.state_bytes)),
+    wide("PARTITION", |it, _| cell::plain(&it.partition)),
 ];
 
-const LOCKS: &[Column] = &[
-    column("ID", |it, _| cell::plain(&it["id"])),
-    column("LOCKED BY", |it, _| cell::plain(&it["locked_by"]["instance"])),
-    column("SINCE", |it, look| cell::time(&it["locked_by"]["since"], look)),
-    column("WANTED BY", |it, _| cell::short(&it["locked_by"]["waiting"], VALUE_LETTERS_MAX)),
-    column("TROUBLE", |it, _| cell::short(&it["locked_by"]["troubles"], VALUE_LETTERS_MAX)),
-    column("CODE", |it, _| cell::plain(&it["locked_by"]["codes"])),
+const LOCKS: &[Column<api::Entity>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("LOCKED BY", |it, _| cell::plain(&it.locked_by.as_ref().map(|it| &it.instance))),
+    column("SINCE", |it, look| cell::time(&it.locked_by.as_ref().map(|it| &it.since), look)),
+    column("WAITERS", |it, _| {
+        cell::short(&cell::list(it.locked_by.iter().flat_map(|it| &it.waiting)), VALUE_LETTERS_MAX)
+    }),
+    column("PROBLEM", |it, _| cell::list(it.locked_by.iter().flat_map(|it| &it.issues))),
+    column("CODE", |it, _| cell::list(it.locked_by.iter().flat_map(|it| &it.codes))),
 ];
 
-const FIELDS: &[Column] = &[
-    column("ID", |it, _| cell::plain(&it["id"])),
-    column("STATE", |it, _| cell::value(&it["state"])),
-    column("MODIFIED", |it, look| cell::time(&it["modified_at"], look)),
-    column("WAITING", |it, _| cell::plain(&it["backlog"])),
-    column("LOCKED BY", |it, _| cell::plain(&it["locked_by"]["instance"])),
-    column("LOCKED SINCE", |it, look| cell::time(&it["locked_by"]["since"], look)),
-    column("STUCK", |it, _| cell::plain(&it["stuck"])),
-    wide("LOCKED BY EXECUTION", |it, _| cell::plain(&it["locked_by"]["execution"])),
-    wide("BYTES", |it, _| cell::plain(&it["state_bytes"])),
-    wide("PARTITION", |it, _| cell::plain(&it["partition"])),
+const FIELDS: &[Column<api::Entity>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("STATE", |it, _| cell::value(&it.state)),
+    column("MODIFIED", |it, look| cell::time(&it.modified_at, look)),
+    column("BACKLOG", |it, _| cell::plain(&it.backlog)),
+    column("LOCKED BY", |it, _| cell::plain(&it.locked_by.as_ref().map(|it| &it.instance))),
+    column("LOCKED SINCE", |it, look| cell::time(&it.locked_by.as_ref().map(|it| &it.since), look)),
+    column("STUCK", |it, _| cell::plain(&it.stuck)),
+    wide("LOCKED BY EXECUTION", |it, _| cell::plain(&it.locked_by.as_ref().map(|it| &it.execution))),
+    wide("BYTES", |it, _| cell::plain(&it.state_bytes)),
+    wide("PARTITION", |it, _| cell::plain(&it.partition)),
 ];
 
-const DONE: &[Column] =
-    &[column("ID", |it, _| cell::plain(&it["id"])), column("CHANGED", |it, _| cell::plain(&it["changed"]))];
-
-const DELETED: &[Column] =
-    &[column("ID", |it, _| cell::plain(&it["id"])), column("DELETED", |it, _| cell::plain(&it["purged"]))];
+const DELETED: &[Column<Outcome<api::Purged>>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("DELETED", |it, _| cell::plain(&it.applied.as_ref().map(|it| it.purged))),
+];
 
 impl Entity {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let (api, look) = (Api::of(global), Look::of(global));
-        let place = |id: &str| path::entity(&global.hub, id);
+        let hub = &global.hub;
         match self {
-            Self::List(list) => list.run(&api, global).await?,
+            Self::List(list) => list.run(global).await,
             Self::Show { id } => {
-                let entity = api.get(&place(&id)).await?;
-                output::print(&Single { item: &entity, columns: FIELDS, id: "id" }.text(&look))?;
+                output::show(&Client::of(global).send(api::show_entity(hub, &id)).await?, FIELDS, global)
             }
-            Self::Signal(signal) => {
-                let query = path::query(&[("at", signal.at)]);
-                let data = signal.data.as_deref().map(value).transpose()?;
-                let path =
-                    format!("{}/signals/{}{query}", place(&signal.id), path::encoded(&signal.operation));
-                let done = [signal.queue.asks(api).post(&path, data.as_ref()).await?];
-                tell_queued(&done, global.quiet);
-                show(&done, DONE, &look)?;
+            Self::Signal(Signal { id, operation, data, at, queue }) => {
+                let data = data.as_deref().map(value).transpose()?;
+                let request =
+                    api::signal_entity(hub, &id, &operation, &api::SignalQuery { at }, data.as_deref());
+                let done =
+                    batch::write(&Client::of(global), queue.apply(request), |it| it.id.clone(), global)
+                        .await?;
+                output::show_rows(&Document::list("entities", vec![done]), CHANGED, global)
             }
-            Self::Resume { ids: named } => {
-                let resume = async |id: &str| api.post(&(place(id) + "/resume"), None).await;
-                each(&ids(named)?, resume, |done| show(done, DONE, &look)).await?;
+            Self::Resume { ids } => {
+                let resume = async |id: &str| api::resume_entity(hub, id).or_queue(false);
+                batch::each(&batch::ids(ids)?, resume, "entities", CHANGED, global).await
             }
-            Self::Delete { ids: named, consent } => {
-                let named = ids(named)?;
-                consent.check(&format!("delete the states of {}", named.join(", ")))?;
-                each(&named, async |id| api.delete(&place(id)).await, |done| show(done, DELETED, &look))
-                    .await?;
+            Self::Delete { ids, consent } => {
+                let ids = batch::ids(ids)?;
+                consent.check(&format!("delete the state of {}", ids.join(", ")))?;
+                let delete = async |id: &str| api::delete_entity(hub, id).or_queue(false);
+                batch::each(&ids, delete, "entities", DELETED, global).await
             }
         }
-        Ok(Exit::Done)
     }
 }
 
 impl List {
-    async fn run(self, api: &Api, global: &Global) -> Result<(), Failed> {
-        let limit = if self.all { usize::MAX } else { self.limit };
-        let of_name = self.name.map(|name| format!("@{}@", name.to_ascii_lowercase()));
-        let flag = |is_set: bool| is_set.then(|| "true".to_owned());
-        let query = [
-            ("prefix", of_name.or(self.prefix)),
-            ("modified_from", self.modified_from),
-            ("modified_before", self.modified_before),
-            ("stuck", flag(self.stuck)),
-            ("locked", flag(self.locked)),
-            ("values", flag(self.values)),
-        ];
-        let pages = Pages { api, path: path::entities(&global.hub), name: "entities", query: &query };
-        let columns = if self.locked { LOCKS.to_vec() } else { columns(self.values) };
-        pages.print(limit, &columns, (&Look::of(global), global.quiet)).await
+    async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let Self { name, prefix, modified_from, modified_before, stuck, locked, values, limit, all } = self;
+        let prefix = name.map(|name| format!("@{}@", name.to_ascii_lowercase())).or(prefix);
+        let filter = api::EntityQuery {
+            prefix,
+            modified_from,
+            modified_before,
+            stuck,
+            locked,
+            values,
+            ..Default::default()
+        };
+        let request = |api::PageQuery { limit, cursor }| {
+            api::list_entities(&global.hub, &api::EntityQuery { limit, cursor, ..filter.clone() })
+        };
+        let list = pages::read(if all { usize::MAX } else { limit }, request, global).await?;
+        output::show_rows(&list, &if locked { LOCKS.to_vec() } else { columns(values) }, global)
     }
 }
 
-/// The columns of a list; states that were asked for are in every table.
-fn columns(has_values: bool) -> Vec<Column> {
-    let shown = |it: &Column| Column { is_wide: it.is_wide && !(has_values && it.title == "STATE"), ..*it };
-    COLUMNS.iter().map(shown).collect()
-}
-
-fn show(items: &[Value], columns: &[Column], look: &Look) -> Result<Exit, Failed> {
-    let document = json!({ "schema": 1, "entities": items });
-    output::print(&output::List { document: &document, items, columns, id: "id" }.text(look))?;
-    Ok(Exit::Done)
+/// The columns of a list. With `--values`, the state is shown without `-o wide`.
+fn columns(has_values: bool) -> Vec<Column<api::Entity>> {
+    let mut columns = COLUMNS.to_vec();
+    columns.iter_mut().filter(|it| has_values && it.title == "STATE").for_each(|it| it.form = Form::Table);
+    columns
 }
 
 #[cfg(test)]
@@ -205,7 +199,8 @@ mod tests {
 
     #[test]
     fn states_that_were_asked_for_are_in_the_table() {
-        let has_state = |has_values| columns(has_values).iter().any(|it| it.title == "STATE" && !it.is_wide);
+        let has_state =
+            |has_values| columns(has_values).iter().any(|it| it.title == "STATE" && it.form == Form::Table);
         assert_eq!((has_state(true), has_state(false)), (true, false));
     }
 }

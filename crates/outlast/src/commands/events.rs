@@ -1,135 +1,140 @@
-//! `outlast events`: lifecycle events, who is told of them, and what could not be delivered.
+//! `outlast events`: the lifecycle event feed, subscriptions and dead letters.
 //!
-//! Not here: subscribing, which the node's settings do (`[events.NAME]`).
+//! Subscriptions are created in the node's configuration (`[events.NAME]`).
 
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::Value;
 
 use crate::cli::Global;
-use crate::client::{Api, note, path};
+use crate::client::Client;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, cell, column, wide};
+use crate::output::{self, Column, cell, column, id_column, wide};
 
-/// The verbs of `outlast events`.
+/// Subcommands of `outlast events`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Events {
-    /// A page of the hub's events; `next` of its JSON goes on
+    /// List one page of the task hub's lifecycle events
     List {
-        /// Go on behind this place: `next` of an earlier page
+        /// Continue from the `next` cursor of an earlier page
         #[arg(long)]
         after: Option<String>,
-        /// At most so many
+        /// Maximum number of events
         #[arg(long, default_value_t = 100)]
         limit: usize,
     },
-    /// Who is told, and how far each is
+    /// List subscriptions and their delivery progress
     Subscriptions,
-    /// Events that could not be delivered to a subscription
-    Dead {
-        /// The subscription
+    /// List events that could not be delivered to a subscription
+    #[command(alias = "dead")]
+    DeadLetters {
+        /// Subscription name
         subscription: String,
-        /// Go on behind this place: `next` of an earlier page
+        /// Continue from the `next` cursor of an earlier page
         #[arg(long)]
         cursor: Option<String>,
-        /// At most so many
+        /// Maximum number of events
         #[arg(long, default_value_t = 100)]
         limit: usize,
     },
-    /// Send events again that could not be delivered
+    /// Resend dead letters
     Resend {
-        /// The subscription
+        /// Subscription name
         subscription: String,
-        /// Ids of events [default: all]
+        /// Event ids [default: all]
         ids: Vec<String>,
     },
 }
 
-const EVENTS: &[Column] = &[
-    column("AT", |it, look| cell::time(&it["time"], look)),
-    column("EVENT", |it, _| cell::plain(&it["type"])),
-    column("INSTANCE", |it, _| cell::plain(&it["subject"])),
-    column("NAME", |it, _| cell::plain(&it["data"]["name"])),
-    column("REASON", |it, _| cell::short(&it["data"]["reason"], 60)),
-    wide("ID", |it, _| cell::plain(&it["id"])),
-    wide("EXECUTION", |it, _| cell::plain(&it["data"]["execution"])),
+/// The attributes of a CloudEvents envelope that tables show.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+struct CloudEvent {
+    id: String,
+    #[serde(rename = "type")]
+    kind: String,
+    time: Option<String>,
+    subject: Option<String>,
+    data: EventData,
+}
+
+#[derive(Clone, Default, Deserialize)]
+struct EventData {
+    name: Option<String>,
+    reason: Option<Value>,
+    execution: Option<String>,
+}
+
+impl CloudEvent {
+    fn of(envelope: &Value) -> Self {
+        Self::deserialize(envelope).unwrap_or_default()
+    }
+}
+
+const EVENTS: &[Column<CloudEvent>] = &[
+    id_column(|it, _| cell::plain(&it.id)),
+    column("TIME", |it, look| cell::time(&it.time, look)),
+    column("EVENT", |it, _| cell::plain(&it.kind)),
+    column("INSTANCE", |it, _| cell::plain(&it.subject)),
+    column("NAME", |it, _| cell::plain(&it.data.name)),
+    column("REASON", |it, _| cell::short(&it.data.reason, 60)),
+    wide("ID", |it, _| cell::plain(&it.id)),
+    wide("EXECUTION", |it, _| cell::plain(&it.data.execution)),
 ];
 
-const SUBSCRIPTIONS: &[Column] = &[
-    column("SUBSCRIPTION", |it, _| cell::plain(&it["name"])),
-    column("SETTLED", |it, _| cell::plain(&it["settled"])),
-    column("WAITING", |it, _| cell::plain(&it["waiting"])),
-    column("DEAD", |it, _| cell::plain(&it["dead"])),
-    column("MISSED", |it, _| cell::plain(&it["missed"])),
+const SUBSCRIPTIONS: &[Column<api::SubscriptionStatus>] = &[
+    column("SUBSCRIPTION", |it, _| cell::plain(&it.name)),
+    column("PROCESSED", |it, _| cell::plain(&it.settled)),
+    column("BACKLOG", |it, _| cell::plain(&it.waiting)),
+    column("DEAD LETTERS", |it, _| cell::plain(&it.dead)),
+    column("MISSED", |it, _| cell::plain(&it.missed)),
 ];
 
-const LETTERS: &[Column] = &[
-    column("ID", |it, _| cell::plain(&it["id"])),
-    column("EVENT", |it, _| cell::plain(&it["event"]["type"])),
-    column("INSTANCE", |it, _| cell::plain(&it["event"]["subject"])),
-    column("WHY", |it, _| cell::short(&it["why"], 60)),
-    column("ATTEMPTS", |it, _| cell::plain(&it["attempts"])),
-    column("GIVEN UP", |it, look| cell::time(&it["at"], look)),
-    wide("AGAIN", |it, _| cell::plain(&it["again"])),
+const LETTERS: &[Column<api::DeadLetter>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("EVENT", |it, _| cell::plain(&CloudEvent::of(&it.event).kind)),
+    column("INSTANCE", |it, _| cell::plain(&CloudEvent::of(&it.event).subject)),
+    column("REASON", |it, _| cell::short(&it.why, 60)),
+    column("ATTEMPTS", |it, _| cell::plain(&it.attempts)),
+    column("FAILED", |it, look| cell::time(&it.at, look)),
+    wide("RESENDING", |it, _| cell::plain(&it.again)),
 ];
 
 impl Events {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let api = Api::of(global);
-        let base = format!("{}/events", path::hub(&global.hub));
+        let client = Client::of(global);
+        let hub = &global.hub;
         match self {
             Self::List { after, limit } => {
-                let query = path::query(&[("after", after), ("limit", Some(limit.to_string()))]);
-                let document = api.get(&(base + &query)).await?;
-                show(&document, "events", EVENTS, global)?;
-                // The feed has a `next` at its end too.
-                if !global.quiet && items(&document, "events").len() == limit {
-                    note(&format!(
-                        "there may be more; see them with --after '{}'",
-                        cell::plain(&document["next"])
+                let list = client
+                    .send(api::list_events(hub, &api::EventQuery { after, limit: Some(limit) }))
+                    .await?;
+                let events: Vec<CloudEvent> = list.events.iter().map(CloudEvent::of).collect();
+                output::show_list(&list, "events", &events, EVENTS, global)?;
+                // The feed has a cursor even at its end.
+                if events.len() == limit {
+                    global.hint(&format!(
+                        "there may be more; continue with --after '{}'",
+                        cell::plain(&list.next)
                     ));
                 }
             }
             Self::Subscriptions => {
-                let document = api.get(&(base + "/subscriptions")).await?;
-                let columns = SUBSCRIPTIONS;
-                let items = items(&document, "subscriptions");
-                output::print(
-                    &List { document: &document, items, columns, id: "name" }.text(&Look::of(global)),
-                )?;
+                let list = client.send(api::list_subscriptions(hub)).await?;
+                output::show_list(&list, "subscriptions", &list.subscriptions, SUBSCRIPTIONS, global)?;
             }
-            Self::Dead { subscription, cursor, limit } => {
-                let parameters = [
-                    ("subscription", Some(subscription)),
-                    ("cursor", cursor),
-                    ("limit", Some(limit.to_string())),
-                ];
-                let document = api.get(&(base + "/dead" + &path::query(&parameters))).await?;
-                show(&document, "letters", LETTERS, global)?;
-                super::pages::tell_cursor(&document, global.quiet);
+            Self::DeadLetters { subscription, cursor, limit } => {
+                let query = api::DeadLetterQuery { subscription, cursor, limit: Some(limit) };
+                let list = client.send(api::list_dead_letters(hub, &query)).await?;
+                output::show_list(&list, "letters", &list.letters, LETTERS, global)?;
+                super::pages::hint_cursor(list.next.as_deref(), global);
             }
             Self::Resend { subscription, ids } => {
-                let body = json!({ "subscription": subscription, "ids": ids });
-                let done = api.post(&(base + "/resend"), Some(&body)).await?;
-                output::print_done(&done, global)?;
-                if !global.quiet {
-                    let is_new = done["changed"] == true;
-                    note(if is_new {
-                        "they are being sent again"
-                    } else {
-                        "there was nothing to send again"
-                    });
-                }
+                let done = client.send(api::resend_events(hub, &api::Resend { subscription, ids })).await?;
+                output::print_done(&done.json, global)?;
+                global.hint(if done.changed { "resending the dead letters" } else { "nothing to resend" });
             }
         }
         Ok(Exit::Done)
     }
-}
-
-fn items<'a>(document: &'a Value, name: &str) -> &'a [Value] {
-    document[name].as_array().map_or(&[], Vec::as_slice)
-}
-
-fn show(document: &Value, name: &str, columns: &[Column], global: &Global) -> Result<(), Failed> {
-    let items = items(document, name);
-    output::print(&List { document, items, columns, id: "id" }.text(&Look::of(global)))
 }

@@ -1,26 +1,37 @@
-//! `outlast explain CODE`: what a code means and what to do.
+//! `outlast explain`: the meaning of an error code, and what to do about it.
 //!
-//! Works without a server, because a server that does not start is when it is needed.
+//! Needs no server, so it also explains why a server does not start.
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde::Serialize;
 use server::observe::codes::{self, Code, Weight};
 
 use crate::cli::{Form, Global};
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, cell, column};
+use crate::output::{self, Column, Document, Look, cell, column};
 
 /// Arguments of `outlast explain`.
 #[derive(Debug, Args)]
 pub(crate) struct Explain {
-    /// A code such as OL-2010, or a topic such as AT-LEAST-ONCE; without one, all are listed
+    /// Error code such as OL-2010, or topic such as AT-LEAST-ONCE [default: list all]
     code: Option<String>,
 }
 
-const COLUMNS: &[Column] = &[
-    column("CODE", |item, _| cell::plain(&item["code"])),
-    column("WEIGHT", |item, _| cell::plain(&item["weight"])),
-    column("TITLE", |item, _| cell::plain(&item["title"])),
+#[derive(Serialize)]
+struct Entry {
+    code: &'static str,
+    name: &'static str,
+    weight: &'static str,
+    title: &'static str,
+    happened: &'static str,
+    means: &'static str,
+    next: &'static str,
+}
+
+const COLUMNS: &[Column<Entry>] = &[
+    column("CODE", |item, _| cell::plain(&item.code)),
+    column("SEVERITY", |item, _| cell::plain(&item.weight)),
+    column("TITLE", |item, _| cell::plain(&item.title)),
 ];
 
 impl Explain {
@@ -37,43 +48,33 @@ impl Explain {
 
 fn find(code: &str) -> Result<&'static Code, Failed> {
     codes::find(code).ok_or_else(|| {
-        Failed::new(Exit::NotFound, &codes::PARAMETER_INVALID, format!("there is no code {code:?}"))
-            .next("outlast explain lists all codes")
+        Failed::new(Exit::NotFound, &codes::PARAMETER_INVALID, format!("unknown code {code:?}"))
+            .next("list all codes with `outlast explain`")
     })
 }
 
 fn list(look: &Look) -> String {
-    let items: Vec<Value> = codes::all().map(entry).collect();
-    let document = json!({ "schema": 1, "codes": items });
-    List { document: &document, items: &items, columns: COLUMNS, id: "code" }.text(look)
+    let list = Document::list("codes", codes::all().map(entry).collect());
+    output::format_list(&list.json, &list, COLUMNS, look)
 }
 
 fn one(code: &'static Code, look: &Look) -> String {
     let mut document = entry(code);
-    document["schema"] = 1.into();
+    document.annotate("schema", 1);
     match look.form {
         Form::Table | Form::Wide => code.explain(),
-        Form::Json => format!("{document:#}\n"),
-        Form::Jsonl => format!("{document}\n"),
-        Form::Ids => format!("{}\n", code.id),
+        Form::Json | Form::Jsonl | Form::Ids => output::format_item(&document, COLUMNS, look),
     }
 }
 
-fn entry(code: &'static Code) -> Value {
+fn entry(code: &'static Code) -> Document<Entry> {
     let weight = match code.weight {
         Weight::Error => "error",
         Weight::Warning => "warning",
         Weight::Topic => "topic",
     };
-    json!({
-        "code": code.id,
-        "name": code.name,
-        "weight": weight,
-        "title": code.title,
-        "happened": code.happened,
-        "means": code.means,
-        "next": code.next,
-    })
+    let Code { id, name, title, happened, means, next, .. } = *code;
+    Document::new(Entry { code: id, name, weight, title, happened, means, next })
 }
 
 #[cfg(test)]

@@ -1,58 +1,58 @@
-//! `outlast health`: how the cluster and its parts are, as a tree; and what watchdogs say of them.
+//! `outlast health`: the cluster's health tree, and reports from external watchdogs.
 //!
-//! Not here: how one node is and what it works on (`status`).
+//! `status` covers a single node.
 
 use clap::builder::RangedI64ValueParser;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 
-use crate::cli::{Form, Global};
-use crate::client::{Api, note, path};
-use crate::commands::node::tell_heard;
+use crate::cli::{Form, Global, choice};
+use crate::client::Client;
+use crate::commands::node::hint_cached;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, cell, column};
+use crate::output::{self, Column, Document, Look, cell, column, id_column};
 
-/// The verbs of `outlast health`.
+/// Subcommands of `outlast health`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Health {
-    /// How the cluster, its nodes, task hubs and partitions are; ends with 8 where the cluster is in error
+    /// Show the health of the cluster, nodes, task hubs and partitions. Exits with 8 if the cluster is in
+    /// error
     Show(Policy),
-    /// Say how something is, for a time
+    /// Submit a health report
     Report {
         #[command(flatten)]
         name: Name,
-        /// How it is
-        #[arg(value_parser = ["ok", "warning", "error"])]
-        health: String,
-        /// For people; one line
+        /// Health state
+        #[arg(value_parser = choice::<api::HealthState>(&["ok", "warning", "error"]))]
+        health: api::HealthState,
+        /// One-line description
         description: Option<String>,
-        /// For how long it holds; then it becomes an error, unless it was reported again
-        #[arg(long, value_name = "TIME", default_value = "5m")]
+        /// Lifetime of the report. Unless renewed, it then becomes an error
+        #[arg(long, value_name = "DURATION", default_value = "5m")]
         ttl: String,
-        /// Forget it after that time
+        /// Remove the report when it expires, instead of turning it into an error
         #[arg(long)]
         remove_when_expired: bool,
-        /// Its number, where reports may overtake each other: a lower one than the last is refused
+        /// Sequence number. A report with a lower number than the previous one is rejected
         #[arg(long, value_name = "NUMBER")]
         sequence: Option<u32>,
     },
-    /// Take a report back
+    /// Withdraw a health report
     Withdraw(Name),
 }
 
-/// How much is put up with.
+/// Thresholds for aggregating health.
 #[derive(Debug, Args)]
 pub(crate) struct Policy {
-    /// Count a warning as an error
+    /// Treat warnings as errors
     #[arg(long)]
     warning_is_error: bool,
-    /// So many nodes, rounded up, may be in error while the cluster has a warning only
+    /// Percentage of nodes (rounded up) that may be in error before the cluster is
     #[arg(long, value_name = "PERCENT", default_value = "0", value_parser = percent())]
     unhealthy_nodes: u8,
-    /// The same of task hubs
+    /// Percentage of task hubs that may be in error before the cluster is
     #[arg(long, value_name = "PERCENT", default_value = "0", value_parser = percent())]
     unhealthy_hubs: u8,
-    /// The same of the partitions of each task hub
+    /// Percentage of a task hub's partitions that may be in error before the hub is
     #[arg(long, value_name = "PERCENT", default_value = "0", value_parser = percent())]
     unhealthy_partitions: u8,
 }
@@ -61,32 +61,28 @@ fn percent() -> RangedI64ValueParser<u8> {
     clap::value_parser!(u8).range(..=100)
 }
 
-/// Which report is meant.
+/// The key of a report.
 #[derive(Debug, Args)]
 pub(crate) struct Name {
     /// cluster, catalog, node/NAME, hub/NAME or hub/NAME/PARTITION
     subject: String,
-    /// Who says so
+    /// Name of the reporting watchdog
     #[arg(long, value_name = "NAME")]
     source: String,
-    /// Which side of the subject is meant, such as disk
+    /// Aspect of the subject, such as disk
     #[arg(long, value_name = "NAME")]
     property: String,
 }
 
 impl Name {
-    fn path(&self) -> String {
-        let names = [
-            ("subject", Some(self.subject.clone())),
-            ("source", Some(self.source.clone())),
-            ("property", Some(self.property.clone())),
-        ];
-        format!("/api/v1/health/report{}", path::query(&names))
+    fn query(self) -> api::HealthReportQuery {
+        api::HealthReportQuery { subject: self.subject, source: self.source, property: self.property }
     }
 }
 
-const COLUMNS: &[Column] = &[
-    column("SUBJECT", |it, _| "  ".repeat(depth(it)) + &cell::plain(&it["subject"])),
+const COLUMNS: &[Column<api::SubjectHealth>] = &[
+    id_column(|it, _| cell::plain(&it.subject)),
+    column("SUBJECT", |it, _| "  ".repeat(depth(it)) + &cell::plain(&it.subject)),
     column("HEALTH", |it, _| health(it)),
     column("FINDINGS", |it, _| findings(it)),
 ];
@@ -94,81 +90,64 @@ const COLUMNS: &[Column] = &[
 /// How far below the cluster a partition is.
 const PARTITION_DEPTH: usize = 2;
 
-fn depth(subject: &Value) -> usize {
-    let name = subject["subject"].as_str().unwrap_or_default();
-    name.matches('/').count().max(usize::from(name != "cluster"))
+fn depth(it: &api::SubjectHealth) -> usize {
+    it.subject.matches('/').count().max(usize::from(it.subject != "cluster"))
 }
 
-fn health(subject: &Value) -> String {
-    let sign = match subject["health"].as_str() {
-        Some("ok") => '●',
-        Some("warning") => '▲',
-        _ => '✗',
+fn health(subject: &api::SubjectHealth) -> String {
+    let sign = match subject.health {
+        api::HealthState::Ok => '●',
+        api::HealthState::Warning => '▲',
+        api::HealthState::Error => '✗',
     };
-    format!("{sign} {}", cell::plain(&subject["health"]))
+    format!("{sign} {}", subject.health)
 }
 
-/// One a line.
-fn findings(subject: &Value) -> String {
-    let told = |finding: &Value| {
-        let part = |name: &str| cell::plain(&finding[name]);
-        let said = part(if finding["description"] == "" { "health" } else { "description" });
-        let by =
-            if finding["source"] == "outlast" { String::new() } else { format!(" ({})", part("source")) };
-        format!("{}{by}: {said}", part("property"))
+fn findings(subject: &api::SubjectHealth) -> String {
+    let line = |api::HealthFinding { source, property, health, description, .. }: &api::HealthFinding| {
+        let text = if description.is_empty() { health.as_str() } else { description };
+        let source = if source == "outlast" { String::new() } else { format!(" ({source})") };
+        cell::plain(&format!("{property}{source}: {text}"))
     };
-    subject["findings"].as_array().into_iter().flatten().map(told).collect::<Vec<_>>().join("\n")
+    subject.findings.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 impl Health {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let api = Api::of(global);
-        let (Name { subject, source, property }, done) = match self {
-            Self::Show(policy) => return show(&api, &policy, global).await,
+        let client = Client::of(global);
+        let (key, hint) = match self {
+            Self::Show(policy) => return show(&client, policy, global).await,
             Self::Report { name, health, description, ttl, remove_when_expired, sequence } => {
-                let report = json!({
-                    "health": health,
-                    "description": description.unwrap_or_default(),
-                    "ttl": ttl,
-                    "remove_when_expired": remove_when_expired,
-                    "sequence": sequence,
-                });
-                api.put(&name.path(), &report).await?;
-                let then = if remove_when_expired {
-                    "is forgotten"
-                } else {
-                    "is an error, unless it was reported again"
-                };
-                (name, format!("reported; after {ttl} it {then}"))
+                let (key, description) = (name.query(), description.unwrap_or_default());
+                let report = api::NewHealthReport { health, ttl, description, remove_when_expired, sequence };
+                client.send(api::report_health(&key, &report)).await?;
+                let expiry = if remove_when_expired { "is removed" } else { "becomes an error" };
+                (key, format!("report submitted; unless renewed, it {expiry} after {}", report.ttl))
             }
             Self::Withdraw(name) => {
-                api.delete(&name.path()).await?;
-                (name, "the report is withdrawn".to_owned())
+                let key = name.query();
+                client.send(api::withdraw_report(&key)).await?;
+                (key, "report withdrawn".to_owned())
             }
         };
-        let item = json!({ "schema": 1, "subject": subject, "source": source, "property": property });
-        output::print_done(&item, global)?;
-        if !global.quiet {
-            note(&done);
-        }
+        let mut done = Document::new(key);
+        done.annotate("schema", 1);
+        output::print_done(&done.json, global)?;
+        global.hint(&hint);
         Ok(Exit::Done)
     }
 }
 
-async fn show(api: &Api, policy: &Policy, global: &Global) -> Result<Exit, Failed> {
-    let query = path::query(&[
-        ("warning_is_error", Some(policy.warning_is_error.to_string())),
-        ("unhealthy_nodes", Some(policy.unhealthy_nodes.to_string())),
-        ("unhealthy_hubs", Some(policy.unhealthy_hubs.to_string())),
-        ("unhealthy_partitions", Some(policy.unhealthy_partitions.to_string())),
-    ]);
-    let (document, look) = (api.get(&format!("/api/v1/health{query}")).await?, Look::of(global));
-    let mut items = document["subjects"].as_array().cloned().unwrap_or_default();
-    if look.form == Form::Table {
-        // There may be thousands, of which nothing is to be said.
-        items.retain(|it| depth(it) < PARTITION_DEPTH || !findings(it).is_empty());
+async fn show(client: &Client, policy: Policy, global: &Global) -> Result<Exit, Failed> {
+    let Policy { warning_is_error, unhealthy_nodes, unhealthy_hubs, unhealthy_partitions } = policy;
+    let query = api::HealthQuery { warning_is_error, unhealthy_nodes, unhealthy_hubs, unhealthy_partitions };
+    let cluster = client.send(api::show_health(&query)).await?;
+    let mut subjects = cluster.items("subjects", &cluster.subjects);
+    if global.output == Form::Table {
+        // There may be thousands of healthy partitions.
+        subjects.retain(|it| depth(it) < PARTITION_DEPTH || !it.findings.is_empty());
     }
-    output::print(&List { document: &document, items: &items, columns: COLUMNS, id: "subject" }.text(&look))?;
-    tell_heard(&document, global);
-    Ok(if document["health"] == "error" { Exit::NotPassed } else { Exit::Done })
+    output::print(&output::format_list(&cluster.json, &subjects, COLUMNS, &Look::of(global)))?;
+    hint_cached(cluster.cached_at.as_deref(), global);
+    Ok(if cluster.health == api::HealthState::Error { Exit::NotPassed } else { Exit::Done })
 }

@@ -1,299 +1,297 @@
 //! `outlast hub`: task hubs.
 //!
-//! Deleting keeps everything for a while and can be undone; removing is for good and wants the name
-//! twice.
+//! `delete` keeps the data for a while and can be undone. `remove` is permanent, and requires the name twice.
 
 use clap::{ArgGroup, Args, Subcommand};
-use ingress::http::HubPlacement;
-use serde_json::{Value, json};
+use serde_json::json;
 use server::observe::codes;
 
-use crate::cli::Global;
-use crate::client::{Api, note, path};
+use crate::cli::{Global, choice};
+use crate::client::Client;
 use crate::commands::consent::Consent;
-use crate::commands::instance::local::{Local, tell_age};
+use crate::commands::instance::local::{Local, hint_age};
 use crate::commands::lease::party;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, Single, cell, column, wide};
+use crate::output::{self, Column, Document, cell, column, wide};
 
-/// The verbs of `outlast hub`.
+/// Subcommands of `outlast hub`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Hub {
-    /// All task hubs, deleted ones too
+    /// List task hubs, including deleted ones
     List,
-    /// One task hub
+    /// Show a task hub
     Show {
-        /// Its name
+        /// Task hub name
         name: String,
         #[command(flatten)]
         local: Local,
     },
     /// Create a task hub
-    Create {
-        /// Its name
-        name: String,
-        /// Into how many partitions it is divided, for all its life [default: the server's setting]
-        #[arg(long)]
-        partitions: Option<u32>,
-        /// When its activities may run, for all its life [default: the server's setting]
-        #[arg(long, value_parser = ["conservative", "speculative"])]
-        mode: Option<String>,
-        /// The greatest loss that it is to survive [default: host]
-        #[arg(long, value_parser = ["host", "zone", "region"])]
-        survive: Option<String>,
-        /// How many replicas each partition should have [default: 3]
-        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
-        replicas: Option<u32>,
-        /// With how few it can do: below that its health is in error, and it is not placed [default: 2, or 1 of 1]
-        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
-        replicas_min: Option<u32>,
-        /// Create it although all nodes name one fault domain, or are in one of the level to survive
-        #[arg(long)]
-        accept_one_domain: bool,
-        #[command(flatten)]
-        domains: Domains,
-    },
-    /// Say in which fault domains a task hub may be, in place of all that was said before; replicas move by themselves
+    Create(Create),
+    /// Replace the placement constraints of a task hub. Replicas move automatically
     #[command(group = ArgGroup::new("where").required(true).multiple(true).args(PLACES))]
     Place {
-        /// Its name
+        /// Task hub name
         name: String,
         #[command(flatten)]
         domains: Domains,
-        /// It may be anywhere again
+        /// Remove all constraints
         #[arg(long, conflicts_with = "Domains")]
         anywhere: bool,
         #[command(flatten)]
         placing: Placing,
     },
-    /// Give a task hub more or fewer replicas, or another loss to survive; they come and go while it works
+    /// Change the replica count or fault tolerance of a task hub while it runs
     #[command(group = ArgGroup::new("how").required(true).multiple(true).args(["replicas", "replicas_min", "survive"]))]
     Replicate {
-        /// Its name
+        /// Task hub name
         name: String,
-        /// How many replicas each partition should have
+        /// Target number of replicas per partition
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
         replicas: Option<u32>,
-        /// With how few it can do: below that its health is in error
+        /// Minimum number of replicas. Below it, the hub's health is an error
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
         replicas_min: Option<u32>,
-        /// The greatest loss that it is to survive
-        #[arg(long, value_parser = ["host", "zone", "region"])]
-        survive: Option<String>,
+        /// Largest failure that the hub must tolerate
+        #[arg(long, value_parser = choice::<api::HubSurvive>(LEVELS))]
+        survive: Option<api::HubSurvive>,
         #[command(flatten)]
         placing: Placing,
     },
-    /// Delete a task hub; until it is removed it can be brought back
+    /// Delete a task hub. It can be undeleted until it is removed
     Delete {
-        /// Its name
+        /// Task hub name
         name: String,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Bring a deleted task hub back
+    /// Undo the deletion of a task hub
     Undelete {
-        /// Its name
+        /// Task hub name
         name: String,
     },
-    /// Remove a deleted task hub and all that was in it, for good
+    /// Permanently remove a deleted task hub and its data
     Remove {
-        /// Its name
+        /// Task hub name
         name: String,
-        /// Its name once more
+        /// Task hub name again, as confirmation
         #[arg(long, value_name = "NAME")]
         confirm: Option<String>,
     },
 }
 
-/// Who places a task hub says one of these at least.
+/// Arguments of `outlast hub create`.
+#[derive(Debug, Args)]
+pub(crate) struct Create {
+    /// Task hub name
+    name: String,
+    /// Number of partitions; cannot be changed later [default: the server's setting]
+    #[arg(long, value_name = "COUNT")]
+    partitions: Option<u32>,
+    /// Whether activities wait until their scheduling is committed (conservative) or may start earlier; cannot
+    /// be changed later [default: the server's setting]
+    #[arg(long, value_parser = choice::<api::HubMode>(&["conservative", "speculative"]))]
+    mode: Option<api::HubMode>,
+    /// Largest failure that the hub must tolerate [default: host]
+    #[arg(long, value_parser = choice::<api::HubSurvive>(LEVELS))]
+    survive: Option<api::HubSurvive>,
+    /// Target number of replicas per partition [default: 3]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
+    replicas: Option<u32>,
+    /// Minimum number of replicas. Below it, the hub is not placed and its health is an error [default: 2, or
+    /// 1 with --replicas 1]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
+    replicas_min: Option<u32>,
+    /// Create the hub even if all nodes share one fault domain, or one domain at the level of --survive
+    #[arg(long)]
+    accept_one_domain: bool,
+    #[command(flatten)]
+    domains: Domains,
+}
+
+impl Create {
+    fn body(self) -> api::NewHub {
+        api::NewHub {
+            name: self.name,
+            partitions: self.partitions,
+            mode: self.mode,
+            survive: self.survive,
+            replicas: self.replicas,
+            replicas_min: self.replicas_min,
+            one_domain_is_fine: self.accept_one_domain,
+            placement: (self.domains != Domains::default()).then(|| self.domains.body()),
+        }
+    }
+}
+
+/// Values of `--survive`.
+const LEVELS: &[&str] = &["host", "zone", "region"];
+
+/// `hub place` requires at least one of these arguments.
 const PLACES: [&str; 4] = ["required_domain", "invalid_domain", "preferred_leader_domain", "anywhere"];
 
-/// How something is asked for that moves replicas.
+/// Options of commands that move replicas.
 #[derive(Debug, Args)]
 pub(crate) struct Placing {
-    /// Also where it survives less, or there are not the nodes for it; a replica that has nowhere to go stays
+    /// Proceed even if fault tolerance drops or there are too few nodes. Replicas without a destination stay
     #[arg(long)]
     force: bool,
-    /// Change nothing, only say whether something speaks against it
+    /// Check for blockers without changing anything
     #[arg(long)]
     dry_run: bool,
 }
 
 impl Placing {
-    async fn put(self, at: String, body: &Value, global: &Global) -> Result<(), Failed> {
-        let at = at + &path::flags(&[("force", self.force), ("dry_run", self.dry_run)]);
-        let hub = Api::of(global).dry_if(self.dry_run).put(&at, body).await?;
-        output::print(&Single { item: &hub, columns: PLACED, id: "name" }.text(&Look::of(global)))?;
-        let moves = "replicas move now where they have to: `outlast cluster plan` shows what is left";
-        if !global.quiet {
-            note(if self.dry_run { "it could be so; nothing was changed" } else { moves });
-        }
-        Ok(())
+    async fn send(
+        self,
+        request: impl FnOnce(&api::PlacementQuery) -> api::Request<api::Hub>,
+        global: &Global,
+    ) -> Result<Exit, Failed> {
+        let Self { force, dry_run } = self;
+        let hub =
+            Client::of(global).dry_if(dry_run).send(request(&api::PlacementQuery { force, dry_run })).await?;
+        output::show(&hub, PLACED, global)?;
+        let moving = "replicas now move as needed; `outlast cluster plan` shows the remaining moves";
+        global.hint(if dry_run { "dry run: no blockers; nothing was changed" } else { moving });
+        Ok(Exit::Done)
     }
 }
 
-/// Where a task hub may be.
+/// Placement constraints.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct Domains {
-    /// Keep its replicas within this fault domain, such as /eu; given several times: within any of them
+    /// Keep replicas inside this fault domain, such as /eu; repeat to allow several
     #[arg(long, value_name = "PATH")]
     required_domain: Vec<String>,
-    /// Keep its replicas out of this fault domain; may be given several times
+    /// Keep replicas out of this fault domain; repeatable
     #[arg(long, value_name = "PATH")]
     invalid_domain: Vec<String>,
-    /// Have its partitions led in this fault domain while they can be
+    /// Keep partition leaders in this fault domain when possible
     #[arg(long, value_name = "PATH")]
     preferred_leader_domain: Option<String>,
 }
 
 impl Domains {
-    fn body(&self) -> Value {
-        json!({
-            "required_domains": self.required_domain,
-            "invalid_domains": self.invalid_domain,
-            "preferred_leader_domain": self.preferred_leader_domain,
-        })
+    fn body(self) -> api::HubPlacement {
+        api::HubPlacement {
+            required_domains: self.required_domain,
+            invalid_domains: self.invalid_domain,
+            preferred_leader_domain: self.preferred_leader_domain,
+        }
     }
 }
 
-/// What tables of hubs show.
-pub(crate) const COLUMNS: &[Column] = &[
-    column("HUB", |hub, _| cell::plain(&hub["name"])),
-    column("STATE", |hub, _| cell::plain(&hub["state"])),
-    column("PARTITIONS", |hub, _| cell::plain(&hub["partitions"])),
-    column("MODE", |hub, _| cell::plain(&hub["mode"])),
-    wide("OWNER", |hub, _| party(&hub["owner"]["site"], &hub["owner"]["app"])),
-    wide("EPOCH", |hub, _| cell::plain(&hub["owner"]["epoch"])),
-    wide("WORKERS OF", |hub, _| cell::plain(&hub["owner"]["ownership"])),
-    wide("WORKERS", |hub, _| workers(&hub["workers"])),
-    wide("OWNED SINCE", |hub, look| cell::time(&hub["owner"]["since"], look)),
-    wide("SURVIVE", |hub, _| cell::plain(&hub["survive"])),
-    wide("REPLICAS", |hub, _| cell::plain(&hub["replicas"])),
-    wide("PLACEMENT", |hub, _| placement(&hub["placement"])),
-    column("PENDING", |hub, _| cell::plain(&hub["instances"]["pending"])),
-    column("RUNNING", |hub, _| cell::plain(&hub["instances"]["running"])),
-    column("SUSPENDED", |hub, _| cell::plain(&hub["instances"]["suspended"])),
-    column("COMPLETED", |hub, _| cell::plain(&hub["instances"]["completed"])),
-    column("FAILED", |hub, _| cell::plain(&hub["instances"]["failed"])),
-    column("TERMINATED", |hub, _| cell::plain(&hub["instances"]["terminated"])),
-    wide("CREATED", |hub, look| cell::time(&hub["created_at"], look)),
-    wide("DELETED", |hub, look| cell::time(&hub["deleted_at"], look)),
-    wide("KEPT UNTIL", |hub, look| cell::time(&hub["kept_until"], look)),
+pub(crate) const COLUMNS: &[Column<api::Hub>] = &[
+    column("HUB", |hub, _| cell::plain(&hub.name)),
+    column("STATE", |hub, _| cell::plain(&hub.state)),
+    column("PARTITIONS", |hub, _| cell::plain(&hub.partitions)),
+    column("MODE", |hub, _| cell::plain(&hub.mode)),
+    wide("OWNER", |hub, _| cell::plain(&hub.owner.as_ref().map(|it| party(&it.site, &it.app)))),
+    wide("EPOCH", |hub, _| cell::plain(&hub.owner.as_ref().map(|it| &it.epoch))),
+    wide("OWNERSHIP", |hub, _| cell::plain(&hub.owner.as_ref().map(|it| &it.ownership))),
+    wide("WORKERS", |hub, _| workers(&hub.workers)),
+    wide("OWNED SINCE", |hub, look| cell::time(&hub.owner.as_ref().map(|it| &it.since), look)),
+    wide("SURVIVE", |hub, _| cell::plain(&hub.survive)),
+    wide("REPLICAS", |hub, _| cell::plain(&hub.replicas)),
+    wide("PLACEMENT", |hub, _| placement(hub)),
+    column("PENDING", |hub, _| count(hub, api::Status::Pending)),
+    column("RUNNING", |hub, _| count(hub, api::Status::Running)),
+    column("SUSPENDED", |hub, _| count(hub, api::Status::Suspended)),
+    column("COMPLETED", |hub, _| count(hub, api::Status::Completed)),
+    column("FAILED", |hub, _| count(hub, api::Status::Failed)),
+    column("TERMINATED", |hub, _| count(hub, api::Status::Terminated)),
+    wide("CREATED", |hub, look| cell::time(&hub.created_at, look)),
+    wide("DELETED", |hub, look| cell::time(&hub.deleted_at, look)),
+    wide("RETAINED UNTIL", |hub, look| cell::time(&hub.kept_until, look)),
 ];
 
 /// What is shown of a hub whose replicas are to move.
-const PLACED: &[Column] = &[
-    column("HUB", |hub, _| cell::plain(&hub["name"])),
-    column("SURVIVE", |hub, _| cell::plain(&hub["survive"])),
-    column("REPLICAS", |hub, _| cell::plain(&hub["replicas"])),
-    column("PLACEMENT", |hub, _| placement(&hub["placement"])),
+const PLACED: &[Column<api::Hub>] = &[
+    column("HUB", |hub, _| cell::plain(&hub.name)),
+    column("SURVIVE", |hub, _| cell::plain(&hub.survive)),
+    column("REPLICAS", |hub, _| cell::plain(&hub.replicas)),
+    column("PLACEMENT", |hub, _| placement(hub)),
 ];
 
-/// `only in /eu, never in /eu/b, led in /eu/a`.
-fn placement(shape: &Value) -> String {
-    let shape: HubPlacement = serde_json::from_value(shape.clone()).unwrap_or_default();
-    cell::plain(&shape.to_string().into())
+fn count(hub: &api::Hub, status: api::Status) -> String {
+    cell::plain(&hub.instances.as_ref().and_then(|counts| counts.get(&status)))
 }
 
-/// Who works on a hub, who stands by and who was refused: `west/shop: 4, east/laptop: refused`.
-fn workers(parties: &Value) -> String {
-    let told = |it: &Value| {
-        let count = cell::plain(&it["connected"]);
-        let how = match it["standing"].as_str() {
-            Some("stands_by") => format!("{count} by"),
-            Some("runs_activities") => format!("{count} for activities"),
-            Some("refused") => "refused".to_owned(),
-            _ => count,
+/// For example `only in /eu, never in /eu/b, leaders in /eu/a`.
+fn placement(hub: &api::Hub) -> String {
+    let rules = hub.placement.clone().unwrap_or_default();
+    let rule =
+        |label, domains: &[String]| (!domains.is_empty()).then(|| format!("{label} {}", domains.join(" ")));
+    let parts = [
+        rule("only in", &rules.required_domains).or_else(|| Some("anywhere".to_owned())),
+        rule("never in", &rules.invalid_domains),
+        rule("leaders in", rules.preferred_leader_domain.as_slice()),
+    ];
+    cell::list(parts.into_iter().flatten())
+}
+
+/// Workers by site and app, for example `west/shop: 4, east/shop: 2 on standby`.
+fn workers(groups: &[api::HubWorkers]) -> String {
+    cell::list(groups.iter().map(|api::HubWorkers { site, app, connected, state }| {
+        let state = match state {
+            api::WorkerState::StandsBy => format!("{connected} on standby"),
+            api::WorkerState::RunsActivities => format!("{connected} for activities only"),
+            api::WorkerState::Refused => "refused".to_owned(),
+            api::WorkerState::Works | api::WorkerState::Unknown => connected.to_string(),
         };
-        format!("{}: {how}", party(&it["site"], &it["app"]))
-    };
-    let all: Vec<String> = parties.as_array().into_iter().flatten().map(told).collect();
-    cell::plain(&all.join(", ").into())
+        format!("{}: {state}", party(site, app))
+    }))
 }
 
 impl Hub {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let api = Api::of(global);
-        let look = Look::of(global);
+        let client = Client::of(global);
         match self {
             Self::List => {
-                let document = api.get("/api/v1/hubs").await?;
-                let none = Vec::new();
-                let items = document["hubs"].as_array().unwrap_or(&none);
-                output::print(
-                    &List { document: &document, items, columns: COLUMNS, id: "name" }.text(&look),
-                )?;
+                let list = client.send(api::list_hubs()).await?;
+                output::show_list(&list, "hubs", &list.hubs, COLUMNS, global)
             }
             Self::Show { name, local } => {
-                let hub = local.asks(api).get(&path::hub(&name)).await?;
-                tell_age(&hub["as_of"], (&look, global.quiet));
-                show(&hub, &look)?;
+                let hub = client.send(local.apply(api::show_hub(&name))).await?;
+                hint_age(hub.as_of.as_ref(), global);
+                output::show(&hub, COLUMNS, global)
             }
-            Self::Create {
-                name,
-                partitions,
-                mode,
-                survive,
-                replicas,
-                replicas_min,
-                accept_one_domain,
-                domains,
-            } => {
-                let mut body = json!({ "name": name });
-                let numbers =
-                    [("partitions", partitions), ("replicas", replicas), ("replicas_min", replicas_min)];
-                numbers.into_iter().for_each(|(field, number)| set(&mut body, field, number));
-                let words = [("mode", mode), ("survive", survive)];
-                words.into_iter().for_each(|(field, word)| set(&mut body, field, word));
-                set(&mut body, "one_domain_is_fine", accept_one_domain.then_some(true));
-                set(&mut body, "placement", (domains != Domains::default()).then(|| domains.body()));
-                show(&api.post("/api/v1/hubs", Some(&body)).await?, &look)?;
+            Self::Create(create) => {
+                output::show(&client.send(api::create_hub(&create.body())).await?, COLUMNS, global)
             }
             Self::Place { name, domains, anywhere: _, placing } => {
-                placing.put(path::hub(&name) + "/placement", &domains.body(), global).await?;
+                placing.send(|query| api::place_hub(&name, query, &domains.body()), global).await
             }
             Self::Replicate { name, replicas, replicas_min, survive, placing } => {
-                let body = json!({ "replicas": replicas, "replicas_min": replicas_min, "survive": survive });
-                placing.put(path::hub(&name) + "/replication", &body, global).await?;
+                let body = api::HubReplication { survive, replicas, replicas_min };
+                placing.send(|query| api::replicate_hub(&name, query, &body), global).await
             }
             Self::Delete { name, consent } => {
-                consent.check(&format!("delete task hub {name:?}, whose work stops"))?;
-                let hub = api.delete(&path::hub(&name)).await?;
-                show(&hub, &look)?;
-                if !global.quiet {
-                    note(&format!("it can be brought back: outlast hub undelete {name}"));
+                consent.check(&format!("delete task hub {name:?} and stop its work"))?;
+                let deleted = client.send(api::delete_hub(&name, &api::DeleteHubQuery::default())).await?;
+                if let Document { value: Some(value), json } = deleted {
+                    output::show(&Document { value, json }, COLUMNS, global)?;
                 }
+                global.hint(&format!("to undo: outlast hub undelete {name}"));
+                Ok(Exit::Done)
             }
             Self::Undelete { name } => {
-                let verb = format!("{}/undelete", path::hub(&name));
-                show(&api.post(&verb, None).await?, &look)?;
+                output::show(&client.send(api::undelete_hub(&name)).await?, COLUMNS, global)
             }
             Self::Remove { name, confirm } => {
                 confirmed(&name, confirm.as_deref())?;
-                let query = path::query(&[("final", Some("true".to_owned())), ("confirm", confirm)]);
-                api.delete(&(path::hub(&name) + &query)).await?;
+                client
+                    .send(api::delete_hub(&name, &api::DeleteHubQuery { permanent: true, confirm }))
+                    .await?;
                 output::print_done(&json!({ "schema": 1, "name": name }), global)?;
-                if !global.quiet {
-                    note(&format!("task hub {name} is removed for good"));
-                }
+                global.hint(&format!("permanently removed task hub {name}"));
+                Ok(Exit::Done)
             }
         }
-        Ok(Exit::Done)
     }
 }
 
-/// Puts what was given into a request's body.
-fn set(body: &mut Value, field: &str, value: Option<impl Into<Value>>) {
-    if let Some(value) = value {
-        body[field] = value.into();
-    }
-}
-
-fn show(hub: &Value, look: &Look) -> Result<(), Failed> {
-    output::print(&Single { item: hub, columns: COLUMNS, id: "name" }.text(look))
-}
-
-/// Nothing waits for a typed answer: scripts would hang, and people read the error as well as a prompt.
+/// Fails instead of prompting, because a prompt would hang scripts.
 fn confirmed(name: &str, confirm: Option<&str>) -> Result<(), Failed> {
     if confirm == Some(name) {
         return Ok(());
@@ -309,14 +307,17 @@ mod tests {
 
     #[test]
     fn who_works_on_a_hub_is_told_with_who_may_not() {
-        let of = |site: &str, app: &str, connected: u32, standing: &str| json!({ "site": site, "app": app, "connected": connected, "standing": standing });
-        let all = json!([
-            of("west", "shop", 4, "works"),
-            of("east", "shop", 2, "stands_by"),
-            of("", "laptop", 0, "refused")
-        ]);
-        assert_eq!(workers(&all), "west/shop: 4, east/shop: 2 by, laptop: refused");
-        assert_eq!(workers(&Value::Null), cell::plain(&Value::Null));
+        use api::WorkerState::{Refused, StandsBy, Works};
+        let of = |site: &str, app: &str, connected, state| api::HubWorkers {
+            site: site.into(),
+            app: app.into(),
+            connected,
+            state,
+        };
+        let all =
+            [of("west", "shop", 4, Works), of("east", "shop", 2, StandsBy), of("", "laptop", 0, Refused)];
+        assert_eq!(workers(&all), "west/shop: 4, east/shop: 2 on standby, laptop: refused");
+        assert_eq!(workers(&[]), "-");
     }
 
     #[test]

@@ -1,9 +1,10 @@
-//! One file per command: its arguments, what it asks the server, what it shows.
+//! One module per command: its arguments, its API calls and its table columns.
 //!
-//! Not here: forms of output (`output`), talking (`api`), telling errors (`failed`).
+//! `client` sends the requests, `output` formats the results and `failed` reports errors.
 
 pub(crate) mod access;
 mod apply;
+mod batch;
 pub(crate) mod cluster;
 pub(crate) mod completions;
 pub(crate) mod config;
@@ -29,14 +30,13 @@ pub(crate) mod status;
 use std::future::Future;
 
 use crate::cli::{Cli, Command, Global};
-use crate::client::{interrupted, note};
+use crate::client::interrupted;
 use crate::failed::{Exit, Failed};
 
-/// Does what was typed.
 pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
     let global = &cli.global;
     if global.explain && works_here(&cli.command) {
-        return Err(Failed::usage("--explain: this command calls no API, it works on this machine"));
+        return Err(Failed::usage("--explain does not apply: this command works locally and calls no API"));
     }
     match cli.command {
         Command::Dev(dev) => dev.run(global),
@@ -64,30 +64,31 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
     }
 }
 
-/// Whether a command may change something without asking a server.
+/// Whether a command can change local state without calling a server.
 fn works_here(command: &Command) -> bool {
-    use cluster::Cluster::{Certificate, Init, NewAuthority, TakeAuthority, Token};
+    use cluster::Cluster::{Certificate, CreateCa, Init, InstallCa, Token};
     matches!(
         command,
         Command::Dev(_)
             | Command::Serve(_)
             | Command::Demo(_)
             | Command::Doctor(_)
-            | Command::Cluster(Init(_) | Token(_) | Certificate(_) | NewAuthority(_) | TakeAuthority(_))
+            | Command::Cluster(Init(_) | Token(_) | Certificate(_) | CreateCa(_) | InstallCa(_))
     )
 }
 
-/// What a dry run shows looks like what the change would show.
-fn tell_dry_run(dry_run: bool, global: &Global) {
-    if dry_run && !global.quiet {
-        note("it is a dry run: nothing was changed");
+/// Marks the output of a dry run, which otherwise looks like that of the real change.
+fn hint_dry_run(dry_run: bool, global: &Global) {
+    if dry_run {
+        global.hint("dry run: nothing was changed");
     }
 }
 
-/// Runs a command that only waits for a server: one thread is enough.
+/// Runs a client command on a single-threaded runtime, handling Ctrl-C.
 fn ask(command: impl Future<Output = Result<Exit, Failed>>) -> Result<Exit, Failed> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failed::local(format!("start the runtime: {error}")))?;
+    let runtime =
+        runtime.map_err(|error| Failed::local(format!("cannot start the async runtime: {error}")))?;
     runtime.block_on(async {
         tokio::select! {
             biased;

@@ -1,87 +1,100 @@
-//! A list that the server gives page by page, read up to a limit, so that no page size shows.
+//! Joins the pages of a list into one document.
 //!
-//! Not here: what is in it, and what its columns are.
+//! Its `next` is the cursor after the last item, and its `as_of` is that of the stalest page.
 
 use clap::builder::RangedU64ValueParser;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
 
-use crate::client::{Api, note, path};
-use crate::commands::instance::local::tell_age;
+use super::instance::local::hint_age;
+use crate::cli::Global;
+use crate::client::Client;
 use crate::failed::Failed;
-use crate::output::{self, Column, List, Look};
+use crate::output::Document;
 
-/// The most that one request may ask for.
+/// The largest page that the server returns.
 const PAGE_MAX: usize = 1000;
 
-/// Reads a `--limit`: no page is empty.
+/// Parses `--limit`.
 pub(crate) fn at_least_one() -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..)
 }
 
-/// Says how a list of one page goes on, if it does. A cursor may have a space in it.
-pub(crate) fn tell_cursor(document: &Value, is_quiet: bool) {
-    if let Some(next) = document["next"].as_str().filter(|_| !is_quiet) {
-        note(&format!("there may be more; see them with --cursor '{next}'"));
+/// Explains how to fetch the next page. The cursor is quoted because it may contain spaces.
+pub(crate) fn hint_cursor(next: Option<&str>, global: &Global) {
+    if let Some(next) = next {
+        global.hint(&format!("there may be more; continue with --cursor '{next}'"));
     }
 }
 
-/// See the file's header.
-#[derive(Debug)]
-pub(crate) struct Pages<'a> {
-    pub(crate) api: &'a Api,
-    pub(crate) path: String,
-    /// The field of a page that has the items.
-    pub(crate) name: &'static str,
-    pub(crate) query: &'a [(&'static str, Option<String>)],
+/// One page of a list response.
+pub(crate) trait Page: DeserializeOwned {
+    type Item: Clone;
+    /// The JSON field that holds the items.
+    const FIELD: &str;
+    /// The options that show more items.
+    const MORE: &str = "--all or --limit";
+
+    /// The items, the next cursor, and the age of a stale read.
+    fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>);
 }
 
-impl Pages<'_> {
-    /// Reads up to the limit and prints what came; where there are more, a note says so.
-    pub(crate) async fn print(
-        &self,
-        limit: usize,
-        columns: &[Column],
-        (look, is_quiet): (&Look, bool),
-    ) -> Result<(), Failed> {
-        let document = self.read(limit).await?;
-        if !is_quiet && !document["next"].is_null() {
-            note(&format!("there are more than {limit}; see them with --all or --limit"));
-        }
-        tell_age(&document["as_of"], (look, is_quiet));
-        let items = document[self.name].as_array().map(Vec::as_slice).unwrap_or_default();
-        output::print(&List { document: &document, items, columns, id: "id" }.text(look))
-    }
+impl Page for api::InstanceList {
+    type Item = api::Instance;
+    const FIELD: &str = "instances";
 
-    /// Reads up to the limit, as one document: `next` says where the rest begins, `as_of` how old the oldest
-    /// page is, if they are not current.
-    pub(crate) async fn read(&self, limit: usize) -> Result<Value, Failed> {
-        let mut items = Vec::new();
-        let mut document = json!({ "schema": 1 });
-        let mut cursor = None;
-        loop {
-            let mut query = self.query.to_vec();
-            query.push(("limit", Some((limit - items.len()).clamp(1, PAGE_MAX).to_string())));
-            query.push(("cursor", cursor.take()));
-            let mut page = self.api.get(&(self.path.clone() + &path::query(&query))).await?;
-            if let Value::Array(more) = page[self.name].take() {
-                items.extend(more);
-            }
-            let age = |as_of: &Value| as_of["age_ms"].as_u64().unwrap_or(u64::MAX);
-            if !page["as_of"].is_null()
-                && (document["as_of"].is_null() || age(&page["as_of"]) > age(&document["as_of"]))
-            {
-                document["as_of"] = page["as_of"].take();
-            }
-            match page["next"].as_str() {
-                Some(next) if items.len() < limit => cursor = Some(next.to_owned()),
-                next => {
-                    document[self.name] = items.into();
-                    if let Some(next) = next {
-                        document["next"] = next.into();
-                    }
-                    return Ok(document);
-                }
-            }
+    fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>) {
+        (&self.instances, self.next.as_deref(), self.as_of.as_ref())
+    }
+}
+
+impl Page for api::EntityList {
+    type Item = api::Entity;
+    const FIELD: &str = "entities";
+
+    fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>) {
+        (&self.entities, self.next.as_deref(), None)
+    }
+}
+
+impl Page for api::History {
+    type Item = api::HistoryEvent;
+    const FIELD: &str = "events";
+    const MORE: &str = "--limit";
+
+    fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>) {
+        (&self.events, self.next.as_deref(), self.as_of.as_ref())
+    }
+}
+
+/// Reads up to `limit` items, with a hint if there are more or if they are stale.
+pub(crate) async fn read<P: Page>(
+    limit: usize,
+    request: impl Fn(api::PageQuery) -> api::Request<P>,
+    global: &Global,
+) -> Result<Document<Vec<Document<P::Item>>>, Failed> {
+    let client = Client::of(global);
+    let (mut items, mut cursor) = (Vec::new(), None);
+    let mut stalest: Option<Document<api::AsOf>> = None;
+    loop {
+        let size = (limit - items.len()).clamp(1, PAGE_MAX);
+        let page = client.send(request(api::PageQuery { limit: Some(size), cursor })).await?;
+        let (more, next, as_of) = page.parts();
+        items.extend(page.items(P::FIELD, more));
+        let as_of = as_of.map(|as_of| page.field("as_of", as_of));
+        stalest = as_of.into_iter().chain(stalest).max_by_key(|it| it.age_ms.unwrap_or(u64::MAX));
+        cursor = next.map(str::to_owned);
+        if cursor.is_none() || items.len() >= limit {
+            break;
         }
     }
+    let mut list = Document::list(P::FIELD, items);
+    if let Some(next) = cursor {
+        global.hint(&format!("showing the first {limit}; use {} to see more", P::MORE));
+        list.annotate("next", next);
+    }
+    hint_age(stalest.as_deref(), global);
+    if let Some(as_of) = stalest {
+        list.annotate("as_of", as_of.json);
+    }
+    Ok(list)
 }

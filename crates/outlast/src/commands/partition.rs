@@ -1,71 +1,71 @@
-//! `outlast partition`: where the replicas of a hub's partitions are to be.
+//! `outlast partition`: the replicas and leaders of a task hub's partitions.
 //!
-//! Not here: what is in them (`instance`, `entity`), and where they would go next (`cluster plan`).
+//! `cluster plan` shows pending replica moves.
 
 use clap::{Args, Subcommand};
-use serde_json::Value;
 
 use crate::cli::Global;
-use crate::client::{Api, note, path};
+use crate::client::Client;
 use crate::commands::consent::Consent;
-use crate::commands::node::tell_heard;
-use crate::commands::tell_dry_run;
+use crate::commands::hint_dry_run;
+use crate::commands::node::hint_cached;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, Single, cell, column, wide};
+use crate::output::{self, Column, Look, cell, column, wide};
 
-/// The verbs of `outlast partition`.
+/// Subcommands of `outlast partition`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Partition {
-    /// The partitions of a task hub
+    /// List the partitions of a task hub
     List {
-        /// The hub [default: that of --hub]
+        /// Task hub name [default: the value of --hub]
         name: Option<String>,
     },
-    /// One partition, or all of them where no number is given
+    /// Show a partition
     Show {
-        /// The hub
+        /// Task hub name
         name: String,
-        /// The partition's number, from 0
+        /// Partition number, from 0 [default: all]
         partition: Option<u32>,
     },
-    /// Where an instance, an entity, a schedule or a singleton is, also while the catalog does not answer
+    /// Find the partition and leader of an instance, entity, schedule or singleton. Works without catalog
+    /// quorum
     Resolve(Resolve),
-    /// Have another replica lead a partition, and keep it there for ten minutes
+    /// Transfer the leadership of a partition, and pin it for ten minutes
     MoveLeader {
-        /// The hub
+        /// Task hub name
         name: String,
-        /// The partition's number, from 0
+        /// Partition number, from 0
         partition: u32,
-        /// The number or name of a node that has a replica
+        /// Id or name of a node that has a replica
         #[arg(long, value_name = "NODE")]
         to: String,
     },
-    /// Give a partition a replica on a node that has none
+    /// Add a replica of a partition on another node
     AddReplica {
-        /// The hub
+        /// Task hub name
         name: String,
-        /// The partition's number, from 0
+        /// Partition number, from 0
         partition: u32,
-        /// The number or name of the node
+        /// Id or name of the target node
         #[arg(long, value_name = "NODE")]
         on: String,
-        /// The node whose replica goes, once the new one votes
+        /// Remove the replica on this node once the new one is a voter
         #[arg(long, value_name = "NODE")]
         instead_of: Option<String>,
-        /// Change nothing, only say whether something speaks against it
+        /// Check for blockers without changing anything
         #[arg(long)]
         dry_run: bool,
     },
-    /// Give up a replica and make a new one from the others, there or on another node
+    /// Discard a replica and rebuild it from the others, on the same node or another
     Rebuild {
-        /// The hub
+        /// Task hub name
         name: String,
-        /// The partition's number, from 0
+        /// Partition number, from 0
         partition: u32,
-        /// The number or name of its node
+        /// Id or name of the replica's node
         #[arg(long, value_name = "NODE")]
         on: String,
-        /// Change nothing, only say whether something speaks against it
+        /// Check for blockers without changing anything
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
@@ -73,163 +73,141 @@ pub(crate) enum Partition {
     },
 }
 
-/// What is looked for.
+/// Arguments of `outlast partition resolve`.
 #[derive(Debug, Args)]
 pub(crate) struct Resolve {
-    /// The hub
+    /// Task hub name
     name: String,
-    /// The id or name; it need not exist [default: all partitions]
+    /// Id or name to locate; it need not exist [default: all partitions]
     id: Option<String>,
-    /// A partition's number in place of it
+    /// Locate this partition instead
     #[arg(long, value_name = "NUMBER", conflicts_with = "id")]
     partition: Option<u32>,
-    /// This node was given as the leader and does not lead: wait a moment for another
-    #[arg(long, value_name = "NODE")]
-    not_at: Option<String>,
+    /// Node that was reported as leader but no longer leads. Waits briefly for a new leader
+    #[arg(long, alias = "not-at", value_name = "NODE")]
+    stale_leader: Option<String>,
 }
 
 impl Resolve {
-    async fn run(self, api: &Api, global: &Global) -> Result<Exit, Failed> {
-        let partition = self.partition.map(|number| number.to_string());
-        let query = path::query(&[("name", self.id), ("partition", partition), ("not_at", self.not_at)]);
-        let (document, look) =
-            (api.get(&(path::hub(&self.name) + "/resolve" + &query)).await?, Look::of(global));
-        let items = document["partitions"].as_array().map_or(&[][..], Vec::as_slice);
-        let columns = &COLUMNS[..COLUMNS_OF_PLACE];
-        output::print(&List { document: &document, items, columns, id: "partition" }.text(&look))?;
-        if !global.quiet {
-            note(&format!("the catalog was heard: {}", cell::time(&document["as_of"], &look)));
-        }
+    async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
+        let query = api::ResolveQuery { name: self.id, partition: self.partition, not_at: self.stale_leader };
+        let list = client.send(api::resolve(&self.name, &query)).await?;
+        output::show_list(&list, "partitions", &list.partitions, &COLUMNS[..LOCATION_COLUMNS], global)?;
+        global
+            .hint(&format!("last contact with the catalog: {}", cell::time(&list.as_of, &Look::of(global))));
         Ok(Exit::Done)
     }
 }
 
-/// So many of the columns say where a partition is.
-const COLUMNS_OF_PLACE: usize = 3;
-/// Numbers of replicas from here on are those of witnesses.
+/// The number of leading columns that give a partition's location.
+const LOCATION_COLUMNS: usize = 3;
+/// The lowest replica id of a witness.
 const WITNESSES_FROM: u64 = 1_000_000_000_000;
 
-const COLUMNS: &[Column] = &[
-    column("PARTITION", |it, _| cell::plain(&it["partition"])),
+const COLUMNS: &[Column<api::Partition>] = &[
+    column("PARTITION", |it, _| cell::plain(&it.partition)),
     column("NODES", |it, _| nodes(it)),
     column("LEADER", |it, _| leader(it)),
     column("REPLICAS", |it, _| replicas(it)),
     column("VOTERS", |it, _| voters(it)),
-    wide("LAG", |it, _| of_replicas(it, |replica| cell::plain(&replica["lag"]))),
-    wide("FIRST", |it, _| cell::plain(&it["first"])),
-    wide("VERSION", |it, _| cell::plain(&it["version"])),
+    wide("LAG", |it, _| of_replicas(it, |replica| cell::plain(&replica.lag))),
+    wide("INITIAL REPLICAS", |it, _| cell::plain(&it.first)),
+    wide("VERSION", |it, _| cell::plain(&it.version)),
 ];
 
-fn of_replicas(partition: &Value, cell: impl Fn(&Value) -> String) -> String {
-    let replicas = partition["replicas"].as_array().map_or(&[][..], Vec::as_slice);
-    replicas.iter().map(cell).collect::<Vec<String>>().join(" ")
+fn of_replicas(partition: &api::Partition, cell: impl Fn(&api::Replica) -> String) -> String {
+    partition.replicas.iter().map(cell).collect::<Vec<String>>().join(" ")
 }
 
-/// The names of its nodes, or their numbers where they have not said who they are.
-fn nodes(partition: &Value) -> String {
-    of_replicas(partition, |replica| {
-        let name = &replica["node_name"];
-        cell::plain(if name.is_null() { &replica["node"] } else { name })
-    })
+/// The name of a replica's node, or its id if the name is unknown.
+fn node(replica: &api::Replica) -> String {
+    replica.node_name.as_ref().map_or_else(|| replica.node.to_string(), cell::plain)
 }
 
-fn leader(partition: &Value) -> String {
-    let leader = &partition["leader"];
-    let replicas = partition["replicas"].as_array().map_or(&[][..], Vec::as_slice);
-    let found =
-        replicas.iter().find(|replica| replica["node"] == *leader && replica["node_name"].is_string());
-    cell::plain(found.map_or(leader, |replica| &replica["node_name"]))
+fn nodes(partition: &api::Partition) -> String {
+    of_replicas(partition, node)
 }
 
-fn replicas(partition: &Value) -> String {
-    of_replicas(partition, |replica| number(&replica["replica"]))
+fn leader(partition: &api::Partition) -> String {
+    let replica = partition.replicas.iter().find(|replica| Some(replica.node) == partition.leader);
+    replica.map_or_else(|| cell::plain(&partition.leader), node)
 }
 
-/// A replica's number; those of witnesses begin with a `w`, and count from there.
-fn number(replica: &Value) -> String {
-    let of_witness = replica.as_u64().and_then(|number| number.checked_sub(WITNESSES_FROM));
-    of_witness.map_or_else(|| cell::plain(replica), |number| format!("w{number}"))
+fn replicas(partition: &api::Partition) -> String {
+    of_replicas(partition, |replica| number(replica.replica))
 }
 
-/// Who votes now; not known where nobody leads.
-fn voters(partition: &Value) -> String {
-    let Some(voters) = partition["voters"].as_array() else { return "-".to_owned() };
-    voters.iter().map(number).collect::<Vec<String>>().join(" ")
+/// A replica id. Those of witnesses are shortened to `w1`, `w2` and so on.
+fn number(replica: u64) -> String {
+    replica.checked_sub(WITNESSES_FROM).map_or_else(|| replica.to_string(), |number| format!("w{number}"))
+}
+
+/// The current voters, which are unknown without a leader.
+fn voters(partition: &api::Partition) -> String {
+    cell::plain(&partition.voters.iter().flatten().copied().map(number).collect::<Vec<String>>().join(" "))
 }
 
 impl Partition {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let api = Api::of(global);
-        let look = Look::of(global);
-        let at = |hub: &str| format!("{}/partitions", path::hub(hub));
-        let hub = match self {
-            Self::Show { name, partition: Some(number) } => {
-                return show(&api.get(&format!("{}/{number}", at(&name))).await?, &look);
-            }
+        let client = Client::of(global);
+        let (request, dry_run) = match self {
+            Self::List { name } => return list(&client, name.as_ref().unwrap_or(&global.hub), global).await,
+            Self::Show { name, partition: None } => return list(&client, &name, global).await,
+            Self::Show { name, partition: Some(partition) } => (api::show_partition(&name, partition), false),
+            Self::Resolve(resolve) => return resolve.run(&client, global).await,
             Self::MoveLeader { name, partition, to } => {
-                let query = path::query(&[("to", Some(to))]);
-                let path = format!("{}/{partition}/move-leader{query}", at(&name));
-                return show(&api.post(&path, None).await?, &look);
+                (api::move_leader(&name, partition, &api::MoveLeaderQuery { to }), false)
             }
             Self::AddReplica { name, partition, on, instead_of, dry_run } => {
-                let dry = dry_run.then(|| "true".to_owned());
-                let query = path::query(&[("on", Some(on)), ("instead_of", instead_of), ("dry_run", dry)]);
-                let path = format!("{}/{partition}/add-replica{query}", at(&name));
-                let placed = api.dry_if(dry_run).post(&path, None).await?;
-                return show(&placed, &look).inspect(|_| tell_dry_run(dry_run, global));
+                let query = api::AddReplicaQuery { on, instead_of, dry_run };
+                (api::add_replica(&name, partition, &query), dry_run)
             }
             Self::Rebuild { name, partition, on, dry_run, consent } => {
                 if !dry_run {
-                    let risk = "its rows are removed before the new one has any";
+                    let risk = "its data is deleted before the new replica has any";
                     consent.check(&format!(
-                        "give up the replica of {name}/{partition} on node {on:?} ({risk})"
+                        "rebuild the replica of {name}/{partition} on node {on:?} ({risk})"
                     ))?;
                 }
-                let dry = dry_run.then(|| "true".to_owned());
-                let query = path::query(&[("on", Some(on)), ("dry_run", dry)]);
-                let path = format!("{}/{partition}/rebuild{query}", at(&name));
-                let placed = api.dry_if(dry_run).post(&path, None).await?;
-                return show(&placed, &look).inspect(|_| tell_dry_run(dry_run, global));
+                (api::rebuild_replica(&name, partition, &api::RebuildReplicaQuery { on, dry_run }), dry_run)
             }
-            Self::Show { name, partition: None } => name,
-            Self::Resolve(resolve) => return resolve.run(&api, global).await,
-            Self::List { name } => name.unwrap_or_else(|| global.hub.clone()),
         };
-        let document = api.get(&at(&hub)).await?;
-        let items = document["partitions"].as_array().map_or(&[][..], Vec::as_slice);
-        output::print(&List { document: &document, items, columns: COLUMNS, id: "partition" }.text(&look))?;
-        tell_heard(&document, global);
+        output::show(&client.dry_if(dry_run).send(request).await?, COLUMNS, global)?;
+        hint_dry_run(dry_run, global);
         Ok(Exit::Done)
     }
 }
 
-fn show(partition: &Value, look: &Look) -> Result<Exit, Failed> {
-    output::print(&Single { item: partition, columns: COLUMNS, id: "partition" }.text(look))?;
+async fn list(client: &Client, hub: &str, global: &Global) -> Result<Exit, Failed> {
+    let list = client.send(api::list_partitions(hub)).await?;
+    output::show_list(&list, "partitions", &list.partitions, COLUMNS, global)?;
+    hint_cached(list.cached_at.as_deref(), global);
     Ok(Exit::Done)
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+
+    /// Replicas on nodes 1 and 2. Node 2 leads, and is the only one with a name.
+    fn partition([first, second]: [u64; 2], voters: &[u64]) -> api::Partition {
+        let replicas = vec![
+            api::Replica { replica: first, node: 1, ..Default::default() },
+            api::Replica { replica: second, node: 2, node_name: Some("n2".into()), ..Default::default() },
+        ];
+        api::Partition { replicas, leader: Some(2), voters: Some(voters.to_vec()), ..Default::default() }
+    }
 
     #[test]
     fn nodes_without_a_name_are_shown_by_number() {
-        let partition = json!({ "replicas": [
-            { "replica": 1, "node": 1 },
-            { "replica": 4, "node": 2, "node_name": "n2" },
-        ], "leader": 2, "voters": [1] });
+        let partition = partition([1, 4], &[1]);
         assert_eq!((nodes(&partition).as_str(), replicas(&partition).as_str()), ("1 n2", "1 4"));
         assert_eq!((leader(&partition).as_str(), voters(&partition).as_str()), ("n2", "1"));
     }
 
     #[test]
     fn a_witness_is_marked() {
-        let partition = json!({ "replicas": [
-            { "replica": 4, "node": 2 },
-            { "replica": 1_000_000_000_005_u64, "node": 3, "witness": true },
-        ], "voters": [4, 1_000_000_000_005_u64] });
+        let partition = partition([4, 1_000_000_000_005], &[4, 1_000_000_000_005]);
         assert_eq!((replicas(&partition), voters(&partition)), ("4 w5".to_owned(), "4 w5".to_owned()));
     }
 }

@@ -1,21 +1,23 @@
 //! `outlast schedule`: recurring starts of an orchestration.
 //!
-//! Not here: ticks, which the server finds and starts.
+//! The API replaces a schedule as a whole, so `update` is a read-modify-write that checks the generation.
+
+use std::str::FromStr;
 
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::json;
 use server::observe::codes;
 
 use crate::cli::Global;
-use crate::client::{Api, note, path};
+use crate::client::Client;
 use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, Single, cell, column, wide};
+use crate::output::{self, Column, Document, cell, column, wide};
 
-/// So many updates of one schedule at the same moment all get through.
+/// Up to this many concurrent updates of one schedule all succeed.
 const UPDATE_ATTEMPTS: u32 = 8;
 
-/// The verbs of `outlast schedule`.
+/// Subcommands of `outlast schedule`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Schedule {
     /// Create a schedule
@@ -24,43 +26,43 @@ pub(crate) enum Schedule {
         mut_arg("cron", |it| it.required_unless_present("every"))
     )]
     Create(Spec),
-    /// Change what a schedule starts and when; what is not named stays as it is, and "" takes it away
+    /// Update a schedule. Omitted options keep their values, and "" clears one
     Update(Spec),
-    /// The hub's schedules
+    /// List the schedules of the task hub
     List {
-        /// Go on behind this place: `next` of an earlier page
+        /// Continue from the `next` cursor of an earlier page
         #[arg(long)]
         cursor: Option<String>,
-        /// At most so many
+        /// Maximum number of schedules
         #[arg(long, default_value_t = 100)]
         limit: usize,
     },
-    /// One schedule
+    /// Show a schedule
     Show {
-        /// Its name
+        /// Schedule name
         name: String,
     },
-    /// Stop its ticks until it is resumed
+    /// Pause a schedule
     Pause {
-        /// Its name
+        /// Schedule name
         name: String,
-        /// Why, for people
+        /// Reason to show with the schedule
         #[arg(long)]
         reason: Option<String>,
     },
-    /// Let it tick again, from now on
+    /// Resume a schedule from the current time
     Resume {
-        /// Its name
+        /// Schedule name
         name: String,
     },
-    /// Start a run now, beside the ticks
+    /// Start an extra run now
     Trigger {
-        /// Its name
+        /// Schedule name
         name: String,
     },
-    /// Remove it; instances that it started go on
+    /// Delete a schedule. Instances that it started keep running
     Delete {
-        /// Its name
+        /// Schedule name
         name: String,
         #[command(flatten)]
         consent: Consent,
@@ -70,89 +72,88 @@ pub(crate) enum Schedule {
 /// What to start, and when.
 #[derive(Debug, Args)]
 pub(crate) struct Spec {
-    /// The schedule's name
+    /// Schedule name
     name: String,
-    /// The orchestration to start
+    /// Orchestration to start
     #[arg(long)]
     orchestration: Option<String>,
-    /// Its version
+    /// Version of the orchestration
     #[arg(long)]
     version: Option<String>,
-    /// What it is given: JSON
+    /// Input of each run
     #[arg(long, value_name = "JSON")]
     input: Option<String>,
-    /// Minute, hour, day of the month, month, day of the week
+    /// Cron expression: minute, hour, day of month, month, day of week
     #[arg(long, conflicts_with = "every", value_name = "EXPRESSION")]
     cron: Option<String>,
     /// Time zone of the expression, such as Europe/Berlin [default: UTC]
     #[arg(long, conflicts_with = "every")]
     zone: Option<String>,
-    /// Time between starts, such as 5m
-    #[arg(long, value_name = "TIME")]
+    /// Interval between starts, such as 5m
+    #[arg(long, value_name = "DURATION")]
     every: Option<String>,
-    /// Not before (RFC 3339)
+    /// Start no runs before this time (RFC 3339)
     #[arg(long, value_name = "TIME")]
     start_at: Option<String>,
-    /// Not then or later (RFC 3339)
+    /// Start no runs at or after this time (RFC 3339)
     #[arg(long, value_name = "TIME")]
     end_at: Option<String>,
-    /// Ticks that were missed: skip, one, all [default: skip]
-    #[arg(long, value_name = "POLICY")]
-    catch_up: Option<String>,
-    /// Ticks while the run before goes on: skip, allow, wait [default: skip]
-    #[arg(long, value_name = "POLICY")]
-    overlap: Option<String>,
-    /// Time after which a tick counts as missed [default: 1m]
-    #[arg(long, value_name = "TIME")]
+    /// Which missed runs to start: skip, one or all [default: skip]
+    #[arg(long, value_name = "POLICY", value_parser = or_default::<api::CatchUp>)]
+    catch_up: Option<api::CatchUp>,
+    /// What to do if the previous run has not ended: skip, allow or wait [default: skip]
+    #[arg(long, value_name = "POLICY", value_parser = or_default::<api::Overlap>)]
+    overlap: Option<api::Overlap>,
+    /// Delay after which a run counts as missed [default: 1m]
+    #[arg(long, value_name = "DURATION")]
     grace: Option<String>,
 }
 
+/// Parses a policy. An empty argument resets it.
+fn or_default<T: FromStr + Default>(text: &str) -> Result<T, T::Err> {
+    if text.is_empty() { Ok(T::default()) } else { text.parse() }
+}
+
 impl Spec {
-    /// What the server is asked for, over what there is.
-    fn body(&self, mut body: Value) -> Result<Value, Failed> {
-        let others: &[&str] = match (&self.cron, &self.every) {
-            (Some(_), _) => &["every"],
-            (None, Some(_)) => &["cron", "zone"],
-            (None, None) => &[],
-        };
-        for other in others {
-            body[*other] = Value::Null;
+    /// Applies the given options on top of `body`.
+    fn body(&self, mut body: api::NewSchedule) -> Result<api::NewSchedule, Failed> {
+        if self.cron.is_some() {
+            body.every = None;
+        } else if self.every.is_some() {
+            (body.cron, body.zone) = (None, None);
         }
-        let texts = [
-            ("orchestration", &self.orchestration),
-            ("version", &self.version),
-            ("cron", &self.cron),
-            ("zone", &self.zone),
-            ("every", &self.every),
-            ("start_at", &self.start_at),
-            ("end_at", &self.end_at),
-            ("catch_up", &self.catch_up),
-            ("overlap", &self.overlap),
-            ("grace", &self.grace),
-        ];
-        for (field, text) in texts {
-            if let Some(text) = text {
-                body[field] = if text.is_empty() { Value::Null } else { text.as_str().into() };
+        for (field, option) in [
+            (&mut body.version, &self.version),
+            (&mut body.cron, &self.cron),
+            (&mut body.zone, &self.zone),
+            (&mut body.every, &self.every),
+            (&mut body.start_at, &self.start_at),
+            (&mut body.end_at, &self.end_at),
+            (&mut body.grace, &self.grace),
+        ] {
+            if option.is_some() {
+                *field = option.clone().filter(|text| !text.is_empty());
             }
         }
-        if let Some(fields) = body.as_object_mut() {
-            // These two are never null: left out, they are as given.
-            fields.retain(|field, value| !(value.is_null() && ["catch_up", "overlap"].contains(&&**field)));
-        }
+        body.orchestration = self.orchestration.clone().unwrap_or(body.orchestration);
+        body.catch_up = self.catch_up.unwrap_or(body.catch_up);
+        body.overlap = self.overlap.unwrap_or(body.overlap);
         if let Some(text) = &self.input {
-            let input = if text.is_empty() { Ok(Value::Null) } else { serde_json::from_str(text) };
-            body["input"] = input.map_err(|error| Failed::usage(format!("--input is no JSON: {error}")))?;
+            let input = super::instance::compact(if text.is_empty() { "null" } else { text });
+            body.input =
+                Some(input.map_err(|error| Failed::usage(format!("invalid JSON in --input: {error}")))?);
         }
         Ok(body)
     }
 
-    /// Reads the schedule and writes it whole; anew, where somebody else has come between.
-    async fn update(&self, api: &Api, at: &str) -> Result<Value, Failed> {
+    /// Reads and replaces the schedule, retrying after a concurrent update.
+    async fn update(&self, client: &Client, hub: &str) -> Result<Document<api::Schedule>, Failed> {
         let mut attempts = 1..UPDATE_ATTEMPTS;
         loop {
-            let before = api.get(at).await?;
-            let query = path::query(&[("generation", before.get("generation").map(Value::to_string))]);
-            match api.put(&format!("{at}{query}"), &self.body(spec_of(&before))?).await {
+            let before = client.send(api::show_schedule(hub, &self.name)).await?.value;
+            let query = api::UpdateScheduleQuery { generation: Some(before.generation) };
+            let body = self.body(spec_of(before))?;
+            match client.send(api::update_schedule(hub, &self.name, &query, &body)).await {
                 Err(failed) if failed.is(&codes::SCHEDULE_CHANGED) && attempts.next().is_some() => {}
                 outcome => return outcome,
             }
@@ -160,55 +161,46 @@ impl Spec {
     }
 }
 
-/// A schedule as it would be asked for.
-fn spec_of(schedule: &Value) -> Value {
-    let same = [
-        "orchestration",
-        "version",
-        "input",
-        "tags",
-        "cron",
-        "zone",
-        "start_at",
-        "end_at",
-        "catch_up",
-        "overlap",
-    ];
-    let mut spec = json!({});
-    for field in same {
-        if let Some(value) = schedule.get(field) {
-            spec[field] = value.clone();
-        }
+/// The request that would recreate a schedule.
+fn spec_of(schedule: api::Schedule) -> api::NewSchedule {
+    api::NewSchedule {
+        orchestration: schedule.orchestration,
+        version: schedule.version,
+        input: schedule.input,
+        tags: schedule.tags,
+        cron: schedule.cron,
+        zone: schedule.zone,
+        every: schedule.every_seconds.map(|seconds| format!("{seconds}s")),
+        start_at: schedule.start_at,
+        end_at: schedule.end_at,
+        catch_up: schedule.catch_up,
+        overlap: schedule.overlap,
+        grace: Some(format!("{}s", schedule.grace_seconds)),
     }
-    for (field, seconds) in [("every", "every_seconds"), ("grace", "grace_seconds")] {
-        if let Some(seconds) = schedule[seconds].as_u64() {
-            spec[field] = format!("{seconds}s").into();
-        }
-    }
-    spec
 }
 
-const COLUMNS: &[Column] = &[
-    column("NAME", |it, _| cell::plain(&it["name"])),
-    column("ORCHESTRATION", |it, _| cell::plain(&it["orchestration"])),
+const TRIGGERED: &[Column<api::Triggered>] = &[column("ID", |it, _| cell::plain(&it.id))];
+
+const COLUMNS: &[Column<api::Schedule>] = &[
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("ORCHESTRATION", |it, _| cell::plain(&it.orchestration)),
     column("WHEN", |it, _| when(it)),
-    column("STATE", |it, _| cell::plain(&it["state"])),
-    column("NEXT", |it, look| cell::time(&it["next_at"], look)),
-    column("LAST", |it, look| cell::time(&it["last_at"], look)),
-    column("STARTED", |it, _| cell::plain(&it["started"])),
-    column("SKIPPED", |it, _| cell::plain(&it["skipped"])),
-    wide("LAST INSTANCE", |it, _| cell::plain(&it["last_instance"])),
-    wide("CATCH UP", |it, _| cell::plain(&it["catch_up"])),
-    wide("OVERLAP", |it, _| cell::plain(&it["overlap"])),
-    wide("PAUSED BECAUSE", |it, _| cell::short(&it["paused_because"], 60)),
-    wide("CREATED", |it, look| cell::time(&it["created_at"], look)),
+    column("STATE", |it, _| cell::plain(&it.state)),
+    column("NEXT", |it, look| cell::time(&it.next_at, look)),
+    column("LAST", |it, look| cell::time(&it.last_at, look)),
+    column("STARTED", |it, _| cell::plain(&it.started)),
+    column("SKIPPED", |it, _| cell::plain(&it.skipped)),
+    wide("LAST INSTANCE", |it, _| cell::plain(&it.last_instance)),
+    wide("CATCH UP", |it, _| cell::plain(&it.catch_up)),
+    wide("OVERLAP", |it, _| cell::plain(&it.overlap)),
+    wide("PAUSE REASON", |it, _| cell::short(&it.paused_because, 60)),
+    wide("CREATED", |it, look| cell::time(&it.created_at, look)),
 ];
 
-fn when(schedule: &Value) -> String {
-    match (schedule["cron"].is_string().then(|| cell::plain(&schedule["cron"])), schedule["zone"].as_str()) {
-        (Some(cron), Some(zone)) => format!("{cron} {zone}"),
-        (Some(cron), None) => format!("{cron} UTC"),
-        (None, _) => format!("every {}", interval(schedule["every_seconds"].as_u64().unwrap_or_default())),
+fn when(schedule: &api::Schedule) -> String {
+    match &schedule.cron {
+        Some(cron) => cell::plain(&format!("{cron} {}", schedule.zone.as_deref().unwrap_or("UTC"))),
+        None => format!("every {}", interval(schedule.every_seconds.unwrap_or_default())),
     }
 }
 
@@ -221,50 +213,41 @@ fn interval(seconds: u64) -> String {
 
 impl Schedule {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let api = Api::of(global);
-        let look = Look::of(global);
-        let base = format!("{}/schedules", path::hub(&global.hub));
-        let at = |name: &str| format!("{base}/{}", path::encoded(name));
-        let schedule = match self {
-            Self::Create(spec) => api.post(&at(&spec.name), Some(&spec.body(json!({}))?)).await?,
-            Self::Update(spec) => spec.update(&api, &at(&spec.name)).await?,
-            Self::Show { name } => api.get(&at(&name)).await?,
-            Self::Pause { name, reason } => {
-                api.post(&(at(&name) + "/pause"), Some(&json!({ "reason": reason }))).await?
-            }
-            Self::Resume { name } => api.post(&(at(&name) + "/resume"), None).await?,
+        let client = Client::of(global);
+        let hub = &global.hub;
+        let request = match self {
+            Self::Create(spec) => api::create_schedule(hub, &spec.name, &spec.body(Default::default())?),
+            Self::Update(spec) => return output::show(&spec.update(&client, hub).await?, COLUMNS, global),
+            Self::Show { name } => api::show_schedule(hub, &name),
+            Self::Pause { name, reason } => api::pause_schedule(hub, &name, &api::Reason { reason }),
+            Self::Resume { name } => api::resume_schedule(hub, &name),
             Self::List { cursor, limit } => {
-                let query = path::query(&[("cursor", cursor), ("limit", Some(limit.to_string()))]);
-                let document = api.get(&(base + &query)).await?;
-                let items = document["schedules"].as_array().map_or(&[][..], Vec::as_slice);
-                let list = List { document: &document, items, columns: COLUMNS, id: "name" };
-                output::print(&list.text(&look))?;
-                super::pages::tell_cursor(&document, global.quiet);
+                let page = api::PageQuery { cursor, limit: Some(limit) };
+                let list = client.send(api::list_schedules(hub, &page)).await?;
+                output::show_list(&list, "schedules", &list.schedules, COLUMNS, global)?;
+                super::pages::hint_cursor(list.next.as_deref(), global);
                 return Ok(Exit::Done);
             }
             Self::Trigger { name } => {
-                let started = api.post(&(at(&name) + "/trigger"), None).await?;
-                let columns = &[column("ID", |it, _| cell::plain(&it["id"]))];
-                let single = Single { item: &started, columns, id: "id" };
-                return output::print(&single.text(&look)).map(|()| Exit::Done);
+                let started = client.send(api::trigger_schedule(hub, &name)).await?;
+                return output::show(&started, TRIGGERED, global);
             }
             Self::Delete { name, consent } => {
                 consent.check(&format!("delete schedule {name:?}"))?;
-                api.delete(&at(&name)).await?;
+                client.send(api::delete_schedule(hub, &name)).await?;
                 output::print_done(&json!({ "schema": 1, "name": name }), global)?;
-                if !global.quiet {
-                    note(&format!("schedule {name} is gone; what it started goes on"));
-                }
+                global.hint(&format!("deleted schedule {name}; instances that it started keep running"));
                 return Ok(Exit::Done);
             }
         };
-        output::print(&Single { item: &schedule, columns: COLUMNS, id: "name" }.text(&look))?;
-        Ok(Exit::Done)
+        output::show(&client.send(request).await?, COLUMNS, global)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use clap::Parser;
 
     use super::*;
@@ -280,16 +263,17 @@ mod tests {
         let before = json!({
             "name": "n2", "orchestration": "Report", "input": { "n": 1 }, "cron": "0 2 * * *", "zone": "Europe/Berlin",
             "catch_up": "all", "overlap": "wait", "grace_seconds": 90, "end_at": "2027-01-01T00:00:00Z", "started": 3,
+            "state": "active", "skipped": 0, "created_at": "", "updated_at": "", "generation": 1, "tags": { "a": "b" },
         });
         let updated = |flags: &[&str]| {
             let words = [&["schedule", "update", "n2"], flags].concat();
             let Schedule::Update(spec) = Cli::try_parse_from(words).expect("it is a command").verb else {
                 panic!("it is an update")
             };
-            spec.body(spec_of(&before)).expect("it can be asked for")
+            json!(spec.body(spec_of(serde_json::from_str(&before.to_string()).unwrap())).unwrap())
         };
         let kept = json!({
-            "orchestration": "Report", "input": { "n": 1 }, "cron": null, "zone": null, "every": "1h",
+            "orchestration": "Report", "input": { "n": 1 }, "tags": { "a": "b" }, "every": "1h",
             "catch_up": "all", "overlap": "wait", "grace": "90s", "end_at": "2027-01-01T00:00:00Z",
         });
         assert_eq!(updated(&["--every", "1h"]), kept);
@@ -298,7 +282,7 @@ mod tests {
         assert_eq!(without_end["cron"], "0 2 * * *");
         assert_eq!(updated(&["--input", ""])["input"], Value::Null);
         let as_given = updated(&["--catch-up", "", "--overlap", ""]);
-        assert_eq!((as_given.get("catch_up"), as_given.get("overlap")), (None, None));
+        assert_eq!([&as_given["catch_up"], &as_given["overlap"]], ["skip", "skip"]);
         let elsewhere = updated(&["--zone", "Asia/Tokyo"]);
         assert_eq!((&elsewhere["cron"], &elsewhere["zone"]), (&before["cron"], &json!("Asia/Tokyo")));
         let create =

@@ -1,7 +1,7 @@
-//! `outlast serve`: a node as its configuration says. Nothing is created or opened that it does not name.
+//! `outlast serve`: runs a configured node.
 //!
-//! With `--join` it first becomes a node of a cluster, once; started again with the same token it is one
-//! already. Not here: settings (`server::config`) and running (`node`).
+//! With `--join` it first joins a cluster. Joining is idempotent, so a node can be restarted with the same
+//! token.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,17 +18,17 @@ use server::peers::net::Connector;
 use super::cluster::failed;
 use super::{ask, config};
 use crate::cli::Global;
-use crate::client::note;
 use crate::failed::{Exit, Failed};
 use crate::node;
+use crate::output::note;
 
 /// Arguments of `outlast serve`.
 #[derive(Debug, Args)]
 pub(crate) struct Serve {
-    /// The configuration file; every setting can also come from a variable, see `outlast config show`
+    /// Configuration file. Every setting also has an environment variable; see `outlast config show`
     #[arg(long, env = "OUTLAST_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Where the node keeps everything [default: node.data_dir]
+    /// Data directory [default: node.data_dir]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     #[command(flatten)]
@@ -37,19 +37,20 @@ pub(crate) struct Serve {
     join: Join,
 }
 
-/// Where the node is. What is not said here is as the settings say, at each start.
+/// The node's location. It is not persisted: an omitted flag takes the configured value at each start.
 #[derive(Debug, Args)]
 struct Location {
-    /// What fails together with it, from the outside in: `/region/zone/rack` [default: location.fault_domain]
+    /// Fault domain, from largest to smallest: `/region/zone/rack` [default: location.fault_domain]
     #[arg(long, value_name = "PATH")]
     fault_domain: Option<String>,
-    /// What is upgraded together with it [default: location.upgrade_domain]
+    /// Group of nodes that are upgraded together [default: location.upgrade_domain]
     #[arg(long, value_name = "NAME")]
     upgrade_domain: Option<String>,
-    /// The place of which none may have a majority [default: location.site]
+    /// Site of the node, such as a region or data centre [default: location.site]
     #[arg(long, value_name = "NAME")]
     site: Option<String>,
-    /// It keeps the log of task hubs and no state, as a third place for two sites [default: node.witness]
+    /// Run as a witness, which votes and stores the log but no state, as a tiebreaker for two sites [default:
+    /// node.witness]
     #[arg(long)]
     witness: bool,
 }
@@ -70,13 +71,14 @@ impl Location {
 /// How a node becomes part of a cluster.
 #[derive(Debug, Args)]
 struct Join {
-    /// Become a node of the cluster that made this token (`outlast cluster token`)
+    /// Join the cluster that issued this token (see `outlast cluster token`)
     #[arg(long, env = "OUTLAST_JOIN", value_name = "TOKEN", hide_env_values = true)]
     join: Option<String>,
-    /// With --join: what the node is called [default: made from its key]
+    /// Node name, with --join [default: derived from its key]
     #[arg(long, requires = "join", value_name = "NAME")]
     name: Option<String>,
-    /// With --join: where other nodes reach it [default: peers.advertise, or the first of peers.listen]
+    /// Address at which other nodes reach this node, with --join [default: peers.advertise, or the first of
+    /// peers.listen]
     #[arg(long, requires = "join", value_name = "HOST:PORT")]
     address: Option<String>,
 }
@@ -92,15 +94,13 @@ impl Serve {
                 other => return Ok(other),
             }
         } else if is_witness_in_vain(&loaded.config)? && !global.quiet {
-            note(
-                "it is no witness: the first node of a cluster keeps state. --witness, or node.witness, is for one that joins",
-            );
+            note("ignoring --witness (node.witness): the first node of a cluster always stores state");
         }
         node::run(loaded, global)
     }
 }
 
-/// Whether a node is to be a witness that began its cluster, or has none.
+/// Whether a first or standalone node, which cannot be a witness, is configured as one.
 fn is_witness_in_vain(config: &Config) -> Result<bool, Failed> {
     if !config.node.witness {
         return Ok(false);
@@ -136,13 +136,13 @@ impl Join {
         let joined =
             joining::join(&files, &token, wanted, &Connector::new(config.peers.proxy.clone()), clock).await;
         let kept = match self.address {
-            // It may have been a node already, and reached elsewhere.
+            // It may have joined earlier with another address.
             Some(address) => joined.and_then(|kept| joining::move_to(&files, &token, kept, &address)),
             None => joined,
         };
         let NodeRecord { cluster, node, name, address, .. } = kept.map_err(told)?;
         if !is_quiet {
-            note(&format!("node {node} ({name}) of cluster {cluster}, reached at {address}"));
+            note(&format!("node {node} ({name}) of cluster {cluster}, peer address {address}"));
         }
         Ok(Exit::Done)
     }

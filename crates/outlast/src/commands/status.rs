@@ -1,16 +1,15 @@
-//! `outlast status`: one screen that says how the server is.
+//! `outlast status`: a one-screen summary of a server.
 //!
-//! Exit code 6 if it does not answer or is not ready, so that a script can ask with it.
+//! Exits with 6 if the server is unreachable or not ready, so scripts can use it as a readiness check.
 
 use clap::Args;
-use serde_json::Value;
 
 use super::hub;
 use crate::cli::{Form, Global};
-use crate::client::Api;
+use crate::client::Client;
 use crate::endpoints::marked;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, List, Look, cell};
+use crate::output::{self, Document, Look, cell};
 
 /// Arguments of `outlast status`.
 #[derive(Debug, Args)]
@@ -18,52 +17,37 @@ pub(crate) struct Status {}
 
 impl Status {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let status = Api::of(global).get("/api/v1/status").await?;
-        let look = Look::of(global);
-        output::print(&text(&status, &look))?;
-        Ok(if status["ready"] == Value::Bool(true) { Exit::Done } else { Exit::Unavailable })
+        let status = Client::of(global).send(api::status()).await?;
+        output::print(&text(&status, &Look::of(global)))?;
+        Ok(if status.ready { Exit::Done } else { Exit::Unavailable })
     }
 }
 
-fn text(status: &Value, look: &Look) -> String {
-    let none = Vec::new();
-    let hubs = status["hubs"].as_array().unwrap_or(&none);
-    let list = List { document: status, items: hubs, columns: hub::COLUMNS, id: "name" }.text(look);
+fn text(status: &Document<api::NodeStatus>, look: &Look) -> String {
+    let list = output::format_list(&status.json, &status.items("hubs", &status.hubs), hub::COLUMNS, look);
     match look.form {
         Form::Table | Form::Wide => format!("{}\n{list}", head(status, look)),
-        Form::Jsonl => format!("{status}\n"),
+        Form::Jsonl => format!("{}\n", status.json),
         Form::Json | Form::Ids => list,
     }
 }
 
-fn head(status: &Value, look: &Look) -> String {
-    let ready = if status["ready"] == Value::Bool(true) { "ready" } else { "NOT READY" };
-    let mut text = format!(
-        "outlast {} · node {} · {ready} · started {} · data in {}\ngrpc {} · http {}\n",
-        cell::plain(&status["version"]),
-        cell::plain(&status["node"]),
-        cell::time(&status["started_at"], look),
-        cell::plain(&status["data_dir"]),
-        joined(status, "grpc"),
-        joined(status, "http"),
-    );
-    let warnings = status["warnings"].as_array().map(Vec::as_slice).unwrap_or_default();
-    for warning in warnings {
-        let part = |name: &str| cell::plain(&warning[name]);
-        text += &format!("warning {}: {} · next: {}\n", part("code"), part("detail"), part("next"));
+fn head(status: &api::NodeStatus, look: &Look) -> String {
+    let api::NodeStatus { version, node, data_dir, .. } = status;
+    let ready = if status.ready { "ready" } else { "NOT READY" };
+    let started = cell::time(&status.started_at, look);
+    let addresses = |all: &[String]| cell::list(all.iter().map(|it| marked(it, status.guarded.contains(it))));
+    let mut lines = vec![
+        format!("outlast {version} · node {node} · {ready} · started {started} · data in {data_dir}"),
+        format!("grpc {} · http {}", addresses(&status.grpc), addresses(&status.http)),
+    ];
+    for api::Warning { code, detail, next } in &status.warnings {
+        lines.push(format!("warning {code}: {detail} · next: {next}"));
     }
-    for degraded in status["degraded"].as_array().into_iter().flatten() {
-        let part = |name: &str| cell::plain(&degraded[name]);
-        text += &format!("{} stops {}; what goes on: {}\n", part("because"), part("stops"), part("goes_on"));
+    for api::Degraded { because, stops, goes_on } in &status.degraded {
+        lines.push(format!("degraded by {because} · unavailable: {stops} · still working: {goes_on}"));
     }
-    text
-}
-
-fn joined(status: &Value, kind: &str) -> String {
-    let listed = |name: &str| status[name].as_array().map(Vec::as_slice).unwrap_or_default();
-    let shown = |address: &Value| marked(&cell::plain(address), listed("guarded").contains(address));
-    let addresses: Vec<String> = listed(kind).iter().map(shown).collect();
-    if addresses.is_empty() { "-".to_owned() } else { addresses.join(", ") }
+    lines.iter().map(|line| cell::plain(line) + "\n").collect()
 }
 
 #[cfg(test)]
@@ -81,13 +65,16 @@ mod tests {
             "warnings": [{ "code": "OL-1021", "detail": "open to others", "next": "close it" }],
             "degraded": [{ "because": "OL-5031", "stops": "changes", "goes_on": "orchestrations" }],
             "hubs": [{ "name": "default", "state": "active", "partitions": 8, "mode": "conservative",
+                       "survive": "host", "replicas": 3, "replicas_min": 2,
                        "instances": { "running": 2, "completed": 5 } }],
         });
+        let status = Document { value: serde_json::from_value(status.clone()).unwrap(), json: status };
         let look = Look { form: Form::Table, is_utc: false, now: "2026-11-21T10:00:00Z".parse().ok() };
         assert_eq!(
             text(&status, &look),
-            "outlast 0.1.0 · node n1 · ready · started 60s · data in /d\ngrpc 127.0.0.1:4001, 127.0.0.1:8080 (guarded) · http \
-             127.0.0.1:4002\nwarning OL-1021: open to others · next: close it\nOL-5031 stops changes; what goes on: orchestrations\n\n\
+            "outlast 0.1.0 · node n1 · ready · started 60s · data in /d\ngrpc 127.0.0.1:4001, 127.0.0.1:8080 (TLS) · http \
+             127.0.0.1:4002\nwarning OL-1021: open to others · next: close it\n\
+             degraded by OL-5031 · unavailable: changes · still working: orchestrations\n\n\
              HUB      STATE   PARTITIONS  MODE          PENDING  RUNNING  SUSPENDED  COMPLETED  FAILED  \
              TERMINATED\n\
              default  active  8           conservative  -        2        -          5          -       \

@@ -1,7 +1,7 @@
-//! The book of all orders: which are under way, what was found about those that ended, how long customers
-//! had to wait after each fault.
+//! The record of all orders: which are in flight, how they ended, and how long clients waited after each
+//! fault.
 //!
-//! Kept by customers (`customers`), read by everybody else. Not here: what is a good order (`verify`).
+//! Only `customers` and `scene` write to it.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -10,36 +10,36 @@ use tokio::sync::watch;
 
 use super::verify::Findings;
 
-/// See the file's header. One for all.
+/// The shared record. Tasks can wait for a condition on it.
 #[derive(Debug, Default)]
 pub(super) struct Book(watch::Sender<Page>);
 
-/// What is in it.
+/// The current contents of the [`Book`].
 #[derive(Debug, Default)]
 pub(super) struct Page {
-    /// Orders that were promised and have not ended.
+    /// Orders that were acknowledged and have not ended.
     pub(super) under_way: BTreeSet<u32>,
     pub(super) accepted: usize,
     /// Orders that were seen to end.
     pub(super) ended: Vec<u32>,
     pub(super) findings: Findings,
     pub(super) outages: Vec<Outage>,
-    /// When an order was finished last.
+    /// When the latest order finished.
     finished_last: Option<Instant>,
 }
 
-/// What a fault cost the customers: how long somebody who asked had to wait for an answer.
+/// The effect of one fault on clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Outage {
     pub(super) fault: String,
     pub(super) began: Instant,
-    /// The longest time, of those that were answered.
+    /// The longest wait for a response, among requests that got one.
     pub(super) longest: Duration,
     /// The longest time in which no order was finished.
     pub(super) standstill: Duration,
-    /// Whether somebody who asked after the fault was answered.
+    /// Whether a request sent after the fault got a response.
     pub(super) is_over: bool,
-    /// Whether the layout is made to survive it.
+    /// Whether the layout is designed to survive the fault.
     pub(super) is_judged: bool,
 }
 
@@ -53,14 +53,14 @@ impl Page {
         self.finished_last = Some(now);
     }
 
-    /// Something was asked then, and is answered now. A call that began before a fault counts from the
-    /// fault on, and proves nothing: its answer may have been on the way.
+    /// Records a response. A request sent before a fault counts from the fault on, and does not end the
+    /// outage: its response may already have been in flight.
     fn answered(&mut self, asked: Instant, now: Instant) {
         let mut until = now;
         for outage in self.outages.iter_mut().rev() {
             outage.longest = outage.longest.max(until.saturating_duration_since(asked.max(outage.began)));
             outage.is_over |= asked > outage.began;
-            // What came before the fault was another one's.
+            // Time before this fault belongs to the previous one.
             until = until.min(outage.began);
         }
     }
@@ -75,7 +75,7 @@ impl Book {
         of(&self.0.borrow())
     }
 
-    /// Waits until the book says so.
+    /// Waits until the condition holds.
     pub(super) async fn until(&self, is_so: impl FnMut(&Page) -> bool) {
         // The sender is here, so it cannot be gone.
         drop(self.0.subscribe().wait_for(is_so).await);
@@ -84,7 +84,7 @@ impl Book {
     pub(super) fn answered(&self, asked: Instant) {
         self.0.send_if_modified(|page| {
             page.answered(asked, Instant::now());
-            // Nobody waits for this alone, and it happens all the time.
+            // Responses are frequent, and no waiter needs to be woken for one.
             false
         });
     }

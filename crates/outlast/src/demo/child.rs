@@ -1,7 +1,6 @@
-//! A server of the demo: a child process that can be killed and started again on the same data.
+//! A demo server: a child process that can be killed and restarted on the same data.
 //!
-//! It listens where it is free, and says where. Its log lines go to `server.log` beside the data. Not here:
-//! what it is told (`cluster`).
+//! It listens on free ports, publishes them in `endpoints.json`, and logs to `server.log`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -14,9 +13,9 @@ use tokio::process::Command;
 use crate::endpoints::Endpoints;
 use crate::failed::{Exit, Failed};
 
-/// How long a server may take until it says where it listens. Machines are busy.
+/// How long a server may take to publish its addresses on a busy machine.
 const START_MAX: Duration = Duration::from_secs(60);
-/// How often one looks whether it has.
+/// Polling interval for `endpoints.json`.
 const LOOK: Duration = Duration::from_millis(5);
 
 /// What a server is started with, each time.
@@ -52,7 +51,7 @@ impl Launch {
                 return Ok(Child { process, endpoints });
             }
             if let Ok(Some(status)) = process.try_wait() {
-                return Err(failed(&self.dir, &format!("ended with {status} instead of starting")));
+                return Err(failed(&self.dir, &format!("exited with {status} during startup")));
             }
             tokio::time::sleep(LOOK).await;
         }
@@ -60,7 +59,7 @@ impl Launch {
     }
 
     fn spawn(&self) -> Result<tokio::process::Child, Failed> {
-        let system = |error: std::io::Error| Failed::local(format!("start a server: {error}"));
+        let system = |error: std::io::Error| Failed::local(format!("cannot start a server: {error}"));
         std::fs::create_dir_all(&self.dir).map_err(system)?;
         let log = std::fs::OpenOptions::new().create(true).append(true).open(log_path(&self.dir));
         let mut command = Command::new(std::env::current_exe().map_err(system)?);
@@ -88,12 +87,12 @@ impl Child {
         self.endpoints.http.first().copied()
     }
 
-    /// Where workers and clients reach it with TLS and a proof.
+    /// The gRPC address that requires TLS and authentication.
     pub(super) fn grpc_guarded(&self) -> Option<SocketAddr> {
         self.guarded(&self.endpoints.grpc)
     }
 
-    /// Where commands reach it with TLS and a proof.
+    /// The HTTP address that requires TLS and authentication.
     pub(super) fn http_guarded(&self) -> Option<SocketAddr> {
         self.guarded(&self.endpoints.http)
     }
@@ -107,9 +106,9 @@ impl Child {
         self.endpoints.peers
     }
 
-    /// Kills it without a warning (SIGKILL); returns when it is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     pub(super) async fn kill(mut self) -> Result<(), Failed> {
-        self.process.kill().await.map_err(|error| Failed::local(format!("kill a server: {error}")))
+        self.process.kill().await.map_err(|error| Failed::local(format!("cannot kill a server: {error}")))
     }
 }
 
@@ -121,10 +120,10 @@ fn failed(dir: &Path, what: &str) -> Failed {
     Failed::new(
         Exit::Failure,
         &codes::NOT_READY,
-        format!("a server of the demo {what}; its last lines:\n  {last}"),
+        format!("a demo server {what}; its last log lines:\n  {last}"),
     )
-    .not_happened("the demo has no verdict")
-    .next(format!("look into {}", log.display()))
+    .not_happened("the demo stopped without a verdict")
+    .next(format!("read {}", log.display()))
 }
 
 fn log_path(dir: &Path) -> PathBuf {

@@ -1,16 +1,13 @@
-//! The demo's servers: a cluster over three regions, or one server alone. They are started, killed, cut off
-//! and brought back here.
+//! Starts, kills, isolates and restarts the demo's servers: a three-region cluster, or a single node.
 //!
-//! They find each other as nodes of any cluster do: the first founds it, the others join with tokens. They
-//! listen at loopback only, as nodes behind a proxy do: at open addresses, and at guarded ones that ask for TLS and a
-//! proof. Not here: whom it hits (`faults`), processes (`child`), the network between them (`net`).
+//! The first node creates the cluster and the others join with tokens. All listen on loopback only, on open
+//! addresses and on guarded ones, which require TLS and authentication.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use outlast_sdk::Access;
-use serde_json::{Value, json};
 use server::node::Platform;
 use server::peers::Refusal;
 use server::peers::identity::files::Files;
@@ -20,43 +17,44 @@ use tokio::task::JoinSet;
 
 use super::child::{Child, Launch};
 use super::places::{self, Place};
-use crate::client::Api;
+use crate::client::Client;
 use crate::commands::cluster::failed;
 use crate::failed::Failed;
 use outlast::net::Net;
 
-/// The ports that nodes offer in the demo's network; where they really listen is for the system to say.
+/// Ports in the emulated network. The operating system chooses the real ones.
 pub(super) const GRPC: u16 = 4001;
 pub(super) const HTTP: u16 = 4002;
 const PEERS: u16 = 4003;
 pub(super) const GRPC_GUARDED: u16 = 4441;
 pub(super) const HTTP_GUARDED: u16 = 4443;
 
-/// Divided over nine nodes, so that each leads something or other.
+/// The demo's only task hub.
+pub(super) const HUB: &str = "default";
+/// Enough to spread leadership over several of the nine nodes.
 const PARTITIONS: u32 = 6;
-/// How long a token is good: the demo's nodes show theirs again at each start.
+/// Lifetime of a join token. The nodes present theirs at every start.
 const TOKEN_VALID: Duration = Duration::from_secs(24 * 3600);
 /// How long it may take until the catalog knows all nodes.
 const JOINED_MAX: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(50);
 
-/// How a node is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
-    /// Not there yet, or not any more.
+    /// Not started yet, or killed.
     Down,
-    /// On its way.
+    /// Started, but not ready yet.
     Starting,
     /// It runs and can be reached.
     Up,
-    /// It runs, and nobody can reach it.
+    /// Running, but isolated from the network.
     CutOff,
 }
 
-/// What the demo's own programs come into a cluster with.
+/// Credentials of the demo's own clients and workers.
 #[derive(Debug, Clone)]
 pub(super) struct Proofs {
-    /// The file with the cluster's authority.
+    /// The cluster's CA certificate.
     pub(super) authority: PathBuf,
     /// The operator's token.
     pub(super) operator: String,
@@ -64,7 +62,7 @@ pub(super) struct Proofs {
     pub(super) shop: Access,
 }
 
-/// See the file's header.
+/// The server processes and the network between them.
 #[derive(Debug)]
 pub(super) struct Cluster {
     pub(super) places: Vec<Place>,
@@ -83,7 +81,8 @@ impl Cluster {
         let mut launches = Vec::new();
         for (node, place) in places.iter().enumerate() {
             let proxy = net.proxy(node).await;
-            let proxy = proxy.map_err(|error| Failed::local(format!("begin a network: {error}")))?;
+            let proxy =
+                proxy.map_err(|error| Failed::local(format!("cannot start the network proxy: {error}")))?;
             launches.push(Launch {
                 dir: dir.join(&place.name),
                 arguments: vec![
@@ -98,41 +97,41 @@ impl Cluster {
         Ok(Self { places, net, launches, children, states })
     }
 
-    /// Starts the first one. A node alone has no authority, and asks nobody for a proof.
+    /// Starts the first node. A single node has no CA and requires no authentication.
     ///
-    /// Credentials are made before the others join, so that none of them can take a token for an unknown one.
+    /// Credentials are created before the other nodes join, so that none rejects a token as unknown.
     pub(super) async fn start_first(&mut self, dir: &Path) -> Result<Option<Proofs>, Failed> {
         if self.places.len() == 1 {
             return self.begin(vec![0]).await.map(|()| None);
         }
         let authority = self.found(dir)?;
         self.begin(vec![0]).await?;
-        let api = self.first()?;
-        let operator = token(&api, &json!({ "name": "demo", "roles": ["operator"] })).await?;
-        let shop = json!({ "name": "shop", "roles": ["worker", "client"], "hubs": ["default"] });
-        let shop = token(&api, &shop).await?;
+        let client = self.first()?;
+        let operator = token(&client, "demo", vec![api::RoleName::Operator], Vec::new()).await?;
+        let roles = vec![api::RoleName::Worker, api::RoleName::Client];
+        let shop = token(&client, "shop", roles, vec![HUB.to_owned()]).await?;
         let pem = std::fs::read_to_string(&authority)
-            .map_err(|error| Failed::local(format!("read {}: {error}", authority.display())))?;
+            .map_err(|error| Failed::local(format!("cannot read {}: {error}", authority.display())))?;
         let shop = Access::token(&shop).and_then(|access| access.ca_certificate(&pem));
-        let shop = shop.map_err(|error| Failed::local(format!("the demo's proofs: {error}")))?;
+        let shop = shop.map_err(|error| Failed::local(format!("invalid demo credentials: {error}")))?;
         Ok(Some(Proofs { authority, operator, shop }))
     }
 
     /// Starts the others, and gives all of them a hub that survives the loss of a region.
-    pub(super) async fn start_others(&mut self, operator: &Api) -> Result<(), Failed> {
+    pub(super) async fn start_others(&mut self, operator: &Client) -> Result<(), Failed> {
         self.begin((1..self.places.len()).collect()).await?;
         self.create_hub(operator).await
     }
 
-    /// The first one, where nothing need be proved.
-    fn first(&self) -> Result<Api, Failed> {
+    /// A client for the first node's open address.
+    fn first(&self) -> Result<Client, Failed> {
         let http = self.children[0].as_ref().and_then(Child::http);
         let http = http.ok_or_else(|| Failed::local("the demo's first server has no HTTP address"))?;
-        Ok(Api::at(format!("http://{http}")))
+        Ok(Client::at(format!("http://{http}")))
     }
 
-    /// Makes the first directory the begin of a cluster, a token for each of the others, and in `dir` a certificate
-    /// that all of them show at their guarded addresses. Gives back the file with its authority.
+    /// Initialises the cluster, creates a join token for each other node, and writes one server certificate
+    /// for all nodes to `dir`. Returns the path of the CA certificate.
     fn found(&mut self, dir: &Path) -> Result<PathBuf, Failed> {
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
         let files = Files::new(disk, &self.launches[0].data());
@@ -148,13 +147,13 @@ impl Cluster {
                 format!("--address={}", address(place)),
             ]);
         }
-        // All doors have this address.
+        // All client addresses are on this host.
         let made = clients::certificate(&files, &["127.0.0.1".to_owned()], clock.wall()).map_err(told)?;
         // Only this user can enter the directory.
         let put = |name: &str, text: &str| {
             let path = dir.join(name);
             std::fs::write(&path, text)
-                .map_err(|error| Failed::local(format!("write {}: {error}", path.display())))?;
+                .map_err(|error| Failed::local(format!("cannot write {}: {error}", path.display())))?;
             Ok::<PathBuf, Failed>(path)
         };
         let (certificate, key) = (put("server.pem", &made.certificate)?, put("server.key", &made.key)?);
@@ -162,28 +161,29 @@ impl Cluster {
             launch.settings.extend([
                 ("OUTLAST_TLS__CERTIFICATE", certificate.display().to_string()),
                 ("OUTLAST_TLS__KEY", key.display().to_string()),
-                ("OUTLAST_GRPC__LISTEN_GUARDED", "127.0.0.1:0".to_owned()),
-                ("OUTLAST_HTTP__LISTEN_GUARDED", "127.0.0.1:0".to_owned()),
+                ("OUTLAST_GRPC__LISTEN_TLS", "127.0.0.1:0".to_owned()),
+                ("OUTLAST_HTTP__LISTEN_TLS", "127.0.0.1:0".to_owned()),
             ]);
         }
         put("ca.pem", &made.ca)
     }
 
-    async fn create_hub(&self, api: &Api) -> Result<(), Failed> {
+    async fn create_hub(&self, client: &Client) -> Result<(), Failed> {
         let count = self.places.len();
         let all_known = async {
-            while api.get("/api/v1/nodes").await?["nodes"].as_array().map_or(0, Vec::len) < count {
+            while client.send(api::list_nodes()).await?.nodes.len() < count {
                 tokio::time::sleep(LOOK).await;
             }
             Ok(())
         };
-        let late = |_| Failed::local(format!("the demo's nodes are not a cluster after {JOINED_MAX:?}"));
-        let mut hub = json!({ "name": "default", "partitions": PARTITIONS });
+        let late = |_| Failed::local(format!("the demo's nodes did not join within {JOINED_MAX:?}"));
+        let mut hub =
+            api::NewHub { name: HUB.to_owned(), partitions: Some(PARTITIONS), ..Default::default() };
         if count > 1 {
             tokio::time::timeout(JOINED_MAX, all_known).await.map_err(late)??;
-            hub["survive"] = "region".into();
+            hub.survive = Some(api::HubSurvive::Region);
         }
-        api.post("/api/v1/hubs", Some(&hub)).await.map(drop)
+        client.send(api::create_hub(&hub)).await.map(drop)
     }
 
     /// Starts these, all at once, and waits until they are ready.
@@ -195,7 +195,8 @@ impl Cluster {
             starting.spawn(async move { (node, launch.start().await) });
         }
         while let Some(started) = starting.join_next().await {
-            let (node, child) = started.map_err(|error| Failed::local(format!("start a server: {error}")))?;
+            let (node, child) =
+                started.map_err(|error| Failed::local(format!("cannot start a server: {error}")))?;
             let child = child?;
             let listens = [
                 (GRPC, child.grpc()),
@@ -234,7 +235,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends all of them. Nobody needs what they have any more, so they are not given time to put it in order.
+    /// Kills all nodes. Their data is no longer needed, so there is no graceful shutdown.
     pub(super) async fn end(&mut self) -> Result<(), Failed> {
         for child in self.children.iter_mut().filter_map(Option::take) {
             child.kill().await?;
@@ -242,13 +243,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lets nothing pass between these and everybody else. They go on, and do not know.
+    /// Isolates these nodes from the network without stopping them.
     pub(super) fn cut_off(&self, nodes: &[usize]) {
         self.net.isolate(nodes, true);
         nodes.iter().for_each(|node| self.set(*node, State::CutOff));
     }
 
-    /// Mends the network and starts whatever is down; gives back which nodes came back.
+    /// Heals the network and restarts killed nodes. Returns the nodes that were affected.
     pub(super) async fn bring_back(&mut self) -> Result<Vec<usize>, Failed> {
         let gone = self.which(|state| state != State::Up);
         // One by one: links between two of them may have been cut, too.
@@ -264,7 +265,7 @@ impl Cluster {
         (0..states.len()).filter(|node| is_so(states[*node])).collect()
     }
 
-    /// How all of them are, from now on.
+    /// Subscribes to the states of all nodes.
     pub(super) fn states(&self) -> watch::Receiver<Vec<State>> {
         self.states.subscribe()
     }
@@ -275,9 +276,14 @@ impl Cluster {
 }
 
 /// Creates a credential.
-async fn token(api: &Api, credential: &Value) -> Result<String, Failed> {
-    let created = api.post("/api/v1/credentials", Some(credential)).await?;
-    Ok(created["token"].as_str().unwrap_or_default().to_owned())
+async fn token(
+    client: &Client,
+    name: &str,
+    roles: Vec<api::RoleName>,
+    hubs: Vec<String>,
+) -> Result<String, Failed> {
+    let credential = api::NewCredential { name: name.to_owned(), roles, hubs, ..Default::default() };
+    Ok(client.send(api::create_credential(&credential)).await?.value.token.unwrap_or_default())
 }
 
 fn settings(proxy: &str) -> Vec<(&'static str, String)> {
@@ -290,8 +296,8 @@ fn settings(proxy: &str) -> Vec<(&'static str, String)> {
         // All of them share this machine.
         ("OUTLAST_RUNNER__THREADS", "1"),
         ("OUTLAST_STORAGE__SEGMENT_BYTES", "4MiB"),
-        // Whoever looks on should not have to wait for ten.
-        ("OUTLAST_LEASE__SILENCE_MAX", "3s"),
+        // Shorter than the default, so that the viewer sees a failover soon.
+        ("OUTLAST_LEASE__FAILOVER_TIMEOUT", "3s"),
     ];
     settings.map(|(name, value)| (name, value.to_owned())).into()
 }

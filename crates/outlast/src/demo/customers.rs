@@ -1,8 +1,7 @@
-//! Customers and the warehouse: they start orders, raise `packed`, and wait for receipts.
+//! The demo's clients: they start orders, raise `packed`, and wait for receipts.
 //!
-//! A call that brings no answer is made again, at the next region. A start is made with an id of its own, so
-//! that "exists already" after such a call means that the first one had arrived. Nothing here gives up while
-//! the demo goes on, and nothing is taken for done that was not acknowledged.
+//! A call with an unknown outcome is retried in the next region. Each order has a fixed id, so "already
+//! exists" on a retry means that the first attempt succeeded. Only acknowledged calls count as done.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -23,7 +22,7 @@ const LAST_ORDERS: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long the warehouse takes.
 const PACKING: Duration = Duration::from_millis(250);
-/// Instances that nobody has, spread over the partitions: asking for them shows whether there is an answer.
+/// Number of nonexistent instances, spread over the partitions, that are read to probe availability.
 const QUESTIONS: u32 = 16;
 
 /// Where all customers go, and until when.
@@ -54,9 +53,9 @@ impl Market {
         Ok(Arc::new(Self { clients, book: Arc::clone(book), closed: OnceLock::new() }))
     }
 
-    /// From now on customers do not wait for ever.
+    /// Starts the deadline for the remaining orders.
     pub(super) fn close(&self) {
-        // Closed once is closed.
+        // Only the first call sets the deadline.
         let _ = self.closed.set(Instant::now());
     }
 }
@@ -94,7 +93,7 @@ impl Customer {
         });
     }
 
-    /// Looks once more at an order that has ended: no fault since may have taken it away, or back.
+    /// Reads a finished order again, to check that no later fault lost it or rolled it back.
     pub(super) async fn look_again(&self, order: &Order) {
         let found = self.insist(|client| async move { client.get(&order.id()).await }).await;
         self.market.book.write(|page| page.findings.add_again(order, found));
@@ -141,7 +140,7 @@ impl Customer {
         Ok((instance, history.await?))
     }
 
-    /// Asks until there is an answer, and writes down how long that took.
+    /// Retries until there is a response, and records how long that took.
     async fn ask<T, F>(&self, call: impl FnMut(Client) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -171,17 +170,17 @@ impl Customer {
         }
     }
 
-    /// Whether it is no use to ask again: it is long after closing time, and after this one came.
+    /// Whether the retry deadline has passed.
     fn is_late(&self) -> bool {
         let closed = self.market.closed.get();
         closed.is_some_and(|closed| self.came.max(*closed).elapsed() > LAST_ORDERS)
     }
 
-    /// Asks over and over, so that an outage is measured even when nobody else has a question.
+    /// Probes continuously, so that an outage is measured even when no order is waiting.
     pub(super) async fn keep_asking(&self) {
         for number in (0..QUESTIONS).cycle() {
             let ask = |client: Client| async move { client.get(&format!("nobody-{number}")).await };
-            // That there is none is an answer, too.
+            // A "not found" response also proves availability.
             drop(self.ask(ask).await);
             tokio::time::sleep(PAUSE).await;
         }

@@ -1,8 +1,7 @@
-//! Where people come in: addresses that stay, whichever node lives.
+//! Stable client addresses, which forward to a live node like a load balancer.
 //!
-//! One open door for everybody, at the ports that SDKs and commands look at. The demo's operator has one of his own,
-//! and so have each region's workers and customers; in a cluster these lead to where TLS and a proof are asked for.
-//! Not here: how a door leads to a node (`net`).
+//! The open addresses use the default ports. The demo's operator and each region's workers and clients have
+//! their own addresses, which in a cluster require TLS and authentication.
 
 use std::net::SocketAddr;
 
@@ -10,22 +9,22 @@ use outlast_sdk::Access;
 use tokio::net::TcpListener;
 
 use super::cluster::{Cluster, GRPC, GRPC_GUARDED, HTTP, HTTP_GUARDED, Proofs};
-use crate::client::Api;
+use crate::client::Client;
 use crate::failed::Failed;
 
-/// The port of the emulator, which its samples look at.
+/// The port that the samples of the Durable Task emulator connect to.
 const EMULATOR: u16 = 8080;
 
-/// Where the doors are.
+/// Which ports the open addresses use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ports {
-    /// Wherever it is free.
+    /// Any free ports.
     Any,
-    /// Where every SDK looks, if it is free there.
+    /// The default ports, if they are free.
     Usual,
 }
 
-/// See the file's header.
+/// The client addresses, and the credentials for the guarded ones.
 #[derive(Debug, Clone)]
 pub(super) struct Doors {
     /// For all workers and clients.
@@ -40,7 +39,7 @@ pub(super) struct Doors {
 }
 
 impl Doors {
-    /// Opens them.
+    /// Binds the addresses and starts forwarding.
     pub(super) async fn open(
         cluster: &Cluster,
         ports: Ports,
@@ -70,21 +69,21 @@ impl Doors {
     }
 
     /// The operator's client, a new one each time: the connection of the last one may lead to a node that is gone.
-    pub(super) fn api(&self) -> Api {
-        let api = Api::at(self.operator.clone());
+    pub(super) fn api(&self) -> Client {
+        let client = Client::at(self.operator.clone());
         match &self.proofs {
-            Some(proofs) => api.proving(&proofs.authority, &proofs.operator),
-            None => api,
+            Some(proofs) => client.with_credentials(&proofs.authority, &proofs.operator),
+            None => client,
         }
     }
 
-    /// What workers and customers show, where they are asked.
+    /// Credentials for workers and clients, if the nodes require any.
     pub(super) fn access(&self) -> Option<&Access> {
         self.proofs.as_ref().map(|proofs| &proofs.shop)
     }
 }
 
-/// A port that is taken is no reason to show nothing: another one does as well.
+/// Falls back to a free port if the default one is in use.
 async fn listen(wanted: u16, ports: Ports) -> Result<TcpListener, Failed> {
     if ports == Ports::Usual
         && let Ok(listener) = TcpListener::bind(("127.0.0.1", wanted)).await
@@ -95,5 +94,5 @@ async fn listen(wanted: u16, ports: Ports) -> Result<TcpListener, Failed> {
 }
 
 fn broken(error: &std::io::Error) -> Failed {
-    Failed::local(format!("listen on loopback: {error}"))
+    Failed::local(format!("cannot listen on loopback: {error}"))
 }

@@ -1,7 +1,7 @@
-//! Faults, and whom they hit: always where it hurts most. That is the region that owns the hub, else where
-//! most partitions are led.
+//! The kinds of fault, and the choice of their targets.
 //!
-//! Not here: making them happen (`scene`, `cluster`).
+//! A region fault targets the region that owns the hub. Other faults target the node that leads the most
+//! partitions.
 
 use super::places::{Place, regions};
 
@@ -10,16 +10,16 @@ use super::places::{Place, regions};
 pub(super) enum Fault {
     /// A process is killed.
     Node,
-    /// A fault domain is gone, without a word to anybody.
+    /// A fault domain loses power.
     Domain,
-    /// So is a region.
+    /// A region loses power.
     Region,
-    /// A fault domain loses its network: what is in it goes on, alone, and does not know.
+    /// A fault domain is isolated from the network and keeps running.
     Cut,
 }
 
 impl Fault {
-    /// Whether the others hear nothing any more, not even that connections have ended.
+    /// Whether packets are dropped, so that peers do not even see connections close.
     pub(super) fn silences(self) -> bool {
         self != Self::Node
     }
@@ -30,10 +30,10 @@ impl Fault {
     }
 }
 
-/// Whom a fault hits.
+/// The target of a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Hit {
-    /// For people.
+    /// Description for the event log.
     pub(super) what: String,
     pub(super) nodes: Vec<usize>,
     /// The region of which nothing is left.
@@ -73,7 +73,7 @@ pub(super) fn choose(
     }
 }
 
-/// Whether the layout is made to survive that only these are left: one region may be hurt.
+/// Whether the layout tolerates the loss of all other nodes: failures must be within one region.
 pub(super) fn is_survived(places: &[Place], left: &[usize]) -> bool {
     let gone = (0..places.len()).filter(|node| !left.contains(node));
     let mut hurt: Vec<usize> = gone.map(|node| places[node].region).collect();

@@ -1,6 +1,6 @@
-//! The run with a keyboard: orders keep coming, keys let faults happen, `q` ends with a verdict.
+//! The interactive demo: orders keep arriving, keys inject faults, and `q` ends with a verdict.
 //!
-//! Not here: what a fault does (`scene`), and how keys come from a terminal (`terminal`).
+//! `scene` carries out the faults.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,16 +20,16 @@ use crate::failed::Failed;
 
 /// Orders a second.
 const RATE: u32 = 10;
-pub(super) const HELP: &str = "  k kill a node   f a fault domain   r a region   c cut off   h hand over   b bring back   q verdict   ? help";
+pub(super) const HELP: &str = "  k kill a node   f a fault domain   r a region   c isolate   h hand over   b restore   q verdict   ? help";
 const MORE_HELP: &[&str] = &[
-    "k   kills the process that leads most; it stays down until you press b",
-    "f   cuts off a fault domain and kills what is in it, as when its power fails",
-    "r   cuts off the region that owns the hub and kills what is in it, its worker too",
-    "c   only takes a fault domain off the network; its node goes on alone, and must do no harm",
-    "h   gives the hub to the next region, whose worker goes on with the orders; the others stand by",
-    "b   brings all of it back, with the data that it had; a region that owned the hub gets it again",
-    "    one region may be hurt at a time: each partition has a replica in every region",
-    "●   up    ◌ starting    ⊘ cut off    ✗ killed",
+    "k   kill the node that leads the most partitions; it stays down until you press b",
+    "f   isolate a fault domain and kill its node, as in a power failure",
+    "r   isolate the region that owns the hub, and kill its nodes and its worker",
+    "c   isolate a fault domain from the network and leave its node running",
+    "h   hand the hub over to the next region, whose worker continues the orders",
+    "b   heal the network and restart all nodes; the hub returns to a region that lost it",
+    "    the cluster tolerates failures in one region at a time: each partition has a replica in every region",
+    "●   up    ◌ starting    ⊘ isolated    ✗ killed",
 ];
 
 pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Verdict, Failed> {
@@ -51,7 +51,7 @@ pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Ve
     };
     stop.send_replace(true);
     if let Some(drawing) = drawing {
-        // It has nothing to say but its last picture.
+        // Wait for the final frame.
         drop(drawing.await);
     }
     drop(terminal);
@@ -114,9 +114,9 @@ mod tests {
                 ("kill a node", Wish::Strike(Fault::Node)),
                 ("a fault domain", Wish::Strike(Fault::Domain)),
                 ("a region", Wish::Strike(Fault::Region)),
-                ("cut off", Wish::Strike(Fault::Cut)),
+                ("isolate", Wish::Strike(Fault::Cut)),
                 ("hand over", Wish::HandOver),
-                ("bring back", Wish::BringBack),
+                ("restore", Wish::BringBack),
                 ("verdict", Wish::Verdict),
                 ("help", Wish::Help),
             ]

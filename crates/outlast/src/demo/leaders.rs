@@ -1,16 +1,14 @@
-//! Who owns the hub, who leads how many of its partitions and who is how far behind, as the cluster says when it is
-//! asked; and moving the hub from region to region, as an operator does.
+//! Polls the hub's owner, partition leaders and replication lag, and requests handovers.
 //!
-//! Asked once a second over the operator's door, so that it is known whoever lives. Not here: what moves the
-//! hub when its region is gone. Nobody has to ask for that.
+//! Failover needs no request: the cluster does it automatically.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::cluster::HUB;
 use super::doors::Doors;
 use super::places::Place;
 use super::story::Story;
@@ -20,38 +18,39 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 /// An answer that takes longer is out of date.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// How long a region may take until it can have the hub again: its copies follow, its workers connect.
+/// How long a restored region may take to catch up and reconnect its workers.
 const HOME_MAX: Duration = Duration::from_secs(60);
 /// How long a new cluster may take until its voters are in all regions.
 const SPREAD_MAX: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(250);
 
-/// What the cluster has said last.
+/// The latest poll results. Fields are empty until the first response.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Said {
-    /// By node, how many partitions it leads; empty while nobody has said.
+    /// Number of partitions that each node leads.
     pub(super) leads: Vec<usize>,
-    /// By node, how many entries its replicas lack together; empty while nobody has said.
+    /// Total lag of each node's replicas, in log entries.
     pub(super) lags: Vec<u64>,
-    /// The region that owns the hub, and the epoch; none while nobody has said.
+    /// The region that owns the hub, and the lease epoch.
     pub(super) owner: Option<(String, u64)>,
 }
 
 pub(super) type Leaders = watch::Receiver<Said>;
 
-/// Keeps asking for as long as somebody listens.
+/// Polls until all receivers are dropped.
 pub(super) fn follow(doors: Doors, places: Vec<Place>) -> Leaders {
     let (told, leaders) = watch::channel(Said::default());
     tokio::spawn(async move {
         while !told.is_closed() {
-            let api = doors.api();
-            if let Ok(Ok(answer)) = timeout(ANSWER_MAX, api.get("/api/v1/hubs/default/partitions")).await {
+            let client = doors.api();
+            if let Ok(Ok(list)) = timeout(ANSWER_MAX, client.send(api::list_partitions(HUB))).await {
                 told.send_modify(|said| {
-                    (said.leads, said.lags) = (count(&answer, &places), lags(&answer, &places))
+                    said.leads = count(&list.partitions, &places);
+                    said.lags = lags(&list.partitions, &places);
                 });
             }
-            if let Ok(Ok(lease)) = timeout(ANSWER_MAX, api.get("/api/v1/hubs/default/lease")).await {
-                told.send_modify(|said| said.owner = owner(&lease));
+            if let Ok(Ok(lease)) = timeout(ANSWER_MAX, client.send(api::show_lease(HUB))).await {
+                told.send_modify(|said| said.owner = Some((lease.owner.clone(), lease.epoch)));
             }
             tokio::time::sleep(ASK_EVERY).await;
         }
@@ -59,66 +58,53 @@ pub(super) fn follow(doors: Doors, places: Vec<Place>) -> Leaders {
     leaders
 }
 
-fn owner(lease: &Value) -> Option<(String, u64)> {
-    Some((lease["owner"].as_str()?.to_owned(), lease["epoch"].as_u64()?))
+fn replicas_at<'a>(partition: &'a api::Partition, place: &Place) -> impl Iterator<Item = &'a api::Replica> {
+    partition.replicas.iter().filter(move |replica| replica.node_name.as_ref() == Some(&place.name))
 }
 
-fn count(answer: &Value, places: &[Place]) -> Vec<usize> {
-    let partitions = answer["partitions"].as_array().map_or(&[][..], Vec::as_slice);
-    let leader = |partition: &Value| {
-        let replicas = partition["replicas"].as_array()?;
-        let leads = replicas.iter().find(|replica| replica["node"] == partition["leader"])?;
-        Some(leads["node_name"].as_str()?.to_owned())
-    };
-    let leaders: Vec<String> = partitions.iter().filter_map(leader).collect();
-    places.iter().map(|place| leaders.iter().filter(|name| **name == place.name).count()).collect()
+fn count(partitions: &[api::Partition], places: &[Place]) -> Vec<usize> {
+    let leads =
+        |it: &api::Partition, place| replicas_at(it, place).any(|replica| Some(replica.node) == it.leader);
+    places.iter().map(|place| partitions.iter().filter(|it| leads(it, place)).count()).collect()
 }
 
-fn lags(answer: &Value, places: &[Place]) -> Vec<u64> {
-    let partitions = answer["partitions"].as_array().into_iter().flatten();
-    let replicas: Vec<&Value> =
-        partitions.filter_map(|partition| partition["replicas"].as_array()).flatten().collect();
-    let lag = |place: &Place| {
-        let there = replicas.iter().filter(|replica| replica["node_name"] == place.name[..]);
-        there.filter_map(|replica| replica["lag"].as_u64()).sum()
-    };
+fn lags(partitions: &[api::Partition], places: &[Place]) -> Vec<u64> {
+    let lag = |place| partitions.iter().flat_map(|it| replicas_at(it, place)).filter_map(|it| it.lag).sum();
     places.iter().map(lag).collect()
 }
 
-/// Waits until the cluster says that any one node, fault domain or region may go. Whether it came to that.
+/// Waits until the cluster tolerates the loss of any one node, fault domain or region. False on timeout.
 ///
-/// A new one does not survive that: its catalog begins on the first node and grows by two voters at a time, and a
-/// hub begins on the nodes that were heard first.
+/// A new cluster does not: its catalog starts on the first node and grows by two voters at a time, and a hub
+/// is first placed on the nodes that joined first.
 pub(super) async fn until_spread(doors: &Doors) -> bool {
     let spread = async {
-        while !doors.api().get("/api/v1/cluster/plan").await.is_ok_and(|plan| survives_any_loss(&plan)) {
+        while !doors.api().send(api::show_cluster_plan()).await.is_ok_and(|plan| survives_any_loss(&plan)) {
             tokio::time::sleep(AGAIN).await;
         }
     };
     timeout(SPREAD_MAX, spread).await.is_ok()
 }
 
-fn survives_any_loss(plan: &Value) -> bool {
-    let levels = plan["levels"].as_array().into_iter().flatten();
-    let domains: Vec<&Value> = levels.filter_map(|level| level["domains"].as_array()).flatten().collect();
-    let is_sure = plan["hubs"].as_array().into_iter().flatten().all(|hub| hub["losses"].as_u64() > Some(1));
-    is_sure && !domains.is_empty() && domains.iter().all(|domain| domain["stops"] == 0)
+fn survives_any_loss(plan: &api::ClusterPlan) -> bool {
+    let most_stopped = plan.levels.iter().flat_map(|level| &level.domains).map(|domain| domain.stops).max();
+    most_stopped == Some(0) && plan.hubs.iter().all(|hub| hub.losses > 1)
 }
 
-/// Gives the hub to a region; what the receipt says.
+/// Hands the hub over to a region and returns a summary of the receipt.
 pub(super) async fn hand_over(doors: &Doors, to: &str) -> Result<String, Failed> {
-    let wanted = json!({ "to": to, "by": "demo" });
-    let moved = doors.api().post("/api/v1/hubs/default/lease/move", Some(&wanted)).await?;
-    Ok(told(&moved["receipt"]))
+    let wanted = api::NewLeaseMove { to: Some(to.to_owned()), by: "demo".to_owned(), ..Default::default() };
+    let moved = doors.api().send(api::move_lease(HUB, &wanted)).await?;
+    Ok(moved.receipt.as_ref().map_or_else(|| format!("the handover to {to} is in progress"), told))
 }
 
-/// Gives the hub back to the region that lost it, as soon as nothing speaks against it. Whether it came to that.
+/// Hands the hub back to the region that lost it, as soon as nothing blocks that. False on timeout.
 pub(super) async fn come_home(doors: Doors, home: String, story: Arc<Story>) -> bool {
     let began = Instant::now();
     loop {
-        let lease = doors.api().get("/api/v1/hubs/default/lease").await;
-        // It was back before anybody had taken over.
-        if lease.is_ok_and(|lease| lease["owner"] == home[..] && lease["moving"].is_null()) {
+        let lease = doors.api().send(api::show_lease(HUB)).await;
+        // The region returned before a failover happened.
+        if lease.is_ok_and(|lease| lease.owner == home && lease.moving.is_none()) {
             return true;
         }
         let why = match hand_over(&doors, &home).await {
@@ -129,24 +115,19 @@ pub(super) async fn come_home(doors: Doors, home: String, story: Arc<Story>) -> 
             Err(failed) => failed,
         };
         if began.elapsed() > HOME_MAX {
-            story.tell(&format!("the hub does not go back to {home}: {}", why.happened()));
+            story.tell(&format!("failback to {home} failed: {}", why.happened()));
             return false;
         }
         tokio::time::sleep(AGAIN).await;
     }
 }
 
-fn told(receipt: &Value) -> String {
-    let text = |name: &str| receipt[name].as_str().unwrap_or_default();
-    let number = |name: &str| receipt[name].as_u64().unwrap_or_default();
+fn told(receipt: &api::LeaseReceipt) -> String {
+    let api::LeaseReceipt { from, to, epoch_before, epoch, took_ms, pause_ms, .. } = receipt;
     format!(
-        "receipt: {} handed the hub over to {}, epoch {} to {}, in {} ms; work paused for {} ms",
-        text("from"),
-        text("to"),
-        number("epoch_before"),
-        number("epoch"),
-        number("took_ms"),
-        number("pause_ms"),
+        "receipt: {from} handed the hub over to {to}, epoch {epoch_before} to {epoch}, in {took_ms} ms; \
+         work paused for {} ms",
+        pause_ms.unwrap_or_default()
     )
 }
 
@@ -155,35 +136,52 @@ mod tests {
     use super::super::places::places;
     use super::*;
 
+    fn partition(leader: Option<u64>, lag: Option<u64>) -> api::Partition {
+        let replicas = vec![
+            api::Replica { node: 1, node_name: Some("west-2".into()), lag, ..Default::default() },
+            api::Replica { node: 7, node_name: Some("north-1".into()), ..Default::default() },
+        ];
+        api::Partition { leader, replicas, ..Default::default() }
+    }
+
     #[test]
     fn partitions_count_for_the_node_that_leads_them() {
-        let replicas = json!([{ "node": 1, "node_name": "west-1" }, { "node": 7, "node_name": "north-1" }]);
-        let partition = |leader: Value| json!({ "leader": leader, "replicas": replicas });
-        let answer =
-            json!({ "partitions": [partition(7.into()), partition(7.into()), partition(Value::Null)] });
+        let answer = [Some(7), Some(7), None].map(|leader| partition(leader, None));
         assert_eq!(count(&answer, &places(9)), [0, 0, 0, 2, 0, 0, 0, 0, 0]);
     }
 
     #[test]
     fn a_node_lags_by_what_all_of_its_replicas_lack() {
-        let partition = |lag: Value| json!({ "replicas": [{ "node_name": "west-2", "lag": lag }] });
-        let answer =
-            json!({ "partitions": [partition(3.into()), partition(4.into()), partition(Value::Null)] });
+        let answer = [Some(3), Some(4), None].map(|lag| partition(None, lag));
         assert_eq!(lags(&answer, &places(9)), [0, 7, 0, 0, 0, 0, 0, 0, 0]);
     }
 
     #[test]
     fn a_cluster_is_not_ready_for_faults_while_one_region_would_stop_something() {
-        let level = |stops: u32| json!({ "domains": [{ "stops": 0 }, { "stops": stops }] });
-        let is_ready = |stops| survives_any_loss(&json!({ "levels": [level(0), level(stops)] }));
-        assert!(is_ready(0) && !is_ready(1));
-        assert!(!survives_any_loss(&json!({ "levels": [] })));
-        assert!(!survives_any_loss(&json!({ "levels": [level(0)], "hubs": [{ "losses": 1 }] })));
+        let domain = |stops| api::DomainLoss { stops, ..Default::default() };
+        let level =
+            |stops| api::LevelTolerance { domains: vec![domain(0), domain(stops)], ..Default::default() };
+        let is_ready = |levels, losses| {
+            let hubs = vec![api::HubTolerance { losses, ..Default::default() }];
+            survives_any_loss(&api::ClusterPlan { levels, hubs, ..Default::default() })
+        };
+        assert!(is_ready(vec![level(0), level(0)], 2));
+        assert!(!is_ready(vec![level(0), level(1)], 2));
+        assert!(!is_ready(vec![], 2));
+        assert!(!is_ready(vec![level(0)], 1));
     }
 
     #[test]
     fn a_receipt_is_one_line() {
-        let receipt = json!({ "from": "north", "to": "west", "epoch_before": 2, "epoch": 3, "took_ms": 310, "pause_ms": 90 });
+        let receipt = api::LeaseReceipt {
+            from: "north".into(),
+            to: "west".into(),
+            epoch_before: 2,
+            epoch: 3,
+            took_ms: 310,
+            pause_ms: Some(90),
+            ..Default::default()
+        };
         let line =
             "receipt: north handed the hub over to west, epoch 2 to 3, in 310 ms; work paused for 90 ms";
         assert_eq!(told(&receipt), line);

@@ -1,14 +1,14 @@
-//! The demo: a cluster of child processes, workers and customers in this one, and somebody who breaks things.
+//! The demo: a cluster of child processes, workers and clients in this process, and fault injection.
 //!
-//! - `order`: the sample that does the work, and the outside world it touches;
-//! - `places`, `net`, `doors`: regions, the network between them, and where people come in;
-//! - `cluster`, `child`, `leaders`: the servers, and which region owns the hub;
-//! - `customers`, `trickle`, `book`: those who want orders finished, and what they write down;
-//! - `faults`, `scene`: what happens to all of them;
-//! - `script`: the run with `--once`; `keys`, `terminal`, `screen`, `story`: the run with a keyboard;
-//! - `verify`, `verdict`: what was found, and whether it is good enough.
+//! - `order`: the sample orchestration and its side effects
+//! - `places`, `doors`: regions and client addresses
+//! - `cluster`, `child`, `leaders`: the servers, and which region owns the hub
+//! - `customers`, `trickle`, `book`: the clients and their record of orders
+//! - `faults`, `scene`: fault injection
+//! - `script`: the `--once` run; `keys`, `terminal`, `screen`, `story`: the interactive run
+//! - `verify`, `verdict`: checks and the result
 //!
-//! Nothing here knows how the servers do it: SDK, operators' HTTP and signals are all it uses.
+//! It controls the servers only through the SDK, the HTTP API and signals.
 
 mod book;
 mod child;
@@ -37,9 +37,8 @@ use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::Global;
-use crate::client::note;
 use crate::failed::{Exit, Failed};
-use crate::output;
+use crate::output::{self, note};
 use story::{Reader, Story};
 use verdict::Verdict;
 
@@ -55,10 +54,13 @@ pub(crate) struct Plan {
 /// Runs the demo and says how it went.
 pub(crate) fn run(plan: Plan, global: &Global) -> Result<Exit, Failed> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failed::local(format!("start the runtime: {error}")))?;
+    let runtime =
+        runtime.map_err(|error| Failed::local(format!("cannot start the async runtime: {error}")))?;
     let dir = make_dir()?;
     let played = runtime.block_on(async {
-        let hear = |kind| signal(kind).map_err(|error| Failed::local(format!("listen to signals: {error}")));
+        let hear = |kind| {
+            signal(kind).map_err(|error| Failed::local(format!("cannot install a signal handler: {error}")))
+        };
         let (mut terminate, mut hangup) = (hear(SignalKind::terminate())?, hear(SignalKind::hangup())?);
         tokio::select! {
             biased;
@@ -82,7 +84,7 @@ pub(crate) fn run(plan: Plan, global: &Global) -> Result<Exit, Failed> {
 }
 
 async fn play(plan: Plan, dir: &Path, global: &Global) -> Result<Option<Verdict>, Failed> {
-    // Where nobody can press a key, the script does it.
+    // Without a terminal, run the script.
     let has_keys = !plan.is_once && std::io::stdin().is_terminal();
     let reader = match (has_keys && std::io::stderr().is_terminal(), global.quiet) {
         (true, _) => Reader::Screen,
@@ -95,7 +97,7 @@ async fn play(plan: Plan, dir: &Path, global: &Global) -> Result<Option<Verdict>
     played.map(Some)
 }
 
-/// A new directory that is nobody else's: what an earlier run or another user has left is not used.
+/// Creates a private directory, never reusing one from an earlier run or another user.
 fn make_dir() -> Result<PathBuf, Failed> {
     let mut number = 1_u64;
     loop {
@@ -103,7 +105,7 @@ fn make_dir() -> Result<PathBuf, Failed> {
         match std::fs::DirBuilder::new().mode(0o700).create(&dir) {
             Ok(()) => return Ok(dir),
             Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
-            Err(error) => return Err(Failed::local(format!("make {}: {error}", dir.display()))),
+            Err(error) => return Err(Failed::local(format!("cannot create {}: {error}", dir.display()))),
         }
     }
 }

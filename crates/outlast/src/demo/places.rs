@@ -1,10 +1,9 @@
-//! Where the demo's nodes are: regions, fault domains in them, and how far they are from each other.
+//! The demo's topology: regions, their fault domains, and the latency between regions.
 //!
-//! Not here: the network that keeps these distances (`net`).
+//! Latencies are one-way, and typical of long-distance fibre.
 
 use std::time::Duration;
 
-/// Regions and what each is from the next one, in one direction, as the light in real cables would need.
 const REGIONS: [&str; 3] = ["west", "north", "east"];
 const WEST_NORTH: Duration = Duration::from_millis(9);
 const NORTH_EAST: Duration = Duration::from_millis(28);

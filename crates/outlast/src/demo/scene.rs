@@ -1,6 +1,6 @@
-//! Everything on stage: servers, workers and customers, and the faults that hit them.
+//! A running demo: its servers, workers and clients, and the faults injected into them.
 //!
-//! Not here: when a fault comes (`script`, `keys`), and what it looks like (`screen`).
+//! `script` and `keys` decide when a fault happens.
 
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
@@ -23,10 +23,10 @@ use super::trickle::{Pace, trickle};
 use super::verdict::{Homecomings, Verdict};
 use crate::failed::{Exit, Failed};
 
-/// Orders that are asked for together at the end.
+/// Number of orders that the final check reads concurrently.
 const LOOKED_AT_ONCE: usize = 64;
 
-/// See the file's header.
+/// Owns the demo's processes and tasks. Dropping it stops them.
 #[derive(Debug)]
 pub(super) struct Scene {
     pub(super) cluster: Cluster,
@@ -35,9 +35,9 @@ pub(super) struct Scene {
     pub(super) book: Arc<Book>,
     pub(super) story: Arc<Story>,
     pub(super) world: order::Shared,
-    /// The region that has lost the hub with everything else it had.
+    /// The failed region that owned the hub.
     home: Option<String>,
-    /// The hub's way back there; true when it has come home.
+    /// Failbacks in progress. Each yields whether it succeeded.
     homecoming: JoinSet<bool>,
     came: Homecomings,
     /// One in each region that lives.
@@ -45,12 +45,12 @@ pub(super) struct Scene {
     market: Arc<Market>,
     enough: watch::Sender<bool>,
     orders: JoinSet<()>,
-    /// Those who only look on.
+    /// Probes and reporters.
     others: JoinSet<()>,
 }
 
 impl Scene {
-    /// Puts up the stage, with the first server. Nobody else is on it yet.
+    /// Starts the first server and opens the client addresses.
     pub(super) async fn set(
         dir: &Path,
         nodes: usize,
@@ -80,18 +80,18 @@ impl Scene {
         })
     }
 
-    /// Starts the other servers, then lets workers and customers in. Returns when faults may come.
+    /// Starts the other servers, the workers and the clients. Returns when faults can be injected.
     pub(super) async fn begin(&mut self, pace: Pace) -> Result<(), Failed> {
         self.cluster.start_others(&self.doors.api()).await?;
         self.hire()?;
         self.orders.spawn(trickle(Arc::clone(&self.market), pace, self.enough.subscribe()));
         let asking = Customer::new(&self.market, 0);
         self.others.spawn(async move { asking.keep_asking().await });
-        self.story.tell(&format!("{} up, orders are coming in", count(self.cluster.places.len(), "node")));
+        self.story.tell(&format!("{} up, submitting orders", count(self.cluster.places.len(), "node")));
         if self.cluster.places.len() > 1 {
             self.others.spawn(tell_owners(self.leaders.clone(), Arc::clone(&self.story)));
             if !leaders::until_spread(&self.doors).await {
-                self.story.tell("the cluster does not say that it survives the loss of any one region");
+                self.story.tell("warning: the cluster does not yet tolerate the loss of a region");
             }
         }
         Ok(())
@@ -106,7 +106,7 @@ impl Scene {
             }
             None => Err("no other region is up".to_owned()),
         };
-        self.story.tell(&told.unwrap_or_else(|why| format!("the hub stays where it is: {why}")));
+        self.story.tell(&told.unwrap_or_else(|why| format!("handover failed: {why}")));
     }
 
     /// The region that owned the hub when it was last asked.
@@ -124,8 +124,7 @@ impl Scene {
         Ok(())
     }
 
-    /// Lets a fault happen where it hurts most. Gives back the orders that were in flight, if there was
-    /// anything left to hit.
+    /// Injects a fault. Returns the orders that were in flight, or `None` if no node was up.
     pub(super) async fn strike(&mut self, fault: Fault) -> Result<Option<Vec<u32>>, Failed> {
         let up = self.cluster.which(|state| state == State::Up);
         let (places, owner) = (&self.cluster.places, self.owner());
@@ -133,7 +132,7 @@ impl Scene {
         let owned = owner.as_ref().and_then(|owner| regions.iter().position(|region| region == owner));
         let hit = faults::choose(fault, places, &up, &self.leaders.borrow().leads, owned);
         let Some(Hit { what, nodes, region }) = hit else {
-            self.story.tell("there is nothing left to hit: b brings it back");
+            self.story.tell("no node is up; press b to restore them");
             return Ok(None);
         };
         let in_flight: Vec<u32> = self.book.read(|page| page.under_way.iter().copied().collect());
@@ -162,13 +161,15 @@ impl Scene {
         if left.is_empty() {
             self.bring_back().await?;
         } else if !is_judged {
-            self.story.tell("two regions are hurt: what has replicas in both stops until you press b");
+            self.story.tell(
+                "two regions have failures: partitions without a quorum are unavailable until you press b",
+            );
         }
         self.tell_end(in_flight.clone());
         Ok(Some(in_flight))
     }
 
-    /// Says when these orders have ended, and what the fault has cost.
+    /// Reports the longest wait once these orders have ended.
     fn tell_end(&mut self, in_flight: Vec<u32>) {
         let (book, story) = (Arc::clone(&self.book), Arc::clone(&self.story));
         let fault = self.book.read(|page| page.outages.len()) - 1;
@@ -176,7 +177,7 @@ impl Scene {
             book.until(|page| in_flight.iter().all(|order| !page.under_way.contains(order))).await;
             let longest = book.read(|page| page.outages[fault].longest).as_secs_f64();
             let orders = count(in_flight.len(), "order");
-            story.tell(&format!("the {orders} in flight have ended; the longest wait was {longest:.2} s"));
+            story.tell(&format!("the {orders} in flight ended; the longest wait was {longest:.2} s"));
         });
     }
 
@@ -196,7 +197,7 @@ impl Scene {
         Ok(())
     }
 
-    /// Waits until the hub is where it was before its region was lost: how often it came home, and how often not.
+    /// Waits for all failbacks, and returns how many succeeded and failed.
     pub(super) async fn come_home(&mut self) -> Homecomings {
         while let Some(ended) = self.homecoming.join_next().await {
             let count = if ended.unwrap_or(false) { &mut self.came.home } else { &mut self.came.away };
@@ -207,7 +208,7 @@ impl Scene {
 
     async fn look_at_all_again(&self) {
         let ended = self.book.read(|page| page.ended.clone());
-        self.story.tell(&format!("looking whether all {} are still there", count(ended.len(), "order")));
+        self.story.tell(&format!("verifying that all {} are still stored", count(ended.len(), "order")));
         for some in ended.chunks(LOOKED_AT_ONCE) {
             let looks = some.iter().map(|&number| {
                 let customer = Customer::new(&self.market, number);
@@ -224,9 +225,9 @@ impl Scene {
         self.enough.send_replace(true);
         self.market.close();
         let left = self.book.read(|page| page.under_way.len());
-        self.story.tell(&format!("no more orders; waiting for the last {left}"));
+        self.story.tell(&format!("stopped submitting orders; waiting for the last {left}"));
         while let Some(ended) = self.orders.join_next().await {
-            ended.map_err(|error| Failed::local(format!("a customer: {error}")))?;
+            ended.map_err(|error| Failed::local(format!("a demo client failed: {error}")))?;
         }
         let took = self.story.took();
         self.look_at_all_again().await;
@@ -266,7 +267,7 @@ fn count(number: usize, what: &str) -> String {
 
 fn sdk(error: &outlast_sdk::Error) -> Failed {
     let exit = if error.is_outcome_unknown() { Exit::Unavailable } else { Exit::Failure };
-    let told = format!("the demo's servers: {error}");
-    Failed::told(exit, "OL-4001", &told, "look into server.log in the directory that is kept")
-        .not_happened("the demo has no verdict")
+    let told = format!("cannot use the demo's servers: {error}");
+    Failed::told(exit, "OL-4001", &told, "read server.log in the demo's data directory")
+        .not_happened("the demo stopped without a verdict")
 }

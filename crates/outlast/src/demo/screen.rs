@@ -1,6 +1,6 @@
-//! The live picture on a terminal: regions, orders, and what happened last, drawn again in place.
+//! The live terminal display: regions, order counts and recent events, redrawn in place.
 //!
-//! Not here: keys (`keys`), and the plain lines of a run without a terminal (`story`).
+//! Without a terminal, `story` prints the events as plain lines.
 
 use std::iter::Sum;
 use std::path::Path;
@@ -21,7 +21,7 @@ const DRAW_EVERY: Duration = Duration::from_millis(200);
 /// Lines of the story that are shown.
 const STORY_LINES: usize = 8;
 
-/// Looks on without being in the way of anybody.
+/// A read-only view of the running demo.
 #[derive(Debug)]
 pub(super) struct Screen {
     head: Vec<String>,
@@ -62,7 +62,7 @@ impl Screen {
             if is_last {
                 return;
             }
-            // Whoever has gone without a word wants no more pictures either.
+            // Redraw after the interval, or at once when stopped.
             drop(tokio::time::timeout(DRAW_EVERY, stop.changed()).await);
         }
     }
@@ -72,7 +72,7 @@ impl Screen {
         lines.push(String::new());
         lines.push(self.dim(&format!(
             "  {:<9}{:<10}{:<16}{:<7}{:<7}{:<13}{}",
-            "REGION", "NODES", "HUB", "LEADS", "LAG", "ORDERS DONE", "ONE WAY TO"
+            "REGION", "NODES", "HUB", "LEADS", "LAG", "ORDERS DONE", "ONE-WAY LATENCY"
         )));
         lines.extend((0..regions(self.places.len()).len()).map(|region| self.region(region)));
         lines.extend([String::new(), self.counts(), String::new()]);
@@ -96,7 +96,7 @@ impl Screen {
             Some((owner, epoch)) if owner == names[region] || names.len() == 1 => {
                 format!("OWNER, epoch {epoch}")
             }
-            Some(_) => "stands by".to_owned(),
+            Some(_) => "standby".to_owned(),
         };
         let done = self.world.lock().unwrap_or_else(PoisonError::into_inner).mailed_from(region);
         let others = (0..names.len()).filter(|other| *other != region);
@@ -141,7 +141,7 @@ impl Screen {
     }
 }
 
-/// The sum of what is said of these nodes, if anything is.
+/// The sum of these nodes' values, or `-` if they are unknown.
 fn together<T: Copy + Sum + ToString>(said: &[T], nodes: &[usize]) -> String {
     let sum: Option<T> = nodes.iter().map(|node| said.get(*node).copied()).sum();
     sum.map_or_else(|| "-".to_owned(), |sum| sum.to_string())
@@ -157,12 +157,12 @@ fn head(scene: &Scene, dir: &Path) -> Vec<String> {
     let mut lines = vec![
         format!("outlast {} demo · {what} · data in {}", env!("CARGO_PKG_VERSION"), dir.display()),
         String::new(),
-        format!("  SDKs   {}, hub \"default\": whichever node lives answers", grpc.join(" and ")),
+        format!("  SDKs   {}, hub \"default\", served by any live node", grpc.join(" and ")),
         format!("  API    http://{}/api/v1/docs", scene.doors.http),
     ];
     if scene.doors.access().is_some() {
         lines.push(
-            "  TLS    between nodes, and with tokens for the demo's own programs; yours need neither"
+            "  TLS    between nodes and for the demo's own clients; the addresses above need no TLS or token"
                 .to_owned(),
         );
     }
@@ -211,10 +211,10 @@ mod tests {
         assert_eq!(
             screen(states, said).picture()[1..5],
             [
-                "  REGION   NODES     HUB             LEADS  LAG    ORDERS DONE  ONE WAY TO",
-                "  west     ● ✗ ⊘     stands by       1      8      0            north 9 ms, east 35 ms",
+                "  REGION   NODES     HUB             LEADS  LAG    ORDERS DONE  ONE-WAY LATENCY",
+                "  west     ● ✗ ⊘     standby         1      8      0            north 9 ms, east 35 ms",
                 "  north    ◌ ● ●     OWNER, epoch 2  3      0      0            west 9 ms, east 28 ms",
-                "  east     ● ● ●     stands by       2      0      0            west 35 ms, north 28 ms",
+                "  east     ● ● ●     standby         2      0      0            west 35 ms, north 28 ms",
             ]
         );
     }

@@ -1,8 +1,7 @@
-//! The run with `--once`: orders keep coming, one fault after the other hits, all comes back, the hub goes home,
-//! a verdict.
+//! The `--once` run: injects each fault in turn while orders arrive, and restores the cluster after each.
 //!
-//! Faults come by progress, not by the clock, so that each meets orders in flight on any machine. What takes
-//! too long does not stop the script: the verdict will say it.
+//! Faults are triggered by progress, not by time, so each meets orders in flight on any machine. A step that
+//! times out does not stop the script; the verdict reports it.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,27 +1,27 @@
-//! What happens in the demo, told with the time: printed as it comes, or kept for the screen.
+//! The demo's timestamped event log.
 //!
-//! Not here: what the screen looks like (`screen`).
+//! Events are printed at once, or buffered for `screen`.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::client::note;
+use crate::output::note;
 
 /// Lines that are kept.
 const KEPT_MAX: usize = 100;
 
-/// Who reads the story.
+/// Where events go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reader {
-    /// Nobody.
+    /// Discarded, for `--quiet`.
     Nobody,
-    /// Somebody who reads lines as they come.
+    /// Printed on standard error.
     Lines,
-    /// The screen.
+    /// Buffered for the live display.
     Screen,
 }
 
-/// See the file's header.
+/// The event log. Timestamps are relative to its creation.
 #[derive(Debug)]
 pub(super) struct Story {
     begun: Instant,
@@ -38,7 +38,7 @@ impl Story {
         self.say(format!("{:>7.2} s  {what}", self.begun.elapsed().as_secs_f64()));
     }
 
-    /// What is true at any time.
+    /// Adds a line without a timestamp.
     pub(super) fn explain(&self, what: &str) {
         self.say(format!("  {what}"));
     }

@@ -1,6 +1,6 @@
-//! Lets orders come in at a steady pace, until it is enough.
+//! Submits orders at a steady rate until told to stop.
 //!
-//! Not here: what becomes of an order (`customers`).
+//! Each order runs in a task of its own (`customers`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +18,13 @@ const UNDER_WAY_MAX: usize = 64;
 /// How many orders come.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pace {
-    /// In a second.
+    /// Orders per second.
     pub(super) rate: u32,
-    /// So many come in any case.
+    /// Minimum number of orders, even if told to stop earlier.
     pub(super) at_least: u32,
 }
 
-/// Returns when it was enough and all customers are served.
+/// Returns once it has been told to stop and all orders have ended.
 pub(super) async fn trickle(market: Arc<Market>, pace: Pace, mut enough: watch::Receiver<bool>) {
     let places = Arc::new(Semaphore::new(UNDER_WAY_MAX));
     let mut customers = JoinSet::new();

@@ -1,6 +1,6 @@
-//! The verdict: what was measured against what was promised, as a table or as JSON lines.
+//! The verdict: measurements against their targets, as a table or as JSON lines.
 //!
-//! The marks are set before anything is killed. A demo that measured nothing has not passed.
+//! The targets are fixed before any fault is injected. A run without orders fails.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(super) struct Verdict {
     pub(super) took: Duration,
 }
 
-/// How often a region that had lost the hub got it back, and how often it did not.
+/// Counts of successful (`home`) and failed (`away`) failbacks.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Homecomings {
     pub(super) home: usize,
@@ -38,11 +38,14 @@ pub(super) struct Homecomings {
 /// One line of the verdict.
 #[derive(Debug)]
 struct Mark {
+    /// Identifies the check in JSON output. Scripts match on it, so it never changes.
     name: String,
+    /// Describes the check in the table.
+    label: String,
     target: String,
     measured: String,
     number: Value,
-    /// `None`: told, not judged.
+    /// `None` for a measurement without a target.
     passed: Option<bool>,
 }
 
@@ -62,7 +65,8 @@ impl Verdict {
 
     fn marks(&self) -> Vec<Mark> {
         let Findings { orders, finished, lost, not_accepted, wrong, charge_not_once } = &self.findings;
-        let none = |name: &str, count: usize| Mark {
+        let none = |name: &str, label: &str, count: usize| Mark {
+            label: label.to_owned(),
             name: name.to_owned(),
             target: "0".to_owned(),
             measured: count.to_string(),
@@ -72,22 +76,28 @@ impl Verdict {
         let mut marks = vec![
             Mark {
                 name: "orders finished".to_owned(),
+                label: "orders finished".to_owned(),
                 target: orders.to_string(),
                 measured: finished.to_string(),
                 number: (*finished).into(),
                 passed: Some(finished == orders && *orders > 0),
             },
-            none("acknowledged orders lost", lost.len()),
-            none("orders never accepted", not_accepted.len()),
-            none("results not as they must be", wrong.len()),
-            none("charges not once in history", charge_not_once.len()),
-            none("orders charged twice", self.charged_twice),
+            none("acknowledged orders lost", "acknowledged orders lost", lost.len()),
+            none("orders never accepted", "orders never accepted", not_accepted.len()),
+            none("results not as they must be", "wrong results", wrong.len()),
+            none(
+                "charges not once in history",
+                "histories without exactly one charge",
+                charge_not_once.len(),
+            ),
+            none("orders charged twice", "orders charged twice", self.charged_twice),
         ];
         marks.extend(self.outages.iter().flat_map(|outage| [waited(outage), stood_still(outage)]));
         let Homecomings { home, away } = self.homecomings;
         if home + away > 0 {
             marks.push(Mark {
                 name: "hub handed back to the region that lost it".to_owned(),
+                label: "failbacks to the restored region".to_owned(),
                 target: (home + away).to_string(),
                 measured: home.to_string(),
                 number: home.into(),
@@ -96,6 +106,7 @@ impl Verdict {
         }
         marks.push(Mark {
             name: "activities run again".to_owned(),
+            label: "activities redelivered".to_owned(),
             target: "any".to_owned(),
             measured: self.repeated.to_string(),
             number: self.repeated.into(),
@@ -105,11 +116,10 @@ impl Verdict {
     }
 
     fn table(&self) -> String {
-        let mut text =
-            format!("  {:<52}{:>8}{:>11}\n", "marks (set before the faults)", "target", "measured");
-        for Mark { name, target, measured, passed, .. } in self.marks() {
+        let mut text = format!("  {:<52}{:>8}{:>11}\n", "check", "target", "measured");
+        for Mark { label, target, measured, passed, .. } in self.marks() {
             let word = passed.map_or("", |passed| if passed { "   PASS" } else { "   FAIL" });
-            text += &format!("  {name:<52}{target:>8}{measured:>11}{word}\n");
+            text += &format!("  {label:<52}{target:>8}{measured:>11}{word}\n");
         }
         for what in self.findings.all().take(20) {
             text += &format!("  ! {what}\n");
@@ -118,7 +128,8 @@ impl Verdict {
         let (faults, took) = (self.outages.len(), self.took.as_secs_f64());
         let faults = if faults == 1 { "1 fault".to_owned() } else { format!("{faults} faults") };
         text += &format!("  verdict: {word} · {faults} in {took:.1} s\n");
-        text += "  activities are at-least-once, orders are not: outlast explain AT-LEAST-ONCE\n";
+        text +=
+            "  an activity may run twice, but its result is recorded once: outlast explain AT-LEAST-ONCE\n";
         text
     }
 
@@ -150,12 +161,13 @@ impl Verdict {
     }
 }
 
-/// What a fault has cost. One that nobody was answered after has not ended.
+/// The longest wait after a fault. Fails if no later request got a response.
 fn waited(outage: &Outage) -> Mark {
     let Outage { fault, longest, is_over, is_judged, began: _, standstill: _ } = outage;
     let passed = *is_over && *longest <= OUTAGE_MAX;
     Mark {
         name: format!("longest wait, {fault}"),
+        label: format!("longest wait, {fault}"),
         target: if *is_judged { format!("≤ {} s", OUTAGE_MAX.as_secs()) } else { "any".to_owned() },
         measured: if *is_over { format!("{:.2} s", longest.as_secs_f64()) } else { "no answer".to_owned() },
         number: (longest.as_secs_f64() * 1000.0).round().into(),
@@ -167,6 +179,7 @@ fn stood_still(outage: &Outage) -> Mark {
     let Outage { fault, standstill, is_judged, .. } = outage;
     Mark {
         name: format!("no order finished for, {fault}"),
+        label: format!("longest stall, {fault}"),
         target: if *is_judged { format!("≤ {} s", STANDSTILL_MAX.as_secs()) } else { "any".to_owned() },
         measured: format!("{:.2} s", standstill.as_secs_f64()),
         number: (standstill.as_secs_f64() * 1000.0).round().into(),

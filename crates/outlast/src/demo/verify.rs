@@ -1,7 +1,6 @@
-//! Looks at what has become of every order: its result against what it must be, its history for the charge.
+//! Checks each order: its result must be the expected one, and its history must hold exactly one charge.
 //!
-//! The server's word is compared with the outside world's: what the bank has booked is counted where it
-//! was booked (`order::World`).
+//! Charges are also counted independently of the server, in `order::World`.
 
 use outlast_sdk::{Error, Instance, Signature, Status, Step};
 
@@ -10,9 +9,9 @@ use super::order::{Order, Receipt, charge};
 /// What has become of an order, as its customer knows it.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// The start was never acknowledged: nothing was promised.
+    /// The start was never acknowledged.
     NotAccepted(String),
-    /// It was promised, and did not end in time.
+    /// It was acknowledged, but did not end in time.
     Lost(String),
     /// It has ended, with this history.
     Ended(Box<Instance>, Vec<Step>),
@@ -23,11 +22,11 @@ pub(super) enum Outcome {
 pub(super) struct Findings {
     pub(super) orders: usize,
     pub(super) finished: usize,
-    /// Promised and not finished.
+    /// Acknowledged but not finished.
     pub(super) lost: Vec<String>,
-    /// Never promised.
+    /// Never acknowledged.
     pub(super) not_accepted: Vec<String>,
-    /// Finished with another result than the one it must be.
+    /// Finished with a wrong result.
     pub(super) wrong: Vec<String>,
     /// With more or fewer than one completed charge in history.
     pub(super) charge_not_once: Vec<String>,
@@ -66,7 +65,7 @@ impl Findings {
         self.lost.push(format!("{}: had ended, and {why}", order.id()));
     }
 
-    /// Everything that is not as it must be.
+    /// All violations.
     pub(super) fn all(&self) -> impl Iterator<Item = &String> {
         self.lost.iter().chain(&self.not_accepted).chain(&self.wrong).chain(&self.charge_not_once)
     }

@@ -1,7 +1,6 @@
-//! Runs a server in this process, from its log lines to its last sync.
+//! Runs a server in this process: logging, startup, signals and graceful shutdown.
 //!
-//! Here: the order of things, signals, and writing down where it listens. `trouble` tells why it did not
-//! start. Not here: the server itself.
+//! `trouble` turns startup and shutdown failures into errors for the user.
 
 mod trouble;
 
@@ -18,31 +17,32 @@ use server::observe::log::{self, Output};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::cli::Global;
-use crate::client::note;
 use crate::endpoints::{Endpoints, marked};
 use crate::failed::{Exit, Failed};
+use crate::output::note;
 
-/// Runs until somebody says stop, then stops in order: nothing acknowledged is lost either way.
+/// Runs until SIGINT or SIGTERM, then shuts down gracefully.
 pub(crate) fn run(loaded: Loaded, global: &Global) -> Result<Exit, Failed> {
     let data = loaded.config.node.data_dir.clone();
     install_log(&loaded, global)?;
     platform::real::raise_descriptors_max();
     let runtime = ingress::runtime(&mut tokio::runtime::Builder::new_multi_thread());
-    let runtime = runtime.map_err(|error| Failed::local(format!("start the runtime: {error}")))?;
+    let runtime =
+        runtime.map_err(|error| Failed::local(format!("cannot start the async runtime: {error}")))?;
     let ended = runtime.block_on(live(loaded, &data, global.quiet));
-    // Whatever is still there has been given its time.
+    // Remaining tasks have already had their grace period.
     runtime.shutdown_timeout(Duration::from_secs(1));
     ended
 }
 
 async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Failed> {
-    let system = |error| Failed::local(format!("listen to signals: {error}"));
+    let system = |error| Failed::local(format!("cannot install a signal handler: {error}"));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(system)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(system)?;
     // Tools that rotate logs or renew certificates send this. Only at a terminal does it mean that the owner has gone.
     let is_at_terminal = std::io::stdin().is_terminal() || std::io::stderr().is_terminal();
     let _unheeded = (!is_at_terminal).then(|| signal(SignalKind::hangup())).transpose().map_err(system)?;
-    // A file that may not grow would end the process without a word; now the write fails, and that is told.
+    // SIGXFSZ would kill the process silently. With a handler, the write fails and is reported.
     let _unheeded = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())).map_err(system)?;
     let mut server = tokio::select! {
         biased;
@@ -79,13 +79,13 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
     tokio::select! {
         biased;
         stopped = server.stop() => stopped.map_err(|error| trouble::at_the_end(&error.to_string()))?,
-        () = told(&mut interrupt, &mut terminate) => say("told twice, stopping at once".to_owned()),
+        () = told(&mut interrupt, &mut terminate) => say("second signal received, stopping immediately".to_owned()),
         () = tokio::time::sleep(patience) => return Err(trouble::stands_still(patience)),
     }
     bug.map_or(Ok(Exit::Done), |said| Err(trouble::broken(&said)))
 }
 
-/// Somebody says stop.
+/// Waits for SIGINT or SIGTERM.
 async fn told(interrupt: &mut Signal, terminate: &mut Signal) {
     tokio::select! {
         biased;
@@ -101,12 +101,12 @@ fn welcome(endpoints: &Endpoints, data: &Path) {
         format!("outlast {} · data in {}", env!("CARGO_PKG_VERSION"), data.display()),
         format!("  SDKs  {}", joined(&endpoints.grpc)),
         format!("  API   {}", joined(&endpoints.http)),
-        "  stop  ^C, or SIGTERM: what is in flight is finished, nothing is lost".to_owned(),
+        "  stop  Ctrl-C or SIGTERM shuts down gracefully".to_owned(),
     ];
     say(lines.join("\n"));
 }
 
-/// A note that nobody waits for: behind a pipe that is full, the node would hear no signal any more.
+/// Prints on a blocking thread, so that a full pipe cannot stop the node from handling signals.
 fn say(text: String) {
     drop(tokio::task::spawn_blocking(move || note(&text)));
 }

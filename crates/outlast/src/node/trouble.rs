@@ -1,6 +1,6 @@
-//! Tells why a server did not start, or did not end well.
+//! Errors for a server that failed to start or stop.
 //!
-//! The server's errors say what happened; here they get their code, what did not happen, and what to do.
+//! The server supplies the cause. This module adds the code, the effect and the next step.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,16 +16,17 @@ use crate::failed::{Exit, Failed};
 pub(super) fn tell(error: &Error, data: &Path) -> Failed {
     match error {
         Error::Bind(bind) => {
-            let happened = format!("listen on {} ({}): {}", bind.address, bind.setting, bind.why);
+            let happened = format!("cannot listen on {} ({}): {}", bind.address, bind.setting, bind.why);
             Failed::new(Exit::Failure, bind.code, happened).not_happened("nothing was started")
         }
         Error::Node(node) => node_failed(node, node.code(), data),
         Error::Tls(refusal) => {
-            let happened = format!("show a certificate: {}", refusal.text);
+            let happened = format!("cannot load the TLS certificate: {}", refusal.text);
             Failed::new(Exit::Failure, refusal.code, happened).not_happened("nothing was started")
         }
         Error::Cluster(refusal) => {
-            let happened = format!("be a node of the cluster of {}: {}", data.display(), refusal.text);
+            let happened =
+                format!("cannot start as a cluster member in {}: {}", data.display(), refusal.text);
             Failed::new(Exit::Failure, refusal.code, happened).not_happened("nothing was started")
         }
     }
@@ -33,11 +34,11 @@ pub(super) fn tell(error: &Error, data: &Path) -> Failed {
 
 fn node_failed(error: &StartError, code: &'static Code, data: &Path) -> Failed {
     let dir = data.display();
-    let mut happened = format!("start on data directory {dir}: {error}");
+    let mut happened = format!("cannot start on data directory {dir}: {error}");
     if code == &codes::DATA_DIR_IN_USE
         && let Some(other) = Endpoints::read(data)
     {
-        happened += &format!(" (process {} says that it serves it)", other.pid);
+        happened += &format!(" (endpoints.json names process {})", other.pid);
     }
     let failed = Failed::new(Exit::Failure, code, happened).not_happened("nothing was started");
     let is_on_disk =
@@ -45,40 +46,38 @@ fn node_failed(error: &StartError, code: &'static Code, data: &Path) -> Failed {
     if is_on_disk.contains(&code) { failed.next(format!("outlast doctor --data {dir}")) } else { failed }
 }
 
-/// A server to which nobody could come.
+/// A server that no client could authenticate to.
 pub(super) fn locked_out(data: &Path) -> Failed {
-    let happened = "every address of this node asks for a proof, and there is no credential yet: nobody could come in, \
-                    nor make one";
+    let happened = "every listen address requires authentication, but no credential exists yet";
     let next = format!(
-        "start it on {} with OUTLAST_SECURITY__TRUST_LOOPBACK=true and http.listen at a loopback address, make a \
-         credential for yourself there (outlast credential create NAME --role operator --role security-admin), then \
-         start it as before",
+        "start it on {} with OUTLAST_SECURITY__TRUST_LOOPBACK=true and http.listen on a loopback address, create a \
+         credential (outlast credential create NAME --role operator --role security-admin), then \
+         restart it with the original settings",
         data.display()
     );
     Failed::new(Exit::Failure, &codes::CONFIG_CONTRADICTION, happened)
-        .not_happened("the server was stopped again")
+        .not_happened("the server was stopped")
         .next(next)
 }
 
 /// A server that has stopped because one of its tasks did.
 pub(super) fn broken(said: &str) -> Failed {
-    Failed::new(Exit::Failure, &codes::TASK_ENDED, format!("the server has stopped for a bug: {said}"))
-        .not_happened("nothing acknowledged was lost")
-        .next("start it again, and report the lines above")
+    Failed::new(Exit::Failure, &codes::TASK_ENDED, format!("the server stopped because of a bug: {said}"))
+        .not_happened("no acknowledged write was lost")
+        .next("restart the server, and report the bug with the log lines above")
 }
 
-/// A server that could not put everything in order at the end.
+/// A graceful shutdown that failed.
 pub(super) fn at_the_end(said: &str) -> Failed {
-    Failed::new(Exit::Failure, &codes::LOG_POISONED, format!("stop: {said}"))
-        .not_happened("nothing acknowledged was lost")
-        .next("start it again: it recovers what is on disk, and says if that does not work")
+    Failed::new(Exit::Failure, &codes::LOG_POISONED, format!("shutdown failed: {said}"))
+        .not_happened("no acknowledged write was lost")
+        .next("restart the server: it recovers from disk, or reports why it cannot")
 }
 
-/// A server that was told to stop, and has not in so long.
+/// A graceful shutdown that timed out.
 pub(super) fn stands_still(waited: Duration) -> Failed {
-    let said =
-        format!("stop: its files were not closed within {} s, so it ends as if killed", waited.as_secs());
+    let said = format!("shutdown timed out: the data files were not closed within {} s", waited.as_secs());
     Failed::new(Exit::Failure, &codes::STALLED, said)
-        .not_happened("nothing acknowledged was lost")
-        .next("see whether the disk answers, then start it again: it goes on where its log ends")
+        .not_happened("no acknowledged write was lost")
+        .next("check that the disk responds, then restart the server: it recovers from its write-ahead log")
 }

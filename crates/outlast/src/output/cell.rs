@@ -1,28 +1,43 @@
-//! Makes values readable: one line, no control characters, times as ages or as they are.
+//! Formats values as table cells.
 //!
-//! Names and values are callers' text; nothing of it may steer a terminal.
+//! Names and payloads come from users, so control characters are replaced before they reach a terminal.
 
+use std::collections::BTreeMap;
+
+use serde::Serialize;
 use serde_json::Value;
 
 use super::Look;
 
-/// What stands for nothing.
+/// Shown for an absent or empty value.
 const NOTHING: &str = "-";
-/// Letters of a value where one thing is shown: about a screen.
+/// Length limit for a payload when one object is shown: about one screen.
 const LETTERS_MAX: usize = 2_000;
 
-/// A value as it is: strings without quotes, everything else as JSON.
-pub(crate) fn plain(value: &Value) -> String {
-    match value {
-        Value::Null => NOTHING.to_owned(),
-        Value::String(text) if text.is_empty() => NOTHING.to_owned(),
-        Value::String(text) => visible(text),
-        other => visible(&other.to_string()),
+/// Strings without quotes, everything else as JSON.
+pub(crate) fn plain(value: &impl Serialize) -> String {
+    match serde_json::to_value(value) {
+        Ok(Value::Null) => NOTHING.to_owned(),
+        Ok(Value::String(text)) if text.is_empty() => NOTHING.to_owned(),
+        Ok(Value::String(text)) => visible(&text),
+        Ok(other) => visible(&other.to_string()),
+        // The `Unknown` variant of an API enum, which stands for a newer server's value.
+        Err(_) => "unknown".to_owned(),
     }
 }
 
-/// A value cut to what a column can bear.
-pub(crate) fn short(value: &Value, letters_max: usize) -> String {
+/// A comma-separated list.
+pub(crate) fn list(items: impl IntoIterator<Item: ToString>) -> String {
+    plain(&items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", "))
+}
+
+/// A map, as `name: value, name: value`.
+pub(crate) fn pairs(map: &BTreeMap<String, String>) -> String {
+    list(map.iter().map(|(name, value)| format!("{name}: {value}")))
+}
+
+/// A value truncated to a column width.
+pub(crate) fn short(value: &impl Serialize, letters_max: usize) -> String {
     let text = plain(value);
     if text.chars().count() <= letters_max {
         return text;
@@ -30,27 +45,27 @@ pub(crate) fn short(value: &Value, letters_max: usize) -> String {
     text.chars().take(letters_max.saturating_sub(1)).chain(['…']).collect()
 }
 
-/// A value of one thing, whole unless it would bury the rest; then with the way to all of it.
-pub(crate) fn value(value: &Value) -> String {
+/// A payload, truncated only if it would fill the screen.
+pub(crate) fn value(value: &impl Serialize) -> String {
     let text = plain(value);
     let Some((cut, _)) = text.char_indices().nth(LETTERS_MAX) else { return text };
     let (begin, bytes) = (text.get(..cut).unwrap_or_default(), text.len());
-    format!("{begin}… ({bytes} bytes; all of it with -o json)")
+    format!("{begin}… ({bytes} bytes; use -o json for the full value)")
 }
 
-/// A time: how long ago, or when.
-pub(crate) fn time(value: &Value, look: &Look) -> String {
-    let Some(text) = value.as_str() else { return NOTHING.to_owned() };
+/// An optional RFC 3339 time, as an age unless `--utc` is set.
+pub(crate) fn time(value: &impl Serialize, look: &Look) -> String {
+    let text = plain(value);
     match text.parse::<jiff::Timestamp>() {
         Ok(time) if !look.is_utc => {
             let now = look.now.unwrap_or_else(jiff::Timestamp::now);
             age(now.as_second() - time.as_second())
         }
-        Ok(_) | Err(_) => visible(text),
+        Ok(_) | Err(_) => text,
     }
 }
 
-/// A span of seconds in its greatest unit; the future has a sign.
+/// Seconds in a single unit. Negative values are in the future.
 fn age(seconds: i64) -> String {
     let sign = if seconds < 0 { "in " } else { "" };
     let span = seconds.unsigned_abs();
@@ -84,14 +99,14 @@ mod tests {
         let whole = "ä".repeat(LETTERS_MAX);
         assert_eq!(value(&Value::from(whole.as_str())), whole);
         let cut = value(&Value::from(whole.clone() + "ä"));
-        assert_eq!(cut, whole + "… (4002 bytes; all of it with -o json)");
+        assert_eq!(cut, whole + "… (4002 bytes; use -o json for the full value)");
     }
 
     #[test]
     fn what_ends_while_a_command_waits_is_in_the_past() {
         let look = Look { form: crate::cli::Form::Table, is_utc: false, now: None };
         let ended = jiff::Timestamp::now().to_string();
-        assert!(!time(&ended.into(), &look).starts_with("in "));
+        assert!(!time(&ended, &look).starts_with("in "));
     }
 
     #[test]

@@ -1,25 +1,26 @@
-//! Prints data on standard output in the form that was asked for, and nothing else there.
+//! Prints data on standard output, and hints on standard error.
 //!
-//! A command hands over the server's JSON and says which columns a table of it has; every form is made
-//! here, so that every read has every form. `table` lays out, `cell` makes values readable.
+//! A command supplies a [`Document`] and its table columns, and gets every `--output` format from them.
 
 pub(crate) mod cell;
+mod document;
 mod table;
 
 use std::io::Write;
 
 use serde_json::Value;
 
+pub(crate) use self::document::Document;
 use crate::cli::{Form, Global};
-use crate::failed::Failed;
+use crate::failed::{Exit, Failed};
 
-/// How cells are made: the same for a whole run of a command.
+/// Formatting options.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Look {
     pub(crate) form: Form,
     /// Absolute times.
     pub(crate) is_utc: bool,
-    /// What ages count to; `None`: when they are shown, which may be long after the command began.
+    /// The time that ages are relative to. `None` is the time of printing, which may follow a long wait.
     pub(crate) now: Option<jiff::Timestamp>,
 }
 
@@ -29,81 +30,115 @@ impl Look {
     }
 }
 
-/// A column of a table.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Column {
+type Cell<T> = fn(&T, &Look) -> String;
+
+/// A column of a table of `T`.
+#[derive(Debug, Clone)]
+pub(crate) struct Column<T> {
     pub(crate) title: &'static str,
-    /// Whether only wide tables have it.
-    pub(crate) is_wide: bool,
-    pub(crate) cell: fn(&Value, &Look) -> String,
+    /// The format that shows it. Wide tables also show the columns of `Table`.
+    pub(crate) form: Form,
+    pub(crate) cell: Cell<T>,
 }
 
-/// A column that every table has.
-pub(crate) const fn column(title: &'static str, cell: fn(&Value, &Look) -> String) -> Column {
-    Column { title, is_wide: false, cell }
+/// A column of every table.
+pub(crate) const fn column<T>(title: &'static str, cell: Cell<T>) -> Column<T> {
+    Column { title, form: Form::Table, cell }
 }
 
-/// A column that wide tables have.
-pub(crate) const fn wide(title: &'static str, cell: fn(&Value, &Look) -> String) -> Column {
-    Column { title, is_wide: true, cell }
+/// A column of `-o wide` only.
+pub(crate) const fn wide<T>(title: &'static str, cell: Cell<T>) -> Column<T> {
+    Column { title, form: Form::Wide, cell }
 }
 
-/// A list as a command shows it.
-#[derive(Debug)]
-pub(crate) struct List<'a> {
-    /// What `-o json` prints.
-    pub(crate) document: &'a Value,
-    /// What `-o jsonl` prints, one a line, and what the rows are made of.
-    pub(crate) items: &'a [Value],
-    pub(crate) columns: &'a [Column],
-    /// What `-o ids` prints of an item.
-    pub(crate) id: &'static str,
+/// What `-o ids` prints instead of the first column. If there are several, the last one counts.
+pub(crate) const fn id_column<T>(cell: Cell<T>) -> Column<T> {
+    Column { title: "", form: Form::Ids, cell }
 }
 
-impl List<'_> {
-    pub(crate) fn text(&self, look: &Look) -> String {
-        match look.form {
-            Form::Table | Form::Wide => table::rows(self.items, self.columns, look),
-            Form::Json => format!("{:#}\n", self.document),
-            Form::Jsonl => self.items.iter().map(|item| format!("{item}\n")).collect(),
-            Form::Ids => self.items.iter().map(|item| format!("{}\n", cell::plain(&item[self.id]))).collect(),
-        }
+fn id_line<T>(item: &T, columns: &[Column<T>], look: &Look) -> String {
+    let column = columns.iter().rfind(|column| column.form == Form::Ids).or(columns.first());
+    column.map(|column| (column.cell)(item, look) + "\n").unwrap_or_default()
+}
+
+/// Formats a list: `json` for `-o json`, otherwise one line per item.
+pub(crate) fn format_list<T>(
+    json: &Value,
+    items: &[Document<T>],
+    columns: &[Column<T>],
+    look: &Look,
+) -> String {
+    match look.form {
+        Form::Table | Form::Wide => table::rows(items, columns, look),
+        Form::Json => format!("{json:#}\n"),
+        Form::Jsonl | Form::Ids => items.iter().map(|item| format_item(item, columns, look)).collect(),
     }
 }
 
-/// One thing as a command shows it.
-#[derive(Debug)]
-pub(crate) struct Single<'a> {
-    pub(crate) item: &'a Value,
-    pub(crate) columns: &'a [Column],
-    pub(crate) id: &'static str,
-}
-
-impl Single<'_> {
-    pub(crate) fn text(&self, look: &Look) -> String {
-        match look.form {
-            Form::Table | Form::Wide => table::fields(self.item, self.columns, look),
-            Form::Json => format!("{:#}\n", self.item),
-            Form::Jsonl => format!("{}\n", self.item),
-            Form::Ids => format!("{}\n", cell::plain(&self.item[self.id])),
-        }
+/// Formats one object. Its table has one line per column.
+pub(crate) fn format_item<T>(item: &Document<T>, columns: &[Column<T>], look: &Look) -> String {
+    match look.form {
+        Form::Table | Form::Wide => table::fields(&item.value, columns, look),
+        Form::Json => format!("{:#}\n", item.json),
+        Form::Jsonl => format!("{}\n", item.json),
+        Form::Ids => id_line(&item.value, columns, look),
     }
 }
 
-/// Says what was done where nothing is left to be shown. People are told on standard error; a script that asks for
-/// JSON gets a document.
-pub(crate) fn print_done(item: &Value, global: &Global) -> Result<(), Failed> {
+/// Prints one object.
+pub(crate) fn show<T>(item: &Document<T>, columns: &[Column<T>], global: &Global) -> Result<Exit, Failed> {
+    print(&format_item(item, columns, &Look::of(global))).map(|()| Exit::Done)
+}
+
+/// Prints a response whose JSON field `name` holds `items`.
+pub(crate) fn show_list<L, T: Clone>(
+    list: &Document<L>,
+    name: &str,
+    items: &[T],
+    columns: &[Column<T>],
+    global: &Global,
+) -> Result<Exit, Failed> {
+    print(&format_list(&list.json, &list.items(name, items), columns, &Look::of(global))).map(|()| Exit::Done)
+}
+
+/// Prints a list that the CLI assembled with [`Document::list`].
+pub(crate) fn show_rows<T>(
+    rows: &Document<Vec<Document<T>>>,
+    columns: &[Column<T>],
+    global: &Global,
+) -> Result<Exit, Failed> {
+    print(&format_list(&rows.json, rows, columns, &Look::of(global))).map(|()| Exit::Done)
+}
+
+/// Prints the result of a command that has no table. Only the JSON formats print anything.
+pub(crate) fn print_done(json: &Value, global: &Global) -> Result<(), Failed> {
     match global.output {
-        Form::Json | Form::Jsonl => print(&Single { item, columns: &[], id: "" }.text(&Look::of(global))),
+        Form::Json => print(&format!("{json:#}\n")),
+        Form::Jsonl => print(&format!("{json}\n")),
         Form::Table | Form::Wide | Form::Ids => Ok(()),
     }
+}
+
+/// Prints a token without a table around it, so that `$(outlast ...)` captures just the token.
+pub(crate) fn print_token(token: Option<&str>, json: &Value, global: &Global) -> Result<(), Failed> {
+    match global.output {
+        Form::Json | Form::Jsonl => print_done(json, global),
+        Form::Table | Form::Wide if token.is_none() => Ok(()),
+        Form::Table | Form::Wide | Form::Ids => print(&(cell::plain(&token) + "\n")),
+    }
+}
+
+/// Writes a line to standard error, even with `--quiet`.
+pub(crate) fn note(text: &str) {
+    // A closed standard error is no reason to fail the command.
+    let _ = writeln!(std::io::stderr().lock(), "{text}");
 }
 
 /// Writes to standard output.
 pub(crate) fn print(text: &str) -> Result<(), Failed> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        // Whoever read it has seen enough, as `head` does.
+        // The reader has all it wants, as with `| head`.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         Err(error) => Err(crate::client::after_changes(Failed::local(format!("standard output: {error}")))),
         Ok(()) => Ok(()),
@@ -116,23 +151,33 @@ mod tests {
 
     use super::*;
 
-    const COLUMNS: &[Column] = &[
-        column("ID", |item, _| cell::plain(&item["id"])),
-        column("AGE", |item, look| cell::time(&item["at"], look)),
-        wide("INPUT", |item, _| cell::plain(&item["input"])),
+    const COLUMNS: &[Column<api::Instance>] = &[
+        column("ID", |item, _| cell::plain(&item.id)),
+        column("AGE", |item, look| cell::time(&item.created_at, look)),
+        wide("INPUT", |item, _| cell::plain(&item.input)),
     ];
+
+    fn instance(id: &str, at: &str, input: &str) -> Document<api::Instance> {
+        let input = serde_json::from_str(input).unwrap();
+        Document::new(api::Instance {
+            id: id.to_owned(),
+            created_at: at.to_owned(),
+            input,
+            ..Default::default()
+        })
+    }
 
     fn look(form: Form) -> Look {
         Look { form, is_utc: false, now: "2026-11-21T10:00:00Z".parse().ok() }
     }
 
     fn list(form: Form) -> String {
-        let document = json!({ "schema": 1, "things": [
-            { "id": "a", "at": "2026-11-21T09:59:18Z", "input": { "n": 1 } },
-            { "id": "long one", "at": "2026-11-18T10:00:00Z" },
-        ]});
-        let items = document["things"].as_array().unwrap();
-        List { document: &document, items, columns: COLUMNS, id: "id" }.text(&look(form))
+        let items = vec![
+            instance("a", "2026-11-21T09:59:18Z", r#"{"n": 1}"#),
+            instance("long one", "2026-11-18T10:00:00Z", "null"),
+        ];
+        let list = Document::list("things", items);
+        format_list(&list.json, &list, COLUMNS, &look(form))
     }
 
     #[test]
@@ -165,30 +210,27 @@ mod tests {
 
     #[test]
     fn empty_list_is_a_header_or_nothing() {
-        let document = json!({ "schema": 1, "things": [] });
-        let text =
-            |form| List { document: &document, items: &[], columns: COLUMNS, id: "id" }.text(&look(form));
+        let text = |form| format_list(&Value::Null, &[], COLUMNS, &look(form));
         assert_eq!(text(Form::Table), "ID  AGE\n");
         assert_eq!((text(Form::Jsonl), text(Form::Ids)), (String::new(), String::new()));
     }
 
     #[test]
     fn one_thing_has_every_form() {
-        let item = json!({ "id": "a", "at": "2026-11-21T09:00:00Z", "input": "x" });
-        let text = |form| Single { item: &item, columns: COLUMNS, id: "id" }.text(&look(form));
+        let item = instance("a", "2026-11-21T09:00:00Z", r#""x""#);
+        let text = |form| format_item(&item, COLUMNS, &look(form));
         assert_eq!(text(Form::Table), "id   a\nage  1h\n");
         assert_eq!(text(Form::Wide), "id     a\nage    1h\ninput  x\n");
         assert_eq!(text(Form::Ids), "a\n");
-        assert_eq!(serde_json::from_str::<Value>(&text(Form::Json)).unwrap(), item);
+        assert_eq!(serde_json::from_str::<Value>(&text(Form::Json)).unwrap(), item.json);
         assert_eq!(text(Form::Jsonl).lines().count(), 1);
     }
 
     #[test]
     fn no_form_has_control_characters_of_a_caller() {
-        let document = json!({ "things": [{ "id": "a\u{1b}[31m\n", "at": null }] });
-        let items = document["things"].as_array().unwrap();
+        let list = Document::list("things", vec![instance("a\u{1b}[31m\n", "", "null")]);
         for form in [Form::Table, Form::Wide, Form::Json, Form::Jsonl, Form::Ids] {
-            let text = List { document: &document, items, columns: COLUMNS, id: "id" }.text(&look(form));
+            let text = format_list(&list.json, &list, COLUMNS, &look(form));
             assert!(!text.contains('\u{1b}'), "{text:?}");
         }
     }

@@ -4,13 +4,12 @@
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
-use serde_json::Value;
 
-use super::{Column, Look};
+use super::{Column, Document, Look};
 use crate::cli::Form;
 
 /// A table with a row for each item.
-pub(super) fn rows(items: &[Value], columns: &[Column], look: &Look) -> String {
+pub(super) fn rows<T>(items: &[Document<T>], columns: &[Column<T>], look: &Look) -> String {
     let columns = shown(columns, look);
     let mut table = empty();
     table.set_header(columns.iter().map(|column| column.title));
@@ -21,7 +20,7 @@ pub(super) fn rows(items: &[Value], columns: &[Column], look: &Look) -> String {
 }
 
 /// A table with a line for each field of one item.
-pub(super) fn fields(item: &Value, columns: &[Column], look: &Look) -> String {
+pub(super) fn fields<T>(item: &T, columns: &[Column<T>], look: &Look) -> String {
     let mut table = empty();
     for column in shown(columns, look) {
         table.add_row([column.title.to_lowercase(), (column.cell)(item, look)]);
@@ -29,8 +28,8 @@ pub(super) fn fields(item: &Value, columns: &[Column], look: &Look) -> String {
     laid_out(&mut table)
 }
 
-fn shown<'a>(columns: &'a [Column], look: &Look) -> Vec<&'a Column> {
-    columns.iter().filter(|column| !column.is_wide || look.form == Form::Wide).collect()
+fn shown<'a, T>(columns: &'a [Column<T>], look: &Look) -> Vec<&'a Column<T>> {
+    columns.iter().filter(|column| [Form::Table, look.form].contains(&column.form)).collect()
 }
 
 fn empty() -> Table {

@@ -75,7 +75,7 @@ fn a_new_user_opens_a_node_by_the_page() {
     let nobody = elsewhere.replace("OUTLAST_TOKEN_FILE=ann.token", "");
     assert!(shell(&dir, "", &nobody).failed_with(3).contains("OL-2070"));
     let in_clear = elsewhere.replace(&format!("https://{open}"), "http://orders.invalid:4443");
-    assert!(shell(&dir, "", &in_clear).failed_with(2).contains("could be read on its way"));
+    assert!(shell(&dir, "", &in_clear).failed_with(2).contains("the token unencrypted"));
     let unlimited = "outlast credential create bob --role operator --hub orders";
     assert!(shell(&dir, &server.http(), unlimited).failed_with(2).contains("--for-hub orders"));
     let stranger = elsewhere.replace("OUTLAST_CA=ca.pem", "");

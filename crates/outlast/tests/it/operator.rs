@@ -56,10 +56,7 @@ fn a_batch_that_fails_half_way_says_what_was_done() {
     }
     let said =
         server.outlast(&["instance", "terminate", "first", "none", "last", "-y"]).failed_with(NOT_FOUND);
-    contains(
-        &said,
-        &["first", "1 of 3 were done; of \"none\" nothing was changed; 1 after it were not tried"],
-    );
+    contains(&said, &["first", "1 of 3 succeeded; for \"none\", nothing was changed; 1 not attempted"]);
     let dry = server.outlast(&["lease", "silence", "default", "5s", "--dry-run"]).succeeded();
     contains(&dry, &["nothing was changed"]);
     server.outlast(&["instance", "list", "--status", ""]).failed_with(USAGE);
@@ -267,7 +264,7 @@ fn whoever_interrupts_a_change_is_told_that_it_may_have_happened() {
     let (mut connection, _) = mute.accept().expect("it connects");
     connection.read_exact(&mut [0]).expect("it asks");
     create.signal("INT");
-    contains(&create.failed_with(130), &["interrupted", "whether anything was changed is not known"]);
+    contains(&create.failed_with(130), &["interrupted", "may or may not have been applied"]);
 }
 
 #[test]
@@ -295,7 +292,7 @@ fn whoever_interrupts_the_wait_after_a_change_is_not_told_that_its_outcome_is_un
     start.wait_for_lines(1, "GET ");
     start.signal("INT");
     let said = start.failed_with(130);
-    assert!(said.contains("not taken back") && !said.contains("not known"), "{said}");
+    assert!(said.contains("not rolled back") && !said.contains("may or may not"), "{said}");
 }
 
 #[test]
@@ -314,7 +311,7 @@ fn waiting_goes_on_while_the_server_is_away() {
     server.ask(&["instance", "start", "greeting", "--id", "greeting-1"]);
     let mut wait = server.outlast(&["instance", "wait", "greeting-1"]);
     server.signal("KILL");
-    wait.wait_for("that it waits on", |line| line.contains("waiting goes on").then_some(()));
+    wait.wait_for("that it waits on", |line| line.contains("still waiting").then_some(()));
     server.kill_and_restart();
     server.ask(&["instance", "terminate", "greeting-1", "--yes"]);
     contains(&wait.succeeded(), &["terminated"]);

@@ -84,7 +84,7 @@ fn a_schedule_is_driven_from_the_command_line() {
     let list = server.ask(&["schedule", "list"]);
     assert_eq!(list["schedules"][0]["name"], "nightly", "{list}");
     let page = server.outlast(&["schedule", "list", "--limit", "1"]).succeeded();
-    assert!(page.contains("there may be more; see them with --cursor "), "{page}");
+    assert!(page.contains("there may be more; continue with --cursor "), "{page}");
 
     let paused = server.ask(&["schedule", "pause", "nightly", "--reason", "audit"]);
     assert_eq!((&paused["state"], &paused["next_at"]), (&json!("paused"), &Value::Null), "{paused}");

@@ -1,118 +1,131 @@
-//! `outlast audit`: who did what, and whether that was changed afterwards.
+//! `outlast audit`: lists and verifies the audit log.
 //!
-//! `verify` computes every hash here and trusts no server. A hash that somebody has kept from an earlier time
-//! shows whether the log was written anew since.
+//! `verify` recomputes the hash chain locally and does not trust the server. A checkpoint saved from an
+//! earlier run reveals a log that was rewritten since.
 
 use clap::Subcommand;
-use ingress::http::{Deed, DeedMark};
-use serde_json::{Value, json};
+use serde::Serialize;
 use server::observe::codes;
 
 use crate::cli::Global;
-use crate::client::{Api, note, path};
+use crate::client::Client;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, Single, cell, column, wide};
+use crate::output::{self, Column, Document, cell, column, id_column, wide};
 
-/// The verbs of `outlast audit`.
+/// Subcommands of `outlast audit`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Audit {
-    /// What was done, by whom
+    /// List audit events
     List {
-        /// Only what came after this number
+        /// Start after this event number
         #[arg(long, default_value_t = 0, value_name = "NUMBER")]
         after: u64,
-        /// At most so many
-        #[arg(long, default_value_t = 100, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1_000))]
-        limit: u32,
+        /// Maximum number of events
+        #[arg(long, default_value_t = 100, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=1_000))]
+        limit: u16,
     },
-    /// Check that nothing in it was changed, taken away or put in another order
+    /// Verify that no event was modified, removed or reordered. Exits with 8 if one was
     Verify {
-        /// What this command printed earlier, `NUMBER:HASH`: the log must still go through there
-        #[arg(long, value_name = "MARK")]
-        through: Option<String>,
+        /// Checkpoint from an earlier run, which the log must still contain
+        #[arg(long, alias = "through", value_name = "NUMBER:HASH")]
+        checkpoint: Option<String>,
     },
 }
 
-const COLUMNS: &[Column] = &[
-    column("NUMBER", |it, _| cell::plain(&it["number"])),
-    column("TIME", |it, look| cell::time(&it["at"], look)),
-    column("WHO", |it, _| cell::plain(&it["by"])),
-    column("WHAT", |it, _| cell::plain(&it["verb"])),
-    column("ON", |it, _| cell::plain(it.get("on_name").unwrap_or(&it["on"]))),
-    column("OUTCOME", |it, _| cell::plain(&it["outcome"])),
-    wide("DETAIL", |it, _| super::detail(it)),
-    wide("HASH", |it, _| cell::plain(&it["hash"])),
+const COLUMNS: &[Column<api::AuditEvent>] = &[
+    column("NUMBER", |it, _| cell::plain(&it.number)),
+    column("TIME", |it, look| cell::time(&it.at, look)),
+    column("ACTOR", |it, _| cell::plain(&it.by)),
+    column("OPERATION", |it, _| cell::plain(&it.verb)),
+    column("TARGET", |it, _| cell::plain(it.on_name.as_ref().unwrap_or(&it.on))),
+    column("OUTCOME", |it, _| cell::plain(&it.outcome)),
+    wide("DETAIL", |it, _| super::detail(&it.verb, &it.detail)),
+    wide("HASH", |it, _| cell::plain(&it.hash)),
 ];
 
-const MARK: &[Column] =
-    &[column("DEEDS", |it, _| cell::plain(&it["number"])), column("MARK", |it, _| cell::plain(&it["mark"]))];
+/// The output of `verify`.
+#[derive(Serialize)]
+struct Verified {
+    schema: u32,
+    number: u64,
+    hash: String,
+    #[serde(rename = "mark")]
+    checkpoint: String,
+}
+
+const VERIFIED: &[Column<Verified>] = &[
+    column("EVENTS", |it, _| cell::plain(&it.number)),
+    column("CHECKPOINT", |it, _| cell::plain(&it.checkpoint)),
+    id_column(|it, _| cell::plain(&it.checkpoint)),
+];
 
 impl Audit {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let (api, look) = (Api::of(global), Look::of(global));
+        let client = Client::of(global);
         match self {
             Self::List { after, limit } => {
-                let document = page(&api, after, limit).await?;
-                let items = document["deeds"].as_array().cloned().unwrap_or_default();
-                let list = List { document: &document, items: &items, columns: COLUMNS, id: "number" };
-                output::print(&list.text(&look))?;
-                let shown = items.last().map(|deed| &deed["number"]);
-                if let Some(shown) = shown.filter(|it| !global.quiet && **it != document["last"]["number"]) {
-                    note(&format!("there are more; see them with --after {shown}"));
+                let list = client.send(page(after, limit)).await?;
+                output::show_list(&list, "deeds", &list.events, COLUMNS, global)?;
+                if let Some(event) = list.events.last().filter(|event| event.number != list.last.number) {
+                    global.hint(&format!("there are more; continue with --after {}", event.number));
                 }
+                Ok(Exit::Done)
             }
-            Self::Verify { through } => {
-                let through = through.as_deref().map(parse_mark).transpose()?;
-                let end = verify(&api, through).await?;
-                let mark = format!("{}:{}", end.number, end.hash);
-                let item = json!({ "schema": 1, "number": end.number, "hash": end.hash, "mark": mark });
-                output::print(&Single { item: &item, columns: MARK, id: "mark" }.text(&look))?;
+            Self::Verify { checkpoint } => {
+                let expected = checkpoint.as_deref().map(parse_checkpoint).transpose()?;
+                let api::AuditCheckpoint { number, hash } = verify(&client, expected).await?;
+                let verified = Verified { schema: 1, checkpoint: format!("{number}:{hash}"), number, hash };
+                output::show(&Document::new(verified), VERIFIED, global)
             }
         }
-        Ok(Exit::Done)
     }
 }
 
-async fn page(api: &Api, after: u64, limit: u32) -> Result<Value, Failed> {
-    let numbers = [("after", Some(after.to_string())), ("limit", Some(limit.to_string()))];
-    api.get(&format!("/api/v1/audit{}", path::query(&numbers))).await
+fn page(after: u64, limit: u16) -> api::Request<api::AuditEventList> {
+    api::list_audit_events(&api::AuditQuery { after: Some(after), limit: Some(limit.into()) })
 }
 
-/// Follows the log from its beginning to the end that the server says it has.
-async fn verify(api: &Api, mut through: Option<DeedMark>) -> Result<DeedMark, Failed> {
-    let mut mark = DeedMark::default();
-    // Every log goes through its beginning.
-    through.take_if(|wanted| *wanted == mark);
+/// Recomputes the hash chain up to the end that the server reports.
+async fn verify(
+    client: &Client,
+    mut expected: Option<api::AuditCheckpoint>,
+) -> Result<api::AuditCheckpoint, Failed> {
+    let mut reached = api::AuditCheckpoint::default();
+    // Every log contains the empty checkpoint.
+    expected.take_if(|expected| *expected == reached);
     loop {
-        let mut document = page(api, mark.number, 1_000).await?;
-        let unreadable = |error| Failed::local(format!("read the audit log: {error}"));
-        let deeds: Vec<Deed> = serde_json::from_value(document["deeds"].take()).map_err(unreadable)?;
-        let last: DeedMark = serde_json::from_value(document["last"].take()).map_err(unreadable)?;
-        for deed in &deeds {
-            mark = mark.follow(deed).map_err(|broken| changed(&broken.to_string()))?;
-            if through.as_ref().is_some_and(|wanted| wanted.number == mark.number) {
-                let wanted = through.take();
-                if wanted.as_ref() != Some(&mark) {
-                    return Err(changed(&format!("deed {} is another than it was", mark.number)));
-                }
+        let list = client.send(page(reached.number, 1_000)).await?;
+        for event in &list.events {
+            reached = verify_next(&reached, event).map_err(|broken| tampered(&broken.to_string()))?;
+            if expected.take_if(|it| it.number == reached.number).is_some_and(|it| it != reached) {
+                return Err(tampered(&format!("event {} does not match the checkpoint", reached.number)));
             }
         }
-        if mark == last && through.is_none() {
-            return Ok(mark);
+        if reached == list.last && expected.is_none() {
+            return Ok(reached);
         }
-        if deeds.is_empty() {
-            return Err(changed(&format!("it ends with deed {}, before its end", mark.number)));
+        if list.events.is_empty() {
+            return Err(tampered(&format!("the log ends early, at event {}", reached.number)));
         }
     }
 }
 
-fn parse_mark(text: &str) -> Result<DeedMark, Failed> {
+fn verify_next(
+    before: &api::AuditCheckpoint,
+    event: &api::AuditEvent,
+) -> anyhow::Result<api::AuditCheckpoint> {
+    let before = ingress::http::DeedMark { number: before.number, hash: before.hash.clone() };
+    let next = before.follow(&serde_json::from_value(serde_json::to_value(event)?)?)?;
+    Ok(api::AuditCheckpoint { number: next.number, hash: next.hash })
+}
+
+fn parse_checkpoint(text: &str) -> Result<api::AuditCheckpoint, Failed> {
     let parsed = text.split_once(':').and_then(|(number, hash)| Some((number.parse().ok()?, hash)));
     let (number, hash) =
-        parsed.ok_or_else(|| Failed::usage(format!("--through {text:?} is no NUMBER:HASH")))?;
-    Ok(DeedMark { number, hash: hash.to_owned() })
+        parsed.ok_or_else(|| Failed::usage(format!("--checkpoint {text:?} is not NUMBER:HASH")))?;
+    Ok(api::AuditCheckpoint { number, hash: hash.to_owned() })
 }
 
-fn changed(why: &str) -> Failed {
-    Failed::new(Exit::NotPassed, &codes::AUDIT_CHANGED, format!("the audit log was changed: {why}"))
+fn tampered(why: &str) -> Failed {
+    Failed::new(Exit::NotPassed, &codes::AUDIT_CHANGED, format!("audit log verification failed: {why}"))
 }

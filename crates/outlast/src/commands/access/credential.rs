@@ -1,156 +1,140 @@
-//! `outlast credential`: who may come in from outside, for what.
+//! `outlast credential`: credentials and their roles.
 //!
-//! A token is printed once, when it is made: servers keep a hash alone.
-
-use std::time::Duration;
+//! A token is printed only when it is created. Servers store only its hash.
 
 use clap::{Subcommand, ValueEnum};
 use serde_json::json;
-use server::config::{Kind, Value as Setting};
 
-use crate::cli::Global;
-use crate::client::{Api, note, path};
+use crate::cli::{Global, duration};
+use crate::client::Client;
 use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, Single, cell, column};
+use crate::output::{self, Column, cell, column};
 
-const HOUR: u64 = 3_600_000;
-const DAY: u64 = 24 * HOUR;
-
-/// The verbs of `outlast credential`.
+/// Subcommands of `outlast credential`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Credential {
-    /// Everybody who may come in
+    /// List credentials
     List,
-    /// Let somebody in, and print his token
+    /// Create a credential and print its token
     Create {
-        /// What he is called, also in the audit log
+        /// Credential name, which also appears in the audit log
         name: String,
-        /// What it is for; more than one if need be
-        #[arg(long = "role", required = true, value_enum)]
+        /// Role to grant; repeatable
+        #[arg(long = "role", required = true, value_enum, value_name = "ROLE")]
         roles: Vec<Role>,
-        /// For this task hub only; more than one if need be
+        /// Restrict the credential to this task hub; repeatable
         #[arg(long = "for-hub", value_name = "HUB")]
         hubs: Vec<String>,
-        /// The app that his workers are of: a task hub may be owned by one [default: one called like him]
+        /// App that workers with this credential belong to [default: the credential name]
         #[arg(long)]
         app: Option<String>,
-        /// How long it is good: `12h`, `90d`
-        #[arg(long, default_value = "90d", value_name = "TIME")]
-        valid: String,
-        /// Proved by a certificate of `tls.client_authority` with the name in it, not by a token
+        /// Lifetime of the credential, from 1h to 3650d
+        #[arg(long, alias = "valid", default_value = "90d", value_name = "DURATION")]
+        ttl: String,
+        /// Authenticate with a client certificate for this name, signed by `tls.client_ca`, instead
+        /// of a token
         #[arg(long)]
         certificate: bool,
     },
-    /// Let somebody in no more, within seconds, on every node
+    /// Revoke a credential. All nodes reject it within seconds
     Revoke {
-        /// Whom
+        /// Credential name
         name: String,
         #[command(flatten)]
         consent: Consent,
     },
 }
 
-/// What somebody is let in for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Role {
-    /// Looks, and changes nothing
+    /// Read-only access
     Viewer,
-    /// Takes work and answers it
+    /// Fetch and complete work items
     Worker,
-    /// Starts instances and acts on them
+    /// Start and control instances
     Client,
-    /// Runs the installation: hubs, nodes, clearing away
+    /// Manage task hubs and nodes, and purge data
     Operator,
-    /// Does what cannot be undone
+    /// Run irreversible operations
     RecoveryAdmin,
-    /// Says who may come in, and sees who did what
+    /// Manage credentials and read the audit log
     SecurityAdmin,
 }
 
-const COLUMNS: &[Column] = &[
-    column("NAME", |it, _| cell::plain(&it["name"])),
-    column("PROOF", |it, _| cell::plain(&it["proof"])),
-    column("ROLES", |it, _| listed(&it["roles"])),
-    column("HUBS", |it, _| listed(&it["hubs"])),
-    column("APP", |it, _| cell::plain(&it["app"])),
-    column("CREATED", |it, look| cell::time(&it["created_at"], look)),
-    column("EXPIRES", |it, look| cell::time(&it["expires_at"], look)),
+const COLUMNS: &[Column<api::Credential>] = &[
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("METHOD", |it, _| cell::plain(&it.proof)),
+    column("ROLES", |it, _| cell::list(&it.roles)),
+    column("HUBS", |it, _| if it.hubs.is_empty() { "all".to_owned() } else { cell::list(&it.hubs) }),
+    column("APP", |it, _| cell::plain(&it.app)),
+    column("CREATED", |it, look| cell::time(&it.created_at, look)),
+    column("EXPIRES", |it, look| cell::time(&it.expires_at, look)),
 ];
-
-fn listed(list: &serde_json::Value) -> String {
-    let items = list.as_array().into_iter().flatten().filter_map(serde_json::Value::as_str);
-    let text = items.collect::<Vec<_>>().join(", ");
-    if text.is_empty() { "all".to_owned() } else { text }
-}
 
 impl Credential {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let (api, look) = (Api::of(global), Look::of(global));
+        let client = Client::of(global);
         match self {
             Self::List => {
-                let document = api.get("/api/v1/credentials").await?;
-                let items = document["credentials"].as_array().cloned().unwrap_or_default();
-                let list = List { document: &document, items: &items, columns: COLUMNS, id: "name" };
-                output::print(&list.text(&look))?;
+                let list = client.send(api::list_credentials()).await?;
+                output::show_list(&list, "credentials", &list.credentials, COLUMNS, global)?;
             }
-            Self::Create { name, roles, hubs, app, valid, certificate } => {
+            Self::Create { name, roles, hubs, app, ttl, certificate } => {
                 let scope = scope(&hubs, global)?;
-                let roles: Vec<String> = roles.iter().map(|role| word(*role)).collect();
-                let expires = jiff::Timestamp::now() + parse_valid(&valid)?;
-                let proof = if certificate { "certificate" } else { "token" };
-                let body = json!({
-                    "name": name, "roles": roles, "hubs": hubs, "app": app, "proof": proof,
-                    "expires_at": expires.to_string(),
-                });
-                let created = api.post("/api/v1/credentials", Some(&body)).await?;
-                // A table of one cell would only be in the way of `OUTLAST_TOKEN=$(outlast credential create …)`.
-                let token = created["token"].as_str().map(|token| format!("{token}\n")).unwrap_or_default();
-                let text = Single { item: &created, columns: &[], id: "token" }.text(&look);
-                output::print(&if text.trim().is_empty() { token } else { text })?;
-                if !global.quiet && !certificate {
-                    note(&format!(
-                        "it is for {scope}, and shown this once; keep it where only its holder can read it"
+                let ttl = duration::parse_within(&ttl, duration::HOUR..=3_650 * duration::DAY)
+                    .map_err(|why| Failed::usage(format!("--ttl must be from 1h to 3650d: {why}")))?;
+                let credential = api::NewCredential {
+                    name,
+                    hubs,
+                    app,
+                    roles: roles.into_iter().map(api::RoleName::from).collect(),
+                    expires_at: Some((jiff::Timestamp::now() + ttl).to_string()),
+                    proof: if certificate { api::AuthMethod::Certificate } else { api::AuthMethod::Token },
+                };
+                let created = client.send(api::create_credential(&credential)).await?;
+                output::print_token(created.token.as_deref(), &created.json, global)?;
+                if !certificate {
+                    global.hint(&format!(
+                        "this token is for {scope}; store it securely, it is shown only once"
                     ));
                 }
             }
             Self::Revoke { name, consent } => {
-                consent.check(&format!("revoke credential {name:?} for good"))?;
-                api.delete(&format!("/api/v1/credentials/{}", path::encoded(&name))).await?;
+                consent.check(&format!("permanently revoke credential {name:?}"))?;
+                client.send(api::revoke_credential(&name)).await?;
                 output::print_done(&json!({ "schema": 1, "name": name }), global)?;
-                if !global.quiet {
-                    note(&format!("{name} is let in no more"));
-                }
+                global.hint(&format!("revoked credential {name}"));
             }
         }
         Ok(Exit::Done)
     }
 }
 
-/// For which task hubs a credential will be, in words. `--hub` looks as if it said so, and would limit nothing.
+/// Describes the credential's task hubs. Rejects `--hub`, which looks like a restriction but is none.
 fn scope(hubs: &[String], global: &Global) -> Result<String, Failed> {
     match hubs {
         [] if !global.is_hub_typed && global.hub == "default" => Ok("all task hubs".to_owned()),
         [] => {
             let hub = &global.hub;
-            let next =
-                format!("say `--for-hub {hub}`; one for all task hubs is made without --hub and OUTLAST_HUB");
-            let failed = Failed::usage(format!("--hub {hub} does not keep a credential to that task hub"));
-            Err(failed.not_happened("none was created").next(&next))
+            Err(Failed::usage(format!("--hub {hub} does not restrict a credential to that task hub"))
+                .not_happened("no credential was created")
+                .next(format!("use `--for-hub {hub}`, or omit --hub and OUTLAST_HUB to allow all task hubs")))
         }
         hubs => Ok(hubs.join(", ")),
     }
 }
 
-fn word(role: Role) -> String {
-    role.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
-}
-
-fn parse_valid(text: &str) -> Result<Duration, Failed> {
-    match Setting::parse(Kind::Duration { min: HOUR, max: 3_650 * DAY }, text) {
-        Ok(Setting::Duration(valid)) => Ok(valid),
-        Ok(_) => Err(Failed::usage("--valid is a time")),
-        Err(why) => Err(Failed::usage(format!("--valid {text:?}: {why}"))),
+impl From<Role> for api::RoleName {
+    fn from(role: Role) -> Self {
+        match role {
+            Role::Viewer => Self::Viewer,
+            Role::Worker => Self::Worker,
+            Role::Client => Self::Client,
+            Role::Operator => Self::Operator,
+            Role::RecoveryAdmin => Self::RecoveryAdmin,
+            Role::SecurityAdmin => Self::SecurityAdmin,
+        }
     }
 }
 
@@ -160,7 +144,8 @@ mod tests {
 
     #[test]
     fn roles_are_written_as_the_server_reads_them() {
-        let words: Vec<String> = Role::value_variants().iter().map(|role| word(*role)).collect();
+        let words: Vec<&str> =
+            Role::value_variants().iter().map(|role| api::RoleName::from(*role).as_str()).collect();
         let known = server::auth::ROLES.map(server::auth::role_name);
         assert_eq!(words, known);
     }

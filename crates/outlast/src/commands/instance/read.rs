@@ -1,21 +1,19 @@
-//! Looks at instances: `list`, `show`, `history`, `wait`.
+//! Commands that read instances: `list`, `show`, `history`, `wait`.
 //!
-//! Lists are fetched page by page up to the limit, so that no page size of the server shows.
+//! Lists are fetched page by page up to `--limit`.
 
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use http::StatusCode;
-use serde_json::Value;
 use server::observe::codes;
 
-use super::local::{Local, tell_age};
-use super::{Call, span};
-use crate::client::{note, path};
-use crate::commands::pages::{Pages, at_least_one};
+use super::local::{Local, hint_age};
+use crate::cli::{Global, duration};
+use crate::client::Client;
+use crate::commands::pages::{self, at_least_one};
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Single, cell, column, wide};
+use crate::output::{self, Column, cell, column, wide};
 
 /// Letters of a value in a table's cell.
 const VALUE_LETTERS_MAX: usize = 60;
@@ -23,94 +21,93 @@ const VALUE_LETTERS_MAX: usize = 60;
 const WAITING_LETTERS_MAX: usize = 48;
 /// How long one request waits before the next is made.
 const WAIT_PIECE: Duration = Duration::from_secs(30);
-/// After which a server that was not there is asked again.
+/// Delay before retrying an unavailable server.
 const AGAIN: Duration = Duration::from_millis(500);
 
-const COLUMNS: &[Column] = &[
-    column("ID", |it, _| cell::plain(&it["id"])),
-    column("NAME", |it, _| cell::plain(&it["name"])),
-    column("STATUS", |it, _| cell::plain(&it["status"])),
-    column("CREATED", |it, look| cell::time(&it["created_at"], look)),
-    column("UPDATED", |it, look| cell::time(&it["updated_at"], look)),
-    column("WAITING FOR", |it, _| cell::short(&it["waiting_for"]["detail"], WAITING_LETTERS_MAX)),
-    wide("VERSION", |it, _| cell::plain(&it["version"])),
-    wide("EVENTS", |it, _| cell::plain(&it["history_events"])),
-    wide("PARTITION", |it, _| cell::plain(&it["partition"])),
-    wide("PARENT", |it, _| cell::plain(&it["parent"])),
-    wide("CUSTOM STATUS", |it, _| cell::short(&it["custom_status"], VALUE_LETTERS_MAX)),
+const COLUMNS: &[Column<api::Instance>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("STATUS", |it, _| cell::plain(&it.status)),
+    column("CREATED", |it, look| cell::time(&it.created_at, look)),
+    column("UPDATED", |it, look| cell::time(&it.updated_at, look)),
+    column("WAITING FOR", |it, _| {
+        cell::short(&it.waiting_for.as_ref().map(|it| &it.detail), WAITING_LETTERS_MAX)
+    }),
+    wide("VERSION", |it, _| cell::plain(&it.version)),
+    wide("EVENTS", |it, _| cell::plain(&it.history_events)),
+    wide("PARTITION", |it, _| cell::plain(&it.partition)),
+    wide("PARENT", |it, _| cell::plain(&it.parent)),
+    wide("CUSTOM STATUS", |it, _| cell::short(&it.custom_status, VALUE_LETTERS_MAX)),
 ];
 
 /// What `--values` adds to a list.
-const VALUES: &[Column] = &[
-    column("INPUT", |it, _| cell::short(&it["input"], VALUE_LETTERS_MAX)),
-    column("OUTPUT", |it, _| cell::short(&it["output"], VALUE_LETTERS_MAX)),
+const VALUES: &[Column<api::Instance>] = &[
+    column("INPUT", |it, _| cell::short(&it.input, VALUE_LETTERS_MAX)),
+    column("OUTPUT", |it, _| cell::short(&it.output, VALUE_LETTERS_MAX)),
 ];
 
-const FIELDS: &[Column] = &[
-    column("ID", |it, _| cell::plain(&it["id"])),
-    column("NAME", |it, _| cell::plain(&it["name"])),
-    column("VERSION", |it, _| cell::plain(&it["version"])),
-    column("STATUS", |it, _| cell::plain(&it["status"])),
-    column("WAITING FOR", |it, _| cell::plain(&it["waiting_for"]["detail"])),
-    column("FAILURE", |it, _| failure(&it["failure"])),
-    column("INPUT", |it, _| cell::value(&it["input"])),
-    column("OUTPUT", |it, _| cell::value(&it["output"])),
-    column("CUSTOM STATUS", |it, _| cell::value(&it["custom_status"])),
-    column("CREATED", |it, look| cell::time(&it["created_at"], look)),
-    column("UPDATED", |it, look| cell::time(&it["updated_at"], look)),
-    column("COMPLETED", |it, look| cell::time(&it["completed_at"], look)),
-    column("EVENTS", |it, _| cell::plain(&it["history_events"])),
-    wide("SCHEDULED", |it, look| cell::time(&it["scheduled_at"], look)),
-    wide("EXECUTION", |it, _| cell::plain(&it["execution"])),
-    wide("PARTITION", |it, _| cell::plain(&it["partition"])),
-    wide("PARENT", |it, _| cell::plain(&it["parent"])),
-    wide("TAGS", |it, _| cell::plain(&it["tags"])),
+const FIELDS: &[Column<api::Instance>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("VERSION", |it, _| cell::plain(&it.version)),
+    column("STATUS", |it, _| cell::plain(&it.status)),
+    column("WAITING FOR", |it, _| cell::plain(&it.waiting_for.as_ref().map(|it| &it.detail))),
+    column("FAILURE", |it, _| cell::plain(&it.failure.as_ref().map(failure))),
+    column("INPUT", |it, _| cell::value(&it.input)),
+    column("OUTPUT", |it, _| cell::value(&it.output)),
+    column("CUSTOM STATUS", |it, _| cell::value(&it.custom_status)),
+    column("CREATED", |it, look| cell::time(&it.created_at, look)),
+    column("UPDATED", |it, look| cell::time(&it.updated_at, look)),
+    column("COMPLETED", |it, look| cell::time(&it.completed_at, look)),
+    column("EVENTS", |it, _| cell::plain(&it.history_events)),
+    wide("SCHEDULED", |it, look| cell::time(&it.scheduled_at, look)),
+    wide("EXECUTION", |it, _| cell::plain(&it.execution)),
+    wide("PARTITION", |it, _| cell::plain(&it.partition)),
+    wide("PARENT", |it, _| cell::plain(&it.parent)),
+    wide("TAGS", |it, _| cell::pairs(&it.tags)),
 ];
 
-const STEPS: &[Column] = &[
-    column("NUMBER", |it, _| cell::plain(&it["number"])),
-    column("AT", |it, look| cell::time(&it["at"], look)),
-    column("KIND", |it, _| cell::plain(&it["kind"])),
-    column("TASK", |it, _| cell::plain(&it["task"])),
-    column("NAME", |it, _| cell::plain(&it["name"])),
-    column("VALUE", |it, _| match failure(&it["failure"]) {
-        nothing if nothing == "-" => cell::short(&it["value"], VALUE_LETTERS_MAX),
-        failure => failure,
+const STEPS: &[Column<api::HistoryEvent>] = &[
+    column("NUMBER", |it, _| cell::plain(&it.number)),
+    column("TIME", |it, look| cell::time(&it.at, look)),
+    column("KIND", |it, _| cell::plain(&it.kind)),
+    column("TASK", |it, _| cell::plain(&it.task)),
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("VALUE", |it, _| {
+        it.failure.as_ref().map_or_else(|| cell::short(&it.value, VALUE_LETTERS_MAX), failure)
     }),
-    wide("FIRE AT", |it, look| cell::time(&it["fire_at"], look)),
-    wide("INSTANCE", |it, _| cell::plain(&it["instance"])),
-    wide("SITE", |it, _| cell::plain(&it["site"])),
+    wide("FIRE AT", |it, look| cell::time(&it.fire_at, look)),
+    wide("INSTANCE", |it, _| cell::plain(&it.instance)),
+    wide("SITE", |it, _| cell::plain(&it.site)),
 ];
 
-fn failure(failure: &Value) -> String {
-    if failure.is_null() {
-        return "-".to_owned();
-    }
-    format!("{}: {}", cell::plain(&failure["type"]), cell::plain(&failure["message"]))
+fn failure(failure: &api::Failure) -> String {
+    format!("{}: {}", cell::plain(&failure.kind), cell::plain(&failure.message))
 }
 
 /// Arguments of `outlast instance list`.
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// Only these: pending, running, suspended, completed, failed, terminated; stuck
+    /// Only these statuses, comma-separated: pending, running, suspended, completed, failed, terminated,
+    /// stuck
     #[arg(long, value_delimiter = ',', value_name = "STATUS", value_parser = NonEmptyStringValueParser::new())]
     status: Vec<String>,
-    /// Only ids that begin so
+    /// Only ids with this prefix
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
-    /// Only those created then or later (RFC 3339)
+    /// Only instances created at or after this time (RFC 3339)
     #[arg(long, value_name = "TIME")]
     created_from: Option<String>,
-    /// Only those created before (RFC 3339)
+    /// Only instances created before this time (RFC 3339)
     #[arg(long, value_name = "TIME")]
     created_before: Option<String>,
-    /// With inputs and outputs
+    /// Include inputs and outputs
     #[arg(long)]
     values: bool,
-    /// At most so many
+    /// Maximum number of instances
     #[arg(long, default_value_t = 100, value_parser = at_least_one())]
     limit: usize,
-    /// All there are
+    /// List all matches
     #[arg(long, conflicts_with = "limit")]
     all: bool,
     #[command(flatten)]
@@ -118,41 +115,36 @@ pub(crate) struct List {
 }
 
 impl List {
-    pub(super) async fn run(self, call: Call<'_>) -> Result<Exit, Failed> {
-        let api = self.local.asks(call.api);
-        let limit = if self.all { usize::MAX } else { self.limit };
-        let base = [
-            ("status", Some(self.status.join(",")).filter(|status| !status.is_empty())),
-            ("prefix", self.prefix),
-            ("created_from", self.created_from),
-            ("created_before", self.created_before),
-            ("values", self.values.then(|| "true".to_owned())),
-        ];
-        let path = path::instances(call.hub);
-        let pages = Pages { api: &api, path, name: "instances", query: &base };
-        pages.print(limit, &columns(self.values), (&call.look, call.is_quiet)).await?;
-        Ok(Exit::Done)
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let Self { status, prefix, created_from, created_before, values, limit, all, local } = self;
+        let status = (!status.is_empty()).then(|| status.join(","));
+        let filter =
+            api::InstanceQuery { status, prefix, created_from, created_before, values, ..Default::default() };
+        let request = |api::PageQuery { limit, cursor }| {
+            let query = api::InstanceQuery { limit, cursor, ..filter.clone() };
+            local.apply(api::list_instances(&global.hub, &query))
+        };
+        let list = pages::read(if all { usize::MAX } else { limit }, request, global).await?;
+        output::show_rows(&list, &columns(values), global)
     }
 }
 
-fn columns(with_values: bool) -> Vec<Column> {
+fn columns(with_values: bool) -> Vec<Column<api::Instance>> {
     if with_values { [COLUMNS, VALUES].concat() } else { COLUMNS.to_vec() }
 }
 
-/// `outlast instance show`.
-pub(super) async fn show(call: Call<'_>, id: &str, local: Local) -> Result<Exit, Failed> {
-    let instance = local.asks(call.api).get(&path::instance(call.hub, id)).await?;
-    tell_age(&instance["as_of"], (&call.look, call.is_quiet));
-    output::print(&Single { item: &instance, columns: FIELDS, id: "id" }.text(&call.look))?;
-    Ok(Exit::Done)
+pub(super) async fn show(id: &str, local: Local, global: &Global) -> Result<Exit, Failed> {
+    let instance = Client::of(global).send(local.apply(api::show_instance(&global.hub, id))).await?;
+    hint_age(instance.as_of.as_ref(), global);
+    output::show(&instance, FIELDS, global)
 }
 
 /// Arguments of `outlast instance history`.
 #[derive(Debug, Args)]
 pub(crate) struct History {
-    /// The instance's id
+    /// Instance id
     id: String,
-    /// At most so many events
+    /// Maximum number of events
     #[arg(long, default_value_t = 10_000, value_parser = at_least_one())]
     limit: usize,
     #[command(flatten)]
@@ -160,68 +152,61 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(super) async fn run(self, call: Call<'_>) -> Result<Exit, Failed> {
-        let path = path::instance(call.hub, &self.id) + "/history";
-        let api = self.local.asks(call.api);
-        let document = Pages { api: &api, path, name: "events", query: &[] }.read(self.limit).await?;
-        if !call.is_quiet && !document["next"].is_null() {
-            note(&format!("the history goes on after {} events; see more with --limit", self.limit));
-        }
-        tell_age(&document["as_of"], (&call.look, call.is_quiet));
-        let items = document["events"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let list = output::List { document: &document, items, columns: STEPS, id: "number" };
-        output::print(&list.text(&call.look))?;
-        Ok(Exit::Done)
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let request = |page| self.local.apply(api::show_history(&global.hub, &self.id, &page));
+        output::show_rows(&pages::read(self.limit, request, global).await?, STEPS, global)
     }
 }
 
 /// Arguments of `outlast instance wait`.
 #[derive(Debug, Args)]
 pub(crate) struct Wait {
-    /// The instance's id
+    /// Instance id
     id: String,
-    /// How long to wait at most, such as 30s or 5m
-    #[arg(long, value_parser = span, default_value = "60s", value_name = "SPAN")]
+    /// Maximum time to wait, such as 30s or 5m
+    #[arg(long, value_parser = duration::parse, default_value = "60s", value_name = "DURATION")]
     timeout: Duration,
 }
 
 impl Wait {
-    pub(super) async fn run(self, call: &Call<'_>) -> Result<Exit, Failed> {
-        wait(call, &self.id, self.timeout).await
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        wait(&Client::of(global), &self.id, self.timeout, global).await
     }
 }
 
-/// Waits piece by piece, because no connection should be trusted to live for hours. An instance does not end
-/// because nobody can say how it is: a server that is away is asked again until the time is over.
-pub(super) async fn wait(call: &Call<'_>, id: &str, timeout: Duration) -> Result<Exit, Failed> {
+/// Long-polls in short requests, because a connection may not last for hours. An unavailable server is
+/// retried until the timeout.
+pub(super) async fn wait(
+    client: &Client,
+    id: &str,
+    timeout: Duration,
+    global: &Global,
+) -> Result<Exit, Failed> {
     let begun = Instant::now();
-    let mut is_told = call.is_quiet;
+    let mut has_warned = false;
     loop {
         let piece = timeout.saturating_sub(begun.elapsed()).min(WAIT_PIECE);
-        let query = path::query(&[("timeout", Some(format!("{}ms", piece.as_millis())))]);
-        let path = path::instance(call.hub, id) + "/wait" + &query;
-        let answer = match call.api.get_within(&path, piece).await {
+        let query = api::WaitQuery { timeout: Some(format!("{}ms", piece.as_millis())) };
+        let instance = match client.waiting(piece).send(api::wait_for_instance(&global.hub, id, &query)).await
+        {
             Err(why) if why.exit() == Exit::Unavailable && begun.elapsed() < timeout => {
-                if !std::mem::replace(&mut is_told, true) {
-                    note(&format!("{}; waiting goes on", why.happened()));
+                if !std::mem::replace(&mut has_warned, true) {
+                    global.hint(&format!("{}; still waiting", why.happened()));
                 }
                 tokio::time::sleep(AGAIN).await;
                 continue;
             }
-            answer => answer?,
+            response => response?,
         };
-        if answer.status != StatusCode::ACCEPTED {
-            output::print(&Single { item: &answer.body, columns: FIELDS, id: "id" }.text(&call.look))?;
-            // Terminated is what somebody wanted; failed is what nobody did.
-            return Ok(if answer.body["status"] == "failed" { Exit::Failure } else { Exit::Done });
+        if instance.status.is_final() {
+            output::show(&instance, FIELDS, global)?;
+            // Termination is deliberate, so it counts as success.
+            return Ok(if instance.status == api::Status::Failed { Exit::Failure } else { Exit::Done });
         }
         if begun.elapsed() >= timeout {
-            let happened = format!(
-                "instance {id:?} is {} after {timeout:?}, not ended",
-                cell::plain(&answer.body["status"])
-            );
+            let happened = format!("instance {id:?} is still {} after {timeout:?}", instance.status);
             return Err(Failed::new(Exit::OutcomeUnknown, &codes::INSTANCE_RUNNING, happened).next(format!(
-                "outlast instance show {id} says what it waits for; wait longer with --timeout"
+                "see what it is waiting for with `outlast instance show {id}`, or raise --timeout"
             )));
         }
     }
@@ -235,10 +220,13 @@ mod tests {
 
     #[test]
     fn a_table_shows_the_values_that_were_asked_for() {
-        let items = [serde_json::json!({ "id": "a", "input": 41, "output": 42 })];
-        let columns = columns(true);
-        let list = output::List { document: &Value::Null, items: &items, columns: &columns, id: "id" };
-        let text = list.text(&Look { form: Form::Table, is_utc: false, now: None });
+        let [input, output] = ["41", "42"].map(|json| serde_json::from_str(json).unwrap());
+        let instance = output::Document::new(api::Instance { input, output, ..Default::default() });
+        let text = output::format_item(
+            &instance,
+            &columns(true),
+            &Look { form: Form::Table, is_utc: false, now: None },
+        );
         assert!(["41", "42"].into_iter().all(|value| text.contains(value)), "{text}");
     }
 }

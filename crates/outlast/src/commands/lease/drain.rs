@@ -1,100 +1,126 @@
-//! `outlast lease drain` and `resume`: a site is to own no task hub for a while.
+//! `outlast lease drain` and `resume`: keeps task hubs away from a site.
 //!
-//! Each hub is told by itself, so that one whose move fails holds up no other; whoever repeats the command goes
-//! on where it ended. Not here: whether a hub can go elsewhere; the server says.
+//! Hubs are handled one at a time, so a failed move does not block the others, and repeating the command
+//! continues where it stopped.
 
-use serde_json::{Value, json};
-
-use super::moving::{Moving, WAIT_MAX, is_on_its_way};
-use super::tables::{listed, party};
+use super::moving::{Moving, WAIT_MAX, is_in_progress};
+use super::tables::party;
 use crate::cli::Global;
-use crate::client::{Api, path};
-use crate::commands::tell_dry_run;
+use crate::client::Client;
+use crate::commands::hint_dry_run;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, cell, column};
+use crate::output::{self, Column, Document, cell, column};
 
-const HUBS: &[Column] = &[
-    column("HUB", |it, _| cell::plain(&it["hub"])),
-    column("OWNER", |it, _| party(&it["owner"], &it["app"])),
-    column("NOT TO", |it, _| listed(&it["drained"], cell::plain)),
-    column("WENT TO", |it, _| cell::plain(&it["moved"]["to"])),
-    column("PAUSE MS", |it, _| cell::plain(&it["moved"]["receipt"]["pause_ms"])),
-    column("STAYS BECAUSE", |it, _| because(&it["stays_because"])),
-];
-
-/// One reason, or several.
-fn because(why: &Value) -> String {
-    if why.is_array() { listed(why, cell::plain) } else { cell::plain(why) }
+/// What happened to one hub. In JSON it is the lease, with `moved` or `stays_because` added.
+struct Row {
+    lease: api::HubLease,
+    moved: Option<api::LeaseMoved>,
+    /// Why the hub has not left the site.
+    blocker: Option<String>,
 }
 
-/// Closes a site for every hub, and sends away those that it owns.
-pub(super) async fn drain(api: &Api, global: &Global, site: &str, moving: Moving) -> Result<Exit, Failed> {
-    let api = api.dry_if(moving.dry_run);
-    let body = moving.body(json!({ "release": true, "from": site }));
-    let (mut told, mut is_unknown) = (Vec::new(), false);
-    let hubs = hubs(&api, global).await?;
-    for hub in &hubs {
-        let at = format!("{}/lease", path::hub(hub));
-        let closed = json!({ "drain": site, "dry_run": moving.dry_run });
-        let item = api.post(&(at.clone() + "/policy"), Some(&closed)).await;
-        let mut item = item.map_err(|failed| stopped(failed, &hubs, told.len(), moving.dry_run))?;
-        if item["moving"]["to"] == site {
-            item["stays_because"] = "it is on its way there; drain again when it has arrived".into();
-        } else if item["owner"] == site {
-            let moved = api.post_within(&(at.clone() + "/move"), &body, WAIT_MAX).await;
-            is_unknown |= !moving.dry_run && may_have_moved(&moved);
+const HUBS: &[Column<Row>] = &[
+    column("HUB", |it, _| cell::plain(&it.lease.hub)),
+    column("OWNER", |it, _| party(&it.lease.owner, &it.lease.app)),
+    column("DRAINED SITES", |it, _| cell::list(&it.lease.drained)),
+    column("MOVED TO", |it, _| cell::plain(&it.moved.as_ref().map(|it| &it.to))),
+    column("PAUSE (MS)", |it, _| {
+        cell::plain(&it.moved.as_ref().and_then(|it| it.receipt.as_ref()?.pause_ms))
+    }),
+    column("BLOCKED BY", |it, _| cell::plain(&it.blocker)),
+];
+
+impl Document<Row> {
+    fn block(&mut self, reason: &str) {
+        self.annotate("stays_because", reason);
+        self.value.blocker = Some(reason.to_owned());
+    }
+
+    fn set_owner(&mut self, site: &str) {
+        self.annotate("owner", site);
+        self.value.lease.owner = site.to_owned();
+    }
+
+    fn record(&mut self, moved: Document<api::LeaseMoved>, dry_run: bool) {
+        if dry_run && !moved.allowed {
+            self.value.blocker = Some(cell::list(&moved.blockers));
+            self.annotate("stays_because", moved.value.blockers);
+        } else if !dry_run && is_in_progress(&moved) {
+            self.block("the handover is still in progress and may be aborted");
+        } else {
+            if !dry_run {
+                self.set_owner(&moved.lease.owner);
+            }
+            self.annotate("moved", moved.json);
+            self.value.moved = Some(moved.value);
+        }
+    }
+}
+
+async fn set_policy(
+    client: &Client,
+    hub: &str,
+    policy: &api::NewLeasePolicy,
+) -> Result<Document<Row>, Failed> {
+    let lease = client.send(api::set_lease_policy(hub, policy)).await?;
+    Ok(lease.map(|lease| Row { lease, moved: None, blocker: None }))
+}
+
+/// Marks a site as drained for each hub, and hands over the hubs that it owns.
+pub(super) async fn drain(site: String, moving: Moving, global: &Global) -> Result<Exit, Failed> {
+    let dry_run = moving.dry_run;
+    let client = Client::of(global).dry_if(dry_run);
+    let policy = api::NewLeasePolicy { drain: Some(site.clone()), dry_run, ..Default::default() };
+    let release = api::NewLeaseMove { release: true, from: Some(site.clone()), ..moving.body() };
+    let (mut rows, mut is_unknown) = (Vec::new(), false);
+    let hubs = hubs(&client, global).await?;
+    for (done, hub) in hubs.iter().enumerate() {
+        let mut row =
+            set_policy(&client, hub, &policy).await.map_err(|it| stopped(it, &hubs, done, dry_run))?;
+        if row.lease.moving.as_ref().is_some_and(|moving| moving.to == site) {
+            row.block("a handover to this site is in progress; drain again when it ends");
+        } else if row.lease.owner == site {
+            let moved = client.waiting(WAIT_MAX).send(api::move_lease(hub, &release)).await;
+            is_unknown |= !dry_run && may_have_moved(moved.as_deref());
             match moved {
-                Ok(moved) if moving.dry_run && moved["go"] == false => {
-                    item["stays_because"] = moved["against"].clone()
-                }
-                Ok(moved) if !moving.dry_run && is_on_its_way(&moved) => {
-                    item["stays_because"] = "it is on its way, and may come back".into();
-                }
-                Ok(moved) => {
-                    if !moving.dry_run {
-                        item["owner"] = moved["lease"]["owner"].clone();
+                Ok(moved) => row.record(moved, dry_run),
+                Err(why) => match client.send(api::show_lease(hub)).await {
+                    // The hub left in the meantime, for example by a failover.
+                    Ok(now) if now.owner != site && now.moving.is_none() => {
+                        row.set_owner(&now.owner);
+                        row.annotate("moving", ());
                     }
-                    item["moved"] = moved;
-                }
-                Err(why) => match api.get(&at).await {
-                    // It has left by itself meanwhile, as by a failover.
-                    Ok(now) if now["owner"] != site && now["moving"].is_null() => {
-                        item["owner"] = now["owner"].clone();
-                        item["moving"] = Value::Null;
-                    }
-                    Ok(_) | Err(_) => item["stays_because"] = why.happened().into(),
+                    Ok(_) | Err(_) => row.block(why.happened()),
                 },
             }
         }
-        told.push(item);
+        rows.push(row);
     }
-    show(global, &told)?;
-    tell_dry_run(moving.dry_run, global);
+    let is_blocked = rows.iter().any(|row| row.blocker.is_some());
+    output::show_rows(&Document::list("hubs", rows), HUBS, global)?;
+    hint_dry_run(dry_run, global);
     if is_unknown {
         return Ok(Exit::OutcomeUnknown);
     }
-    let stays = told.iter().any(|item| !item["stays_because"].is_null());
-    Ok(if stays { Exit::NotPassed } else { Exit::Done })
+    Ok(if is_blocked { Exit::NotPassed } else { Exit::Done })
 }
 
-/// Whether it is not known how a move ends.
-fn may_have_moved(moved: &Result<Value, Failed>) -> bool {
-    moved.as_ref().map_or_else(|why| why.exit() == Exit::OutcomeUnknown, is_on_its_way)
+/// Whether the outcome of a handover is unknown.
+fn may_have_moved(moved: Result<&api::LeaseMoved, &Failed>) -> bool {
+    moved.map_or_else(|why| why.exit() == Exit::OutcomeUnknown, is_in_progress)
 }
 
-/// Opens a site for every hub.
-pub(super) async fn resume(api: &Api, global: &Global, site: &str, dry_run: bool) -> Result<Exit, Failed> {
-    let api = api.dry_if(dry_run);
-    let mut told = Vec::new();
-    let hubs = hubs(&api, global).await?;
-    for hub in &hubs {
-        let opened = json!({ "resume": site, "dry_run": dry_run });
-        let item = api.post(&format!("{}/lease/policy", path::hub(hub)), Some(&opened)).await;
-        let item = item.map_err(|failed| stopped(failed, &hubs, told.len(), dry_run))?;
-        told.push(item);
+/// Clears a site's drained mark for each hub.
+pub(super) async fn resume(site: String, dry_run: bool, global: &Global) -> Result<Exit, Failed> {
+    let client = Client::of(global).dry_if(dry_run);
+    let policy = api::NewLeasePolicy { resume: Some(site), dry_run, ..Default::default() };
+    let mut rows = Vec::new();
+    let hubs = hubs(&client, global).await?;
+    for (done, hub) in hubs.iter().enumerate() {
+        rows.push(set_policy(&client, hub, &policy).await.map_err(|it| stopped(it, &hubs, done, dry_run))?);
     }
-    show(global, &told)?;
-    tell_dry_run(dry_run, global);
+    output::show_rows(&Document::list("hubs", rows), HUBS, global)?;
+    hint_dry_run(dry_run, global);
     Ok(Exit::Done)
 }
 
@@ -104,19 +130,12 @@ fn stopped(failed: Failed, hubs: &[String], done: usize, dry_run: bool) -> Faile
 }
 
 /// The hub of `--hub`, or else all that are not deleted.
-async fn hubs(api: &Api, global: &Global) -> Result<Vec<String>, Failed> {
+async fn hubs(client: &Client, global: &Global) -> Result<Vec<String>, Failed> {
     if global.is_hub_typed {
         return Ok(vec![global.hub.clone()]);
     }
-    let document = api.get("/api/v1/hubs").await?;
-    let all = document["hubs"].as_array().into_iter().flatten();
-    let active = all.filter(|hub| hub["state"] == "active").filter_map(|hub| hub["name"].as_str());
-    Ok(active.map(str::to_owned).collect())
-}
-
-fn show(global: &Global, items: &[Value]) -> Result<(), Failed> {
-    let document = json!({ "schema": 1, "hubs": items });
-    output::print(&List { document: &document, items, columns: HUBS, id: "hub" }.text(&Look::of(global)))
+    let all = client.send(api::list_hubs()).await?.value.hubs;
+    Ok(all.into_iter().filter(|hub| hub.state == api::HubState::Active).map(|hub| hub.name).collect())
 }
 
 #[cfg(test)]
@@ -136,10 +155,13 @@ mod tests {
 
     #[test]
     fn a_move_that_has_not_ended_or_was_not_answered_is_no_refusal() {
-        let failed = |exit| Err(Failed::new(exit, &codes::UNAVAILABLE, "no"));
-        assert!(may_have_moved(&failed(Exit::OutcomeUnknown)));
-        assert!(may_have_moved(&Ok(json!({ "lease": { "moving": { "to": "east" } } }))));
-        assert!(!may_have_moved(&failed(Exit::Failure)));
-        assert!(!may_have_moved(&Ok(json!({ "receipt": {}, "lease": {} }))));
+        let failed = |exit| Failed::new(exit, &codes::UNAVAILABLE, "no");
+        assert!(may_have_moved(Err(&failed(Exit::OutcomeUnknown))));
+        assert!(!may_have_moved(Err(&failed(Exit::Failure))));
+        let mut moved = api::LeaseMoved::default();
+        moved.lease.moving = Some(api::HubLeaseMove::default());
+        assert!(may_have_moved(Ok(&moved)));
+        moved.receipt = Some(api::LeaseReceipt::default());
+        assert!(!may_have_moved(Ok(&moved)));
     }
 }

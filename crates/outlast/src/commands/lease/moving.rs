@@ -1,103 +1,99 @@
-//! A move of a lease as it is asked for and told.
+//! Requests a handover and prints its result.
 //!
-//! Not here: whether it can be made; the server says.
+//! The server responds when the handover ends, or after `WAIT_MAX` if it is still in progress.
 
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
 
 use super::tables::{LEASE, PLAN, RECEIPT};
-use crate::cli::Global;
-use crate::client::{Api, note};
+use crate::cli::{Global, duration};
+use crate::client::Client;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Look, Single, cell};
+use crate::output::{self, cell, id_column};
 
-/// How long a server may let a move wait for its end, besides what any answer may take.
+/// How long the server may hold a handover request.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// What all moves can be told.
+/// Options of all handovers.
 #[derive(Debug, Args)]
 pub(crate) struct Moving {
-    /// Change nothing, only say what would be and what speaks against it
+    /// Check for blockers without changing anything. Exits with 8 if there are any
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Also if something speaks against it
+    /// Proceed despite blockers
     #[arg(long, conflicts_with = "dry_run")]
     force: bool,
-    /// After so many seconds it goes back [default: 30]
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=3600))]
-    within: Option<u32>,
+    /// Abort the handover if it takes longer than this, from 1s to 1h [default: 30s]
+    #[arg(long, alias = "within", value_name = "DURATION", value_parser = seconds)]
+    timeout: Option<u32>,
+}
+
+fn seconds(text: &str) -> Result<u32, String> {
+    let timeout = duration::parse_within(text, duration::SECOND..=duration::HOUR)?;
+    u32::try_from(timeout.as_millis().div_ceil(1_000)).map_err(|error| error.to_string())
 }
 
 impl Moving {
-    /// What a move is asked for with.
-    pub(super) fn body(&self, mut body: Value) -> Value {
-        body["by"] = std::env::var("USER").unwrap_or_default().into();
-        body["mode"] = match (self.dry_run, self.force) {
-            (true, _) => "dry_run".into(),
-            (false, true) => "forced".into(),
-            (false, false) => "checked".into(),
+    /// A handover to the site of the contacted node.
+    pub(super) fn body(&self) -> api::NewLeaseMove {
+        let mode = match (self.dry_run, self.force) {
+            (true, _) => api::MoveMode::DryRun,
+            (false, true) => api::MoveMode::Forced,
+            (false, false) => api::MoveMode::Checked,
         };
-        body["seconds_max"] = self.within.into();
-        body
+        let by = std::env::var("USER").unwrap_or_default();
+        api::NewLeaseMove { by, mode, seconds_max: self.timeout, ..Default::default() }
     }
+}
 
-    /// Asks for a move and shows its receipt, or what it would be.
-    pub(super) async fn run(
-        self,
-        api: &Api,
-        global: &Global,
-        lease: &str,
-        body: Value,
-    ) -> Result<Exit, Failed> {
-        let body = self.body(body);
-        let (api, look) = (api.dry_if(self.dry_run), Look::of(global));
-        let moved = api.post_within(&format!("{lease}/move"), &body, WAIT_MAX).await?;
-        if !global.quiet {
-            lines(&moved).iter().for_each(|line| note(line));
+/// Prints the receipt of a handover, or the preflight result of a dry run.
+pub(super) async fn run(hub: &str, body: &api::NewLeaseMove, global: &Global) -> Result<Exit, Failed> {
+    let dry_run = body.mode == api::MoveMode::DryRun;
+    let moved = Client::of(global).dry_if(dry_run).waiting(WAIT_MAX).send(api::move_lease(hub, body)).await?;
+    hints(&moved).iter().for_each(|line| global.hint(line));
+    // `-o ids` prints the destination, or `-` if the hub has not arrived there.
+    match &moved.receipt {
+        Some(receipt) => {
+            let destination = id_column::<api::LeaseReceipt>(|it, _| cell::plain(&it.to));
+            output::show(&moved.field("receipt", receipt), &[RECEIPT, &[destination]].concat(), global)?
         }
-        let (item, columns) = match &moved["receipt"] {
-            Value::Null if self.dry_run => (&moved, PLAN),
-            Value::Null => (&moved["lease"], LEASE),
-            receipt => (receipt, RECEIPT),
-        };
-        output::print(&Single { item, columns, id: "to" }.text(&look))?;
-        // A script that asks first can do without reading.
-        Ok(match self.dry_run {
-            true if moved["go"] != true => Exit::NotPassed,
-            false if is_on_its_way(&moved) => Exit::OutcomeUnknown,
-            true | false => Exit::Done,
-        })
-    }
+        None if dry_run => output::show(&moved, PLAN, global)?,
+        None => {
+            let columns = [LEASE, &[id_column(|_, _| "-".to_owned())]].concat();
+            output::show(&moved.field("lease", &moved.lease), &columns, global)?
+        }
+    };
+    Ok(match dry_run {
+        true if !moved.allowed => Exit::NotPassed,
+        false if is_in_progress(&moved) => Exit::OutcomeUnknown,
+        true | false => Exit::Done,
+    })
 }
 
-/// Whether a move has outlasted the wait for it: it may still end, or go back.
-pub(super) fn is_on_its_way(moved: &Value) -> bool {
-    moved["receipt"].is_null() && moved["lease"]["moving"].is_object()
+/// Whether the server responded before the handover completed or was aborted.
+pub(super) fn is_in_progress(moved: &api::LeaseMoved) -> bool {
+    moved.receipt.is_none() && moved.lease.moving.is_some()
 }
 
-/// What people are told besides: what speaks against a move, and what will be different.
-fn lines(moved: &Value) -> Vec<String> {
-    let texts = |field: &str| moved[field].as_array().map_or(&[][..], Vec::as_slice).to_vec();
-    let against = texts("against").into_iter().map(|why| format!("against it: {}", cell::plain(&why)));
-    let notes = texts("notes").into_iter().map(|what| format!("note: {}", cell::plain(&what)));
-    let on_its_way =
-        is_on_its_way(moved).then(|| "it is on its way; look with `outlast lease show`".to_owned());
-    against.chain(notes).chain(on_its_way).collect()
+fn hints(moved: &api::LeaseMoved) -> Vec<String> {
+    let blockers = moved.blockers.iter().map(|why| format!("blocker: {}", cell::plain(why)));
+    let notes = moved.notes.iter().map(|what| format!("note: {}", cell::plain(what)));
+    let pending =
+        is_in_progress(moved).then(|| "handover in progress; check with `outlast lease show`".to_owned());
+    blockers.chain(notes).chain(pending).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
-    fn what_speaks_against_a_move_is_told() {
-        let moved = json!({ "against": ["it is there"], "notes": ["led elsewhere"], "lease": {} });
-        assert_eq!(lines(&moved), ["against it: it is there", "note: led elsewhere"]);
-        let moved = json!({ "lease": { "moving": { "to": "west" } } });
-        assert_eq!(lines(&moved), ["it is on its way; look with `outlast lease show`"]);
+    fn blockers_notes_and_progress_are_reported() {
+        let (blockers, notes) = (vec!["no workers".into()], vec!["leaders stay".into()]);
+        let mut moved = api::LeaseMoved { blockers, notes, ..Default::default() };
+        assert_eq!(hints(&moved), ["blocker: no workers", "note: leaders stay"]);
+        moved.lease.moving = Some(api::HubLeaseMove::default());
+        assert_eq!(hints(&moved)[2], "handover in progress; check with `outlast lease show`");
     }
 }

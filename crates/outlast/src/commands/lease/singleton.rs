@@ -1,68 +1,71 @@
-//! `outlast singleton`: a right that one program at a time holds, with a number that fences others.
+//! `outlast singleton`: named exclusive leases with fencing tokens.
 //!
-//! Not here: who gets it; the server says.
+//! The token is the `number` field of the response.
 
 use clap::Subcommand;
 use serde_json::json;
 
 use crate::cli::Global;
-use crate::client::{Api, path};
+use crate::client::Client;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Look, Single, cell, column};
+use crate::output::{self, Column, cell, column, id_column};
 
-/// The verbs of `outlast singleton`.
+/// Subcommands of `outlast singleton`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Singleton {
-    /// Hold it if nobody else does, or for longer
-    Hold {
-        /// Its name
+    /// Acquire or renew a singleton
+    #[command(alias = "hold")]
+    Acquire {
+        /// Singleton name
         name: String,
-        /// Who wants it: a name that no other program has
-        #[arg(long, value_name = "WHO")]
-        by: String,
-        /// For so many seconds from now on
+        /// Unique name of the program that wants it
+        #[arg(long, alias = "by", value_name = "NAME")]
+        holder: String,
+        /// Lease duration in seconds, from now
         #[arg(long = "for", value_name = "SECONDS", default_value_t = 30)]
         seconds: u32,
     },
-    /// Who holds it
+    /// Show the holder of a singleton
     Show {
-        /// Its name
+        /// Singleton name
         name: String,
     },
-    /// Let it go before its time is over
+    /// Release a singleton before it expires
     Release {
-        /// Its name
+        /// Singleton name
         name: String,
-        /// Who holds it
-        #[arg(long, value_name = "WHO")]
-        by: String,
+        /// Name of the current holder
+        #[arg(long, alias = "by", value_name = "NAME")]
+        holder: String,
     },
 }
 
-const COLUMNS: &[Column] = &[
-    column("NAME", |it, _| cell::plain(&it["name"])),
-    column("HOLDER", |it, _| cell::plain(&it["holder"])),
-    column("NUMBER", |it, _| cell::plain(&it["number"])),
-    column("SINCE", |it, look| cell::time(&it["since"], look)),
-    column("UNTIL", |it, look| cell::time(&it["until"], look)),
+const COLUMNS: &[Column<api::Singleton>] = &[
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("HOLDER", |it, _| cell::plain(&it.holder)),
+    column("FENCING TOKEN", |it, _| cell::plain(&it.number)),
+    id_column(|it, _| cell::plain(&it.number)),
+    column("SINCE", |it, look| cell::time(&it.since, look)),
+    column("EXPIRES", |it, look| cell::time(&it.until, look)),
 ];
 
 impl Singleton {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let api = Api::of(global);
-        let at = |name: &str| format!("{}/singletons/{}", path::hub(&global.hub), path::encoded(name));
-        let held = match self {
-            Self::Hold { name, by, seconds } => {
-                api.post(&at(&name), Some(&json!({ "holder": by, "seconds": seconds }))).await?
+        let client = Client::of(global);
+        let hub = &global.hub;
+        let request = match self {
+            Self::Acquire { name, holder, seconds } => {
+                api::hold_singleton(hub, &name, &api::NewHolder { holder, seconds })
             }
-            Self::Show { name } => api.get(&at(&name)).await?,
-            Self::Release { name, by } => {
-                api.delete(&(at(&name) + &path::query(&[("holder", Some(by))]))).await?;
+            Self::Show { name } => api::show_singleton(hub, &name),
+            Self::Release { name, holder } => {
+                client
+                    .send(api::release_singleton(hub, &name, &api::ReleaseSingletonQuery { holder }))
+                    .await?;
                 output::print_done(&json!({ "schema": 1, "name": name }), global)?;
                 return Ok(Exit::Done);
             }
         };
-        output::print(&Single { item: &held, columns: COLUMNS, id: "number" }.text(&Look::of(global)))?;
-        Ok(Exit::Done)
+        output::show(&client.send(request).await?, COLUMNS, global)
     }
 }

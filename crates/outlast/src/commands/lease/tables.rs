@@ -1,82 +1,69 @@
-//! What tables of leases, of their receipts and of planned moves show.
+//! Table columns for leases, handover receipts and preflight results.
 //!
-//! Not here: asking for any of it.
+//! An owner is shown as `site` or `site/app`.
 
-use serde_json::Value;
+use crate::output::{Column, cell, column, id_column, wide};
 
-use crate::output::{Column, cell, column, wide};
-
-pub(super) const LEASE: &[Column] = &[
-    column("HUB", |it, _| cell::plain(&it["hub"])),
-    column("OWNER", |it, _| party(&it["owner"], &it["app"])),
-    column("EPOCH", |it, _| cell::plain(&it["epoch"])),
-    column("SINCE", |it, look| cell::time(&it["since"], look)),
-    column("CAUSE", |it, _| cell::plain(&it["cause"])),
-    column("GONE SINCE", |it, look| cell::time(&it["unowned_since"], look)),
-    column("MOVES TO", |it, _| party(&it["moving"]["to"], &it["moving"]["app"])),
-    column("BY", |it, _| cell::plain(&it["by"])),
-    column("PREFERRED", |it, _| cell::plain(&it["preferred"])),
-    column("GOES BACK AFTER S", |it, _| cell::plain(&it["fail_back"]["stable_seconds"])),
-    column("WAITS FOR APPROVAL SINCE", |it, look| cell::time(&it["returning"]["since"], look)),
-    column("APPROVED BY", |it, _| cell::plain(&it["returning"]["approved_by"])),
-    column("STAYS UNTIL", |it, look| cell::time(&it["failover_paused_until"], look)),
-    column("NOT TO", |it, _| listed(&it["drained"], cell::plain)),
-    column("GONE AFTER MS", |it, _| cell::plain(&it["silence_ms"])),
-    column("WORKERS OF", |it, _| cell::plain(&it["ownership"])),
-    column("OTHER APPS", |it, _| cell::plain(&it["other_apps"])),
-    column("ACTIVITIES", |it, _| places(&it["activities"])),
-    column("ALSO RUN BY", |it, _| listed(&it["grants"], |who| party(&who["site"], &who["app"]))),
-];
-
-pub(super) const RECEIPT: &[Column] = &[
-    column("EPOCH", |it, _| cell::plain(&it["epoch"])),
-    column("FROM", |it, _| party(&it["from"], &it["from_app"])),
-    column("TO", |it, _| party(&it["to"], &it["to_app"])),
-    column("CAUSE", |it, _| cell::plain(&it["cause"])),
-    column("BY", |it, _| cell::plain(&it["by"])),
-    column("ENDED", |it, look| cell::time(&it["ended_at"], look)),
-    column("PAUSE MS", |it, _| cell::plain(&it["pause_ms"])),
-    column("TOOK MS", |it, _| cell::plain(&it["took_ms"])),
-    column("ACTIVITIES OPEN", |it, _| cell::plain(&it["activities_open"])),
-    column("TIMERS OPEN", |it, _| cell::plain(&it["timers_open"])),
-    column("OUTCOME UNKNOWN", |it, _| {
-        listed(&it["unsettled"], |write| {
-            format!("{} {}", cell::plain(&write["verb"]), cell::plain(&write["instance"]))
-        })
+pub(super) const LEASE: &[Column<api::HubLease>] = &[
+    column("HUB", |it, _| cell::plain(&it.hub)),
+    column("OWNER", |it, _| party(&it.owner, &it.app)),
+    column("EPOCH", |it, _| cell::plain(&it.epoch)),
+    column("SINCE", |it, look| cell::time(&it.since, look)),
+    column("CAUSE", |it, _| cell::plain(&it.cause)),
+    column("OWNER DOWN SINCE", |it, look| cell::time(&it.unowned_since, look)),
+    column("MOVING TO", |it, _| cell::plain(&it.moving.as_ref().map(|it| party(&it.to, &it.app)))),
+    column("REQUESTED BY", |it, _| cell::plain(&it.by)),
+    column("PREFERRED SITE", |it, _| cell::plain(&it.preferred)),
+    column("FAILBACK AFTER (S)", |it, _| cell::plain(&it.fail_back.as_ref().map(|it| &it.stable_seconds))),
+    column("FAILBACK PENDING SINCE", |it, look| {
+        cell::time(&it.pending_failback.as_ref().map(|it| &it.since), look)
     }),
-    wide("EPOCH BEFORE", |it, _| cell::plain(&it["epoch_before"])),
-    wide("OPERATION", |it, _| cell::plain(&it["operation"])),
+    column("APPROVED BY", |it, _| cell::plain(&it.pending_failback.as_ref().map(|it| &it.approved_by))),
+    column("FAILOVER PAUSED UNTIL", |it, look| cell::time(&it.failover_paused_until, look)),
+    column("DRAINED SITES", |it, _| cell::list(&it.drained)),
+    column("FAILURE TIMEOUT (MS)", |it, _| cell::plain(&it.failure_timeout_ms)),
+    column("OWNERSHIP", |it, _| cell::plain(&it.ownership)),
+    column("OTHER APPS", |it, _| cell::plain(&it.other_apps)),
+    column("ACTIVITY PLACEMENT", |it, _| cell::pairs(&it.activities)),
+    column("ACTIVITY GRANTS", |it, _| cell::list(it.grants.iter().map(|it| party(&it.site, &it.app)))),
+    id_column(|it, _| cell::plain(&it.owner)),
 ];
 
-pub(super) const PLAN: &[Column] = &[
-    column("FROM", |it, _| party(&it["from"], &it["lease"]["app"])),
-    column("TO", |it, _| party(&it["to"], &it["app"])),
-    column("GO", |it, _| if it["go"] == true { "yes" } else { "no" }.to_owned()),
-    column("BEHIND", |it, _| cell::plain(&it["prospect"]["entries_behind"])),
-    column("ACTIVITIES", |it, _| cell::plain(&it["prospect"]["activities"])),
-    column("LAST PAUSE MS", |it, _| cell::plain(&it["prospect"]["pause_ms"])),
+pub(super) const RECEIPT: &[Column<api::LeaseReceipt>] = &[
+    column("EPOCH", |it, _| cell::plain(&it.epoch)),
+    column("FROM", |it, _| party(&it.from, &it.from_app)),
+    column("TO", |it, _| party(&it.to, &it.to_app)),
+    column("CAUSE", |it, _| cell::plain(&it.cause)),
+    column("REQUESTED BY", |it, _| cell::plain(&it.by)),
+    column("ENDED", |it, look| cell::time(&it.ended_at, look)),
+    column("PAUSE (MS)", |it, _| cell::plain(&it.pause_ms)),
+    column("DURATION (MS)", |it, _| cell::plain(&it.took_ms)),
+    column("OPEN ACTIVITIES", |it, _| cell::plain(&it.activities_open)),
+    column("OPEN TIMERS", |it, _| cell::plain(&it.timers_open)),
+    column("OUTCOME UNKNOWN", |it, _| {
+        cell::list(it.unknown_writes.iter().map(|write| format!("{} {}", write.verb, write.instance)))
+    }),
+    wide("PREVIOUS EPOCH", |it, _| cell::plain(&it.epoch_before)),
+    wide("OPERATION", |it, _| cell::plain(&it.operation)),
 ];
 
-/// A site, and with an app where one is named. Nodes that say no site are at one too.
-pub(crate) fn party(site: &Value, app: &Value) -> String {
-    match (site.as_str(), app.as_str()) {
-        (Some(""), None | Some("")) => "(no name)".to_owned(),
-        (Some(""), Some(app)) => cell::plain(&app.into()),
-        (_, None | Some("")) => cell::plain(site),
-        (_, Some(app)) => cell::plain(&format!("{}/{app}", site.as_str().unwrap_or_default()).into()),
+pub(super) const PLAN: &[Column<api::LeaseMoved>] = &[
+    id_column(|it, _| cell::plain(&it.to)),
+    column("FROM", |it, _| party(&it.from, &it.lease.app)),
+    column("TO", |it, _| party(&it.to, &it.app)),
+    column("ALLOWED", |it, _| if it.allowed { "yes" } else { "no" }.to_owned()),
+    column("LAG (ENTRIES)", |it, _| cell::plain(&it.preflight.as_ref().map(|it| &it.entries_behind))),
+    column("ACTIVITIES", |it, _| cell::plain(&it.preflight.as_ref().map(|it| &it.activities))),
+    column("LAST PAUSE (MS)", |it, _| cell::plain(&it.preflight.as_ref().map(|it| &it.pause_ms))),
+];
+
+/// Formats a site and an optional app. Nodes without `location.site` form one unnamed site.
+pub(crate) fn party(site: &str, app: &str) -> String {
+    match (site, app) {
+        ("", "") => "(unnamed site)".to_owned(),
+        ("", name) | (name, "") => cell::plain(&name),
+        _ => cell::plain(&format!("{site}/{app}")),
     }
-}
-
-pub(super) fn listed(items: &Value, told: impl Fn(&Value) -> String) -> String {
-    let all: Vec<String> = items.as_array().into_iter().flatten().map(told).collect();
-    cell::plain(&all.join(", ").into())
-}
-
-/// Where activities run: `mail: every-site, print: site=west`.
-fn places(activities: &Value) -> String {
-    let told = |(name, place): (&String, &Value)| format!("{name}: {}", place.as_str().unwrap_or_default());
-    let all: Vec<String> = activities.as_object().into_iter().flatten().map(told).collect();
-    cell::plain(&all.join(", ").into())
 }
 
 #[cfg(test)]
@@ -85,13 +72,9 @@ mod tests {
 
     #[test]
     fn an_owner_is_a_site_and_an_app_where_one_is_named() {
-        let told = |site: &str, app: Value| party(&site.into(), &app);
-        assert_eq!(told("west", Value::Null), "west");
-        assert_eq!(told("west", "shop".into()), "west/shop");
-        assert_eq!(
-            (told("", "shop".into()), told("", "".into())),
-            ("shop".to_owned(), "(no name)".to_owned())
-        );
-        assert_eq!(party(&Value::Null, &Value::Null), cell::plain(&Value::Null));
+        assert_eq!(party("west", ""), "west");
+        assert_eq!(party("west", "shop"), "west/shop");
+        assert_eq!(party("", "shop"), "shop");
+        assert_eq!(party("", ""), "(unnamed site)");
     }
 }

@@ -1,204 +1,187 @@
-//! `outlast node`: the nodes of the cluster.
+//! `outlast node`: cluster membership.
 //!
-//! Draining is refused where something would have nowhere to go, and removing where something is still
-//! there; the server says what. Not here: where a node's replicas go (`outlast cluster plan`).
+//! The server rejects a drain if a replica has no destination, and a removal if the node is still in use.
 
 mod queued;
 
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
-use serde_json::{Value, json};
 use server::observe::codes;
 
-use crate::cli::Global;
-use crate::client::{Api, note, path};
+use crate::cli::{Global, duration};
+use crate::client::Client;
 use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, List, Look, Single, cell, column, wide};
+use crate::output::{self, Column, Document, cell, column, wide};
 
-/// The verbs of `outlast node`.
+/// Subcommands of `outlast node`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Node {
-    /// All nodes of the cluster
+    /// List the nodes of the cluster
     List,
-    /// One node
+    /// Show a node
     Show {
-        /// Its number or name
+        /// Node id or name
         node: String,
     },
-    /// Put nothing more on a node, and let what it holds go to others
+    /// Move all replicas off a node, and place no new ones on it
     Drain {
-        /// Its number or name
+        /// Node id or name
         node: String,
-        /// Also where something has nowhere to go and stays
+        /// Proceed even if some replicas have no destination and must stay
         #[arg(long)]
         force: bool,
-        /// Change nothing, only say whether something speaks against it
+        /// Check for blockers without changing anything
         #[arg(long)]
         dry_run: bool,
     },
-    /// Say how many replicas a node may hold
+    /// Limit the number of replicas on a node
     Capacity {
-        /// Its number or name
+        /// Node id or name
         node: String,
-        /// So many, the catalog's included
+        /// Maximum number of replicas, including the catalog's
         #[arg(long, value_name = "COUNT", required_unless_present = "unlimited")]
         replicas: Option<u32>,
-        /// Any number again
+        /// Remove the limit
         #[arg(long, conflicts_with = "replicas")]
         unlimited: bool,
     },
-    /// Let replicas be put on a node again
+    /// Allow replicas on a drained node again
     Resume {
-        /// Its number or name
+        /// Node id or name
         node: String,
     },
-    /// Take a node on which nothing is any more out of the cluster, for good
+    /// Permanently remove an empty node from the cluster
     Remove {
-        /// Its number or name
+        /// Node id or name
         node: String,
-        /// Also where it does not answer, or writes are queued on it, which nobody sends then
+        /// Proceed even if the node is unreachable or has queued writes, which are then never delivered
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Drain a node, wait until others have all that it held, and take it out of the cluster for good
+    /// Drain a node, wait until it is empty, and remove it permanently
     Decommission {
-        /// Its number or name
+        /// Node id or name
         node: String,
-        /// How many seconds that may take
-        #[arg(long, value_name = "SECONDS", default_value = "600")]
-        within: u32,
-        /// Do not wait for writes that are queued on it, or may be: for a node that is gone
+        /// Maximum time to wait for the node to become empty
+        #[arg(long, alias = "within", value_name = "DURATION", value_parser = duration::parse, default_value = "10m")]
+        timeout: Duration,
+        /// Do not wait for writes that may be queued on the node. Use this if the node is lost
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Writes that a node keeps until their partitions have a leader
+    /// Manage writes that a node has queued while no leader was reachable
     #[command(subcommand)]
     Queued(queued::Queued),
 }
 
-const COLUMNS: &[Column] = &[
-    column("ID", |node, _| cell::plain(&node["id"])),
-    column("NODE", |node, _| cell::plain(&node["name"])),
+const COLUMNS: &[Column<api::ClusterNode>] = &[
+    column("ID", |node, _| cell::plain(&node.id)),
+    column("NODE", |node, _| cell::plain(&node.name)),
     column("STATE", |node, _| state(node)),
-    column("SILENT", |node, look| cell::time(&node["silent_since"], look)),
-    column("REPLACED", |node, look| cell::time(&node["replaced_at"], look)),
-    column("FAULT DOMAIN", |node, _| cell::plain(&node["fault_domain"])),
+    column("UNRESPONSIVE", |node, look| cell::time(&node.unresponsive_since, look)),
+    column("REPLACED", |node, look| cell::time(&node.replaced_at, look)),
+    column("FAULT DOMAIN", |node, _| cell::plain(&node.fault_domain)),
     column("REPLICAS", |node, _| held(node)),
-    column("QUEUED", |node, _| cell::plain(&node["queued"])),
-    column("ADDRESS", |node, _| cell::plain(&node["address"])),
-    wide("UPGRADE DOMAIN", |node, _| cell::plain(&node["upgrade_domain"])),
-    wide("SITE", |node, _| cell::plain(&node["site"])),
-    wide("LABELS", |node, _| cell::plain(&node["labels"])),
-    wide("INCARNATION", |node, _| cell::plain(&node["incarnation"])),
-    wide("JOINED", |node, look| cell::time(&node["joined_at"], look)),
+    column("QUEUED", |node, _| cell::plain(&node.queued)),
+    column("ADDRESS", |node, _| cell::plain(&node.address)),
+    wide("UPGRADE DOMAIN", |node, _| cell::plain(&node.upgrade_domain)),
+    wide("SITE", |node, _| cell::plain(&node.site)),
+    wide("LABELS", |node, _| cell::pairs(&node.labels)),
+    wide("INCARNATION", |node, _| cell::plain(&node.incarnation)),
+    wide("JOINED", |node, look| cell::time(&node.joined_at, look)),
 ];
 
-/// How often it is tried to remove a node that is not empty yet.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Delay between attempts to remove a node that is not empty yet.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Only a node itself knows whether it has the authority's key, and it may be the last that does.
-const REMOVED: &str = "is removed for good: its process can be stopped. If its data directory has cluster/ca.key, \
-                       copy that to a node that stays: without it no other can join";
+/// Only the node itself knows whether it has the CA key, and it may have the last copy.
+const REMOVED: &str = "was removed; you can stop its process. If its data directory contains cluster/ca.key, \
+                       copy that file to a remaining node: new nodes cannot join without it";
 
-/// What may be put on it; of a witness: that it is one.
-fn state(node: &Value) -> String {
-    let is_witness = node["witness"] == true && node["state"] == "active";
-    if is_witness { "witness".to_owned() } else { cell::plain(&node["state"]) }
+fn state(node: &api::ClusterNode) -> String {
+    let is_witness = node.witness && node.state == api::ClusterNodeState::Active;
+    if is_witness { "witness".to_owned() } else { node.state.to_string() }
 }
 
-/// How many replicas it holds, and of how many that it may.
-fn held(node: &Value) -> String {
-    let of = node["capacity"].as_u64().map(|capacity| format!(" of {capacity}"));
-    cell::plain(&node["replicas"]) + &of.unwrap_or_default()
+/// The replica count, with the node's capacity if it has one.
+fn held(node: &api::ClusterNode) -> String {
+    node.replicas.to_string() + &node.capacity.map(|capacity| format!(" of {capacity}")).unwrap_or_default()
 }
 
 impl Node {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let api = Api::of(global);
-        let look = Look::of(global);
-        let at = |node: &str| format!("/api/v1/nodes/{}", path::encoded(node));
-        let node = match self {
+        let client = Client::of(global);
+        let (node, hint) = match self {
             Self::List => {
-                let document = api.get("/api/v1/nodes").await?;
-                let items = document["nodes"].as_array().map_or(&[][..], Vec::as_slice);
-                output::print(&List { document: &document, items, columns: COLUMNS, id: "id" }.text(&look))?;
-                tell_heard(&document, global);
+                let list = client.send(api::list_nodes()).await?;
+                output::show_list(&list, "nodes", &list.nodes, COLUMNS, global)?;
+                hint_cached(list.cached_at.as_deref(), global);
                 return Ok(Exit::Done);
             }
             Self::Queued(queued) => return queued.run(global).await,
-            Self::Show { node } => api.get(&at(&node)).await?,
+            Self::Show { node } => (client.send(api::show_node(&node)).await?, None),
             Self::Drain { node, force, dry_run } => {
-                let query = path::flags(&[("force", force), ("dry_run", dry_run)]);
-                let drained = api.dry_if(dry_run).post(&(at(&node) + "/drain" + &query), None).await?;
-                let what = if dry_run {
-                    "could be drained"
-                } else {
-                    "is drained: what it holds goes to other nodes"
-                };
-                tell(global, &drained, what);
-                drained
+                let request = api::drain_node(&node, &api::DrainQuery { force, dry_run });
+                let hint = if dry_run { "can be drained; nothing was changed" } else { "is draining" };
+                (client.dry_if(dry_run).send(request).await?, Some(hint))
             }
-            Self::Decommission { node, within, force, consent } => {
-                consent.check(&format!("drain node {node:?} and remove it from the cluster for good"))?;
-                api.post(&(at(&node) + "/drain"), None).await?;
-                let removal = at(&node) + &path::flags(&[("force", force)]);
-                let removed = remove_when_empty(&api, &removal, Duration::from_secs(within.into())).await?;
-                tell(global, &removed, REMOVED);
-                removed
+            Self::Decommission { node, timeout, force, consent } => {
+                consent.check(&format!("drain node {node:?} and permanently remove it from the cluster"))?;
+                client.send(api::drain_node(&node, &api::DrainQuery::default())).await?;
+                let removal = api::remove_node(&node, &api::RemoveNodeQuery { force });
+                (remove_when_empty(&client, removal, timeout).await?, Some(REMOVED))
             }
             Self::Capacity { node, replicas, unlimited: _ } => {
-                api.put(&(at(&node) + "/capacity"), &json!({ "replicas": replicas })).await?
+                (client.send(api::limit_node(&node, &api::NodeCapacity { replicas })).await?, None)
             }
-            Self::Resume { node } => api.post(&(at(&node) + "/resume"), None).await?,
+            Self::Resume { node } => (client.send(api::resume_node(&node)).await?, None),
             Self::Remove { node, force, consent } => {
-                consent.check(&format!("remove node {node:?} from the cluster for good"))?;
-                let query = path::flags(&[("force", force)]);
-                let removed = api.delete(&(at(&node) + &query)).await?;
-                tell(global, &removed, REMOVED);
-                removed
+                consent.check(&format!("permanently remove node {node:?} from the cluster"))?;
+                (client.send(api::remove_node(&node, &api::RemoveNodeQuery { force })).await?, Some(REMOVED))
             }
         };
-        output::print(&Single { item: &node, columns: COLUMNS, id: "id" }.text(&look))?;
-        Ok(Exit::Done)
+        if let Some(hint) = hint {
+            global.hint(&format!("node {} {hint}", cell::plain(&node.name)));
+        }
+        output::show(&node, COLUMNS, global)
     }
 }
 
-/// Removes a node as soon as nothing needs it.
-async fn remove_when_empty(api: &Api, node: &str, within: Duration) -> Result<Value, Failed> {
-    let until = Instant::now() + within;
+/// Repeats a removal until the node is no longer in use.
+async fn remove_when_empty(
+    client: &Client,
+    removal: api::Request<api::ClusterNode>,
+    timeout: Duration,
+) -> Result<Document<api::ClusterNode>, Failed> {
+    let begun = Instant::now();
     loop {
-        match api.delete(node).await {
-            Err(why) if why.is(&codes::NODE_IN_USE) && Instant::now() >= until => {
-                let happened =
-                    format!("after {} s the node is not empty: {}", within.as_secs(), why.happened());
+        match client.send(removal.clone()).await {
+            Err(why) if why.is(&codes::NODE_IN_USE) && begun.elapsed() >= timeout => {
+                let happened = format!("the node is not empty after {timeout:?}: {}", why.happened());
                 return Err(Failed::new(Exit::OutcomeUnknown, &codes::NODE_IN_USE, happened)
-                    .not_happened("it was not removed, and stays drained")
-                    .next("give it again, with --force if the node is gone for good; or `outlast node resume NODE`"));
+                    .not_happened("the node was not removed and is still draining")
+                    .next(
+                        "retry (with --force if the node is lost), or undo with `outlast node resume NODE`",
+                    ));
             }
-            Err(why) if why.is(&codes::NODE_IN_USE) => tokio::time::sleep(LOOK_EVERY).await,
-            told => {
-                return told
-                    .map_err(|why| why.after_change("it is drained, and may not be removed".to_owned()));
+            Err(why) if why.is(&codes::NODE_IN_USE) => tokio::time::sleep(RETRY_DELAY).await,
+            Err(why) => {
+                return Err(why.after_change("the node was drained, but may not have been removed".into()));
             }
+            Ok(node) => return Ok(node),
         }
     }
 }
 
-/// Says to people that a list is what the catalog said last, where it is.
-pub(super) fn tell_heard(document: &Value, global: &Global) {
-    if let Some(heard_at) = document["heard_at"].as_str().filter(|_| !global.quiet) {
-        note(&format!("as of {heard_at}: the catalog does not answer (`outlast explain OL-5031`)"));
-    }
-}
-
-fn tell(global: &Global, node: &Value, what: &str) {
-    if !global.quiet {
-        note(&format!("node {} {what}", cell::plain(&node["name"])));
+/// Warns if a response came from the node's cached copy of the catalog.
+pub(super) fn hint_cached(cached_at: Option<&str>, global: &Global) {
+    if let Some(time) = cached_at {
+        global.hint(&format!("cached at {time}: the catalog is unavailable (`outlast explain OL-5031`)"));
     }
 }

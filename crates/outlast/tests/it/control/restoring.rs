@@ -33,7 +33,7 @@ fn the_node_that_alone_had_the_authoritys_key_is_lost_and_another_joins_under_a_
     let (data, file) = (cluster.nodes[0].data.clone(), scratch.join("authority.pem").display().to_string());
     assert!(on_disk(&data, &["token"]).failed_with(1).contains("create-ca"));
     on_disk(&data, &["new-authority", &file]).succeeded();
-    assert!(on_disk(&data, &["new-authority", &file]).failed_with(2).contains("there already"));
+    assert!(on_disk(&data, &["new-authority", &file]).failed_with(2).contains("already exists"));
     assert!(on_disk(&data, &["take-authority", &file]).failed_with(1).contains("stop it first"));
     for (node, more) in [(0, &["--keep-key"][..]), (1, &[])] {
         cluster.stop(node);

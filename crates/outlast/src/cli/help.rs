@@ -1,0 +1,169 @@
+//! Adds command groups and examples to the help that clap derives.
+//!
+//! clap has no headings for subcommands, so the top-level list is part of the help template.
+
+use clap::{Command, CommandFactory as _};
+
+use super::Cli;
+
+/// Headings of the top-level help, with their commands.
+pub(super) const GROUPS: &[(&str, &[&str])] = &[
+    ("Run a server", &["dev", "serve", "demo"]),
+    ("Work with orchestrations", &["instance", "entity", "schedule", "singleton", "events", "hub"]),
+    ("Operate a cluster", &["cluster", "node", "partition", "lease"]),
+    ("Control access", &["credential", "approval", "audit"]),
+    ("Diagnose problems", &["status", "health", "explain", "config", "doctor"]),
+    ("Set up a shell", &["completions"]),
+];
+
+/// Each example appears in the help of the command that it runs, and of that command's parents.
+const EXAMPLES: &[&str] = &[
+    "outlast dev",
+    "outlast dev --data ./data --grpc 127.0.0.1:5001 --http 127.0.0.1:5002",
+    "outlast serve --config outlast.toml",
+    "outlast serve --data ./b --join TOKEN --address b.example:4003 --site east",
+    "outlast demo",
+    "outlast demo --once --nodes 3",
+    r#"outlast instance start greet --id greet-1 --input '"world"'"#,
+    "outlast instance list --status running,suspended",
+    "outlast instance show greet-1 -o json",
+    "outlast instance history greet-1",
+    r#"outlast instance raise greet-1 approval --data '{"approved": true}'"#,
+    "outlast instance wait greet-1 --timeout 5m",
+    "outlast instance terminate greet-1 --yes",
+    "outlast entity list --name counter --values",
+    "outlast entity signal @counter@visits add --data 1",
+    "outlast schedule create nightly --orchestration report --cron '0 2 * * *'",
+    "outlast schedule update nightly --zone Europe/Berlin",
+    "outlast singleton acquire importer --holder host-1 --for 60",
+    "outlast singleton release importer --holder host-1",
+    "outlast events dead-letters billing",
+    "outlast events resend billing",
+    "outlast hub create orders --partitions 8 --survive zone",
+    "outlast hub replicate orders --replicas 5 --dry-run",
+    "outlast hub place orders --required-domain /eu",
+    "outlast cluster init --data ./a --name a --address a.example:4003",
+    "outlast cluster token --data ./a --ttl 1h",
+    "outlast cluster certificate a.example --data ./a --out ./tls",
+    "outlast cluster plan",
+    "outlast cluster apply cluster.toml",
+    "outlast node list -o wide",
+    "outlast node drain node-3 --dry-run",
+    "outlast node decommission node-3 --timeout 30m",
+    "outlast partition list orders -o wide",
+    "outlast partition move-leader orders 0 --to node-2",
+    "outlast lease show orders",
+    "outlast lease handover orders --to east --dry-run",
+    "outlast lease prefer orders west",
+    "outlast lease failback orders --after 600 --window 22:00-04:00",
+    "outlast credential create shop --role worker --role client --for-hub orders",
+    "outlast credential revoke shop",
+    "outlast approval list",
+    "outlast approval approve 7",
+    "outlast audit list --after 100",
+    "outlast audit verify",
+    "outlast status",
+    "outlast status --server https://a.example:4002 --ca ca.pem --token-file token",
+    "outlast health show --warning-is-error",
+    "outlast health report node/a warning '90% full' --source monitor --property disk",
+    "outlast explain OL-2010",
+    "outlast explain EXIT-CODES",
+    "outlast config show --config outlast.toml --origin",
+    "outlast doctor --data /var/lib/outlast",
+    "outlast completions bash",
+];
+
+/// The full command tree, as the user sees it.
+pub(super) fn command() -> Command {
+    let root = Cli::command().mut_subcommands(|command| with_examples(command, "outlast"));
+    let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
+    let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+    for (heading, names) in GROUPS {
+        template += &format!("\n{header}{heading}:{header:#}\n");
+        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
+            let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
+            template += &format!("  {literal}{name:<13}{literal:#}{about}\n");
+        }
+    }
+    template += &format!("\n{header}Global options:{header:#}\n{{options}}\n\n");
+    template += "Run `outlast COMMAND --help` for the options and examples of a command.";
+    root.help_template(template)
+}
+
+/// The examples for a command path such as `outlast hub create`.
+pub(super) fn examples(path: &str) -> Vec<&'static str> {
+    let prefix = format!("{path} ");
+    EXAMPLES.iter().copied().filter(|example| *example == path || example.starts_with(&prefix)).collect()
+}
+
+fn with_examples(command: Command, parent: &str) -> Command {
+    let path = format!("{parent} {}", command.get_name());
+    let command = command.mut_subcommands(|child| with_examples(child, &path));
+    let (examples, header) = (examples(&path), *command.get_styles().get_header());
+    if examples.is_empty() {
+        return command;
+    }
+    command.after_help(format!("{header}Examples:{header:#}\n  {}", examples.join("\n  ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::super::documented::words;
+    use super::*;
+
+    #[test]
+    fn every_command_has_one_group_and_an_example() {
+        let root = Cli::command();
+        let mut names: Vec<&str> = root.get_subcommands().map(Command::get_name).collect();
+        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        names.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, names);
+        for name in names {
+            assert!(!examples(&format!("outlast {name}")).is_empty(), "{name} has no example");
+        }
+    }
+
+    #[test]
+    fn every_example_parses() {
+        for example in EXAMPLES {
+            Cli::try_parse_from(words(example)).unwrap_or_else(|error| panic!("{example}: {error}"));
+        }
+    }
+
+    #[test]
+    fn global_options_follow_those_of_the_command() {
+        let help = command().try_get_matches_from(words("outlast hub create -h")).unwrap_err().to_string();
+        let parts = ["--partitions", "--invalid-domain", "Global options:", "--server", "Examples:"];
+        assert!(parts.map(|part| help.find(part).expect(part)).is_sorted(), "{help}");
+    }
+
+    #[test]
+    fn earlier_names_are_aliases_of_the_current_ones() {
+        let parsed = |line| format!("{:?}", Cli::try_parse_from(words(&format!("outlast {line}"))).unwrap());
+        for (earlier, current) in [
+            ("cluster new-authority f", "cluster create-ca f"),
+            ("cluster take-authority f", "cluster install-ca f"),
+            ("cluster token --valid 1h", "cluster token --ttl 1h"),
+            ("credential create a --role viewer --valid 1h", "credential create a --role viewer --ttl 1h"),
+            ("doctor --end-doubt --yes", "doctor --force-end-recovery --yes"),
+            ("approval give 1", "approval approve 1"),
+            ("audit verify --through 1:a", "audit verify --checkpoint 1:a"),
+            ("events dead s", "events dead-letters s"),
+            ("lease give-up h", "lease abort h"),
+            ("lease silence h 5s", "lease failure-timeout h 5s"),
+            ("lease fail-back h --after 1 --ask u", "lease failback h --after 1 --probe-url u"),
+            ("lease fail-back h --after 1 --approved", "lease failback h --after 1 --require-approval"),
+            ("lease release h --within 60", "lease release h --timeout 1m"),
+            ("node decommission n --within 60", "node decommission n --timeout 1m"),
+            ("node queued send 1", "node queued resend 1"),
+            ("partition resolve h --not-at n", "partition resolve h --stale-leader n"),
+            ("singleton hold s --by a", "singleton acquire s --holder a"),
+            ("singleton release s --by a", "singleton release s --holder a"),
+        ] {
+            assert_eq!(parsed(earlier), parsed(current));
+        }
+    }
+}
