@@ -1,10 +1,8 @@
-//! A network between hosts on one machine: bytes take their time, and links can be cut, also in one
-//! direction.
+//! An emulated network for the demo and the black-box tests, with latency and one-way partitions.
 //!
-//! Each host reaches the others through its own proxy (`peers.proxy`), so that a connection's two ends are
-//! known; what is said stays encrypted. A *door* is where clients come in: it leads to a host that lives. A
-//! cut loses nothing and closes nothing: bytes wait until it is over, as with any network that goes silent.
-//! Not here: which hosts there are. The black-box tests use this file too, so it knows nothing of the demo.
+//! Each host reaches the others through its own proxy (`peers.proxy`), which identifies both ends of a
+//! connection without decrypting it. A *door* is a load balancer that forwards clients to a live host. A cut
+//! link neither loses data nor closes connections: bytes wait until it is healed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,10 +16,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// How long a door keeps a client with a host that cannot be reached, as a balancer does that looks after its
-/// hosts.
+/// How long a client stays connected to an unreachable host, as with a load balancer's health check.
 const UNHEARD_MAX: Duration = Duration::from_secs(1);
-/// How long somebody waits who connects over a link that is cut.
+/// Connect timeout on a cut link.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// Read from a connection at once.
 const CHUNK_BYTES: usize = 32 << 10;
@@ -109,7 +106,6 @@ impl Net {
         let address = listener.local_addr()?;
         let net = Arc::clone(self);
         tokio::spawn(async move {
-            // Whoever cannot be accepted is not there any more.
             while let Ok((near, _)) = listener.accept().await {
                 tokio::spawn(Arc::clone(&net).lead(from, near));
             }

@@ -1,6 +1,6 @@
-//! Every command that a page of the documentation shows is one: its words and options are those of this program.
+//! Checks that every `outlast` command in the documentation parses.
 //!
-//! Not here: what commands do, which real servers show (`tests/it`).
+//! The black-box tests in `tests/it` check what the commands do.
 
 use std::path::{Path, PathBuf};
 

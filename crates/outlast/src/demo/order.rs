@@ -1,8 +1,7 @@
 //! The sample: an order is reserved, charged, packed, shipped parcel by parcel, and announced.
 //!
 //! Which charges fail at first, which orders are packed late, and what every receipt says follow from the
-//! order's number alone, so that afterwards each result can be compared with what it must be. Not here:
-//! who starts orders (`customers`) and who counts (`verify`).
+//! order's number alone, so `verify` can compute the expected result.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

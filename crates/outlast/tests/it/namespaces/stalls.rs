@@ -68,7 +68,7 @@ fn a_node_whose_disk_hangs_ends_when_it_is_told_to_and_has_lost_nothing() {
     server.ask(&["instance", "start", "unhosted", "--id", "before"]);
     let hangs = hang_disk(&server);
     server.signal("TERM");
-    server.says("it ends as if killed");
+    server.says("shutdown timed out");
     // No process is gone before its tracer lets go.
     drop(hangs);
     assert_eq!(server.stop().code(), Some(1));
