@@ -17,6 +17,7 @@ mod control;
 mod crash;
 mod demo;
 mod entities;
+mod guides;
 mod javascript;
 mod links;
 mod namespaces;

@@ -1,0 +1,36 @@
+//! Extracts the files and commands of a Markdown page.
+//!
+//! Each line of an `sh` block is a command. Any other block that starts with `# NAME` is a file.
+
+use std::collections::VecDeque;
+use std::path::Path;
+
+/// What a page asks its reader to save and run.
+#[derive(Default)]
+pub(super) struct Page {
+    /// Name and contents.
+    pub(super) files: Vec<(String, String)>,
+    /// Section heading and command line, in page order.
+    pub(super) commands: VecDeque<(String, String)>,
+}
+
+impl Page {
+    /// Reads the page at `path`, relative to the repository root.
+    pub(super) fn read(path: &str) -> Self {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path);
+        let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path:?}: {error}"));
+        let (mut page, mut heading) = (Self::default(), "");
+        let mut parts = text.split("```");
+        while let (Some(prose), Some(block)) = (parts.next(), parts.next()) {
+            heading = prose.lines().rev().find_map(|line| line.strip_prefix("## ")).unwrap_or(heading);
+            let (language, code) = block.split_once('\n').expect("code follows the opening fence");
+            if language == "sh" {
+                page.commands.extend(code.lines().map(|line| (heading.to_owned(), line.to_owned())));
+            } else if let Some((name, contents)) = code.strip_prefix("# ").and_then(|it| it.split_once('\n'))
+            {
+                page.files.push((name.to_owned(), contents.to_owned()));
+            }
+        }
+        page
+    }
+}
