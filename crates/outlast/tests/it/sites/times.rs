@@ -1,6 +1,6 @@
 //! How long work stands still when a task hub changes its site, with 80 ms there and back between sites.
 //!
-//! `cargo xtask bench sites` prints it; what came out is in `docs/operating/recovery-times.md`. Epochs are asserted,
+//! `cargo xtask bench sites` prints it; what came out is in `docs/reference/performance.md`. Epochs are asserted,
 //! times are only reported: they depend on the machine.
 
 use std::time::{Duration, Instant};
