@@ -39,6 +39,18 @@ impl Group {
         Self::of(config.group, || Driver::open_blank(config, suspect.unverified))
     }
 
+    /// Creates the first replica of a new lineage, with a log that is compacted at `applied`.
+    ///
+    /// The caller durably holds the state at that position. `log` is what a crash left of an earlier call: no state record.
+    pub fn found(config: Config, log: Option<&GroupLog>, applied: LogId) -> Result<Self, Error> {
+        Self::of(config.group, || Driver::found(config, log, applied))
+    }
+
+    /// Term and command of each entry that was applied but not compacted when the replica opened. Returned once.
+    pub fn take_applied_entries(&mut self) -> Vec<(u64, Bytes)> {
+        std::mem::take(&mut self.driver.applied_entries)
+    }
+
     fn of(key: GroupKey, open: impl FnOnce() -> Result<Driver, Error>) -> Result<Self, Error> {
         let opened = catch_unwind(AssertUnwindSafe(open));
         let driver = opened.unwrap_or_else(|panic| Err(Error::Corrupt { group: key, why: text(&*panic) }))?;

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use raft::eraftpb::{Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 
@@ -100,6 +101,18 @@ impl LogStore {
         self.changes.clear();
         self.bytes = 0;
         self.hard.commit = self.hard.commit.max(id.index);
+    }
+
+    /// Term and command of each entry in memory up to `upto`. Raft's own entries have an empty command.
+    pub(crate) fn commands_upto(&self, upto: u64) -> Vec<(u64, Bytes)> {
+        let command = |entry: &Entry| {
+            if kind_of(entry) == EntryKind::Command { entry.data.clone() } else { Bytes::new() }
+        };
+        self.entries
+            .iter()
+            .take_while(|entry| entry.index <= upto)
+            .map(|entry| (entry.term, command(entry)))
+            .collect()
     }
 
     pub(crate) fn compacted(&self) -> LogId {

@@ -121,6 +121,8 @@ pub(crate) struct Driver {
     reads_wait: Haste,
     /// How often others have asked this replica about a read.
     reads_asked: u64,
+    /// See [`crate::Group::take_applied_entries`].
+    pub(crate) applied_entries: Vec<(u64, bytes::Bytes)>,
 }
 
 impl Driver {

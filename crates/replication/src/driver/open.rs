@@ -64,6 +64,19 @@ impl Driver {
         Self::of(config, opened, LogId::default())
     }
 
+    /// See [`crate::Group::found`].
+    pub(crate) fn found(config: Config, log: Option<&GroupLog>, applied: LogId) -> Result<Self, Error> {
+        check_config(&config)?;
+        let (group, unverified) = (config.group, UnverifiedTail::default());
+        let members = Membership::of_voters(config.voters.iter().copied());
+        let hard = HardState { term: applied.term, commit: applied.index, ..HardState::default() };
+        let state = StateBytes::of(&hard, &members, applied, unverified).encoded();
+        let mut records = Vec::from_iter(log.is_none().then_some(Record::Opened { group }));
+        records.extend([Record::State { group, state }, Record::Compacted { group, upto: applied.index }]);
+        let store = LogStore::new(applied, VecDeque::new(), hard, members);
+        Self::of(config, Opened { store, records, unverified }, applied)
+    }
+
     fn of(
         config: Config,
         Opened { mut store, records, unverified }: Opened,
@@ -75,6 +88,7 @@ impl Driver {
         let may_be_alone =
             if mutants::active("alone-by-its-tables-only") { lone } else { store.leaves_alone(replica) };
         let listens = may_be_alone && config.may_have_company && !unverified.is_above(store.last());
+        let applied_entries = store.commands_upto(applied.index);
         if lone && store.members().learners.is_empty() {
             store.forget(applied.index);
         }
@@ -123,6 +137,7 @@ impl Driver {
             settling: None,
             unverified,
             heartbeats_beyond: 0,
+            applied_entries,
             ballot: Ballot::default(),
             config,
             node,

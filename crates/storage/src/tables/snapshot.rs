@@ -294,3 +294,15 @@ pub fn open(disk: Arc<dyn Disk>, path: &Path, compacted: u64, options: Options) 
 pub(super) fn beside(path: &Path) -> PathBuf {
     path.with_extension("copy")
 }
+
+/// Durably moves a table file that was built at `staged` to `path`, unless an earlier call has done so.
+pub fn install(disk: &dyn Disk, staged: &Path, path: &Path) -> Result<(), Error> {
+    if !disk.exists(staged).map_err(Error::io("look for", staged))? {
+        return Ok(());
+    }
+    let [from, to] = [staged, path].map(|file| file.parent().unwrap_or(Path::new("")));
+    directory::create(disk, to)?;
+    disk.rename(staged, path).map_err(Error::io("rename", staged))?;
+    directory::sync(disk, to)?;
+    directory::sync(disk, from)
+}
