@@ -10,6 +10,7 @@ use crate::catalog::encoding::WireReply;
 use crate::catalog::{Lease, LeaseChange, rows as catalog};
 use crate::partition::command::Message;
 use crate::partition::feed::rows as feed;
+use crate::partition::maintenance;
 use crate::partition::schedules::rows as schedules;
 use crate::partition::singletons;
 use crate::partition::state::activities::ActivityRow;
@@ -79,6 +80,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         schedules::SCHEDULE => is::<schedules::ScheduleRow>(value),
         schedules::DUE => is::<schedules::DueRow>(value),
         singletons::SINGLETON => is::<singletons::Singleton>(value),
+        maintenance::MAINTENANCE => is::<maintenance::Maintenance>(value),
         keys::PAYLOAD => is::<PayloadRow>(value),
         // The text itself.
         keys::PAYLOAD_PART => Ok(()),
@@ -95,6 +97,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::DEED => is::<catalog::AuditEventRow>(value),
         catalog::REPORT => is::<crate::catalog::health::Report>(value),
         catalog::APPROVAL => is::<crate::catalog::Approval>(value),
+        catalog::RESTORE => is::<crate::catalog::backup::RestoreJob>(value),
         catalog::REQUEST => reply(value),
         catalog::REQUEST_AGE => is::<catalog::RequestAgeRow>(value),
         tag => Err(format!("unknown table tag {tag:#04x}")),

@@ -233,6 +233,7 @@ fn visit_command<E>(
         | Command::TellOfLease(_)
         | Command::AcknowledgeFeed(_)
         | Command::MarkEntityStuck(_)
+        | Command::Maintain(_)
         | Command::AdvanceEntity(_) => return Ok(()),
     };
     text.as_mut().map_or(Ok(()), visit)

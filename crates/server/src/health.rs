@@ -50,6 +50,9 @@ pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Condition> {
     if metrics.log.disk_full.get() != 0 {
         add(&codes::DISK_FULL, format!("the disk of {directory} is too full to accept new work"));
     }
+    for (code, detail) in metrics.backups.findings() {
+        add(code, detail);
+    }
     let rotted = metrics.log.rotted.get();
     if rotted > 0 {
         add(&codes::ROWS_ROTTED, format!("{rotted} table files in {directory} are corrupt; see the log"));

@@ -45,6 +45,8 @@ fn layout(holders: &[u64]) -> Layout {
         replicas_target: 3,
         replicas_min: 2,
         placement: PlacementPolicy::default(),
+        backup: Default::default(),
+        origin: None,
     };
     let placements = vec![placement(0, &[2, 3, 4]), placement(1, holders)];
     Layout { nodes: (1..=4).map(node).collect(), hubs: vec![hub], placements, ..Layout::default() }

@@ -71,6 +71,9 @@ fn is_grave(command: &Command) -> bool {
     if let Command::RecordAuditEvent(note) = command {
         return GRAVE.contains(&&*note.verb);
     }
+    if let Command::BeginRestore(job) = command {
+        return job.replaces != 0;
+    }
     matches!(
         command,
         Command::RemoveHub(_) | Command::SetClusterSettings(SetClusterSettings { needs_approval: false, .. })

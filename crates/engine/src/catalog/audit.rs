@@ -32,7 +32,7 @@ pub struct Audited {
     /// What; none that has a name already.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62"
     )]
     pub command: Option<Command>,
     /// By which it is known when it is sent again; a step of a plan has none. From edition 3 on.
@@ -278,6 +278,9 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
             let fits = !reason.is_empty() && reason.len() <= TEXT_BYTES_MAX;
             fits.then(|| ("break-lock".to_owned(), "cluster".to_owned(), reason.clone()))
         }
+        Command::SetBackup(command) => Some(command.audit_text()),
+        Command::BeginRestore(job) => Some(job.audit_text()),
+        Command::UpdateRestore(update) => update.audit_text(),
         Command::Approve(approve) => plain("approve", &approve.number.to_string()),
         // Nodes add to a receipt, an edition follows from what they say, and a plan's steps are written down one by one.
         // Reports come every few seconds, and change nothing but verdicts.
@@ -300,7 +303,7 @@ impl AuditEventView {
                 nodes.iter().find(|node| self.on.parse() == Ok(node.id.0)).map(|node| node.name.clone())
             }
             "move-lease" | "grant-lease" | "set-lease-policy" | "note-owner" | "approve-return"
-            | "propose-return" => hub(&self.on),
+            | "finish-restore" | "propose-return" => hub(&self.on),
             "place-replicas" => {
                 let (number, partition) = self.on.split_once('/')?;
                 Some(format!("{}/{partition}", hub(number)?))

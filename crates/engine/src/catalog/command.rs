@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::approvals::Approve;
 use super::audit::{Audited, RecordAuditEvent};
+use super::backup::{RestoreJob, SetBackup, UpdateRestore};
 use super::constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy, SetReplication};
 use super::credentials::{CreateCredential, RemoveCredential};
 use super::health::{About, Report};
@@ -28,7 +29,7 @@ pub struct Entry {
     /// What is asked.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62"
     )]
     pub command: Option<Command>,
 }
@@ -120,6 +121,15 @@ pub enum Command {
     /// Say how many replicas a hub is to have, and what it is to survive.
     #[prost(message, tag = "54")]
     SetReplication(SetReplication),
+    /// Enables, changes or disables backup.
+    #[prost(message, tag = "60")]
+    SetBackup(SetBackup),
+    /// Records a restore and reserves its hub id.
+    #[prost(message, tag = "61")]
+    BeginRestore(Box<RestoreJob>),
+    /// Advances a restore.
+    #[prost(message, tag = "62")]
+    UpdateRestore(UpdateRestore),
 }
 
 /// Creates a hub.

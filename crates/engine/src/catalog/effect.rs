@@ -7,8 +7,9 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use super::backup::{BackupConfig, Origin};
 use crate::catalog::{Lease, Mode, NodeState, PlacementPolicy, Survive, TOMBSTONE_SECONDS, WITNESSES_FROM};
-use crate::id::{HubId, NodeId, PartitionId};
+use crate::id::{HubId, Lineage, NodeId, PartitionId};
 use crate::time::Timestamp;
 
 /// What must happen outside because of an entry, once it is committed.
@@ -188,9 +189,18 @@ pub struct HubView {
     pub replicas_min: u32,
     /// Where they may be.
     pub placement: PlacementPolicy,
+    /// Where it is backed up.
+    pub backup: BackupConfig,
+    /// The backup that it was restored from, if any.
+    pub origin: Option<Origin>,
 }
 
 impl HubView {
+    /// The lineage of its partitions.
+    pub fn lineage(&self) -> Lineage {
+        Origin::lineage_of(self.origin.as_ref())
+    }
+
     /// Until when a deleted hub is sure to be there.
     pub fn kept_until(&self) -> Option<Timestamp> {
         self.deleted.map(|at| at.plus(std::time::Duration::from_secs(TOMBSTONE_SECONDS)))

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::backup::{BackupConfig, Origin};
 use crate::catalog::{
     HubView, Lease, Mode, NodeState, NodeView, PARTITIONS_MAX, PlacementPolicy, PlacementView, Refusal,
     ReplicaView, Reply, Survive,
@@ -66,6 +67,10 @@ pub struct WireHub {
     replicas_min: u32,
     #[prost(message, required, tag = "11")]
     placement: PlacementPolicy,
+    #[prost(message, optional, tag = "13")]
+    backup: Option<BackupConfig>,
+    #[prost(message, optional, tag = "14")]
+    origin: Option<Origin>,
 }
 
 /// A node as it stands.
@@ -170,6 +175,9 @@ impl From<&HubView> for WireHub {
             replicas_target: hub.replicas_target,
             replicas_min: hub.replicas_min,
             placement: hub.placement.clone(),
+            // Replies are stored in rows, which must stay the same as in edition 4 for a hub without backup.
+            backup: Some(hub.backup.clone()).filter(|config| config.generation > 0),
+            origin: hub.origin.clone(),
         }
     }
 }
@@ -192,6 +200,8 @@ impl WireHub {
             replicas_target: self.replicas_target,
             replicas_min: self.replicas_min,
             placement: self.placement,
+            backup: self.backup.unwrap_or_default(),
+            origin: self.origin,
         })
     }
 }

@@ -12,18 +12,7 @@ use crate::rows::Loaded;
 
 impl State<'_> {
     pub(super) fn create(&mut self, command: &CreateHub) -> Loaded<Reply> {
-        let allowed = is_hub_name(&command.name)
-            && (1..=PARTITIONS_MAX).contains(&command.partitions)
-            && command.key.len() == HUB_KEY_BYTES
-            && Mode::try_from(command.mode).is_ok()
-            && command.owner.as_deref().is_none_or(nodes::is_site)
-            && replicas::is_wish(command.survive, command.replicas_target, command.replicas_min);
-        if !allowed {
-            return Ok(Reply::Refused(Refusal::Invalid));
-        }
-        if let Some(policy) = &command.policy
-            && let Some(refusal) = self.complaint_about(policy, None)?
-        {
+        if let Some(refusal) = self.check_definition(command)? {
             return Ok(Reply::Refused(refusal));
         }
         if let Some(row) = self.row(&command.name)? {
@@ -35,7 +24,31 @@ impl State<'_> {
         }
         self.meta.hubs += 1;
         let hub = HubId(self.meta.hubs);
-        let row = HubRow {
+        let mut row = self.new_hub_row(hub, command)?;
+        self.inherit_backup(&mut row);
+        self.store(&row)?;
+        self.first_lease(hub, command)?;
+        self.effects.push(Effect::Open(row.view()));
+        Ok(Reply::Done(row.view()))
+    }
+
+    /// Why a hub cannot have this definition, apart from its placements.
+    pub(super) fn check_definition(&self, command: &CreateHub) -> Loaded<Option<Refusal>> {
+        let allowed = is_hub_name(&command.name)
+            && (1..=PARTITIONS_MAX).contains(&command.partitions)
+            && command.key.len() == HUB_KEY_BYTES
+            && Mode::try_from(command.mode).is_ok()
+            && command.owner.as_deref().is_none_or(nodes::is_site)
+            && replicas::is_wish(command.survive, command.replicas_target, command.replicas_min);
+        if !allowed {
+            return Ok(Some(Refusal::Invalid));
+        }
+        command.policy.as_ref().map_or(Ok(None), |policy| self.complaint_about(policy, None))
+    }
+
+    /// Stores a new hub's placements and returns its row.
+    pub(super) fn new_hub_row(&mut self, hub: HubId, command: &CreateHub) -> Loaded<HubRow> {
+        Ok(HubRow {
             number: hub.0,
             name: command.name.clone(),
             partitions: command.partitions,
@@ -48,11 +61,9 @@ impl State<'_> {
             replicas_min: command.replicas_min,
             placement: command.placement.clone(),
             placed: self.place_first(hub, &command.placements)?,
-        };
-        self.store(&row)?;
-        self.first_lease(hub, command)?;
-        self.effects.push(Effect::Open(row.view()));
-        Ok(Reply::Done(row.view()))
+            backup: None,
+            origin: None,
+        })
     }
 
     pub(super) fn delete(&mut self, name: &str) -> Loaded<Reply> {

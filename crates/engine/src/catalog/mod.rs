@@ -7,6 +7,7 @@
 
 mod approvals;
 mod audit;
+pub mod backup;
 mod command;
 mod constraints;
 mod credentials;
@@ -193,6 +194,9 @@ impl State<'_> {
             Command::ApplyPlan(plan) => self.apply_plan(plan),
             Command::SetClusterSettings(command) => Ok(self.set_charter(*command)),
             Command::BreakLock(_) => Ok(self.break_lock()),
+            Command::SetBackup(command) => self.set_backup(command),
+            Command::BeginRestore(job) => self.begin_restore(job),
+            Command::UpdateRestore(update) => self.update_restore(update),
             // Nobody approves without a name.
             Command::Approve(_) => Ok(Reply::Refused(Refusal::Invalid)),
         }

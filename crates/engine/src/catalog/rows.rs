@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::backup::{BackupConfig, Origin, SetBackup};
 use crate::catalog::encoding::WireReply;
 use crate::catalog::{
     AuditEventView, ClusterSettings, CredentialView, HubView, Mode, NodeState, NodeView, Outcome,
@@ -32,6 +33,7 @@ pub(crate) const APPROVAL: u8 = 0xd2;
 pub(crate) const REPORT: u8 = 0xd3;
 pub(crate) const REQUEST: u8 = 0xd4;
 pub(crate) const REQUEST_AGE: u8 = 0xd5;
+pub(crate) const RESTORE: u8 = 0xd6;
 
 /// The catalog's own row.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -76,6 +78,11 @@ pub(crate) struct CatalogRow {
     /// The last number of a deed that needs a second person. Invariant: never falls.
     #[prost(uint64, tag = "42")]
     pub(crate) approvals: u64,
+    /// The id under which catalog snapshots are stored. It never changes once set.
+    #[prost(string, tag = "50")]
+    pub(crate) backup_cluster: String,
+    #[prost(message, optional, tag = "51")]
+    pub(crate) backup_default: Option<SetBackup>,
 }
 
 impl Row for CatalogRow {}
@@ -109,6 +116,10 @@ pub(crate) struct HubRow {
     pub(crate) placed: u32,
     #[prost(message, optional, tag = "12")]
     pub(crate) placement: Option<PlacementPolicy>,
+    #[prost(message, optional, tag = "13")]
+    pub(crate) backup: Option<BackupConfig>,
+    #[prost(message, optional, tag = "14")]
+    pub(crate) origin: Option<Origin>,
 }
 
 impl Row for HubRow {}
@@ -125,6 +136,8 @@ impl HubRow {
             mode: self.mode(),
             survive: self.survive(),
             placement: self.placement.clone().unwrap_or_default(),
+            backup: self.backup.clone().unwrap_or_default(),
+            origin: self.origin.clone(),
             replicas_target: self.target(),
             replicas_min: if self.replicas_min == 0 {
                 REPLICAS_MIN.min(self.target())

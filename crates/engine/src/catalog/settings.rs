@@ -16,6 +16,7 @@
 
 use std::collections::BTreeSet;
 
+use super::backup::BACKUP_SINCE;
 use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
 use crate::catalog::{
     AuditCheckpoint, Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State,
@@ -23,7 +24,7 @@ use crate::catalog::{
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
 /// What this program knows: all that [`since`] names, and what a constant `…_SINCE` holds back elsewhere.
-pub const EDITION: u32 = 4;
+pub const EDITION: u32 = 5;
 /// The first edition: all that a cluster uses until its nodes have agreed on a later one. Nodes of edition 2 name
 /// this one when they ask to join.
 pub const EDITION_OLDEST: u32 = 1;
@@ -55,6 +56,9 @@ pub struct ClusterSettings {
     /// Where the audit log ends. In answers only, and not in those of an older node.
     #[prost(message, optional, tag = "6")]
     pub last_deed: Option<AuditCheckpoint>,
+    /// Counts changes of backup configurations and starts of restores. While it is 0, no node runs backup tasks.
+    #[prost(uint64, tag = "7")]
+    pub backup_generation: u64,
 }
 
 /// Whether hubs and nodes are changed only by plans. Numbers are never used again.
@@ -113,6 +117,7 @@ pub fn since(command: &Command) -> u32 {
 
 fn since_carried_out(command: &Command) -> u32 {
     match command {
+        Command::SetBackup(_) | Command::BeginRestore(_) | Command::UpdateRestore(_) => BACKUP_SINCE,
         Command::SetReplication(_) => 4,
         Command::SetLeasePolicy(SetLeasePolicy { keeps_sites: true, .. }) => KEEPS_SITES_SINCE,
         Command::UndeleteHub(command) if !command.drained.is_empty() => UNDELETE_DRAINED_SINCE,
@@ -162,6 +167,8 @@ pub(super) fn is_planned(command: &Command) -> bool {
             | Command::SetPlacementPolicy(_)
             | Command::SetReplication(_)
             | Command::SetNodeCapacity(_)
+            | Command::SetBackup(_)
+            | Command::BeginRestore(_)
             | Command::SetClusterSettings(_)
     )
 }

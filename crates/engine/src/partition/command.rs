@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use crate::event::{Action, FailureDetails, OrchestrationTraceContext, TraceContext};
 pub use crate::partition::entities::command::*;
 use crate::partition::feed::command::{AcknowledgeFeed, ConfigureFeed, ResendEvents, TellOfLease};
+use crate::partition::maintenance::Maintain;
 pub use crate::partition::message::*;
 pub use crate::partition::payloads::StorePayload;
 pub use crate::partition::request::RequestId;
@@ -32,7 +33,7 @@ pub struct Entry {
     /// What is asked.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86"
+        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90"
     )]
     pub command: Option<Command>,
 }
@@ -165,6 +166,9 @@ pub enum Command {
     /// Leader: the next page of cancelled lock requests.
     #[prost(message, tag = "86")]
     AdvanceEntity(AdvanceEntity),
+    /// Operator or leader: freezes, archive progress and lineage. From edition 5 on.
+    #[prost(message, tag = "90")]
+    Maintain(Maintain),
 }
 
 /// Creates an instance. Tags 1 and 2 of every client command are the instance and the request id.
@@ -429,6 +433,9 @@ pub struct ReceiveMessages {
     /// The messages.
     #[prost(message, repeated, tag = "5")]
     pub messages: Vec<Message>,
+    /// A committed index in `from` that includes the cause of this command. `apply` ignores it; backup cuts need it.
+    #[prost(uint64, tag = "6")]
+    pub from_index: u64,
 }
 
 /// A peer confirms, durably, all messages up to and including `upto`.
@@ -443,6 +450,9 @@ pub struct AcknowledgeMessages {
     /// The last sequence number confirmed.
     #[prost(uint64, tag = "3")]
     pub upto: u64,
+    /// A committed index in `from` that includes the cause of this command. `apply` ignores it; backup cuts need it.
+    #[prost(uint64, tag = "6")]
+    pub from_index: u64,
 }
 
 /// The effective owner and epoch from here on: what the partition's own log says is what counts.

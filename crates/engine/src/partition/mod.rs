@@ -12,6 +12,7 @@ mod family;
 pub mod feed;
 pub mod invariants;
 mod listing;
+pub mod maintenance;
 mod message;
 mod outstanding;
 mod payloads;

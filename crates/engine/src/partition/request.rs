@@ -88,6 +88,7 @@ impl Command {
             | Self::AcknowledgeFeed(_)
             | Self::FireSchedule(_)
             | Self::MarkEntityStuck(_)
+            | Self::Maintain(_)
             | Self::AdvanceEntity(_) => None,
         }
     }

@@ -18,8 +18,14 @@ fn a_message_of_an_unknown_kind_behind_a_gap_acknowledges_nothing() {
     let mut machine = Machine::led(Memory::Keeps);
     let mut acknowledged = |first| {
         let messages = vec![Message::default()];
-        let command =
-            ReceiveMessages { from: 0, from_lineage: LINEAGE, to_lineage: LINEAGE, first, messages };
+        let command = ReceiveMessages {
+            from: 0,
+            from_lineage: LINEAGE,
+            to_lineage: LINEAGE,
+            first,
+            messages,
+            from_index: 0,
+        };
         machine.apply(Command::ReceiveMessages(command)).0.into_iter().collect::<Vec<_>>()
     };
     for (first, upto) in [(2, 0), (1, 1), (2, 2)] {
@@ -179,7 +185,14 @@ fn a_page_of_new_children_is_not_begun_again_for_each() {
     let child = |number| StartChild { instance: format!("c{number}"), ..Default::default() };
     let messages =
         (0..256).map(|number| Message { body: Some(MessageBody::StartChild(child(number))) }).collect();
-    let page = ReceiveMessages { from: 0, from_lineage: LINEAGE, to_lineage: LINEAGE, first: 1, messages };
+    let page = ReceiveMessages {
+        from: 0,
+        from_lineage: LINEAGE,
+        to_lineage: LINEAGE,
+        first: 1,
+        messages,
+        from_index: 0,
+    };
     let rounds = Machine::led(Memory::Keeps).rounds_of(&Command::ReceiveMessages(page));
     assert!(rounds < 10, "{rounds}");
 }
@@ -192,8 +205,14 @@ fn a_page_for_instances_that_are_not_in_memory_takes_as_many_attempts_as_one_mes
     let [one, all] = [1, 256].map(|count| {
         let messages = (0..count).map(|it| Message { body: Some(MessageBody::TerminateInstance(end(it))) });
         let messages = messages.collect();
-        let page =
-            ReceiveMessages { from: 0, from_lineage: LINEAGE, to_lineage: LINEAGE, first: 1, messages };
+        let page = ReceiveMessages {
+            from: 0,
+            from_lineage: LINEAGE,
+            to_lineage: LINEAGE,
+            first: 1,
+            messages,
+            from_index: 0,
+        };
         machine.rounds_of(&Command::ReceiveMessages(page))
     });
     assert_eq!(one, all);

@@ -30,8 +30,14 @@ impl Peer {
         let messages: Vec<Message> = bodies.map(|body| Message { body: Some(body) }).collect();
         let first = self.sent + 1;
         self.sent += u64::try_from(messages.len()).unwrap();
-        let command =
-            ReceiveMessages { from: 9, from_lineage: LINEAGE, to_lineage: LINEAGE, first, messages };
+        let command = ReceiveMessages {
+            from: 9,
+            from_lineage: LINEAGE,
+            to_lineage: LINEAGE,
+            first,
+            messages,
+            from_index: 0,
+        };
         let effects = self.machine.apply(Command::ReceiveMessages(command)).0;
         self.machine.check();
         effects
@@ -48,7 +54,14 @@ fn cancelled_lock_requests_are_passed_over_a_page_at_a_time() {
     let unlock = UnlockEntity { entity: "@lock@1".to_owned(), section: section(0) };
     let messages = vec![Message { body: Some(MessageBody::UnlockEntity(unlock.clone())) }];
     let first = peer.sent + 1;
-    let page = ReceiveMessages { from: 9, from_lineage: LINEAGE, to_lineage: LINEAGE, first, messages };
+    let page = ReceiveMessages {
+        from: 9,
+        from_lineage: LINEAGE,
+        to_lineage: LINEAGE,
+        first,
+        messages,
+        from_index: 0,
+    };
     let rounds = peer.machine.rounds_of(&Command::ReceiveMessages(page));
     assert!(rounds < 20, "{rounds}");
     // What comes with it passes over no more of them.

@@ -83,6 +83,7 @@ fn command_name(command: &Command) -> &'static str {
         Command::CompleteEntityBatch(_) => "complete_entity_batch",
         Command::MarkEntityStuck(_) => "mark_entity_stuck",
         Command::AdvanceEntity(_) => "advance_entity",
+        Command::Maintain(_) => "maintain",
         Command::CompleteOrchestrationTurn(_) => "complete_orchestration_turn",
         Command::CompleteActivity(_) => "complete_activity",
         Command::CompleteActivities(_) => "complete_activities",

@@ -244,6 +244,7 @@ impl World {
             to_lineage: LINEAGE,
             first,
             messages,
+            from_index: 0,
         }))
     }
 
@@ -258,6 +259,7 @@ impl World {
                     from: 0,
                     from_lineage: LINEAGE,
                     upto,
+                    from_index: 0,
                 }));
             }
         }

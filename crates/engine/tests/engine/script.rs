@@ -207,6 +207,7 @@ impl Script {
                 from: 0,
                 from_lineage: words.number("lineage", LINEAGE),
                 upto: words.at(1).parse().unwrap(),
+                from_index: 0,
             }),
             "epoch" => {
                 let Command::RaiseEpoch(command) = raise_epoch() else { panic!("an epoch") };
@@ -396,6 +397,7 @@ impl Script {
                 to_lineage: words.number("to", LINEAGE),
                 first: *first,
                 messages: messages.iter().map(|(_, message)| message.clone()).collect(),
+                from_index: 0,
             }
         };
         self.delivered = Some(command.clone());

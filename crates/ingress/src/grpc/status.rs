@@ -47,6 +47,7 @@ pub(super) fn unavailable(error: &Unavailable) -> Status {
         Unavailable::NotLeading => (&codes::UNAVAILABLE, Code::Unavailable),
         Unavailable::NotServing => (&codes::NOT_SERVING, Code::Unavailable),
         Unavailable::Halted(_) => (&codes::PARTITION_HALTED, Code::Unavailable),
+        Unavailable::Frozen => (&codes::HUB_FROZEN, Code::Unavailable),
         Unavailable::DiskFull => (&codes::DISK_FULL, Code::Unavailable),
         Unavailable::Overloaded => (&codes::OVERLOADED, Code::Unavailable),
         Unavailable::Unknown => (&codes::OUTCOME_UNKNOWN, Code::Unavailable),

@@ -17,6 +17,7 @@ pub(super) fn unavailable(error: Unavailable) -> Problem {
         Unavailable::NotServing => &codes::NOT_SERVING,
         Unavailable::Overloaded => &codes::OVERLOADED,
         Unavailable::Halted(_) => &codes::PARTITION_HALTED,
+        Unavailable::Frozen => &codes::HUB_FROZEN,
         Unavailable::DiskFull => &codes::DISK_FULL,
         Unavailable::TooLarge { .. } => &codes::PAYLOAD_TOO_LARGE,
         Unavailable::Unknown => &codes::OUTCOME_UNKNOWN,

@@ -6,6 +6,7 @@
 //! Not here: reading files or the environment (the binary hands both over as text), and limits
 //! that all replicas must agree on (`engine::limits`).
 
+mod backup;
 mod file;
 mod guarded;
 mod hubs;
@@ -19,6 +20,7 @@ mod subscriptions;
 mod typed;
 mod value;
 
+pub use backup::Backup;
 pub use guarded::Guarded;
 pub use hubs::{Hubs, IdReusePolicy, Retention};
 pub use load::{Loaded, Loader, Origin, Shown};

@@ -470,6 +470,42 @@ pub const SETTINGS: &[Setting] = &[
         "false",
         "Allow non-loopback addresses without `tls.certificate`, and so without encryption or authentication. The node logs a warning every minute while such an address is open.",
     ),
+    setting(
+        "backup.credentials_file",
+        Kind::Path,
+        "",
+        "File of `NAME=value` lines with object store credentials and endpoints (`AWS_*`, `AZURE_*`, `GOOGLE_*`). They override the same environment variables. The file is reread without a restart.",
+    ),
+    setting(
+        "backup.interval",
+        span(100, HOUR),
+        "5s",
+        "How often a partition's leader uploads new log entries. This bounds the RPO; each upload is one request. Idle partitions report every 12 intervals.",
+    ),
+    setting(
+        "backup.request_timeout",
+        span(SECOND, HOUR),
+        "60s",
+        "Deadline for one object store request, which carries up to about 4 MiB.",
+    ),
+    setting(
+        "backup.retained_bytes_max",
+        Kind::Bytes { min: 64 * KIB, max: 64 * GIB },
+        "256MiB",
+        "Memory for log entries that are not uploaded yet. Beyond it they are dropped, which leaves a gap in the backup.",
+    ),
+    setting(
+        "backup.rpo_warning",
+        span(SECOND, 24 * HOUR),
+        "5m",
+        "Health warns when an acknowledged write has not been restorable for this long.",
+    ),
+    setting(
+        "backup.verify_interval",
+        span(SECOND, 720 * HOUR),
+        "24h",
+        "How often the catalog leader verifies each backup by restoring it to a scratch file, and then applies retention.",
+    ),
 ];
 
 #[cfg(test)]

@@ -55,6 +55,8 @@ pub struct Config {
     pub runner: Runner,
     /// `[storage]`
     pub storage: Storage,
+    /// `[backup]`
+    pub backup: super::Backup,
     /// `[events]`
     pub events: Events,
     /// `[work]`
@@ -292,6 +294,7 @@ impl Config {
             log: read_log(&read),
             runner: Runner { threads: usize::try_from(read.count("runner.threads")).unwrap_or(0) },
             storage: read_storage(&read),
+            backup: super::Backup::read(&read),
             events: Events {
                 hubs: read.texts("events.hubs"),
                 retired: read.texts("events.retired"),
@@ -465,7 +468,7 @@ impl Read<'_> {
         labels.map(|(name, text)| (name.to_owned(), text.to_owned())).collect()
     }
 
-    fn file(&self, key: &'static str) -> Option<PathBuf> {
+    pub(super) fn file(&self, key: &'static str) -> Option<PathBuf> {
         Some(self.text(key)).filter(|text| text != "none").map(PathBuf::from)
     }
 
@@ -504,11 +507,11 @@ impl Read<'_> {
         }
     }
 
-    fn size(&self, key: &'static str) -> usize {
+    pub(super) fn size(&self, key: &'static str) -> usize {
         usize::try_from(self.bytes(key)).unwrap_or(usize::MAX)
     }
 
-    fn time(&self, key: &'static str) -> Duration {
+    pub(super) fn time(&self, key: &'static str) -> Duration {
         match &self.0[key].0 {
             Value::Duration(duration) => *duration,
             other => wrong(key, other),

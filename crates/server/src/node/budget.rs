@@ -37,6 +37,7 @@ impl Node {
         self.metrics.log.unstored_bytes.set(gauge(self.changes.held()));
         self.queued.measure(&self.metrics.partitions);
         self.measure_leases();
+        self.metrics.backups.measure(engine::time::Timestamp::ZERO.plus(self.clock().wall()));
         let closed = self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).clone();
         // Gauges go by name, which another hub may have by now.
         closed
@@ -150,6 +151,7 @@ fn brings_work(command: &Command) -> bool {
         | Command::AcknowledgeFeed(_)
         | Command::TellOfLease(_)
         | Command::MarkEntityStuck(_)
+        | Command::Maintain(_)
         | Command::AdvanceEntity(_) => false,
     }
 }

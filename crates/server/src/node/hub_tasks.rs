@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use engine::catalog::{Command, Reply};
 use engine::id::{HubId, PartitionId};
+use tokio::sync::{Mutex, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::{Hub, HubError, Node};
+use crate::partition::maintenance::Signals;
 use crate::peers::route::Route;
 
 /// Before what has ended or failed is tried again.
@@ -33,7 +35,7 @@ async fn while_led_here<T: Future<Output = ()>>(route: Route, mut task: impl FnM
 }
 
 /// [`while_led_here`] for each open partition of a hub for which `task_of` has a task. Returns when all of them have.
-pub(crate) async fn for_each_led_partition<F, T>(hub: &Hub, mut task_of: impl FnMut(PartitionId) -> Option<F>)
+pub(crate) async fn for_each_leadership<F, T>(hub: &Hub, mut task_of: impl FnMut(PartitionId) -> Option<F>)
 where
     F: FnMut() -> T + Send + 'static,
     T: Future<Output = ()> + Send + 'static,
@@ -45,6 +47,33 @@ where
         }
     }
     while partitions.join_next().await.is_some() {}
+}
+
+/// [`for_each_leadership`] for tasks with outside effects, which are dropped while their partition is frozen.
+pub(crate) async fn for_each_led_partition<F, T>(hub: &Hub, mut task_of: impl FnMut(PartitionId) -> Option<F>)
+where
+    F: FnMut() -> T + Send + 'static,
+    T: Future<Output = ()> + Send + 'static,
+{
+    let gated = |partition| {
+        let (task, signals) = (Arc::new(Mutex::new(task_of(partition)?)), hub.signals(partition)?);
+        Some(move || while_thawed(signals.clone(), Arc::clone(&task)))
+    };
+    for_each_leadership(hub, gated).await;
+}
+
+async fn while_thawed<T: Future<Output = ()>>(
+    mut signals: watch::Receiver<Signals>,
+    task: Arc<Mutex<impl FnMut() -> T>>,
+) {
+    while signals.wait_for(|it| !it.is_frozen).await.is_ok() {
+        let running = Box::pin((*task.lock().await)());
+        tokio::select! {
+            biased;
+            _frozen = signals.wait_for(|it| it.is_frozen) => {}
+            () = running => return,
+        }
+    }
 }
 
 /// Runs `task` for each open hub until `stop`. One that ends, as where none of its partitions is open, is begun again
@@ -142,7 +171,7 @@ impl Node {
         let mut opened = Ok(());
         for hub in &known {
             match (hub.deleted, self.open_hub_of(hub.id)) {
-                (Some(_), Some(_)) => self.close_hub(&hub.name).await,
+                (Some(_), Some(_)) => self.close_hub(hub.id).await,
                 (None, None) => opened = opened.and(self.open_hub(hub).await.map(drop)),
                 (Some(_), None) | (None, Some(_)) => {}
             }

@@ -283,8 +283,11 @@ impl Node {
         let command = catalog::Command::DeleteHub(catalog::DeleteHub { name: name.to_owned() });
         let (node, name, command) = (Arc::clone(self), name.to_owned(), audited(by, command));
         to_its_end(async move {
-            node.change_known_hub(&name, command).await?;
-            node.close_hub(&name).await;
+            if let catalog::Reply::Done(view) | catalog::Reply::Unchanged(view) =
+                node.change_known_hub(&name, command).await?
+            {
+                node.close_hub(view.id).await;
+            }
             // Whoever has just created it or brought it back may be about to open it.
             node.hubs_in_doubt.notify_one();
             Ok(())
@@ -357,7 +360,7 @@ impl Node {
         open.chain(closed).chain(recovered).chain(unopened).filter(|hub| *hub != CATALOG).collect()
     }
 
-    pub(super) async fn change_catalog(
+    pub(crate) async fn change_catalog(
         &self,
         name: &str,
         command: catalog::Command,
@@ -475,15 +478,23 @@ impl Node {
 
     pub(super) async fn open_hub(&self, view: &HubView) -> Result<Arc<Hub>, HubError> {
         let _changing = self.changing_hubs.lock().await;
+        // A restore has given the name to this hub. Hub ids only rise.
+        if view.origin.is_some()
+            && let Some(replaced) = self.open_hub_named(&view.name).filter(|open| open.id < view.id)
+        {
+            self.close_now(replaced.id);
+        }
         if let Some(hub) = self.open_hub_named(&view.name) {
             // One of the two is no more, and only the catalog knows which.
             return if hub.id == view.id { Ok(hub) } else { Err(Unavailable::NotLeading.into()) };
         }
+        // It may still be open under the name that it had before it was replaced.
+        self.close_now(view.id);
         let closed = self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).remove(&view.id);
         let hub = match closed {
             Some(hub) => {
                 self.gateway().reopen_hub(hub.served());
-                hub
+                self.renamed(hub, view)
             }
             None => self.made(view),
         };
@@ -507,6 +518,14 @@ impl Node {
         closed().remove(&hub.id);
         self.hub_changes.send_modify(|count| *count += 1);
         Ok(hub)
+    }
+
+    /// A replaced hub comes back under another name. Its metrics keep the old label until the node restarts.
+    fn renamed(&self, hub: Arc<Hub>, view: &HubView) -> Arc<Hub> {
+        if hub.name == view.name {
+            return hub;
+        }
+        self.serve(view, hub.key, Arc::clone(&hub.links), hub.partitions.clone())
     }
 
     fn made(&self, view: &HubView) -> Arc<Hub> {
@@ -537,9 +556,23 @@ impl Node {
             feeds: one_for_each(view.partitions),
             schedules: one_for_each(view.partitions),
             lease: watch::Sender::default(),
+            origin: view.origin.clone(),
+            signals: one_for_each(view.partitions),
             strangers: OtherAppWorkers::default(),
         });
         let member = |route: &Route| Member::new(route.clone(), self.uploads.clone());
+        self.serve(view, key, links, routes.iter().map(member).collect())
+    }
+
+    /// Assembles a hub and registers it with the gateway.
+    fn serve(
+        &self,
+        view: &HubView,
+        key: [u8; 32],
+        links: Arc<HubLinks>,
+        partitions: Vec<Member>,
+    ) -> Arc<Hub> {
+        let routes: Arc<[Route]> = partitions.iter().map(|member| member.route.clone()).collect();
         let served = Arc::new(ServedHub {
             id: view.id,
             name: view.name.clone(),
@@ -551,7 +584,7 @@ impl Node {
             id: view.id,
             name: view.name.clone(),
             key,
-            partitions: routes.iter().map(member).collect(),
+            partitions,
             bulk: Bulk::new(Arc::clone(&routes)),
             links,
             admission: served.admission.clone(),
@@ -568,15 +601,20 @@ impl Node {
 
     /// Nobody reaches the hub any more. Its partitions stay with their runners, so that bringing it
     /// back needs nothing; without workers nothing is done, and after a restart they stay closed.
-    pub(super) async fn close_hub(&self, name: &str) {
+    pub(super) async fn close_hub(&self, id: HubId) {
         let _changing = self.changing_hubs.lock().await;
-        let hub = self.hubs.write().unwrap_or_else(PoisonError::into_inner).remove(name);
-        if let Some(hub) = hub {
+        self.close_now(id);
+        self.hub_changes.send_modify(|count| *count += 1);
+    }
+
+    /// The caller holds `changing_hubs`.
+    fn close_now(&self, id: HubId) {
+        if let Some(hub) = self.open_hub_of(id) {
+            self.hubs.write().unwrap_or_else(PoisonError::into_inner).remove(&hub.name);
             hub.links.dispatch.close();
             hub.links.watchers.changed_all();
             self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).insert(hub.id, hub);
         }
-        self.hub_changes.send_modify(|count| *count += 1);
     }
 }
 

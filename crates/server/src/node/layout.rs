@@ -180,6 +180,15 @@ impl Node {
         Ok(self.chartered().await?.0)
     }
 
+    /// Whether the cluster version has reached `edition`. Asks the catalog unless this node knows that already.
+    pub async fn has_edition(&self, edition: u32) -> Result<bool, Unavailable> {
+        let agreed = self.gateway().agreed();
+        if edition > agreed.edition() {
+            agreed.hear(self.charter().await?.edition());
+        }
+        Ok(edition <= agreed.edition())
+    }
+
     async fn chartered(&self) -> Result<(ClusterSettings, Vec<NodeView>), Unavailable> {
         match self.ask_catalog(Query::Nodes).await? {
             QueryResult::Nodes(charter, nodes) => Ok((charter, nodes)),
@@ -206,12 +215,7 @@ impl Node {
     /// Changes what the catalog says: all of its commands pass here.
     pub async fn change_layout(&self, command: catalog::Command) -> Result<catalog::Reply, Unavailable> {
         // Not into the log: an older node would pass over a field that it does not know, and do the rest.
-        let since = catalog::since(&command);
-        let agreed = self.gateway().agreed();
-        if since > agreed.edition() {
-            agreed.hear(self.charter().await?.edition());
-        }
-        if since > agreed.edition() {
+        if !self.has_edition(catalog::since(&command)).await? {
             return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
         }
         // One that was put back would give the number of a hub again, and what it takes is lost with it. It does
@@ -222,6 +226,7 @@ impl Node {
         }
         let request = Request::Catalog(self.numbered(command));
         let outcome = self.catalog.route.ask(&self.catalog_admission, request, None).await;
+        self.catalog_commands.send_replace(());
         match outcome.inspect_err(|_| self.hubs_in_doubt.notify_one())? {
             Outcome::Catalog(reply) => Ok(*reply),
             Outcome::Partition(_) => Err(mismatch()),

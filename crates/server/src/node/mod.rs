@@ -11,11 +11,13 @@ pub mod cluster;
 mod completions;
 pub mod credentials;
 mod feeds;
+pub mod founding;
 pub mod hub;
 mod hub_tasks;
 mod hubs;
 pub mod layout;
 mod locks;
+mod maintenance;
 mod member;
 mod opening;
 pub mod queued;
@@ -41,7 +43,7 @@ use self::cluster::node_lease::Leasing;
 use self::cluster::{PeerHandler, Place, ReplicaRegistry};
 pub use self::hub::Hub;
 pub use self::hub_tasks::follow_late_changes;
-pub(crate) use self::hub_tasks::{for_each_led_partition, for_each_open_hub};
+pub(crate) use self::hub_tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};
 pub use self::hubs::{HUB_DEFAULT, HubError};
 use self::layout::Layout;
 use self::member::Member;
@@ -85,6 +87,7 @@ pub struct Node {
     /// Memory of all partitions together: for rows, and for changes that are not in the tables yet.
     working_set: Budget,
     changes: Budget,
+    unarchived: Budget,
     backpressure: Backpressure,
     disk_room: Arc<DiskRoom>,
     /// Memory of large texts on their way to partitions.
@@ -104,6 +107,7 @@ pub struct Node {
     ready: watch::Sender<bool>,
     /// Counts openings and closings of hubs.
     hub_changes: watch::Sender<u64>,
+    catalog_commands: watch::Sender<()>,
     /// Told when nobody knows what has come of a change of the catalog.
     hubs_in_doubt: tokio::sync::Notify,
 }
@@ -255,6 +259,7 @@ impl Node {
             slots: AtomicU64::new(0),
             working_set: Budget::new(cache_bytes - cache_bytes / opening::PAGES_PART),
             changes: Budget::new(config.storage.checkpoint_bytes),
+            unarchived: Budget::new(config.backup.retained_bytes_max),
             backpressure: Backpressure::default(),
             disk_room: Arc::new(disk_room),
             recovered: Mutex::new(recovered.groups),
@@ -268,6 +273,7 @@ impl Node {
             looking_at_hubs: tokio::sync::RwLock::new(()),
             ready: watch::channel(false).0,
             hub_changes: watch::channel(0).0,
+            catalog_commands: watch::Sender::default(),
             hubs_in_doubt: tokio::sync::Notify::new(),
             hearing: Arc::new(PeerHandler::new(seats.clone(), copies.clone(), leasing)),
             seats,

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 pub(in crate::node) use control::replicas::{ReplicaSpec, place_of};
 pub(in crate::node) use engine::catalog::CATALOG;
+use engine::catalog::backup::Origin;
 use engine::catalog::{HubView, Mode, Placed};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use engine::partition::effect::Durability;
@@ -17,6 +18,7 @@ use replication::{Group, ReplicaId};
 use storage::GroupKey;
 
 use super::cluster::Broken;
+use super::founding::founding_index;
 use super::{Hub, HubError, Member, Node, StartError};
 use crate::observe::codes;
 use crate::partition::address::Address;
@@ -28,8 +30,6 @@ use crate::partition::replica::ReplicaHandle;
 use crate::partition::serving::Serving;
 use crate::peers::route::Lead;
 
-/// The lineage of everything that never lost data.
-const FIRST_LINEAGE: Lineage = Lineage(1);
 /// This part of the node's cache is for pages of tables; the rest is for rows.
 pub(super) const PAGES_PART: usize = 4;
 /// What a table file has at least: the way to a row, and what a transaction writes.
@@ -106,7 +106,8 @@ impl Node {
             let failed = |why| HubError::Open(format!("partition {id} of {:?}", view.name), why);
             // A new one would take the room that is kept for those that work.
             if !self.disk_room.look() && self.recovered_of(|group| group == (view.id, id)).is_empty() {
-                let path = self.tables_path(view.id, id);
+                let path =
+                    self.tables_path(group_key((view.id, id), view.lineage(), ReplicaSpec::first().replica));
                 return Err(failed(Halt::Tables(storage::Error::Full { path, bytes: 0 })));
             }
             let machine = Machine::Partition { id, of: view.partitions };
@@ -135,35 +136,37 @@ impl Node {
         with: (Option<Arc<HubLinks>>, Mode),
     ) -> Result<Address, Halt> {
         let partition = machine.partition();
+        let lineage = Origin::lineage_of(with.0.as_ref().and_then(|links| links.origin.as_ref()));
+        let key = group_key((hub, partition), lineage, seated.replica);
         if self.hearing.is_broken(hub, partition) {
             return Err(Halt::Storage(
                 "it failed to open earlier; check the server log and restart the node".to_owned(),
             ));
         }
-        if !self.hearing.leasing.goes_on((hub, partition), FIRST_LINEAGE) {
+        if !self.hearing.leasing.goes_on((hub, partition), lineage) {
             return Err(Halt::Storage(
                 "its lineage has ended, and other replicas continue in a new one".to_owned(),
             ));
         }
-        self.try_open(hub, machine, seated, with).inspect_err(|halt| {
+        self.try_open(key, machine, seated, with).inspect_err(|halt| {
             if halt.is_shortage() {
                 // Nothing is wrong with it, and the next who asks tries again.
                 return;
             }
             let why = if halt.is_damage() { Broken::Damaged } else { Broken::Failed };
-            self.hearing.broke((hub, partition), why(group_key(hub, partition, seated.replica)));
+            self.hearing.broke((hub, partition), why(key));
             self.metrics.partitions.halted.inc();
         })
     }
 
     fn try_open(
         &self,
-        hub: HubId,
+        key: GroupKey,
         machine: Machine,
         seated: &ReplicaSpec,
         (links, mode): (Option<Arc<HubLinks>>, Mode),
     ) -> Result<Address, Halt> {
-        let partition = machine.partition();
+        let (hub, partition) = place_of(key);
         // Others may place more here than this node would have agreed to. With all of them open it could not be reached.
         let (held, descriptors) = (self.seats.count() as u64, platform::real::descriptors_max());
         if held >= descriptors / 4 * 3 && !matches!(machine, Machine::Catalog) {
@@ -173,30 +176,16 @@ impl Node {
             );
             return Err(Halt::Storage(why));
         }
-        let key = group_key(hub, partition, seated.replica);
-        let path = self.tables_path(hub, partition);
+        let path = self.tables_path(key);
         let options = storage::tables::Options { cache_bytes: self.pages_of(machine), ..Default::default() };
-        let recovered = || self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
-        let compacted = recovered().get(&key).map_or(0, |log| Group::compacted(log).index);
+        let origin = links.as_ref().and_then(|hub| hub.origin.as_ref());
+        let (group, tables) = self.open_storage(key, seated, origin, &options)?;
         let disk = Arc::clone(&self.platform.disk);
-        // The memory of an open file goes when the file rests; that of its replica stays.
-        let open = || storage::tables::snapshot::open(Arc::clone(&disk), &path, compacted, options.clone());
-        let tables = Arc::new(super::threads::apart(open)?);
-        let config = self.group_config(key, seated);
-        self.stores.send(StoreJob::Opened(Arc::downgrade(&tables)));
-        let applied = tables.applied()?;
-        let applied = replication::LogId { term: applied.term, index: applied.index };
-        let log = recovered().remove(&key);
-        let group = match self.hearing.suspects.take(key) {
-            // It is opened only once it is covered.
-            Some(suspect) => Group::open_blank(config, suspect)?,
-            None => Group::open(config, log, applied)?,
-        };
         let core = Partition::open(Parts {
             machine,
             group,
             tables,
-            lineage: FIRST_LINEAGE,
+            lineage: Lineage(key.lineage),
             tuning: Tuning {
                 feed: links.as_ref().and_then(|hub| hub.feed.clone()),
                 ..self.tuning(machine, mode)
@@ -247,8 +236,8 @@ impl Node {
     }
 
     /// The file with a partition's committed rows.
-    pub(super) fn tables_path(&self, hub: HubId, partition: PartitionId) -> PathBuf {
-        self.config.node.data_dir.join("tables").join(tables_name(hub, partition))
+    pub(super) fn tables_path(&self, key: GroupKey) -> PathBuf {
+        self.config.node.data_dir.join("tables").join(tables_file(key))
     }
 
     /// Bytes of pages for one partition's tables: a file cannot give them back later, so they are
@@ -277,6 +266,53 @@ impl Node {
         config
     }
 
+    /// Opens a replica's tables and its Raft log. The first replica of a restored partition starts from its staged table.
+    fn open_storage(
+        &self,
+        key: GroupKey,
+        seated: &ReplicaSpec,
+        origin: Option<&Origin>,
+        options: &storage::tables::Options,
+    ) -> Result<(Group, Arc<storage::Tables>), Halt> {
+        let ((hub, partition), path) = (place_of(key), self.tables_path(key));
+        let recovered = || self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
+        let disk = Arc::clone(&self.platform.disk);
+        // A replica whose log is corrupt has run before, and resyncs from its peers.
+        let origin = origin.filter(|_| !self.hearing.suspects.contains(key));
+        let founding =
+            origin.and_then(|origin| founding_index((origin, partition), seated, recovered().get(&key)));
+        if founding.is_some() {
+            storage::tables::snapshot::install(
+                &*disk,
+                &self.staged_path(hub, partition, Lineage(key.lineage)),
+                &path,
+            )?;
+        }
+        let compacted =
+            founding.unwrap_or_else(|| recovered().get(&key).map_or(0, |log| Group::compacted(log).index));
+        // The memory of an open file goes when the file rests; that of its replica stays.
+        let open = || storage::tables::snapshot::open(Arc::clone(&disk), &path, compacted, options.clone());
+        let tables = Arc::new(super::threads::apart(open)?);
+        let config = self.group_config(key, seated);
+        self.stores.send(StoreJob::Opened(Arc::downgrade(&tables)));
+        let applied = tables.applied()?;
+        let applied = replication::LogId { term: applied.term, index: applied.index };
+        let log = recovered().remove(&key);
+        let group = match self.hearing.suspects.take(key) {
+            // It is opened only once it is covered.
+            Some(suspect) => Group::open_blank(config, suspect)?,
+            None if founding == Some(applied.index) => Group::found(config, log.as_ref(), applied)?,
+            None if founding.is_some() => {
+                return Err(Halt::Damaged(format!(
+                    "{} is not the table that the restore staged",
+                    path.display()
+                )));
+            }
+            None => Group::open(config, log, applied)?,
+        };
+        Ok((group, tables))
+    }
+
     fn tuning(&self, machine: Machine, mode: Mode) -> Tuning {
         let serving = match machine {
             // Nobody could ask it who the seeds are.
@@ -288,6 +324,7 @@ impl Node {
             agreed: self.gateway().agreed().clone(),
             working_set: self.working_set.clone(),
             changes: self.changes.clone(),
+            unarchived: self.unarchived.clone(),
             backpressure: self.backpressure.clone(),
             checkpoint_age: self.config.storage.checkpoint_interval,
             termination_wait: self.config.work.termination_wait,
@@ -305,11 +342,11 @@ impl Node {
     }
 }
 
-/// The group of a replica of a partition that never lost data.
-fn group_key(hub: HubId, partition: PartitionId, replica: ReplicaId) -> GroupKey {
+/// The key of a replica's records in the WAL.
+fn group_key((hub, partition): (HubId, PartitionId), lineage: Lineage, replica: ReplicaId) -> GroupKey {
     GroupKey {
         partition: u64::from(hub.0) << 32 | u64::from(partition.0),
-        lineage: FIRST_LINEAGE.0,
+        lineage: lineage.0,
         replica: replica.0,
     }
 }
@@ -334,9 +371,12 @@ pub(super) fn stays_closed(hub: HubId, partition: PartitionId, why: &Halt) {
 /// How the table file of a group's replica is called.
 pub(crate) fn tables_file(key: GroupKey) -> String {
     let (hub, partition) = place_of(key);
-    tables_name(hub, partition)
+    tables_name(hub, partition, Lineage(key.lineage))
 }
 
-fn tables_name(hub: HubId, partition: PartitionId) -> String {
-    format!("hub-{hub}-partition-{partition}.redb")
+pub(super) fn tables_name(hub: HubId, partition: PartitionId, lineage: Lineage) -> String {
+    match lineage.0 {
+        1 => format!("hub-{hub}-partition-{partition}.redb"),
+        later => format!("hub-{hub}-partition-{partition}-lineage-{later}.redb"),
+    }
 }

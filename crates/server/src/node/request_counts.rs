@@ -42,6 +42,7 @@ impl Counted {
             | Command::ResumeEntity(_)
             | Command::StorePayload(_)
             | Command::MarkEntityStuck(_)
+            | Command::Maintain(_)
             | Command::AdvanceEntity(_)
             | Command::ReceiveMessages(_)
             | Command::AcknowledgeMessages(_)

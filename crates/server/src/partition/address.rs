@@ -85,6 +85,13 @@ pub enum Delivery {
     },
     /// End the thread.
     Stop,
+    /// See [`Address::visit`].
+    Visit {
+        /// The replica's slot in the runner.
+        slot: u64,
+        /// Dropped if the replica is gone.
+        visitor: Visitor,
+    },
 }
 
 /// Mail for one slot that keeps its order where it has to wait.
@@ -104,7 +111,11 @@ impl Delivery {
             Self::Event { slot, event } => event.can_wait().then_some(MailFlow::Work(*slot)),
             Self::Claim { slot, .. } => Some(MailFlow::Work(*slot)),
             Self::Question { slot, .. } => Some(MailFlow::Reads(*slot)),
-            Self::Compare { .. } | Self::Adopt { .. } | Self::Release { .. } | Self::Stop => None,
+            Self::Compare { .. }
+            | Self::Visit { .. }
+            | Self::Adopt { .. }
+            | Self::Release { .. }
+            | Self::Stop => None,
         }
     }
 }
@@ -199,5 +210,25 @@ impl Address {
     /// Takes a partition away from the runner.
     pub fn release(&self, done: oneshot::Sender<()>) {
         self.tray.post(Delivery::Release { slot: self.slot, done });
+    }
+
+    /// Runs a short function on the replica between two of its steps. The receiver fails if the replica has stopped.
+    pub fn visit<T: Send + 'static>(
+        &self,
+        visit: impl FnOnce(&mut Partition) -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (result, outcome) = oneshot::channel();
+        let visitor = Visitor(Box::new(move |partition| drop(result.send(visit(partition)))));
+        self.tray.post(Delivery::Visit { slot: self.slot, visitor });
+        outcome
+    }
+}
+
+/// A function to run on a replica.
+pub struct Visitor(pub(super) Box<dyn FnOnce(&mut Partition) + Send>);
+
+impl std::fmt::Debug for Visitor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Visitor")
     }
 }

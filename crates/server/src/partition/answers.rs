@@ -39,7 +39,7 @@ impl Partition {
     /// way must come back as [`super::messages::Event::Damaged`], so that the partition halts in its step, where those
     /// who wait are told.
     pub fn build(&mut self, work: &Work, now: Timestamp) -> Result<Option<Item>, Halt> {
-        let Some(epoch) = self.leads() else { return Ok(None) };
+        let Some(epoch) = self.leads().filter(|_| !self.is_frozen()) else { return Ok(None) };
         match work {
             Work::Turn { instance } => {
                 let at = self.last_stamp().max(now);
@@ -116,6 +116,8 @@ impl Partition {
                 QueryResult::Nodes(self.see(catalog::charter)?, nodes)
             }
             Query::Reports => QueryResult::Reports(self.see(catalog::health::reports)?),
+            Query::Maintenance => QueryResult::Maintenance(Box::new(self.maintenance_status())),
+            Query::Backups => QueryResult::Backups(Box::new(self.see(catalog::backup::backups)?)),
             Query::Approvals => QueryResult::Approvals(self.see(catalog::approvals)?),
             Query::Credentials => QueryResult::Credentials(self.see(catalog::credentials)?),
             Query::Deeds { after, limit } => {

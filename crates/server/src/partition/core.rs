@@ -19,6 +19,7 @@ use storage::tables::Tables;
 use super::clock::LogTime;
 use super::leader::Leader;
 use super::machine::Machine;
+use super::maintenance::Retained;
 use super::messages::{Event, LogOutput, Outputs, Perform, Settled, Ticket, Unavailable};
 use super::overlay::Overlay;
 use super::proposing::joins;
@@ -47,6 +48,7 @@ pub struct Partition {
     pub(super) waiting: Waiting,
     pub(super) committing: Committing,
     pub(super) lineage: Lineage,
+    pub(super) retained: Retained,
     /// The last entry in `rows` and `overlay`; beyond `committed` only while leading.
     pub(super) applied: LogId,
     /// The last entry known to be committed and applied.
@@ -197,11 +199,12 @@ pub struct Parts {
 impl Partition {
     /// Opens a replica; `step` with [`Event::Woke`] starts it.
     pub fn open(parts: Parts) -> Result<Self, Halt> {
-        let Parts { machine, group, tables, lineage, tuning } = parts;
+        let Parts { machine, mut group, tables, lineage, tuning } = parts;
         let stored = tables.applied()?;
         let applied = LogId { term: stored.term, index: stored.index };
         Ok(Self {
             machine,
+            retained: Retained::new(group.take_applied_entries(), applied.index),
             group,
             tables,
             rows: WorkingSet::new(),
@@ -477,7 +480,10 @@ impl Partition {
             self.rows.evict(bytes_max);
             self.row_share.hold(self.rows.bytes());
         }
-        self.go_on(now, outputs)?;
+        self.resume_if_thawed(now, outputs)?;
+        if !self.is_frozen() {
+            self.go_on(now, outputs)?;
+        }
         self.advance(Haste::Now, now, outputs)?;
         if self.ride_until.take_if(|until| *until <= now).is_some() {
             outputs.flush = true;
@@ -493,11 +499,11 @@ impl Partition {
             .dirty_since
             .filter(|_| self.storing != Storing::Busy && self.is_dirty())
             .map(|since| since.plus(self.tuning.checkpoint_age));
-        let leader = self.leader.as_ref();
+        let leader = self.leader.as_ref().filter(|leader| !leader.is_frozen);
         let leading = leader.and_then(Leader::next_wake);
         let busy = leader.filter(|leader| leader.has_more(self.committed.index)).map(|_| Timestamp::ZERO);
         let chores = busy.or(leading).map(|at| self.chores_wait_until(now).map_or(at, |until| at.max(until)));
-        let portion = (!self.committing.is_empty()).then_some(Timestamp::ZERO);
+        let portion = (!self.committing.is_empty() || self.is_thawed()).then_some(Timestamp::ZERO);
         [checkpoint, chores, portion, self.ride_until, self.takes_waiting_at(now)].into_iter().flatten().min()
     }
 

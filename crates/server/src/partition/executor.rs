@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use engine::catalog::Lease;
+use engine::catalog::backup::Origin;
 use engine::id::{Epoch, NodeId, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::command::{AcknowledgeMessages, Command, ReceiveMessages};
@@ -27,6 +28,7 @@ use crate::observe::codes;
 use crate::observe::metrics::{HubMetrics, Metrics};
 use crate::partition::jobs::{OutgoingSnapshot, SnapshotJob, StoreJob};
 use crate::partition::log_writer::{self, SharedLog};
+use crate::partition::maintenance::Signals;
 
 /// The route to a partition's leader, as far as a replica needs it.
 pub trait PartitionRoute: Send + Sync + std::fmt::Debug {
@@ -67,6 +69,10 @@ pub struct HubLinks {
     pub lease: watch::Sender<Option<Lease>>,
     /// Workers that were sent away.
     pub strangers: OtherAppWorkers,
+    /// The backup that the hub was restored from, if any.
+    pub origin: Option<Origin>,
+    /// What each local replica has committed about freezes and backup, by partition.
+    pub signals: Vec<watch::Sender<Signals>>,
 }
 
 impl HubLinks {
@@ -259,9 +265,9 @@ impl EffectExecutor {
             (Perform::Provide { to, part }, Some(hub)) => self.tell(hub, to, part.into()),
             (Perform::Deliver { to, messages }, Some(hub)) => self.deliver(hub, to, messages),
             (Perform::Acknowledge { to, upto }, Some(hub)) => {
-                let lineage = partition.lineage().0;
-                let from = self.partition.0;
-                let acknowledged = AcknowledgeMessages { from, from_lineage: lineage, upto };
+                let (from, from_lineage) = (self.partition.0, partition.lineage().0);
+                let from_index = partition.dependency_index();
+                let acknowledged = AcknowledgeMessages { from, from_lineage, upto, from_index };
                 self.tell(hub, to, Command::AcknowledgeMessages(acknowledged));
             }
             (Perform::InstanceChanged(instance, status), Some(hub)) => {
@@ -283,6 +289,15 @@ impl EffectExecutor {
             (Perform::TimersFired { late }, Some(hub)) => {
                 hub.metrics.timer_lateness_seconds.observe(late.as_secs_f64());
             }
+        }
+    }
+
+    /// Must run before a leadership is announced, so that no background task starts on a frozen partition.
+    pub(super) fn publish_signals(&self, partition: &mut Partition) {
+        if let Some(signals) = partition.take_signals()
+            && let Some(sender) = self.hub.as_ref().and_then(|hub| hub.signals.get(self.partition.0 as usize))
+        {
+            sender.send_if_modified(|known| std::mem::replace(known, signals) != signals);
         }
     }
 

@@ -101,8 +101,11 @@ impl Settled {
 
 /// See the file's header.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Leader {
     pub epoch: Epoch,
+    /// Never cleared: a thaw starts a new leadership.
+    pub is_frozen: bool,
     /// Invariant: indices never descend.
     held: VecDeque<(u64, AwaitingCommit)>,
     /// Answers that wait for a majority to say that this is still the leader.
@@ -130,6 +133,7 @@ impl Leader {
     pub(super) fn begin(epoch: Epoch) -> Self {
         Self {
             epoch,
+            is_frozen: false,
             held: VecDeque::new(),
             reads: BTreeMap::new(),
             heirs_asked: BTreeMap::new(),

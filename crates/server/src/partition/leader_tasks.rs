@@ -177,6 +177,7 @@ impl Partition {
             from: self.machine.partition().0,
             from_lineage: self.lineage.0,
             to_lineage: self.lineage.0,
+            from_index: self.dependency_index(),
             first,
             messages: found.into_iter().map(|(_, message)| message).collect(),
         };

@@ -132,6 +132,9 @@ pub enum Unavailable {
          applied"
     )]
     Unknown,
+    /// Nothing was changed: the partition accepts no writes until its hub is thawed.
+    #[error("the task hub is frozen; nothing was changed")]
+    Frozen,
 }
 
 impl Unavailable {

@@ -21,6 +21,7 @@ mod loading;
 pub mod log_writer;
 pub mod machine;
 pub mod mailbox;
+pub mod maintenance;
 pub mod messages;
 pub mod mutants;
 pub mod overlay;

@@ -142,11 +142,14 @@ impl Partition {
     /// [`Self::propose`] for those who wait for its replies, in order.
     fn propose_for(
         &mut self,
-        request: Request,
+        mut request: Request,
         tickets: &[Option<Ticket>],
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
+        if !self.admit(&mut request, tickets, outputs)? {
+            return Ok(());
+        }
         let answers = request.answers();
         let (acknowledged, raised) = (request.acknowledges(), request.raises());
         // An activity whose outcome is refused runs again, and without turns there are no new ones.
@@ -364,7 +367,7 @@ fn choose_lock_way(request: &mut Request) {
 }
 
 /// Nothing was changed, and those who wait hear why.
-fn refuse(tickets: &[Option<Ticket>], why: &Unavailable, outputs: &mut Outputs) {
+pub(super) fn refuse(tickets: &[Option<Ticket>], why: &Unavailable, outputs: &mut Outputs) {
     let told = tickets.iter().flatten().map(|ticket| (*ticket, Settled::Reply(Err(why.clone()))));
     outputs.settled.extend(told);
 }

@@ -14,6 +14,7 @@ use storage::tables::Tables;
 use storage::tables::snapshot::Rows;
 
 use super::core::{Halt, Partition, Storing};
+use super::maintenance::Retained;
 use super::messages::{Event, Outputs, StoreOutput};
 use super::mutants;
 use super::overlay::Overlay;
@@ -33,7 +34,7 @@ impl Partition {
             // and the tables have everything.
             self.rows = WorkingSet::new();
         }
-        self.feed(Input::Compact { upto })?;
+        self.feed(Input::Compact { upto: upto.min(self.first_retained() - 1) })?;
         Ok(())
     }
 
@@ -146,6 +147,7 @@ impl Partition {
         self.dirty_since = None;
         self.committing = Committing::default();
         self.sums.clear();
+        self.retained = Retained::new(Vec::new(), id.index);
         if self.keeps_rows() {
             self.last_at = self.load_meta()?.at;
         }

@@ -157,6 +157,7 @@ impl<A> Going<'_, A> {
             Unavailable::Unknown => self.may_repeat,
             Unavailable::Overloaded
             | Unavailable::Halted(_)
+            | Unavailable::Frozen
             | Unavailable::DiskFull
             | Unavailable::TooLarge { .. } => false,
         }

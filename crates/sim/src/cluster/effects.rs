@@ -45,8 +45,10 @@ impl World {
             }
             Perform::Deliver { to, messages } => self.tell_peer(to, Command::ReceiveMessages(messages)),
             Perform::Acknowledge { to, upto } => {
-                let lineage = self.resident(life, partition).map_or(0, |resident| resident.core.lineage().0);
-                let acknowledged = AcknowledgeMessages { from: partition.0, from_lineage: lineage, upto };
+                let (from_lineage, from_index) = self
+                    .resident(life, partition)
+                    .map_or((0, 0), |it| (it.core.lineage().0, it.core.dependency_index()));
+                let acknowledged = AcknowledgeMessages { from: partition.0, from_lineage, upto, from_index };
                 self.tell_peer(to, Command::AcknowledgeMessages(acknowledged));
             }
             Perform::LeadingEnded => {

@@ -466,6 +466,7 @@ impl World {
             | Unavailable::Overloaded
             | Unavailable::Halted(_)
             | Unavailable::NotServing
+            | Unavailable::Frozen
             | Unavailable::DiskFull => {}
         }
         // It is impatient soon enough.

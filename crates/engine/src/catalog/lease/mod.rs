@@ -29,6 +29,7 @@ use crate::catalog::rows::{self, HubRow, NodeRow, lease_change_key, lease_change
 use crate::catalog::{CreateHub, Refusal, Reply, State, nodes};
 use crate::id::HubId;
 use crate::mutants;
+use crate::partition::maintenance::AdoptLineage;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
@@ -54,6 +55,21 @@ impl State<'_> {
         let policy = command.policy.clone().unwrap_or_default();
         let lease = Lease { owner, policy, ..implied(hub, self.at) };
         self.store_lease(lease).map(|_| ())
+    }
+
+    /// The first lease of a restored hub. Its epoch is above every epoch of the source and of the replaced hub.
+    pub(super) fn restored_lease(
+        &mut self,
+        hub: HubId,
+        command: &CreateHub,
+        adopted: &AdoptLineage,
+        replaced: Option<&HubRow>,
+    ) -> Loaded<()> {
+        let before = replaced.map(|row| lease_of(&self.tx, row)).transpose()?;
+        let epoch = before.map_or(0, |lease| lease.given().0 + 1).max(adopted.lease);
+        let (owner, app) = (adopted.owner.clone(), adopted.app.clone());
+        let policy = command.policy.clone().unwrap_or_default();
+        self.store_lease(Lease { epoch, owner, app, policy, ..implied(hub, self.at) }).map(drop)
     }
 
     pub(super) fn move_lease(&mut self, command: &MoveLease) -> Loaded<Reply> {

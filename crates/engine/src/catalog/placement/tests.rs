@@ -230,6 +230,8 @@ pub(super) fn hub(id: u32, survive: Survive, target: u32) -> HubView {
         replicas_target: target,
         replicas_min: 1,
         placement: Default::default(),
+        backup: Default::default(),
+        origin: None,
     }
 }
 

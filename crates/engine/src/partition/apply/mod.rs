@@ -85,6 +85,7 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
         Command::ReceiveMessages(c) => receive_messages::apply(state, c),
         Command::AcknowledgeMessages(c) => acknowledge_messages::apply(state, c),
         Command::RaiseEpoch(c) => answer(state, |s| raise_epoch::apply(s, c)),
+        Command::Maintain(c) => answer(state, |s| super::maintenance::apply(s, c)),
         Command::FireTimers(_) => fire_timers::apply(state),
         Command::Sweep(c) => sweep::apply(state, c),
         Command::MarkStuck(c) => answer(state, |s| mark_stuck::apply(s, c)),

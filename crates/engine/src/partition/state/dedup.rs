@@ -51,11 +51,15 @@ impl State<'_> {
     /// Takes what this partition sent itself along into its new lineage: sender's and receiver's
     /// state are one, so nothing between them can be unknown.
     pub(crate) fn follow_own_lineage(&mut self) -> Loaded<()> {
-        let (own, lineage) = (self.meta.id(), self.meta.lineage);
-        if let Some(row) = self.received(own)? {
-            self.tx.put(keys::received(own), &ReceivedRow { lineage, ..row })?;
+        self.set_channel_lineage(self.meta.id(), self.meta.lineage)
+    }
+
+    /// Moves both directions of the channel with `peer` to a lineage, keeping their sequence numbers.
+    pub(crate) fn set_channel_lineage(&mut self, peer: PartitionId, lineage: u64) -> Loaded<()> {
+        if let Some(row) = self.received(peer)? {
+            self.tx.put(keys::received(peer), &ReceivedRow { lineage, ..row })?;
         }
-        self.set_receiver_lineage(own, lineage)
+        self.set_receiver_lineage(peer, lineage)
     }
 
     pub(crate) fn park(

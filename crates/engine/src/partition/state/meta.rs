@@ -61,6 +61,9 @@ pub(crate) struct MetaRow {
     /// Invariant: the number of entities that no worker can run.
     #[prost(uint64, tag = "27")]
     pub(crate) stuck_entities: u64,
+    /// Whether the maintenance row exists, which saves other partitions the lookup.
+    #[prost(bool, tag = "28")]
+    pub(crate) has_maintenance: bool,
 }
 
 impl Row for MetaRow {}

@@ -56,6 +56,8 @@ pub(in super::super) fn layout() -> Layout {
         replicas_target: 3,
         replicas_min: 2,
         placement: Default::default(),
+        backup: Default::default(),
+        origin: None,
     };
     Layout {
         charter: ClusterSettings::default(),

@@ -47,7 +47,14 @@ async fn planted(platform: Platform, messages: &[Message]) -> (Server, Client) {
     // A few at a time: an entry begins again for each row that it misses.
     for (first, some) in (1_u64..).step_by(40).zip(messages.chunks(40)) {
         let (hub, messages) = (Arc::clone(&hub), some.to_vec());
-        let sent = ReceiveMessages { from: 9, from_lineage: lineage, to_lineage: lineage, first, messages };
+        let sent = ReceiveMessages {
+            from: 9,
+            from_lineage: lineage,
+            to_lineage: lineage,
+            first,
+            messages,
+            from_index: 0,
+        };
         asked.push(async move { hub.ask_partition(PartitionId(0), Command::ReceiveMessages(sent)).await });
     }
     // Messages are acknowledged to their sender, not answered.

@@ -353,6 +353,11 @@ impl Dispatch {
         self.lock().closed = false;
     }
 
+    /// Whether the hub was deleted or replaced.
+    pub fn is_closed(&self) -> bool {
+        self.lock().closed
+    }
+
     /// Reads a token that a worker sent back.
     pub fn token(&self, text: &str) -> Result<Token, Invalid> {
         Token::parse(text, self.0.hub, &self.0.key)

@@ -55,6 +55,11 @@ impl CorruptReplicas {
         self.lock().all.remove(&key)
     }
 
+    /// Whether this replica's log was found corrupt.
+    pub fn contains(&self, key: GroupKey) -> bool {
+        self.lock().all.contains_key(&key)
+    }
+
     /// Checks whether a message to an unopened replica covers it.
     pub fn heard(&self, message: &Raft) {
         let Inner { all, covered } = &mut *self.lock();
@@ -97,7 +102,7 @@ impl Node {
         if hub.is_none() && id != CATALOG {
             return;
         }
-        let path = self.tables_path(id, partition);
+        let path = self.tables_path(key);
         if let Err(error) = tokio::task::block_in_place(|| clear(&*self.platform.disk, &path, floor)) {
             return tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");
         }

@@ -186,7 +186,7 @@ impl Node {
             return self.open_hub(hub).await.map(drop);
         }
         if self.open_hub_of(hub.id).is_some() {
-            self.close_hub(&hub.name).await;
+            self.close_hub(hub.id).await;
         }
         self.keep_closed(hub).await;
         Ok(())

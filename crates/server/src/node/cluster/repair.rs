@@ -49,8 +49,7 @@ impl Node {
         let mut gone = Vec::new();
         for group in groups {
             self.recovered.lock().unwrap_or_else(PoisonError::into_inner).remove(group);
-            let (hub, partition) = place_of(*group);
-            let path = self.tables_path(hub, partition);
+            let path = self.tables_path(*group);
             match snapshot::remove(&*self.platform.disk, &path) {
                 Ok(()) => gone.push(*group),
                 Err(error) => {
@@ -67,7 +66,7 @@ impl Node {
     /// failure the replica stays halted and the next round retries.
     pub(super) fn quarantine(&self, key: GroupKey) {
         let place = place_of(key);
-        let path = self.tables_path(place.0, place.1);
+        let path = self.tables_path(key);
         if let Err(error) = snapshot::put_aside(&*self.platform.disk, &path, &path.with_extension("damaged"))
         {
             tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");

@@ -41,7 +41,7 @@ impl Node {
             let code = codes::CATALOG_OLDER.id;
             tracing::error!(code, hub = hub.name, "closing task hub: the catalog gave its id to another hub");
         }
-        self.close_hub(&hub.name).await;
+        self.close_hub(hub.id).await;
         for partition in (0..hub.partitions).map(PartitionId) {
             self.close_replica((hub.id, partition), Broken::Contested).await;
         }

@@ -128,6 +128,7 @@ pub(super) fn settle(
             | Unavailable::NotServing
             | Unavailable::Overloaded
             | Unavailable::Halted(_)
+            | Unavailable::Frozen
             | Unavailable::DiskFull,
         ) => {
             // Surely not by this attempt; an earlier one still counts.

@@ -7,6 +7,7 @@
 //! `outlast explain` and `docs/reference/errors.md` are generated from these entries.
 
 mod availability;
+mod backup;
 mod peers;
 mod reference;
 mod request;
@@ -16,6 +17,7 @@ mod topic;
 mod work;
 
 pub use availability::*;
+pub use backup::*;
 pub use peers::*;
 pub use reference::reference_page;
 pub use request::*;
@@ -75,10 +77,19 @@ impl std::fmt::Display for Code {
 
 /// All entries in order.
 pub fn all() -> impl Iterator<Item = &'static Code> {
-    [START_CODES, REQUEST_CODES, WORK_CODES, AVAILABILITY_CODES, PEER_CODES, TOPIC_CODES, STORAGE_CODES]
-        .into_iter()
-        .flatten()
-        .copied()
+    [
+        START_CODES,
+        REQUEST_CODES,
+        WORK_CODES,
+        AVAILABILITY_CODES,
+        PEER_CODES,
+        BACKUP_CODES,
+        TOPIC_CODES,
+        STORAGE_CODES,
+    ]
+    .into_iter()
+    .flatten()
+    .copied()
 }
 
 /// The entry of a code (`OL-2001`, `ol2001`, `2001`) or of a name (`AT-LEAST-ONCE`).

@@ -6,6 +6,7 @@
 //! To add one: a field and a `register` line with unit and help; `docs/reference/metrics.md`
 //! follows.
 
+mod backup;
 mod certificates;
 mod exposition;
 mod hub;
@@ -21,6 +22,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
+pub use backup::{BackupMetrics, BackupReporter};
 pub use certificates::{Certificate, CertificateMetrics};
 pub use exposition::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
 pub use hub::HubMetrics;
@@ -55,6 +57,8 @@ pub struct Metrics {
     pub leases: LeaseMetrics,
     /// Certificate expiry times.
     pub certificates: CertificateMetrics,
+    /// Backups of the partitions that this node leads.
+    pub backups: BackupMetrics,
 }
 
 /// Metrics of the WAL and of all partitions' tables.
@@ -190,8 +194,10 @@ impl Metrics {
         register.leases(&leases);
         let certificates = CertificateMetrics::default();
         register.certificates(&certificates);
+        let backups = BackupMetrics::default();
+        register.backups(&backups);
         let (registry, described) = register.finish();
-        Self { registry, described, hubs, log, partitions, requests, leases, certificates }
+        Self { registry, described, hubs, log, partitions, requests, leases, certificates, backups }
     }
 
     /// The handles of one task hub.

@@ -340,6 +340,28 @@ impl Register {
         );
     }
 
+    pub(super) fn backups(&mut self, backups: &super::BackupMetrics) {
+        self.seconds(
+            "backup_rpo",
+            "hub",
+            "Age of the oldest acknowledged write that is not restorable yet",
+            backups.rpo.clone(),
+        );
+        self.add(
+            "backup_problem",
+            "hub, code",
+            "1 while a backup has the problem with this error code",
+            backups.problems.clone(),
+        );
+        self.bytes("backup_log", "hub", "Log entries uploaded, before compression", backups.uploaded.clone());
+        self.add(
+            "backup_gaps",
+            "hub",
+            "Times that a partition dropped log entries before they were uploaded",
+            backups.gaps.clone(),
+        );
+    }
+
     pub(super) fn certificates(&mut self, certificates: &CertificateMetrics) {
         self.seconds(
             "certificate_ends_timestamp",

@@ -19,6 +19,7 @@ use engine::time::Timestamp;
 use prost::Message as _;
 
 use crate::dispatch::WorkerCoverage;
+use crate::partition::maintenance::MaintenanceStatus;
 use crate::partition::replica::freshness::AsOf;
 
 /// A read. Answered from proposed state, but only once all it saw is committed.
@@ -180,6 +181,10 @@ pub enum Query {
         /// At most so many.
         limit: usize,
     },
+    /// A partition's freezes and archive progress. From edition 5 on.
+    Maintenance,
+    /// The catalog's default backup and restores. From edition 5 on.
+    Backups,
 }
 
 impl Query {
@@ -267,6 +272,10 @@ pub enum QueryResult {
     Leases(Vec<catalog::Lease>),
     /// To [`Query::LeaseChanges`], the oldest first.
     LeaseChanges(Vec<catalog::LeaseChange>),
+    /// To [`Query::Maintenance`].
+    Maintenance(Box<MaintenanceStatus>),
+    /// To [`Query::Backups`].
+    Backups(Box<catalog::backup::Backups>),
 }
 
 impl QueryResult {

@@ -19,6 +19,8 @@ pub struct Tuning {
     pub working_set: Budget,
     /// For row changes that are not in the tables; a checkpoint is begun when it is used up.
     pub changes: Budget,
+    /// For committed entries that are not archived yet; they are dropped when it is used up.
+    pub unarchived: Budget,
     /// What follows where checkpoints do not keep up with that.
     pub backpressure: Backpressure,
     /// Rows of committed entries after which the rest waits for the next round: some milliseconds of work.
@@ -59,6 +61,7 @@ impl Default for Tuning {
         Self {
             working_set: Budget::new(8 << 20),
             changes: Budget::new(4 << 20),
+            unarchived: Budget::new(256 << 20),
             backpressure: Backpressure::default(),
             portion_rows: 2_048,
             checkpoint_age: Duration::from_secs(5),

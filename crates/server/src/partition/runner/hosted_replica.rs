@@ -108,6 +108,7 @@ impl HostedReplica {
         outside.metrics.partitions.rows_read.inc_by(partition.take_rows_read());
         self.waits = Waits { wake_at: outputs.wake_at.take(), pace: partition.pace() };
         outside.seat.set_forked(partition.is_forked());
+        outside.publish_signals(partition);
         if self.rows == Rows::Brought {
             outside.replace(partition, outputs.replaced.take());
             self.rows = if partition.is_replaced() { Rows::Brought } else { Rows::Own };

@@ -239,6 +239,12 @@ impl Runner {
                     Some(slot)
                 }
             },
+            Delivery::Visit { slot, visitor } => {
+                visitor.0(
+                    &mut residents.get_mut(&slot).filter(|it| it.partition.halted.is_none())?.partition,
+                );
+                Some(slot)
+            }
             Delivery::Compare { slot, leaders, is_spare } => {
                 let _gone = is_spare.send(residents.get_mut(&slot)?.partition.is_spare(&leaders));
                 Some(slot)

@@ -85,7 +85,12 @@ fn messages_that_are_committed_together_share_a_page_and_those_behind_a_full_one
         durable.into_iter().for_each(|event| solo.feed(event));
     }
     assert_eq!(pages(&solo), [3, 2]);
-    let arrived = Command::AcknowledgeMessages(AcknowledgeMessages { from: 0, from_lineage: 1, upto: 5 });
+    let arrived = Command::AcknowledgeMessages(AcknowledgeMessages {
+        from: 0,
+        from_lineage: 1,
+        upto: 5,
+        from_index: 0,
+    });
     solo.feed(Event::asked(Request::Partition(arrived), None));
     assert_eq!(pages(&solo), [3, 2, 3]);
 }

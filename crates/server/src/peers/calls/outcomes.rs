@@ -75,7 +75,7 @@ struct Started {
 /// Why there is no answer.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct WireUnavailable {
-    #[prost(oneof = "Why", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "Why", tags = "1, 2, 3, 4, 5, 6, 7")]
     why: Option<Why>,
 }
 
@@ -93,6 +93,8 @@ enum Why {
     TooLarge(TooLarge),
     #[prost(message, tag = "6")]
     Unknown(()),
+    #[prost(message, tag = "7")]
+    Frozen(()),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -161,6 +163,7 @@ impl From<&Unavailable> for WireUnavailable {
             Unavailable::NotLeading | Unavailable::NotServing => Why::NotLeading(()),
             Unavailable::Overloaded => Why::Overloaded(()),
             Unavailable::Halted(why) => Why::Halted(why.clone()),
+            Unavailable::Frozen => Why::Frozen(()),
             Unavailable::DiskFull => Why::DiskFull(()),
             Unavailable::TooLarge { bytes, bytes_max } => {
                 Why::TooLarge(TooLarge { bytes: number(*bytes), bytes_max: number(*bytes_max) })
@@ -178,6 +181,7 @@ impl WireUnavailable {
             Why::NotLeading(()) => Unavailable::NotLeading,
             Why::Overloaded(()) => Unavailable::Overloaded,
             Why::Halted(why) => Unavailable::Halted(why),
+            Why::Frozen(()) => Unavailable::Frozen,
             Why::DiskFull(()) => Unavailable::DiskFull,
             Why::TooLarge(TooLarge { bytes, bytes_max }) => {
                 Unavailable::TooLarge { bytes: size(bytes), bytes_max: size(bytes_max) }

@@ -20,7 +20,7 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuery {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71"
     )]
     kind: Option<Kind>,
     /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
@@ -94,6 +94,10 @@ enum Kind {
     Reports(()),
     #[prost(message, tag = "31")]
     Deeds(Page),
+    #[prost(message, tag = "70")]
+    Maintenance(()),
+    #[prost(message, tag = "71")]
+    Backups(()),
 }
 
 /// One thing by its name.
@@ -243,6 +247,8 @@ fn wire(question: &Query) -> Kind {
         Query::Singleton { name } => Kind::Singleton(one(name, false)),
         Query::Credentials => Kind::Credentials(()),
         Query::Reports => Kind::Reports(()),
+        Query::Maintenance => Kind::Maintenance(()),
+        Query::Backups => Kind::Backups(()),
         Query::Approvals => Kind::Approvals(()),
         Query::Deeds { after, limit } => Kind::Deeds(Page { beyond: *after, ..page(None, *limit) }),
     }
@@ -297,6 +303,8 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::Singleton(One { name, .. }) => Query::Singleton { name },
         Kind::Credentials(()) => Query::Credentials,
         Kind::Reports(()) => Query::Reports,
+        Kind::Maintenance(()) => Query::Maintenance,
+        Kind::Backups(()) => Query::Backups,
         Kind::Approvals(()) => Query::Approvals,
         Kind::Deeds(page) => Query::Deeds { after: page.beyond, limit: page.limit()? },
     })

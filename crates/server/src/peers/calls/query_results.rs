@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use engine::catalog::backup::Backups;
 use engine::catalog::encoding::{WireHub, WireNode, WirePlacement};
 use engine::catalog::health::Report;
 use engine::catalog::{Approval, ClusterSettings, Lease, LeaseChange, PlacementView};
@@ -19,13 +20,14 @@ use super::instances::{WireCounts, WireFinished, WireHistory, WireInstance, Wire
 use super::outcomes::WireUnavailable;
 use super::{Malformed, Read, all};
 use crate::dispatch::WorkerCoverage;
+use crate::partition::maintenance::MaintenanceStatus;
 use crate::partition::messages::{QueryResult, ReplicationProgress, Unavailable};
 
 #[derive(Clone, PartialEq, Message)]
 struct WireQueryResult {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71"
     )]
     kind: Option<Kind>,
     /// Beside `Members`: entries that each lacks. Older nodes do not say.
@@ -102,6 +104,10 @@ enum Kind {
     Approvals(List<Approval>),
     #[prost(message, tag = "50")]
     Reports(List<Report>),
+    #[prost(message, tag = "70")]
+    Maintenance(Box<MaintenanceStatus>),
+    #[prost(message, tag = "71")]
+    Backups(Box<Backups>),
 }
 
 /// A message that others are made of.
@@ -172,6 +178,8 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Members(members, _)) => Kind::Members(members.encode()),
         Ok(QueryResult::Credentials(credentials)) => Kind::Credentials(list(credentials)),
         Ok(QueryResult::Reports(reports)) => Kind::Reports(List { items: reports.clone() }),
+        Ok(QueryResult::Maintenance(status)) => Kind::Maintenance(status.clone()),
+        Ok(QueryResult::Backups(backups)) => Kind::Backups(backups.clone()),
         Ok(QueryResult::Approvals(approvals)) => Kind::Approvals(List { items: approvals.clone() }),
         Ok(QueryResult::Deeds(page)) => Kind::Deeds(page.into()),
     };
@@ -224,6 +232,8 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Singleton(held) => QueryResult::Singleton(held.found),
         Kind::Credentials(of) => QueryResult::Credentials(all(of.items, WireCredential::read)?),
         Kind::Reports(reports) => QueryResult::Reports(reports.items),
+        Kind::Maintenance(status) => QueryResult::Maintenance(status),
+        Kind::Backups(backups) => QueryResult::Backups(backups),
         Kind::Approvals(approvals) => QueryResult::Approvals(approvals.items),
         Kind::Deeds(page) => QueryResult::Deeds(page.read()?),
         Kind::Members(members) => {

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use engine::catalog::backup::{BackupConfig, Backups, Origin};
 use engine::catalog::{
     Approval, AuditEventView, AuditPage, ClusterSettings, CredentialView, HubView, Lease, LeaseChange,
     LeaseMove, LeasePolicy, Link, Mode, NodeState, NodeView, PlacementView, ReplicaView, Role, Survive,
@@ -26,6 +27,7 @@ use engine::partition::view::{
 
 use super::*;
 use crate::dispatch::{Filter, Needed, WorkerCoverage};
+use crate::partition::maintenance::MaintenanceStatus;
 use crate::partition::messages::{Outcome, Query, QueryResult, ReplicationProgress, Unavailable};
 
 fn at(seconds: i64) -> Timestamp {
@@ -81,6 +83,8 @@ fn entity_view() -> EntityView {
 
 fn hub() -> HubView {
     HubView {
+        backup: BackupConfig { generation: 3, ..Default::default() },
+        origin: Some(Origin { lineage: 2, ..Default::default() }),
         id: HubId(3),
         name: "pay".to_owned(),
         partitions: 16,
@@ -98,8 +102,15 @@ fn hub() -> HubView {
     }
 }
 
-const CHARTER: ClusterSettings =
-    ClusterSettings { agreed: 2, version: 7, lock: 1, needs_approval: true, last_node: 9, last_deed: None };
+const CHARTER: ClusterSettings = ClusterSettings {
+    backup_generation: 3,
+    agreed: 2,
+    version: 7,
+    lock: 1,
+    needs_approval: true,
+    last_node: 9,
+    last_deed: None,
+};
 
 fn node() -> NodeView {
     NodeView {
@@ -221,6 +232,8 @@ fn questions() -> Vec<Query> {
         Query::Singleton { name: "cron".to_owned() },
         Query::Credentials,
         Query::Approvals,
+        Query::Maintenance,
+        Query::Backups,
         Query::Reports,
         Query::Deeds { after: 7, limit: 100 },
     ]
@@ -347,6 +360,8 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
         members(),
         QueryResult::Credentials(vec![credential()]),
+        QueryResult::Maintenance(Box::new(MaintenanceStatus { last_command: 7, ..Default::default() })),
+        QueryResult::Backups(Box::new(Backups { cluster: "c".to_owned(), ..Default::default() })),
         QueryResult::Approvals(vec![Approval { number: 7, by: "ann".to_owned(), ..Approval::default() }]),
         QueryResult::Reports(vec![engine::catalog::health::Report { sequence: 7, ..Default::default() }]),
         QueryResult::Deeds(deeds()),
@@ -419,6 +434,8 @@ fn variant_of_question(question: &Query) -> usize {
         Query::Reports => 26,
         Query::Lease { .. } => 27,
         Query::Children { .. } => 28,
+        Query::Maintenance => 29,
+        Query::Backups => 30,
     }
 }
 
@@ -453,6 +470,8 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Approvals(_) => 24,
         QueryResult::Reports(_) => 25,
         QueryResult::Children(_) => 26,
+        QueryResult::Maintenance(_) => 27,
+        QueryResult::Backups(_) => 28,
     }
 }
 
@@ -464,7 +483,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 29);
+    assert_no_gap(questions().iter().map(variant_of_question), 31);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }
@@ -472,7 +491,7 @@ fn every_question_is_read_as_it_was_asked() {
 
 #[test]
 fn every_answer_is_read_as_it_was_given() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 27);
+    assert_no_gap(answers().iter().map(variant_of_answer), 29);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));

@@ -140,7 +140,7 @@ impl Node {
         leases.iter().any(|lease| lease.moving.is_some() && self.open_hub_of(HubId(lease.hub)).is_some())
     }
 
-    fn leads_catalog(&self) -> bool {
+    pub(crate) fn leads_catalog(&self) -> bool {
         self.catalog.route.at_home(|_| ()).is_some()
     }
 

@@ -231,7 +231,7 @@ async fn with_rows_put_aside(net: &Net) -> [Member; 3] {
     let ([first, second, third], _) = leader_balance::three(net).await;
     first.has_caught_up(third.id).await;
     let (hub, partition) = (first.hub().await.id(), PartitionId(0));
-    let aside = third.node.tables_path(hub, partition).with_extension("damaged");
+    let aside = third.node.seats.get(hub, partition).unwrap().0.path.with_extension("damaged");
     third.disk.fail_removals(u64::MAX);
     let version = first.node.known().borrow().placement(hub, partition).expect("it is placed").version;
     let rebuild = catalog::PlaceReplicas { hub: hub.0, partition: 0, version, nodes: vec![1, 2] };

@@ -1,0 +1,73 @@
+//! Why an archive cannot be written or restored.
+
+use engine::time::Timestamp;
+
+/// A failure of an archive operation. Variants differ in what the operator must do.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The store is unreachable, slow or full. A retry may succeed.
+    #[error("the backup store is unavailable: {0}")]
+    Unavailable(String),
+    /// The store rejected the node's credentials.
+    #[error("the backup store denied access: {0}")]
+    Denied(String),
+    /// The store overwrites objects despite a create-only put.
+    #[error(
+        "the backup store does not support create-only puts (If-None-Match), so it cannot detect a second writer"
+    )]
+    NoCreateOnly,
+    /// An object that the restore point needs does not exist.
+    #[error("backup object {0} is missing")]
+    Missing(String),
+    /// An object was truncated, altered or moved.
+    #[error("backup object {path} is corrupt: {why}")]
+    Corrupt {
+        /// Relative to the store's URL.
+        path: String,
+        /// The check that failed.
+        why: String,
+    },
+    /// The archive needs a newer reader.
+    #[error("backup object {0} was written by a newer version of Outlast")]
+    Newer(String),
+    /// The archive contains entries that this cluster did not commit.
+    #[error("another cluster has written different log entries to {0}")]
+    Forked(String),
+    /// No consistent cut exists for the requested time.
+    #[error("{0}")]
+    NoRestorePoint(String),
+    /// The objects are intact, but replaying them gave a wrong state.
+    #[error("the restored state failed verification: {0}")]
+    Inconsistent(String),
+    /// A table file on this node could not be read or written.
+    #[error("a local table file failed: {0}")]
+    Local(String),
+}
+
+impl Error {
+    pub(crate) fn corrupt(path: &str, why: impl std::fmt::Display) -> Self {
+        Self::Corrupt { path: path.to_owned(), why: why.to_string() }
+    }
+
+    /// Whether the archive itself is damaged, so that only a new snapshot makes the hub restorable again.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Missing(_) | Self::Corrupt { .. } | Self::Inconsistent(_))
+    }
+}
+
+impl From<storage::Error> for Error {
+    fn from(error: storage::Error) -> Self {
+        Self::Local(error.to_string())
+    }
+}
+
+impl From<engine::rows::Corrupt> for Error {
+    fn from(error: engine::rows::Corrupt) -> Self {
+        Self::Inconsistent(error.to_string())
+    }
+}
+
+/// RFC 3339 without rounding, so that a printed restore point can be passed back.
+pub fn show_time(time: Timestamp) -> String {
+    jiff::Timestamp::new(time.seconds(), time.nanos()).unwrap_or(jiff::Timestamp::MAX).to_string()
+}

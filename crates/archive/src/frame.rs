@@ -1,0 +1,46 @@
+//! The envelope of every object: `hash (32) | format (4) | edition (4) | length (4) | LZ4 block`, big-endian.
+//!
+//! The BLAKE3 hash covers the object's path and everything after the hash, so a misplaced object is detected too. Later
+//! formats must keep the hash and the format field: that is how a reader tells a newer object from a corrupt one.
+
+use bytes::{Buf, BufMut, Bytes};
+use prost::Message;
+
+use crate::Error;
+
+const FORMAT: u32 = 1;
+const HASH_BYTES: usize = 32;
+const HEADER_BYTES: usize = HASH_BYTES + 12;
+/// Bounds the allocation for one decompressed object.
+const BODY_BYTES_MAX: usize = 256 << 20;
+
+fn hash(path: &str, rest: &[u8]) -> blake3::Hash {
+    blake3::Hasher::new().update(path.as_bytes()).update(&[0]).update(rest).finalize()
+}
+
+pub(crate) fn seal(path: &str, edition: u32, body: &[u8]) -> Bytes {
+    let mut bytes = vec![0; HASH_BYTES];
+    bytes.put_u32(FORMAT);
+    bytes.put_u32(edition);
+    bytes.put_u32(u32::try_from(body.len()).unwrap_or(u32::MAX));
+    bytes.extend_from_slice(&lz4_flex::block::compress(body));
+    let hash = hash(path, &bytes[HASH_BYTES..]);
+    bytes[..HASH_BYTES].copy_from_slice(hash.as_bytes());
+    bytes.into()
+}
+
+pub(crate) fn open<M: Message + Default>(path: &str, bytes: &[u8]) -> Result<M, Error> {
+    if bytes.len() < HEADER_BYTES || hash(path, &bytes[HASH_BYTES..]) != bytes[..HASH_BYTES] {
+        return Err(Error::corrupt(path, "its checksum does not match; it was truncated, altered or moved"));
+    }
+    let mut rest = &bytes[HASH_BYTES..];
+    if rest.get_u32() > FORMAT || rest.get_u32() > engine::catalog::EDITION {
+        return Err(Error::Newer(path.to_owned()));
+    }
+    let length = rest.get_u32() as usize;
+    if length > BODY_BYTES_MAX {
+        return Err(Error::corrupt(path, format!("it claims to hold {length} bytes")));
+    }
+    let body = lz4_flex::block::decompress(rest, length).map_err(|why| Error::corrupt(path, why))?;
+    M::decode(Bytes::from(body)).map_err(|why| Error::corrupt(path, why))
+}

@@ -1,0 +1,228 @@
+//! Object names, and typed access to the objects.
+//!
+//! ```text
+//! catalogs/<cluster>-<audit number>                 CatalogSnapshot
+//! archives/<archive>                                Descriptor
+//! data/<archive>/verified, superseded               Verification, Claim
+//! data/<archive>/floors/*, pins/*, forks/*          a time each
+//! data/<archive>/<lineage>/<partition>/head         Head
+//!                          .../log/<index>          Segment
+//!                          .../snapshots/<index>    Manifest
+//!                          .../pages/<index>-<hash> Page
+//! ```
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use engine::partition::command::Moment;
+use engine::time::Timestamp;
+use prost::Message;
+
+use crate::objects::{CatalogSnapshot, Claim, Descriptor, Verification};
+use crate::{Error, Listed, Store, frame};
+
+/// Catalog snapshots that are kept per cluster.
+const CATALOGS_KEPT: usize = 100;
+
+/// A backup location, which may hold the archives of several hubs and clusters.
+#[derive(Debug, Clone)]
+pub struct Bucket {
+    /// Paths are relative to the location's URL.
+    pub store: Arc<dyn Store>,
+    /// The cluster version with which objects are written. Older readers refuse them.
+    pub edition: u32,
+}
+
+impl Bucket {
+    /// Checks that the store can be written, read, listed and cleaned up, and that it honours create-only puts.
+    pub async fn probe(&self, nonce: u64) -> Result<(), Error> {
+        let (path, first) = (format!("probes/{nonce:016x}"), Bytes::from_static(b"first"));
+        self.store.create(&path, first.clone()).await?;
+        let overwrote = self.store.create(&path, Bytes::from_static(b"second")).await?;
+        let found = self.store.get(&path).await?;
+        self.store.list("probes", "").await?;
+        self.store.delete(&path).await?;
+        if overwrote || found != Some(first) { Err(Error::NoCreateOnly) } else { Ok(()) }
+    }
+
+    /// Reads and verifies an object; `None` if it does not exist.
+    pub async fn find<M: Message + Default>(&self, path: &str) -> Result<Option<M>, Error> {
+        self.store.get(path).await?.map(|bytes| frame::open(path, &bytes)).transpose()
+    }
+
+    /// Reads an object that must exist. Also returns its size as stored.
+    pub(crate) async fn read<M: Message + Default>(&self, path: &str) -> Result<(M, u64), Error> {
+        let bytes = self.store.get(path).await?.ok_or_else(|| Error::Missing(path.to_owned()))?;
+        Ok((frame::open(path, &bytes)?, bytes.len() as u64))
+    }
+
+    /// Writes an object, replacing any other.
+    pub async fn put(&self, path: &str, object: &impl Message) -> Result<(), Error> {
+        self.store.put(path, frame::seal(path, self.edition, &object.encode_to_vec())).await
+    }
+
+    pub(crate) async fn create(&self, path: &str, object: &impl Message) -> Result<bool, Error> {
+        self.store.create(path, frame::seal(path, self.edition, &object.encode_to_vec())).await
+    }
+
+    /// A sorted listing without the hidden files that file managers and sync tools leave in directories.
+    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<Listed>, Error> {
+        let mut listed = self.store.list(folder, "").await?;
+        listed.retain(|object| !object.name.starts_with('.'));
+        listed.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(listed)
+    }
+
+    /// Sizes of the objects that are named by a log index.
+    pub(crate) async fn list_indexes(&self, folder: &str) -> Result<BTreeMap<u64, u64>, Error> {
+        let listed = self.list(folder).await?;
+        Ok(listed.iter().filter_map(|object| Some((parse_index(&object.name)?, object.bytes))).collect())
+    }
+
+    /// The ids of all archives.
+    pub async fn archive_ids(&self) -> Result<Vec<String>, Error> {
+        Ok(self.list("archives").await?.into_iter().map(|object| object.name).collect())
+    }
+
+    /// Opens an archive by its id.
+    pub async fn open(&self, id: &str) -> Result<(Archive, Descriptor), Error> {
+        let path = format!("archives/{id}");
+        let (descriptor, _) = self.read::<Descriptor>(&path).await?;
+        let (lineage, partitions) = (descriptor.lineage, descriptor.hub.partitions);
+        if !(1..=engine::catalog::PARTITIONS_MAX).contains(&partitions) || u32::try_from(lineage).is_err() {
+            return Err(Error::corrupt(
+                &path,
+                format!("it names {partitions} partitions of lineage {lineage}"),
+            ));
+        }
+        Ok((Archive { bucket: self.clone(), id: id.to_owned(), lineage, partitions }, descriptor))
+    }
+
+    /// Creates or updates a descriptor. An archive keeps its first start time.
+    pub async fn describe(&self, mut descriptor: Descriptor) -> Result<(), Error> {
+        let path = format!("archives/{}", descriptor.archive);
+        let known = match self.find::<Descriptor>(&path).await {
+            Err(Error::Corrupt { .. }) => None,
+            known => known?,
+        };
+        descriptor.started = known.as_ref().map_or(descriptor.started, |known| known.started);
+        if known.as_ref() == Some(&descriptor) { Ok(()) } else { self.put(&path, &descriptor).await }
+    }
+
+    /// Stores a catalog snapshot and deletes the cluster's oldest ones.
+    pub async fn put_catalog(&self, snapshot: &CatalogSnapshot) -> Result<(), Error> {
+        self.put(&format!("catalogs/{}-{:020}", snapshot.cluster, snapshot.audit_number), snapshot).await?;
+        let mut own = self.list("catalogs").await?;
+        own.retain(|object| object.name.starts_with(&snapshot.cluster));
+        own.truncate(own.len().saturating_sub(CATALOGS_KEPT));
+        for old in own {
+            self.store.delete(&format!("catalogs/{}", old.name)).await?;
+        }
+        Ok(())
+    }
+
+    /// The newest catalog snapshot of each cluster, or of `only` that one.
+    pub async fn catalogs(&self, only: Option<&str>) -> Result<Vec<CatalogSnapshot>, Error> {
+        let listed = self.list("catalogs").await?;
+        let mut newest: BTreeMap<&str, &str> =
+            listed.iter().filter_map(|it| it.name.split_once('-')).collect();
+        newest.retain(|cluster, _| only.is_none_or(|only| only == *cluster));
+        let mut snapshots = Vec::new();
+        for (cluster, number) in newest {
+            snapshots.push(self.read(&format!("catalogs/{cluster}-{number}")).await?.0);
+        }
+        Ok(snapshots)
+    }
+}
+
+/// The upper bound keeps index arithmetic from overflowing on a foreign name.
+pub(crate) fn parse_index(name: &str) -> Option<u64> {
+    name.parse().ok().filter(|index| name.len() == 20 && (1..1 << 62).contains(index))
+}
+
+/// The archive of one hub.
+#[derive(Debug, Clone)]
+pub struct Archive {
+    /// The location that contains it.
+    pub bucket: Bucket,
+    /// Its random id.
+    pub id: String,
+    /// The hub's lineage.
+    pub lineage: u64,
+    /// The hub's partition count.
+    pub partitions: u32,
+}
+
+impl Archive {
+    pub(crate) fn path(&self, name: &str) -> String {
+        format!("data/{}/{name}", self.id)
+    }
+
+    pub(crate) fn partition_path(&self, partition: u32, name: &str) -> String {
+        self.path(&format!("{}/{partition}/{name}", self.lineage))
+    }
+
+    pub(crate) fn segment_path(&self, partition: u32, first: u64) -> String {
+        self.partition_path(partition, &format!("log/{first:020}"))
+    }
+
+    pub(crate) fn manifest_path(&self, partition: u32, index: u64) -> String {
+        self.partition_path(partition, &format!("snapshots/{index:020}"))
+    }
+
+    pub(crate) fn page_path(&self, partition: u32, name: &str) -> String {
+        self.partition_path(partition, &format!("pages/{name}"))
+    }
+
+    /// The times stored in a folder of markers, with their paths, earliest first.
+    pub(crate) async fn times(&self, folder: &str) -> Result<Vec<(Timestamp, String)>, Error> {
+        let (folder, mut times) = (self.path(folder), Vec::new());
+        for object in self.bucket.list(&folder).await? {
+            let path = format!("{folder}/{}", object.name);
+            let time = self.bucket.find::<Moment>(&path).await?;
+            times.extend(time.map(|time| (time.into(), path)));
+        }
+        times.sort();
+        Ok(times)
+    }
+
+    /// Adds a marker that is named by its time, so that a late write never replaces another.
+    pub(crate) async fn add_time(&self, folder: &str, time: Timestamp) -> Result<(), Error> {
+        let path = self.path(&format!("{folder}/{}-{}", time.seconds(), time.nanos()));
+        self.bucket.put(&path, &Moment::from(time)).await
+    }
+
+    /// The outcome of the last verification. A corrupt record counts as none, so that the next one replaces it.
+    pub async fn verification(&self) -> Result<Option<Verification>, Error> {
+        match self.bucket.find(&self.path("verified")).await {
+            Err(Error::Corrupt { .. }) => Ok(None),
+            found => found,
+        }
+    }
+
+    /// Records that the cut at a time passed verification, or why it failed.
+    pub async fn record_verification(
+        &self,
+        now: Timestamp,
+        outcome: Result<Timestamp, String>,
+    ) -> Result<(), Error> {
+        let verified = match &outcome {
+            Ok(cut) => Some((*cut).into()),
+            Err(_) => self.verification().await?.and_then(|before| before.verified),
+        };
+        let record = Verification { at: now.into(), error: outcome.err().unwrap_or_default(), verified };
+        self.bucket.put(&self.path("verified"), &record).await
+    }
+
+    /// The claim of the cluster that has taken over this hub, if one has.
+    pub async fn superseded(&self) -> Result<Option<Claim>, Error> {
+        self.bucket.find(&self.path("superseded")).await
+    }
+
+    /// Claims the hub for a restored cluster. Returns the claim that won.
+    pub async fn supersede(&self, claim: &Claim) -> Result<Claim, Error> {
+        self.bucket.create(&self.path("superseded"), claim).await?;
+        Ok(self.bucket.read(&self.path("superseded")).await?.0)
+    }
+}

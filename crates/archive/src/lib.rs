@@ -1,0 +1,24 @@
+//! Backup archives: snapshots and committed log entries in an object store.
+//!
+//! [`writer`] uploads, [`Timeline`] finds consistent cuts, [`stage`] rebuilds tables from a cut, and [`retention`]
+//! deletes what no restore point needs. The crate has no clock, runtime or network: all I/O goes through [`Store`] and
+//! `platform::Disk`, so the simulator runs the same code as the server.
+
+#![forbid(unsafe_code)]
+#![deny(missing_docs)]
+
+mod error;
+mod frame;
+mod layout;
+pub mod objects;
+mod partition_log;
+pub mod retention;
+pub mod stage;
+mod store;
+mod timeline;
+pub mod writer;
+
+pub use error::{Error, show_time};
+pub use layout::{Archive, Bucket};
+pub use store::{Listed, Store};
+pub use timeline::{Cut, RestoreRange, Timeline};

@@ -1,0 +1,170 @@
+//! The contents of archive objects, format 1. Field numbers are never reused.
+
+use bytes::Bytes;
+use engine::catalog::backup::SetBackup;
+use engine::catalog::{CreateCredential, CreateHub};
+use engine::partition::command::Moment;
+
+/// Identifies an archive and defines its hub.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Descriptor {
+    /// The archive's random id.
+    #[prost(string, tag = "1")]
+    pub archive: String,
+    /// Backup id of the cluster that writes it.
+    #[prost(string, tag = "2")]
+    pub cluster: String,
+    /// The hub's lineage.
+    #[prost(uint64, tag = "3")]
+    pub lineage: u64,
+    /// Name, partition count and policies. The token key and the placements are left out.
+    #[prost(message, required, tag = "4")]
+    pub hub: CreateHub,
+    /// When the archive was started.
+    #[prost(message, required, tag = "5")]
+    pub started: Moment,
+    /// Retention period.
+    #[prost(uint32, tag = "6")]
+    pub keep_days: u32,
+}
+
+/// The definitions that a cluster restore imports.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct CatalogSnapshot {
+    /// Backup id of the cluster.
+    #[prost(string, tag = "1")]
+    pub cluster: String,
+    /// When it was taken.
+    #[prost(message, required, tag = "2")]
+    pub at: Moment,
+    /// Number of the last audit event.
+    #[prost(uint64, tag = "3")]
+    pub audit_number: u64,
+    /// Hash of that event.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub audit_hash: Bytes,
+    /// Every hub that is not deleted.
+    #[prost(message, repeated, tag = "5")]
+    pub hubs: Vec<CatalogHub>,
+    /// Credentials, with the hashes of their secrets.
+    #[prost(message, repeated, tag = "6")]
+    pub credentials: Vec<CreateCredential>,
+    /// The cluster's default backup.
+    #[prost(message, optional, tag = "7")]
+    pub default_backup: Option<SetBackup>,
+    /// The change lock and the approval rule.
+    #[prost(message, required, tag = "8")]
+    pub settings: engine::catalog::SetClusterSettings,
+}
+
+/// A hub in a [`CatalogSnapshot`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct CatalogHub {
+    /// Its name at the time.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Where it is backed up; empty if nowhere.
+    #[prost(string, tag = "2")]
+    pub url: String,
+    /// Its archive id.
+    #[prost(string, tag = "3")]
+    pub archive: String,
+    /// The backup that it was restored from, which stands in until its own archive has a restore point.
+    #[prost(message, optional, tag = "4")]
+    pub origin: Option<engine::catalog::backup::Origin>,
+}
+
+/// A committed Raft entry. Its index follows from its position in the segment.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct LogEntry {
+    /// Raft term.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// The encoded command; empty for Raft's own entries.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: Bytes,
+}
+
+/// Consecutive log entries, named by the index of the first.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Segment {
+    /// First index of the run of contiguous segments that this one belongs to.
+    #[prost(uint64, tag = "1")]
+    pub run: u64,
+    /// Log time before the first entry.
+    #[prost(message, required, tag = "2")]
+    pub at: Moment,
+    /// By partition: the highest index there on which an earlier entry may depend.
+    #[prost(uint64, repeated, tag = "3")]
+    pub depends: Vec<u64>,
+    /// At least one.
+    #[prost(message, repeated, tag = "4")]
+    pub entries: Vec<LogEntry>,
+}
+
+/// Completes a snapshot. It is written after its pages and named by the snapshot's log index.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Manifest {
+    /// Raft term at that index.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// Names of the pages, in key order.
+    #[prost(string, repeated, tag = "2")]
+    pub pages: Vec<String>,
+    /// Size of all pages as stored.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// Number of rows.
+    #[prost(uint64, tag = "4")]
+    pub rows: u64,
+    /// Sum of the rows' checksums.
+    #[prost(fixed64, tag = "5")]
+    pub checksum: u64,
+}
+
+/// Rows of a snapshot, in key order.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Page {
+    /// One per row.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub keys: Vec<Bytes>,
+    /// One per key.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub values: Vec<Bytes>,
+}
+
+/// An idle leader's statement that the archive was complete at a time.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct Head {
+    /// The last archived index. It also reveals a deleted last segment.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// Log time of the quorum read that found nothing more to upload.
+    #[prost(message, required, tag = "2")]
+    pub through: Moment,
+}
+
+/// The outcome of the last verification.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Verification {
+    /// When it ran.
+    #[prost(message, required, tag = "1")]
+    pub at: Moment,
+    /// Empty if it passed.
+    #[prost(string, tag = "2")]
+    pub error: String,
+    /// Time of the last cut that passed. Retention never deletes what this cut needs.
+    #[prost(message, optional, tag = "3")]
+    pub verified: Option<Moment>,
+}
+
+/// Records that a restored cluster has taken over the archive's hub.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Claim {
+    /// Identifies the restored hub, so that it can repeat its own claim.
+    #[prost(string, tag = "1")]
+    pub by: String,
+    /// When the restored hub was thawed.
+    #[prost(message, required, tag = "2")]
+    pub at: Moment,
+}

@@ -1,0 +1,166 @@
+//! Where each hub is backed up, and the restores in progress. Needs edition 5.
+
+mod job;
+mod restore;
+
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+
+pub use job::{
+    CutPoint, Founding, Origin, RestoreJob, RestoreStage, RestoreStep, Transferred, UpdateRestore,
+};
+
+use super::rows::{self, CatalogRow, HubRow, meta_key};
+use super::{Command, Refusal, Reply, State};
+use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
+
+/// The edition that backup, restore and freeze need.
+pub const BACKUP_SINCE: u32 = 5;
+/// Retention period unless the operator sets another.
+pub const KEEP_DAYS: u32 = 7;
+/// Longest retention period.
+pub const KEEP_DAYS_MAX: u32 = 3_650;
+
+/// Where a hub is backed up. Credentials are node settings and never part of it.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct BackupConfig {
+    /// Rises with every change, so that a partition can ignore a late one. 0: never configured.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// The object store; empty if backup is disabled.
+    #[prost(string, tag = "2")]
+    pub url: String,
+    /// Random id of the hub's archive in that store.
+    #[prost(string, tag = "3")]
+    pub archive: String,
+    /// How far back restore points are kept.
+    #[prost(uint32, tag = "4")]
+    pub keep_days: u32,
+}
+
+impl BackupConfig {
+    /// Whether it names a store.
+    pub fn is_enabled(&self) -> bool {
+        !self.url.is_empty()
+    }
+}
+
+/// Enables, changes or disables backup.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SetBackup {
+    /// The hub's name. Empty sets the cluster default, which new hubs and hubs that were never configured receive.
+    #[prost(string, tag = "1")]
+    pub hub: String,
+    /// Empty disables backup and leaves the archive in the store.
+    #[prost(string, tag = "2")]
+    pub url: String,
+    /// 1 to [`KEEP_DAYS_MAX`].
+    #[prost(uint32, tag = "3")]
+    pub keep_days: u32,
+    /// Random bytes for archive ids, so that two clones of a cluster derive different ones.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub nonce: Bytes,
+}
+
+/// The catalog's backup state, apart from each hub's [`BackupConfig`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Backups {
+    /// Random id under which this cluster stores its catalog snapshots; empty until backup is first enabled.
+    #[prost(string, tag = "1")]
+    pub cluster: String,
+    /// The cluster default.
+    #[prost(message, optional, tag = "2")]
+    pub default: Option<SetBackup>,
+    /// Running restores and the receipts of recent ones, oldest first.
+    #[prost(message, repeated, tag = "3")]
+    pub restores: Vec<RestoreJob>,
+}
+
+/// Reads the cluster default and the restores.
+pub fn backups(rows: &WorkingSet) -> Result<Backups, Needs> {
+    let tx = Transaction::new(rows);
+    let meta: CatalogRow = tx.get(&meta_key())?.unwrap_or_default();
+    Ok(Backups { cluster: meta.backup_cluster, default: meta.backup_default, restores: restore::jobs(&tx)? })
+}
+
+impl State<'_> {
+    pub(super) fn set_backup(&mut self, command: &SetBackup) -> Loaded<Reply> {
+        if !command.url.is_empty() && !(1..=KEEP_DAYS_MAX).contains(&command.keep_days) {
+            return Ok(Reply::Refused(Refusal::Invalid));
+        }
+        if command.hub.is_empty() {
+            return self.set_default_backup(command);
+        }
+        let Some(mut row) = self.row(&command.hub)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
+        if row.deleted.is_some() {
+            return Ok(Reply::Refused(Refusal::Deleted));
+        }
+        if row.backup.as_ref().is_some_and(|it| (&it.url, it.keep_days) == (&command.url, command.keep_days))
+        {
+            return Ok(Reply::Unchanged(row.view()));
+        }
+        self.configure_backup(&mut row, command);
+        self.store(&row)?;
+        Ok(Reply::Done(row.view()))
+    }
+
+    fn set_default_backup(&mut self, command: &SetBackup) -> Loaded<Reply> {
+        self.meta.backup_default = Some(command.clone()).filter(|it| !it.url.is_empty());
+        for (_, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::HUB), usize::MAX))? {
+            let mut row: HubRow = decode(&bytes);
+            self.inherit_backup(&mut row);
+            self.store(&row)?;
+        }
+        Ok(Reply::Noted)
+    }
+
+    /// Gives the cluster default to a hub that was never configured.
+    pub(super) fn inherit_backup(&mut self, row: &mut HubRow) {
+        if let Some(default) = self.meta.backup_default.clone().filter(|_| row.backup.is_none()) {
+            self.configure_backup(row, &default);
+        }
+    }
+
+    fn configure_backup(&mut self, row: &mut HubRow, command: &SetBackup) {
+        let generation = self.next_backup_generation();
+        let id = |purpose: &[u8]| {
+            let hash =
+                Sha256::digest([purpose, &row.key, &command.nonce, &generation.to_be_bytes()].concat());
+            format!("{:016x}", hash.first_chunk().copied().map_or(0, u64::from_be_bytes))
+        };
+        if self.meta.backup_cluster.is_empty() {
+            self.meta.backup_cluster = id(b"cluster");
+        }
+        let same_store = row.backup.take().filter(|before| before.url == command.url);
+        let archive = same_store.map_or_else(|| id(b"archive"), |before| before.archive);
+        row.backup = Some(BackupConfig {
+            generation,
+            url: command.url.clone(),
+            archive,
+            keep_days: command.keep_days,
+        });
+    }
+
+    fn next_backup_generation(&mut self) -> u64 {
+        let settings = self.meta.charter.get_or_insert_default();
+        settings.backup_generation += 1;
+        settings.backup_generation
+    }
+}
+
+impl SetBackup {
+    /// Verb, object and detail of the audit event. They are hashed into the audit chain and never change.
+    pub(super) fn audit_text(&self) -> (String, String, String) {
+        let on = if self.hub.is_empty() { "*".to_owned() } else { self.hub.clone() };
+        match self.url.as_str() {
+            "" => ("disable-backup".to_owned(), on, String::new()),
+            url => ("enable-backup".to_owned(), on, format!("{url} keep {}d", self.keep_days)),
+        }
+    }
+}
+
+impl From<UpdateRestore> for Command {
+    fn from(update: UpdateRestore) -> Self {
+        Self::UpdateRestore(update)
+    }
+}

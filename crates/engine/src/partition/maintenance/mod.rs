@@ -1,0 +1,151 @@
+//! Freezes, archive progress and lineage changes: replicated state about the partition itself. Needs edition 5.
+//!
+//! Archive progress goes through the Raft log, so every replica knows which entries it must retain, also after a
+//! restart, and a new leader resumes the upload without asking the catalog.
+
+mod command;
+mod inspect;
+
+pub use command::{AdoptLineage, ArchiveProgress, Barrier, Maintain, Operation};
+pub use inspect::{Channel, EntryHeader, OverdueTimer, channel, is_in_digest, overdue_timers};
+
+use crate::catalog::backup::BackupConfig;
+use crate::id::PartitionId;
+use crate::partition::effect::Reply;
+use crate::partition::state::meta::MetaRow;
+use crate::partition::state::{State, keys};
+use crate::rows::{Key, KeyBuilder, Loaded, Needs, Row, Transaction, WorkingSet};
+
+pub(crate) const MAINTENANCE: u8 = 0x60;
+
+/// Freeze reason of `hub freeze`.
+pub const FROZEN_MANUALLY: &str = "manual";
+/// Freeze reason of a restored hub that has not run yet.
+pub const FROZEN_RESTORED: &str = "restored";
+/// Freeze reason of a hub that another cluster has taken over from its archive.
+pub const FROZEN_SUPERSEDED: &str = "superseded";
+
+/// The row that [`Maintain`] commands change.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Maintenance {
+    /// Reasons why the partition is frozen. It runs only when there are none.
+    #[prost(string, repeated, tag = "1")]
+    pub freezes: Vec<String>,
+    /// The newest backup configuration that the partition has received.
+    #[prost(message, required, tag = "2")]
+    pub config: BackupConfig,
+    /// How much of the log is in the archive that `config` names.
+    #[prost(message, required, tag = "3")]
+    pub progress: ArchiveProgress,
+    /// Index of the last [`Barrier`].
+    #[prost(uint64, tag = "4")]
+    pub barrier: u64,
+    /// A snapshot at this index or later was requested.
+    #[prost(uint64, tag = "5")]
+    pub snapshot_wanted: u64,
+}
+
+impl Row for Maintenance {}
+
+impl Maintenance {
+    /// Whether replicas must retain the entries after `progress.upto` for the leader to upload.
+    pub fn is_archiving(&self) -> bool {
+        self.config.is_enabled() && !self.progress.is_forked
+    }
+
+    /// Applies the operation of the entry at `index`. Returns whether it changed anything.
+    pub fn apply(&mut self, operation: &Operation, index: u64) -> bool {
+        let has = |reason| self.freezes.contains(reason);
+        match operation {
+            Operation::Freeze(reason) if !has(reason) => self.freezes.push(reason.clone()),
+            Operation::Thaw(reason) if has(reason) => self.freezes.retain(|other| other != reason),
+            Operation::Configure(config) if config.generation > self.config.generation => {
+                if (&config.url, &config.archive) != (&self.config.url, &self.config.archive) {
+                    let upto = index.saturating_sub(1);
+                    self.progress = ArchiveProgress { version: index, upto, ..ArchiveProgress::default() };
+                }
+                self.config = config.clone();
+            }
+            Operation::Progress(progress) if progress.version == self.progress.version => {
+                self.progress = ArchiveProgress { version: index, ..progress.clone() };
+            }
+            Operation::Barrier(barrier) => {
+                self.barrier = index;
+                if barrier.snapshot {
+                    self.snapshot_wanted = index;
+                }
+            }
+            // A restored partition must never write to the archive that it came from.
+            Operation::Adopt(_) => {
+                *self = Self { freezes: vec![FROZEN_RESTORED.to_owned()], ..Self::default() }
+            }
+            Operation::Freeze(_) | Operation::Thaw(_) | Operation::Configure(_) | Operation::Progress(_) => {
+                return false;
+            }
+        }
+        true
+    }
+}
+
+fn key() -> Key {
+    KeyBuilder::room(MAINTENANCE).key()
+}
+
+pub(crate) fn apply(state: &mut State, command: &Maintain) -> Loaded<Reply> {
+    let mut row: Maintenance = state.tx.get(&key())?.unwrap_or_default();
+    let Some(operation) = command.operation.as_ref().filter(|it| row.apply(it, state.id.index)) else {
+        return Ok(Reply::Unchanged);
+    };
+    state.tx.put(key(), &row)?;
+    state.meta.has_maintenance = true;
+    if let Operation::Adopt(adopt) = operation {
+        state.meta.lineage = adopt.lineage;
+        state.meta.lease = adopt.lease;
+        state.meta.owner.clone_from(&adopt.owner);
+        state.meta.app.clone_from(&adopt.app);
+        let peers = (0..state.meta.partitions).map(PartitionId);
+        state.each(peers, |state, peer| state.set_channel_lineage(peer, adopt.lineage))?;
+    }
+    Ok(Reply::Done)
+}
+
+/// The partition's freezes and archive progress.
+pub fn maintenance(rows: &WorkingSet) -> Result<Maintenance, Needs> {
+    let tx = Transaction::new(rows);
+    if tx.kept::<MetaRow>(&keys::meta())?.is_some_and(|meta| meta.has_maintenance) {
+        Ok(tx.get(&key())?.unwrap_or_default())
+    } else {
+        Ok(Maintenance::default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn configure(generation: u64, archive: &str) -> Operation {
+        let (url, archive) = ("file:///b".to_owned(), archive.to_owned());
+        Operation::Configure(BackupConfig { generation, url, archive, keep_days: 7 })
+    }
+
+    #[test]
+    fn a_thaw_clears_only_the_freeze_that_it_names() {
+        let mut row = Maintenance::default();
+        assert!(row.apply(&Operation::Freeze(FROZEN_MANUALLY.into()), 1));
+        assert!(row.apply(&Operation::Freeze(FROZEN_SUPERSEDED.into()), 2));
+        assert!(row.apply(&Operation::Thaw(FROZEN_MANUALLY.into()), 3));
+        assert!(!row.apply(&Operation::Thaw(FROZEN_MANUALLY.into()), 4));
+        assert_eq!(row.freezes, [FROZEN_SUPERSEDED]);
+    }
+
+    #[test]
+    fn late_progress_and_late_configurations_are_ignored() {
+        let mut row = Maintenance::default();
+        row.apply(&configure(1, "a"), 10);
+        let of_first = Operation::Progress(ArchiveProgress { upto: 50, ..row.progress.clone() });
+        row.apply(&configure(2, "b"), 20);
+        assert!(!row.apply(&of_first, 51) && !row.apply(&configure(1, "a"), 52));
+        assert!(row.apply(&configure(3, "b"), 53));
+        assert_eq!((row.config.archive.as_str(), row.progress.upto), ("b", 19));
+    }
+}

@@ -1,0 +1,36 @@
+//! Opens the first replica of a restored partition from its staged table file.
+//!
+//! The table is renamed into place before the Raft log is created. A crash in between leaves a table at the founding
+//! position without a log, and the next start founds the group again: nothing was acknowledged yet.
+
+use std::path::PathBuf;
+
+use control::replicas::ReplicaSpec;
+use engine::catalog::backup::Origin;
+use engine::id::{HubId, Lineage, PartitionId};
+use storage::GroupLog;
+
+use super::Node;
+use super::opening::tables_name;
+
+impl Node {
+    /// The directory for table files that are being built from a backup.
+    pub fn staging_dir(&self) -> PathBuf {
+        self.config.node.data_dir.join("staging")
+    }
+
+    /// Where a restore builds a partition's table. A table file records its own name, so this is the final one.
+    pub fn staged_path(&self, hub: HubId, partition: PartitionId, lineage: Lineage) -> PathBuf {
+        self.staging_dir().join(tables_name(hub, partition, lineage))
+    }
+}
+
+/// The index that a replica's staged table must have, if the replica is a founder without a Raft log.
+pub fn founding_index(
+    (origin, partition): (&Origin, PartitionId),
+    spec: &ReplicaSpec,
+    log: Option<&GroupLog>,
+) -> Option<u64> {
+    let is_due = spec.voters.contains(&spec.replica) && log.is_none_or(|log| log.state.is_none());
+    origin.cut.get(partition.0 as usize).filter(|_| is_due).map(|point| point.index + 1)
+}

@@ -1,0 +1,95 @@
+//! Reads and changes the maintenance state of partitions, and reads the catalog's backup state.
+
+use std::sync::Arc;
+
+use engine::catalog::HubView;
+use engine::catalog::backup::{BACKUP_SINCE, Backups, Origin};
+use engine::id::{Lineage, PartitionId};
+use engine::partition::maintenance::Operation;
+use futures_util::future::{join_all, try_join_all};
+use tokio::sync::watch;
+
+use super::hub::mismatch;
+use super::{Hub, HubError, Node};
+use crate::partition::core::Partition;
+use crate::partition::maintenance::{MaintenanceStatus, Signals};
+use crate::partition::messages::{Query, QueryResult, Unavailable};
+
+impl Hub {
+    /// The lineage of its partitions.
+    pub fn lineage(&self) -> Lineage {
+        Origin::lineage_of(self.links.origin.as_ref())
+    }
+
+    /// A partition's freezes and archive progress, by a quorum read.
+    pub async fn maintenance(&self, partition: PartitionId) -> Result<MaintenanceStatus, Unavailable> {
+        if self.gateway.agreed().edition() < BACKUP_SINCE {
+            return Ok(MaintenanceStatus::default());
+        }
+        match self.question(partition, Query::Maintenance).await? {
+            QueryResult::Maintenance(status) => Ok(*status),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// [`Self::maintenance`] of every partition, in order.
+    pub async fn maintenance_of_all(&self) -> Result<Vec<MaintenanceStatus>, Unavailable> {
+        try_join_all(self.partition_ids().map(|partition| self.maintenance(partition))).await
+    }
+
+    /// Commits an operation in every partition. One that fails does not keep it from the others.
+    pub(crate) async fn maintain_all(&self, operation: &Operation) -> Result<(), Unavailable> {
+        let asked =
+            self.partition_ids().map(|partition| self.ask_partition(partition, operation.clone().into()));
+        join_all(asked).await.into_iter().try_for_each(|reply| reply.map(drop))
+    }
+
+    /// The signals of this node's replica of a partition.
+    pub(crate) fn signals(&self, partition: PartitionId) -> Option<watch::Receiver<Signals>> {
+        self.links.signals.get(partition.0 as usize).map(watch::Sender::subscribe)
+    }
+
+    /// Runs `visit` on this node's replica of a partition, between two of its steps.
+    pub(crate) async fn visit<T: Send + 'static>(
+        &self,
+        partition: PartitionId,
+        visit: impl FnOnce(&mut Partition) -> T + Send + 'static,
+    ) -> Result<T, Unavailable> {
+        let address = self.member(partition)?.local().ok_or(Unavailable::NotLeading)?;
+        address.visit(visit).await.map_err(|_| Unavailable::NotLeading)
+    }
+}
+
+impl Node {
+    /// The cluster's default backup and its restores.
+    pub async fn backups(&self) -> Result<Backups, Unavailable> {
+        if !self.has_edition(BACKUP_SINCE).await? {
+            return Ok(Backups::default());
+        }
+        match self.ask_catalog(Query::Backups).await? {
+            QueryResult::Backups(backups) => Ok(*backups),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// The hub that has this name according to the catalog. After a replacement, [`Self::known_hub`] may lag behind.
+    pub async fn current_hub(&self, name: &str) -> Result<(HubView, Arc<Hub>), HubError> {
+        let _looking = self.looking_at_hubs.read().await;
+        match Box::pin(self.unless_older(self.hubs())).await?.into_iter().find(|hub| hub.name == name) {
+            Some(view) if view.deleted.is_some() => Err(HubError::Deleted(name.to_owned())),
+            Some(view) => self.open_hub(&view).await.map(|hub| (view, hub)),
+            None => Err(HubError::NotFound(name.to_owned())),
+        }
+    }
+
+    /// Changes whenever this node has sent a command to the catalog.
+    pub(crate) fn catalog_commands(&self) -> watch::Receiver<()> {
+        self.catalog_commands.subscribe()
+    }
+
+    /// Makes every node open and close its hubs as the catalog now lists them.
+    pub(crate) fn refresh_hubs(&self) {
+        self.catalog_moved();
+        self.hubs_in_doubt.notify_one();
+    }
+}

@@ -1,0 +1,84 @@
+//! Codes `OL-6xxx`: backup, restore and freeze.
+
+super::codes! { BACKUP_CODES
+    Error HUB_FROZEN "OL-6001" "task hub is frozen" {
+        "The hub was frozen by an operator, was just restored, is being replaced, or was taken over by a restored cluster."
+        "Nothing was changed. Reads work. Writes are refused, and no work, timers, schedules or webhooks run."
+        "Retry later. `outlast backup status HUB` shows the reason, and `outlast hub thaw HUB` resumes the hub."
+    }
+    Error BACKUP_URL_INVALID "OL-6002" "backup location is invalid" {
+        "The URL, or the node's settings for that kind of store, cannot be used."
+        "Nothing was changed."
+        "Use `file:///DIRECTORY`, `s3://BUCKET/PREFIX`, `az://CONTAINER/PREFIX` or `gs://BUCKET/PREFIX`. Put credentials and endpoints in the node's environment or in `backup.credentials_file`, never in the URL."
+    }
+    Error BACKUP_STORE_UNAVAILABLE "OL-6003" "backup store is unavailable" {
+        "The store is unreachable, too slow or full, or the bucket does not exist."
+        "The operation did not finish. Task hubs keep accepting writes."
+        "Check the endpoint, the bucket, its free space and `backup.request_timeout`, then retry."
+    }
+    Error BACKUP_STORE_DENIED "OL-6004" "backup store denied access" {
+        "The node's credentials are wrong or expired, or lack a permission."
+        "The operation did not finish. Task hubs keep accepting writes."
+        "Give every node credentials that can read, write, list and delete under the URL. Nodes reread `backup.credentials_file` without a restart."
+    }
+    Error BACKUP_STORE_UNSUPPORTED "OL-6005" "backup store lacks create-only puts" {
+        "The store overwrote a probe object despite `If-None-Match: *`, or rejected that header."
+        "Backup was not enabled, because two writers could overwrite each other's log segments unnoticed."
+        "Upgrade the store, or choose another."
+    }
+    Error BACKUP_DAMAGED "OL-6006" "backup is damaged" {
+        "An object is missing, truncated or altered, or replaying the archive gave a wrong state."
+        "Restore points that need the object are unusable. Live data is not affected, and a failed restore changes nothing."
+        "If the hub is running, take a new snapshot with `outlast backup create HUB --snapshot`. Otherwise recover the object from the store's versioning, or restore an earlier time."
+    }
+    Error BACKUP_NEWER "OL-6007" "backup was written by a newer version" {
+        "The archive uses a format or a cluster version that this node does not know."
+        "Nothing was changed."
+        "Restore it with the release that wrote it, or a later one."
+    }
+    Error BACKUP_FORKED "OL-6008" "two clusters wrote to one archive" {
+        "The archive holds log entries that this cluster did not commit. The usual cause is a node started from a copy of a data directory."
+        "Both clusters stop archiving this hub. Restore points before the fork stay usable; new writes are not backed up."
+        "Stop the copy. Then start a new archive with `outlast backup disable HUB` and `outlast backup enable HUB --to URL`."
+    }
+    Error NO_RESTORE_POINT "OL-6009" "no restore point at that time" {
+        "The time is outside the retained range or in a gap, or no backup of the hub was found."
+        "Nothing was changed."
+        "List restore points with `outlast backup list HUB`."
+    }
+    Error BACKUP_DISABLED "OL-6010" "task hub has no backup" {
+        "Backup is not enabled for the hub."
+        "If its replicas are lost or its instances are purged, they cannot be restored."
+        "Run `outlast backup enable HUB --to URL`. To read an existing archive, pass `--from URL`."
+    }
+    Error RESTORE_REFUSED "OL-6011" "restore or thaw is not possible now" {
+        "A precondition does not hold. The message names it."
+        "Nothing was changed."
+        "Follow the advice in the message, then repeat the command."
+    }
+    Error RESTORE_FAILED "OL-6012" "restore failed" {
+        "The backup could not be staged on the node's disk, or the restore was cancelled."
+        "No hub was created. A hub that was to be replaced is thawed and keeps its data."
+        "Fix the cause that the message names, such as a full disk, and start the restore again."
+    }
+    Warning BACKUP_LAGGING "OL-6013" "backup is falling behind" {
+        "Uploads fail, or acknowledged writes have waited longer than `backup.rpo_warning`."
+        "The recovery point objective (RPO) grows. Nodes retain the log and retry; past `backup.retained_bytes_max` the backup gets a gap."
+        "Run `outlast backup status HUB` for the store's error, and fix that."
+    }
+    Error BACKUP_GAP "OL-6014" "backup has a gap" {
+        "Log entries were dropped before they were uploaded, usually after a long store outage."
+        "Times in the gap can never be restored. Later times can, once the new snapshot is uploaded."
+        "Make the store available. The snapshot is taken automatically, and this finding then clears."
+    }
+    Error BACKUP_VERIFY_FAILED "OL-6015" "backup failed verification" {
+        "Staging the newest restore point failed. The message gives the cause."
+        "That restore point may be unusable. If the archive is damaged, a new snapshot is taken automatically. Retention keeps the last verified point."
+        "Find out what changed the store, such as a lifecycle rule, then run `outlast backup verify HUB`."
+    }
+    Error HUB_SUPERSEDED "OL-6016" "another cluster has taken over the task hub" {
+        "A cluster was restored from this hub's backup, and an operator thawed it, attesting that this cluster is dead."
+        "The hub is frozen here permanently. Writes that it accepted after the restore point exist only here and in its archive."
+        "Send clients and workers to the restored cluster. Read what you need from this hub, then delete it."
+    }
+}

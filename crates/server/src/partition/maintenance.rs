@@ -1,0 +1,248 @@
+//! A replica's freezes, and the committed entries that it retains until they are archived.
+//!
+//! Every replica with rows retains them, in memory and in the WAL, so that any of them can continue the upload as
+//! leader. A store outage never blocks writes: past the node's budget the entries are dropped, which leaves a gap.
+
+use std::collections::VecDeque;
+
+use archive::objects::LogEntry;
+use bytes::Bytes;
+use engine::id::LogId;
+use engine::partition::command::{Command, Moment};
+use engine::partition::maintenance::{self, EntryHeader, Maintenance, Operation};
+use engine::time::Timestamp;
+use prost::Message;
+use storage::tables::snapshot::Rows;
+
+use super::budget::Share;
+use super::core::{Halt, Partition};
+use super::machine::Machine;
+use super::messages::{Outputs, Request, Ticket, Unavailable};
+use super::proposing::refuse;
+
+/// Memory per retained entry besides its data.
+const ENTRY_OVERHEAD: usize = 96;
+
+/// A partition's freezes and archive progress, as of its commit index.
+#[derive(Clone, PartialEq, Message)]
+pub struct MaintenanceStatus {
+    /// The replicated state.
+    #[prost(message, required, tag = "1")]
+    pub state: Maintenance,
+    /// Index of the first retained entry. If it is above `progress.upto + 1`, the archive has a gap.
+    #[prost(uint64, tag = "2")]
+    pub first_retained: u64,
+    /// Index of the last command other than a progress record. Those alone never cause an upload.
+    #[prost(uint64, tag = "3")]
+    pub last_command: u64,
+    /// Time of the first retained command other than a progress record.
+    #[prost(message, optional, tag = "4")]
+    pub pending_since: Option<Moment>,
+    /// The log's current time.
+    #[prost(message, required, tag = "5")]
+    pub now: Moment,
+}
+
+impl MaintenanceStatus {
+    /// Since when acknowledged writes are not restorable; `None` if all are.
+    pub fn exposed_since(&self) -> Option<Timestamp> {
+        let progress = &self.state.progress;
+        let dropped =
+            Some(progress.at).filter(|_| progress.run > 0 && self.first_retained > progress.upto + 1);
+        progress.exposed_since.or(dropped).or(self.pending_since).map(Timestamp::from)
+    }
+
+    /// Whether entries were dropped and no later snapshot exists yet.
+    pub fn has_open_gap(&self) -> bool {
+        let progress = &self.state.progress;
+        let is_unrecorded = progress.run > 0 && self.first_retained > progress.upto + 1;
+        self.state.is_archiving()
+            && (is_unrecorded || (progress.gaps > 0 && progress.snapshot < progress.run))
+    }
+}
+
+/// The part of the maintenance state that a node's background tasks wait on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Signals {
+    /// Schedules, webhooks and retention must not run.
+    pub is_frozen: bool,
+    /// Generation of the backup configuration, if backup is enabled.
+    pub backup: Option<u64>,
+    /// Index of the last barrier.
+    pub barrier: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Retained {
+    /// As of the commit index: a leader's rows are ahead, and their progress may never commit. `None` until read.
+    state: Option<Box<Maintenance>>,
+    /// Invariant: contiguous, and ending at the commit index.
+    entries: VecDeque<LogEntry>,
+    bytes: usize,
+    share: Option<Share>,
+    last_command: u64,
+    has_changed: bool,
+}
+
+impl Retained {
+    /// `entries` are those that the WAL holds up to the tables' position, `applied`.
+    pub(super) fn new(entries: Vec<(u64, Bytes)>, applied: u64) -> Self {
+        let entries: VecDeque<_> = entries.into_iter().map(|(term, data)| LogEntry { term, data }).collect();
+        Self { bytes: entries.iter().map(weight).sum(), entries, last_command: applied, ..Self::default() }
+    }
+
+    fn keep_last(&mut self, count: u64) {
+        let excess = self.entries.len().saturating_sub(usize::try_from(count).unwrap_or(usize::MAX));
+        self.bytes -= self.entries.drain(..excess).map(|entry| weight(&entry)).sum::<usize>();
+        if excess > self.entries.len() {
+            self.entries.shrink_to_fit();
+        }
+    }
+}
+
+fn weight(entry: &LogEntry) -> usize {
+    entry.data.len() + ENTRY_OVERHEAD
+}
+
+fn is_command(header: &EntryHeader) -> bool {
+    header.at.is_some() && !matches!(header.operation(), Some(Operation::Progress(_)))
+}
+
+impl Partition {
+    /// Must be called for each committed entry, before a follower applies it.
+    pub(super) fn retain_committed(&mut self, id: LogId, data: &Bytes) -> Result<(), Halt> {
+        if self.machine == Machine::Catalog || !self.keeps_rows() {
+            self.retained.keep_last(0);
+            return Ok(());
+        }
+        let header =
+            EntryHeader::decode(&data[..]).map_err(|why| Halt::Entry { id, why: why.to_string() })?;
+        self.retained.has_changed |= self.retained.state.is_none();
+        let mut state = match self.retained.state.take() {
+            Some(state) => state,
+            // No leadership starts before the first commit, so the rows are not ahead yet.
+            None => Box::new(self.see(maintenance::maintenance)?),
+        };
+        let retained = &mut self.retained;
+        retained.has_changed |= header.operation().is_some_and(|operation| state.apply(operation, id.index));
+        if is_command(&header) {
+            retained.last_command = id.index;
+        }
+        if state.is_archiving() {
+            let entry = LogEntry { term: id.term, data: data.clone() };
+            retained.bytes += weight(&entry);
+            retained.entries.push_back(entry);
+            retained.keep_last(id.index.saturating_sub(state.progress.upto));
+        }
+        let is_kept = state.is_archiving()
+            && retained
+                .share
+                .get_or_insert_with(|| self.tuning.unarchived.share())
+                .hold(retained.bytes)
+                .is_none();
+        if !is_kept {
+            retained.keep_last(0);
+            retained.share = None;
+        }
+        retained.state = Some(state);
+        Ok(())
+    }
+
+    /// The first index that compaction must keep for the archive.
+    pub(super) fn first_retained(&self) -> u64 {
+        self.committed.index + 1 - self.retained.entries.len() as u64
+    }
+
+    /// The `from_index` of messages and acknowledgements that leave now.
+    ///
+    /// It is 0 without backup: every cut contains the entry that enabled backup, and so everything sent before it.
+    pub fn dependency_index(&self) -> u64 {
+        let is_enabled = self.retained.state.as_ref().is_some_and(|state| state.config.is_enabled());
+        if is_enabled { self.retained.last_command } else { 0 }
+    }
+
+    pub(super) fn has_committed_freeze(&self) -> bool {
+        self.retained.state.as_ref().is_some_and(|state| !state.freezes.is_empty())
+    }
+
+    /// Whether this replica leads a frozen partition. A freeze takes effect when it is proposed.
+    pub fn is_frozen(&self) -> bool {
+        self.leader.as_ref().is_some_and(|leader| leader.is_frozen)
+    }
+
+    /// Whether the leader may propose a request; if not, its callers are told. Also stamps a maintenance command with the state digest.
+    pub(super) fn admit(
+        &mut self,
+        request: &mut Request,
+        tickets: &[Option<Ticket>],
+        outputs: &mut Outputs,
+    ) -> Result<bool, Halt> {
+        let Request::Partition(Command::Maintain(command)) = request else {
+            let is_refused = self.is_frozen() && request.raises().is_none();
+            if is_refused {
+                refuse(tickets, &Unavailable::Frozen, outputs);
+            }
+            return Ok(!is_refused);
+        };
+        command.digest = Some(
+            self.digest()
+                .inspect_err(|halt| refuse(tickets, &Unavailable::Halted(halt.to_string()), outputs))?,
+        );
+        if let (Some(Operation::Freeze(_)), Some(leader)) = (&command.operation, &mut self.leader) {
+            leader.is_frozen = true;
+        }
+        Ok(true)
+    }
+
+    pub(super) fn is_thawed(&self) -> bool {
+        self.is_frozen() && !self.has_committed_freeze() && self.applied == self.committed
+    }
+
+    /// Restarts the leadership once the last freeze is cleared, which derives all refused work from the rows again.
+    pub(super) fn resume_if_thawed(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+        if self.is_thawed() {
+            self.release(outputs)?;
+            self.leave_office(outputs);
+            self.keep_office(None, now, outputs)?;
+        }
+        Ok(())
+    }
+
+    /// The signals, if the maintenance state has changed since the last call.
+    pub(super) fn take_signals(&mut self) -> Option<Signals> {
+        let state =
+            self.retained.state.as_ref().filter(|_| std::mem::take(&mut self.retained.has_changed))?;
+        let backup = state.config.is_enabled().then_some(state.config.generation);
+        Some(Signals { is_frozen: !state.freezes.is_empty(), backup, barrier: state.barrier })
+    }
+
+    /// The committed maintenance state of this replica.
+    pub fn maintenance_status(&mut self) -> MaintenanceStatus {
+        let mut headers =
+            self.retained.entries.iter().filter_map(|entry| EntryHeader::decode(&entry.data[..]).ok());
+        MaintenanceStatus {
+            state: self.retained.state.as_deref().cloned().unwrap_or_default(),
+            first_retained: self.first_retained(),
+            last_command: self.retained.last_command,
+            pending_since: headers.find(is_command).and_then(|header| header.at),
+            now: self.last_at.max(self.time.at(self.node_time)).into(),
+        }
+    }
+
+    /// The retained entries from the first on, ending with the one that reaches `bytes_max`.
+    pub fn unarchived(&self, bytes_max: usize) -> Vec<LogEntry> {
+        let mut bytes = 0;
+        let fits = |entry: &&LogEntry| {
+            let has_space = bytes < bytes_max;
+            bytes += entry.data.len();
+            has_space
+        };
+        self.retained.entries.iter().take_while(fits).cloned().collect()
+    }
+
+    /// The checkpointed rows, if they contain `index`. Otherwise starts a checkpoint, and the caller tries again.
+    pub fn checkpointed_rows(&mut self, index: u64) -> Result<Option<Rows>, storage::Error> {
+        self.wanted = self.wanted.max(index);
+        (self.stored >= index).then(|| Rows::of(&self.tables)).transpose()
+    }
+}
