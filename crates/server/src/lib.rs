@@ -4,6 +4,7 @@
 
 pub mod accept;
 pub mod auth;
+pub mod backup;
 pub mod config;
 pub mod dispatch;
 pub mod doctor;

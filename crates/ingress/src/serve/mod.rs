@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use server::backup::BackupService;
 use server::config::Config;
 use server::health;
 use server::node::cluster::{Place, leases, watchdog};
@@ -115,6 +116,8 @@ impl Server {
         listeners.spawn(schedules::run(Arc::clone(&node), stopped));
         let stopped = reached(phase.subscribe(), Phase::Draining);
         listeners.spawn(retention::run(Arc::clone(&node), stopped));
+        listeners
+            .spawn(BackupService::new(Arc::clone(&node)).run(reached(phase.subscribe(), Phase::Stopped)));
         let stopped = reached(phase.subscribe(), Phase::Draining);
         listeners.spawn(queued::run(Arc::clone(&node), stopped));
         let (told, stopped) = (Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped));

@@ -1,0 +1,8 @@
+//! Restores hubs and clusters: `plan` chooses a cut and a founder, the catalog stores the job, and `runner` executes it.
+
+mod cluster;
+mod plan;
+mod runner;
+
+pub use cluster::{ClusterPlan, ClusterRequest};
+pub use plan::{RestorePlan, Target};
