@@ -3,6 +3,7 @@
 //! Not here: anything that must be the same on all replicas (`engine` decides that), and listeners (`ingress`).
 
 pub mod accept;
+pub mod admin;
 pub mod auth;
 pub mod backup;
 pub mod config;

@@ -9,8 +9,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{
+    DeadLetter, Entity, History, Hub, Instance, LockSummary, NewHub, NodeStatus, Resend, Schedule, Status,
+    SubscriptionStatus,
+};
 use engine::catalog::health::{Finding, Report};
-use engine::catalog::{self, AuditPage, CredentialView, Lease, LeaseChange};
+use engine::catalog::{self, CredentialView, Lease, LeaseChange};
 use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
 use engine::partition::effect::Reply;
@@ -19,6 +23,7 @@ use engine::partition::singletons::Singleton;
 use engine::partition::view::InstancesFilter;
 use engine::time::Timestamp;
 use platform::Clock;
+use server::node::Node;
 use server::node::cluster::leases::preflight::Preflight;
 use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::{Layout, VotersOf};
@@ -26,11 +31,8 @@ use server::node::queued::Queued;
 use server::partition::clock::timestamp;
 use server::peers::bulk::Bulk;
 
-use super::entities::{Entity, EntityFilter, EntityPage, HubLocks};
-use super::feed::{Letter, Resend, SubscriptionStatus};
-use super::model::{History, Hub, Instance, NewHub, NodeStatus, Status};
+use super::entities::{EntityFilter, EntityPage};
 use super::problem::Problem;
-use super::schedules::Schedule;
 use super::shapes::status_name;
 
 /// An answer to come.
@@ -76,7 +78,7 @@ impl Wanted {
 
     /// Reads the word.
     pub fn parse(word: &str) -> Option<Self> {
-        if word == Self::STUCK { Some(Self::Stuck) } else { Status::parse(word).map(Self::Of) }
+        if word == Self::STUCK { Some(Self::Stuck) } else { word.parse().ok().map(Self::Of) }
     }
 }
 
@@ -121,6 +123,9 @@ pub struct Page {
 
 /// A node, as the HTTP API sees it.
 pub trait Backend: Send + Sync + 'static {
+    /// The running node. New operations use this instead of adding methods to this trait.
+    fn node(&self) -> Result<&Arc<Node>, Problem>;
+
     /// Whether queries work.
     fn is_ready(&self) -> bool;
     /// Whether the node may act for its partitions.
@@ -165,10 +170,7 @@ pub trait Backend: Send + Sync + 'static {
     fn credentials(&self) -> Answer<'_, Vec<CredentialView>>;
     /// Changes who may come in, at once on this node; or writes a deed down.
     fn change_access(&self, command: catalog::Command) -> Answer<'_, catalog::Reply>;
-    /// Deeds that wait for a second person.
-    fn approvals(&self) -> Answer<'_, Vec<catalog::Approval>>;
-    /// A page of the audit log.
-    fn deeds(&self, after: u64, limit: usize) -> Answer<'_, AuditPage>;
+
     /// The cluster's nodes, hubs and placements.
     fn layout(&self) -> Answer<'_, Layout>;
     /// The same, with the replicas that vote in some partitions, where their leaders answer soon.
@@ -178,7 +180,7 @@ pub trait Backend: Send + Sync + 'static {
     /// What is reported of health, if the catalog says so soon.
     fn reports(&self) -> Answer<'_, Vec<Report>>;
     /// What is wrong with the locks of each hub that says so in time.
-    fn locks(&self) -> Answer<'_, Vec<(HubId, HubLocks)>>;
+    fn locks(&self) -> Answer<'_, Vec<(HubId, LockSummary)>>;
     /// The lease of each open hub, as the catalog told it last.
     fn leases_heard(&self) -> Result<Vec<Lease>, Problem>;
     /// Which node this is, and what is wrong with it.
@@ -257,7 +259,7 @@ pub trait Backend: Send + Sync + 'static {
         subscription: String,
         after: Option<String>,
         limit: usize,
-    ) -> Answer<'_, (Vec<Letter>, Option<String>)>;
+    ) -> Answer<'_, (Vec<DeadLetter>, Option<String>)>;
     /// Sends events again; whether there was any to send.
     fn resend(&self, hub: String, resend: Resend) -> Answer<'_, bool>;
     /// Where a request waits that asks many things. Lists of instances and entities do so by themselves.

@@ -11,11 +11,7 @@ use super::problem::Problem;
 
 /// Makes a cursor for a place in the list that `list` describes.
 pub(super) fn write(list: &str, place: &str) -> String {
-    let mut cursor = tag(list);
-    for byte in place.bytes() {
-        cursor.push_str(&format!("{byte:02x}"));
-    }
-    cursor
+    tag(list) + &hex::encode(place)
 }
 
 /// The place, if the cursor belongs to the list that `list` describes.
@@ -56,12 +52,7 @@ fn tag(list: &str) -> String {
 }
 
 fn unhex(text: &str) -> Option<String> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-    let pairs = text.as_bytes().chunks(2).map(|pair| match pair {
-        [high, low] => Some(digit(*high)? << 4 | digit(*low)?),
-        _ => None,
-    });
-    String::from_utf8(pairs.collect::<Option<Vec<u8>>>()?).ok()
+    String::from_utf8(hex::decode(text).ok()?).ok()
 }
 
 #[cfg(test)]

@@ -14,12 +14,11 @@ use engine::id::{EntityId, InstanceId};
 use engine::limits;
 use engine::partition::command::RequestId;
 use engine::payload::has_mark;
-use engine::time::Timestamp;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, header};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
-use server::observe::{codes, rfc3339};
+use server::observe::codes;
 
 use super::problem::Problem;
 use crate::auth::ClientConnection;
@@ -311,27 +310,18 @@ pub(super) fn parse_tags(tags: BTreeMap<String, String>) -> Result<BTreeMap<Stri
     Ok(tags)
 }
 
-/// A point in time; `field` is what errors call it.
-pub(super) fn parse_time(field: &str, text: &str) -> Result<Timestamp, Problem> {
-    let found = rfc3339::parse(text).map(|(seconds, nanos)| Timestamp::new(seconds, nanos));
-    found.ok_or_else(|| {
-        let detail = format!("{field}: {text:?} is no time like 2026-11-21T12:00:00Z");
-        Problem::new(&codes::PARAMETER_INVALID, detail)
-    })
-}
+/// Instances or events on a page where the caller does not say.
+const PAGE: usize = 100;
 
-/// A length of time: seconds, or a number with a unit like `500ms`.
-pub(super) fn parse_span(field: &str, text: &str, max: Duration) -> Result<Duration, Problem> {
-    use server::config::{Kind, Value};
+/// Instances or events on a page at most.
+const PAGE_MAX: usize = 1_000;
 
-    let with_unit =
-        if text.bytes().all(|byte| byte.is_ascii_digit()) { format!("{text}s") } else { text.to_owned() };
-    let kind = Kind::Duration { min: 0, max: u64::try_from(max.as_millis()).unwrap_or(u64::MAX) };
-    match Value::parse(kind, &with_unit) {
-        Ok(Value::Duration(span)) => Ok(span),
-        Ok(_) | Err(_) => Err(Problem::new(
-            &codes::PARAMETER_INVALID,
-            format!("{field}: {text:?} is no time; allowed: {kind}"),
-        )),
+/// How many are wanted on a page.
+pub(in crate::http) fn page_size(limit: Option<usize>) -> Result<usize, Problem> {
+    match limit.unwrap_or(PAGE) {
+        limit if (1..=PAGE_MAX).contains(&limit) => Ok(limit),
+        limit => {
+            Err(Problem::new(&codes::PARAMETER_INVALID, format!("limit: {limit} is not 1 to {PAGE_MAX}")))
+        }
     }
 }

@@ -10,7 +10,7 @@ use server::node::Hub;
 use super::backend::{Filter, Page};
 use super::problem::Problem;
 use super::refused::unavailable;
-use super::{cursor, model, shapes};
+use super::{cursor, shapes};
 
 pub(super) async fn list(
     hub: &Hub,
@@ -32,7 +32,7 @@ pub(super) async fn list(
     Ok(Page { instances, next: page.next.map(cursor::list_text) })
 }
 
-pub(super) fn shaped(hub: &Hub, view: InstanceView) -> model::Instance {
+pub(super) fn shaped(hub: &Hub, view: InstanceView) -> api::Instance {
     let standings = hub.dispatch().standings(&view.instance);
     shapes::instance(view, hub.partitions(), &standings)
 }

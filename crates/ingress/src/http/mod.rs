@@ -7,22 +7,17 @@
 //! Not here: deciding anything. A handler turns a request into a command or a query, and an answer
 //! into JSON.
 
-#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
 mod access;
 mod backend;
-#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
 mod cluster;
 mod cursor;
-#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
 mod entities;
 mod extract;
-#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
 mod feed;
 mod functions;
 mod guard;
 mod leases;
 mod listing;
-mod model;
 mod node;
 #[cfg(test)]
 mod node_tests;
@@ -31,13 +26,11 @@ pub(crate) mod permits;
 mod problem;
 mod queued;
 mod refused;
-#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
+mod route_table;
 mod routes;
-#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
 mod schedules;
 mod serve;
 mod shapes;
-#[expect(unused_qualifications, reason = "in what utoipa's macros write")]
 mod singletons;
 mod specification;
 mod stale_reads;
@@ -45,56 +38,33 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod waiting;
-mod warnings;
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::Instance;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
-use axum::routing::MethodRouter;
 use engine::catalog;
 use engine::id::InstanceId;
-
-pub use access::{
-    Approval, ApprovalList, Credential, CredentialCreated, CredentialList, Deed, DeedList, DeedMark,
-    NewCredential,
-};
-pub use backend::{Answer, Backend, Filter, Page, Wanted};
-pub use cluster::constraints::{HubPlacement, HubReplication, NodeCapacity};
-pub use cluster::{
-    ClusterNode, ClusterNodeList, ClusterPlan, DomainPlan, HubDistance, LevelPlan, Partition, PartitionList,
-    PlannedMove, Replica, StuckReplica,
-};
-pub use entities::{Entity, EntityFilter, EntityList, EntityLock, EntityPage, HubLocks, LockTrouble};
-pub use feed::{EventList, Letter, LetterList, Resend, Resent, SubscriptionList, SubscriptionStatus};
-pub use leases::{
-    HubFailBack, HubLease, HubLeaseMove, HubOtherApps, HubOwnership, HubReturn, HubWorkerGrant, LeaseMoved,
-    LeaseReceipt, LeaseReceiptList, MoveMode, MoveProspect, NewLeaseMove, NewLeasePolicy,
-};
-pub use model::*;
-pub use node::{Addresses, NodeApi};
-pub use openapi::document;
-pub use problem::Problem;
-pub use queued::{QueuedWrite, QueuedWriteList, WriteQueued};
-pub use schedules::{CatchUp, NewSchedule, Overlap, Schedule, ScheduleList, ScheduleState, Triggered};
-pub use serve::serve;
-pub use singletons::{NewHolder, Singleton};
-pub use specification::{
-    NewPlan, Planned, PlannedChange, Specification, WantedHub, WantedLease, WantedNode, WantedNodeState,
-};
-pub use stale_reads::AsOf;
-
 use server::auth::{Action, Principal, Resource, authorize};
 use server::config;
+use server::node::Node;
 use server::node::access::{audited, barred, deed};
 use server::node::credentials::AuthError;
 use server::observe::codes;
 use server::observe::metrics::Metrics;
 
 use crate::auth::{Authenticator, ListenerAuth};
+
+pub use backend::{Answer, Backend, Filter, Page, Wanted};
+pub use entities::{EntityFilter, EntityPage};
+pub use node::{Addresses, NodeApi};
+pub use openapi::document;
+pub use problem::Problem;
+pub use serve::serve;
 
 /// What every handler has.
 #[derive(Clone)]
@@ -113,6 +83,11 @@ tokio::task_local! {
 }
 
 impl App {
+    /// The running node. Fails while it is starting or stopping.
+    fn node(&self) -> Result<&Arc<Node>, Problem> {
+        self.backend.node()
+    }
+
     /// Asks whether the caller may; every handler but those about health and documentation does.
     fn allow(&self, action: Action, resource: Resource<'_>) -> Result<(), Problem> {
         Ok(authorize(&self.caller()?, action, resource)?)
@@ -176,9 +151,9 @@ pub fn router(
         ListenerAuth::Proof(porter) => Some(Arc::clone(porter)),
     };
     let app = App { backend, metrics, http: Arc::new(settings.clone()), porter };
-    let table = routes::table().into_iter().chain(functions::table());
-    let routed = table
-        .fold(Router::new(), |router, (path, methods): (&str, MethodRouter<App>)| router.route(path, methods))
+    let routed = Router::new()
+        .merge(routes::TABLE.router.clone())
+        .merge(functions::TABLE.router.clone())
         .fallback(|| async { Problem::new(&codes::ROUTE_NOT_FOUND, "nothing is at this path") })
         .method_not_allowed_fallback(|| async {
             Problem::new(&codes::METHOD_NOT_ALLOWED, "the resource at this path has no such method")

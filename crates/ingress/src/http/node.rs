@@ -8,8 +8,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use api::{
+    DeadLetter, Entity, LockSummary, NewHub, NodeStatus, Resend, SCHEMA, Schedule, Status, SubscriptionStatus,
+};
 use engine::catalog::health::{Finding, Report};
-use engine::catalog::{self, AuditPage, CredentialView, HubView, Lease, LeaseChange, Mode, Party, Survive};
+use engine::catalog::{self, CredentialView, HubView, Lease, LeaseChange, Mode, Party, Survive};
 use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
 use engine::partition::effect::Reply;
@@ -17,6 +20,8 @@ use engine::partition::schedules::command::{ChangeSchedule, PutSchedule};
 use engine::partition::singletons::Singleton;
 use engine::partition::view::InstanceView;
 use platform::Clock;
+use server::admin::convert::{mode_of, survive_of};
+use server::admin::{locks, placement};
 use server::config::Config;
 use server::node::cluster::leases::preflight::Preflight;
 use server::node::cluster::leases::status::LeaseStatus;
@@ -32,17 +37,12 @@ use server::peers::bulk::Bulk;
 use tokio::sync::watch;
 
 use super::backend::{Answer, Backend, Filter, Page};
-use super::cursor;
-use super::entities::{self, Entity, EntityFilter, EntityPage, HubLocks};
-use super::feed::{self, Letter, Resend, SubscriptionStatus};
-use super::leases;
+use super::entities::{self, EntityFilter, EntityPage};
 use super::listing::{self, shaped};
-use super::model::{self, NewHub, NodeStatus, SCHEMA, Status};
 use super::problem::Problem;
 use super::refused::{from_hub, unavailable};
-use super::schedules::{self, Schedule};
-use super::shapes;
 use super::status::{SOON, soon};
+use super::{cursor, feed, leases, schedules, shapes};
 
 /// How long the catalog may take to say what nodes and partitions there are, until what is known is shown.
 const LAYOUT_WITHIN: Duration = Duration::from_secs(2);
@@ -98,20 +98,13 @@ impl NodeApi {
         self.draining.send_replace(true);
     }
 
-    pub(super) fn node(&self) -> Result<&Arc<Node>, Problem> {
-        if *self.draining.borrow() {
-            return Err(Problem::new(&codes::STOPPING, "the node is stopping"));
-        }
-        self.node.get().ok_or_else(|| Problem::new(&codes::NOT_READY, "the node is starting"))
-    }
-
     /// A hub that exists: looking at a mistyped name must not create one.
     async fn hub(&self, name: &str) -> Result<Arc<Hub>, Problem> {
         self.node()?.known_hub(name).await.map_err(|error| from_hub(&error))
     }
 
     /// A hub that has just been changed.
-    async fn shown(&self, name: &str) -> Result<model::Hub, Problem> {
+    async fn shown(&self, name: &str) -> Result<api::Hub, Problem> {
         let node = self.node()?;
         let view = node.hubs().await.map_err(unavailable)?.into_iter().find(|hub| hub.name == name);
         let view = view.ok_or_else(|| from_hub(&HubError::NotFound(name.to_owned())))?;
@@ -119,7 +112,7 @@ impl NodeApi {
     }
 
     /// Counts of a hub that cannot be asked are left out: a list must not fail because of one.
-    pub(super) async fn with_counts(&self, view: &HubView, leases: &[Lease]) -> model::Hub {
+    pub(super) async fn with_counts(&self, view: &HubView, leases: &[Lease]) -> api::Hub {
         let open = match view.deleted {
             Some(_) => None,
             None => self.hub(&view.name).await.ok(),
@@ -133,25 +126,25 @@ impl NodeApi {
         let now = self.platform.clock.monotonic();
         let workers = open.zip(lease).map(|(hub, lease)| shapes::workers(&hub, lease, now));
         let (owner, workers) = (lease.map(shapes::owner), workers.unwrap_or_default());
-        model::Hub { owner, workers, ..shown }
+        api::Hub { owner, workers, ..shown }
     }
 
     /// What the node's settings say of a new hub where nobody else does.
     fn made_as(&self, new: &NewHub) -> ((u32, Mode), ReplicasWanted) {
         let settings = &self.config.hubs;
         let partitions = new.partitions.unwrap_or(settings.partitions);
-        let mode = new.mode.map_or(settings.mode, shapes::mode_of);
+        let mode = new.mode.map_or(settings.mode, mode_of);
         let wanted = ReplicasWanted {
-            survive: new.survive.map_or(Survive::Host, shapes::survive_of),
+            survive: new.survive.map_or(Survive::Host, survive_of),
             target: new.replicas,
             min: new.replicas_min,
             one_domain_is_fine: new.one_domain_is_fine,
-            policy: new.placement.clone().map(Into::into),
+            policy: new.placement.as_ref().map(placement::to_policy),
         };
         ((partitions, mode), wanted)
     }
 
-    async fn all_hubs(&self) -> Result<Vec<model::Hub>, Problem> {
+    async fn all_hubs(&self) -> Result<Vec<api::Hub>, Problem> {
         let node = self.node()?;
         let (leases, views) = tokio::try_join!(biased; node.leases(), node.hubs()).map_err(unavailable)?;
         Ok(futures_util::future::join_all(views.iter().map(|view| self.with_counts(view, &leases))).await)
@@ -186,7 +179,7 @@ impl NodeApi {
 }
 
 /// A hub with how many instances it has by status, what is stuck, and whether locks are held.
-async fn counted(hub: &Hub, view: &HubView) -> Result<model::Hub, Unavailable> {
+async fn counted(hub: &Hub, view: &HubView) -> Result<api::Hub, Unavailable> {
     let mut sums: BTreeMap<Status, u64> = Status::ALL.into_iter().map(|status| (status, 0)).collect();
     let (mut stuck, mut stuck_entities, mut has_locks) = (0, 0, false);
     let asked = hub.partitions_shown().into_iter().map(|partition| hub.counts(partition));
@@ -198,11 +191,18 @@ async fn counted(hub: &Hub, view: &HubView) -> Result<model::Hub, Unavailable> {
             *sums.entry(shapes::status(name)).or_default() += count;
         }
     }
-    let (stuck, stuck_entities, locks) = (Some(stuck), Some(stuck_entities), HubLocks::counted(has_locks));
-    Ok(model::Hub { stuck, stuck_entities, locks, ..shapes::hub(view, Some(sums)) })
+    let (stuck, stuck_entities, locks) = (Some(stuck), Some(stuck_entities), locks::unchecked(has_locks));
+    Ok(api::Hub { stuck, stuck_entities, locks, ..shapes::hub(view, Some(sums)) })
 }
 
 impl Backend for NodeApi {
+    fn node(&self) -> Result<&Arc<Node>, Problem> {
+        if *self.draining.borrow() {
+            return Err(Problem::new(&codes::STOPPING, "the node is stopping"));
+        }
+        self.node.get().ok_or_else(|| Problem::new(&codes::NOT_READY, "the node is starting"))
+    }
+
     fn is_ready(&self) -> bool {
         !*self.draining.borrow() && self.node.get().is_some_and(|node| node.is_ready())
     }
@@ -235,11 +235,11 @@ impl Backend for NodeApi {
         Box::pin(async { Ok(self.now().await) })
     }
 
-    fn hubs(&self) -> Answer<'_, Vec<model::Hub>> {
+    fn hubs(&self) -> Answer<'_, Vec<api::Hub>> {
         Box::pin(self.all_hubs())
     }
 
-    fn hub_as_heard(&self, name: String) -> Answer<'_, Option<model::Hub>> {
+    fn hub_as_heard(&self, name: String) -> Answer<'_, Option<api::Hub>> {
         Box::pin(async move {
             let node = self.node()?;
             let known = Arc::clone(&node.known().borrow());
@@ -254,7 +254,7 @@ impl Backend for NodeApi {
         })
     }
 
-    fn create_hub(&self, new: NewHub, by: String) -> Answer<'_, model::Hub> {
+    fn create_hub(&self, new: NewHub, by: String) -> Answer<'_, api::Hub> {
         Box::pin(async move {
             let (divided, wanted) = self.made_as(&new);
             let created = self.node()?.create_hub_with(&new.name, divided, wanted, &by).await;
@@ -274,14 +274,14 @@ impl Backend for NodeApi {
         Box::pin(async move { self.node()?.apply_plan(plan).await.map_err(|error| from_hub(&error)) })
     }
 
-    fn delete_hub(&self, name: String, by: String) -> Answer<'_, model::Hub> {
+    fn delete_hub(&self, name: String, by: String) -> Answer<'_, api::Hub> {
         Box::pin(async move {
             self.node()?.delete_hub(&name, &by).await.map_err(|error| from_hub(&error))?;
             self.shown(&name).await.map_err(Problem::after_change)
         })
     }
 
-    fn undelete_hub(&self, name: String, by: String) -> Answer<'_, model::Hub> {
+    fn undelete_hub(&self, name: String, by: String) -> Answer<'_, api::Hub> {
         Box::pin(async move {
             self.node()?.undelete_hub(&name, &by).await.map_err(|error| from_hub(&error))?;
             self.shown(&name).await.map_err(Problem::after_change)
@@ -298,14 +298,6 @@ impl Backend for NodeApi {
 
     fn change_access(&self, command: catalog::Command) -> Answer<'_, catalog::Reply> {
         Box::pin(async move { self.access.change(self.node()?, command).await.map_err(unavailable) })
-    }
-
-    fn approvals(&self) -> Answer<'_, Vec<catalog::Approval>> {
-        Box::pin(async { self.node()?.approvals().await.map_err(unavailable) })
-    }
-
-    fn deeds(&self, after: u64, limit: usize) -> Answer<'_, AuditPage> {
-        Box::pin(async move { self.node()?.deeds(after, limit).await.map_err(unavailable) })
     }
 
     fn layout(&self) -> Answer<'_, Layout> {
@@ -357,12 +349,12 @@ impl Backend for NodeApi {
         })
     }
 
-    fn locks(&self) -> Answer<'_, Vec<(HubId, HubLocks)>> {
+    fn locks(&self) -> Answer<'_, Vec<(HubId, LockSummary)>> {
         Box::pin(async {
             let (hubs, now) = (self.node()?.open_hub_list(), self.wall());
             let mut asked = Vec::new();
             for hub in hubs {
-                asked.push(async move { soon(entities::judge(&hub, now)).await.map(|it| (hub.id(), it)) });
+                asked.push(async move { soon(locks::check(&hub, now)).await.map(|it| (hub.id(), it)) });
             }
             Ok(futures_util::future::join_all(asked).await.into_iter().flatten().collect())
         })
@@ -423,7 +415,7 @@ impl Backend for NodeApi {
         })
     }
 
-    fn instance(&self, hub: String, id: InstanceId) -> Answer<'_, Option<model::Instance>> {
+    fn instance(&self, hub: String, id: InstanceId) -> Answer<'_, Option<api::Instance>> {
         Box::pin(async move {
             let hub = self.hub(&hub).await?;
             let found = hub.instance(&id, true).await.map_err(unavailable)?;
@@ -438,7 +430,7 @@ impl Backend for NodeApi {
         })
     }
 
-    fn wait(&self, hub: String, id: InstanceId, timeout: Duration) -> Answer<'_, Option<model::Instance>> {
+    fn wait(&self, hub: String, id: InstanceId, timeout: Duration) -> Answer<'_, Option<api::Instance>> {
         Box::pin(async move {
             let hub = self.hub(&hub).await?;
             let found = self.wait_until_ended(&hub, &id, timeout).await?;
@@ -514,7 +506,7 @@ impl Backend for NodeApi {
         subscription: String,
         after: Option<String>,
         limit: usize,
-    ) -> Answer<'_, (Vec<Letter>, Option<String>)> {
+    ) -> Answer<'_, (Vec<DeadLetter>, Option<String>)> {
         Box::pin(async move { feed::letters(&*self.hub(&hub).await?, &subscription, after, limit).await })
     }
 
@@ -532,7 +524,7 @@ impl Backend for NodeApi {
         id: InstanceId,
         after: Option<String>,
         limit: usize,
-    ) -> Answer<'_, Option<model::History>> {
+    ) -> Answer<'_, Option<api::History>> {
         Box::pin(async move {
             let hub = self.hub(&hub).await?;
             let (place, before) = cursor::history_place(after.as_deref())?;
@@ -544,7 +536,7 @@ impl Backend for NodeApi {
             let seen = events.last().map_or(before, |event| event.number);
             let next = page.next.map(|place| format!("{place} {seen}"));
             let execution = page.execution;
-            Ok(Some(model::History { schema: SCHEMA, execution, events, as_of: None, next }))
+            Ok(Some(api::History { schema: SCHEMA, execution, events, as_of: None, next }))
         })
     }
 }

@@ -7,23 +7,15 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
-use utoipa::openapi::Server;
+use api::ProblemBody;
 use utoipa::openapi::path::{Parameter, ParameterIn, PathItem};
 use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
-use utoipa::openapi::{ContentBuilder, Object, Ref, RefOr, ResponseBuilder, Schema};
+use utoipa::openapi::{ContentBuilder, Object, Ref, RefOr, ResponseBuilder, Schema, Server};
 use utoipa::{Modify, OpenApi};
 
-use super::access::routes as access;
-use super::cluster::{constraints, health, naming, replicas, routes as cluster};
-use super::entities::routes as entities;
-use super::feed::routes as feed;
-use super::leases::routes as leases;
-use super::problem::ProblemBody;
-use super::routes::{actions, hubs, instances, node};
-use super::schedules::routes as schedules;
-use super::specification::routes as specification;
-use super::{queued, singletons};
+use super::route_table::operations;
+use super::routes;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -33,31 +25,13 @@ use super::{queued, singletons};
         description = "Task hubs and orchestration instances of an Outlast node. Errors are RFC 9457 problems with a stable code.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
-    paths(
-        node::healthz, node::readyz, node::metrics, node::openapi, node::docs, node::explain, node::status,
-        access::list, access::create, access::revoke, access::audit,
-        access::approvals, access::approve,
-        hubs::list, hubs::create, hubs::show, hubs::delete, hubs::undelete,
-        cluster::list, cluster::show, cluster::drain, cluster::resume, cluster::remove,
-        cluster::partitions, cluster::partition, cluster::move_leader, cluster::plan,
-        leases::show, leases::changes, leases::start, leases::give_up, leases::policy, leases::approve,
-        replicas::add, replicas::rebuild, constraints::place, constraints::replicate, constraints::limit,
-        health::show, health::report, health::withdraw, naming::resolve,
-        specification::apply, specification::break_lock,
-        queued::list, queued::send, queued::drop_write,
-        instances::list, instances::start, instances::show, instances::history, instances::wait,
-        schedules::list, schedules::show, schedules::create, schedules::update, schedules::delete,
-        schedules::pause, schedules::resume, schedules::trigger,
-        singletons::show, singletons::hold, singletons::release,
-        entities::list, entities::show, entities::signal, entities::resume, entities::delete,
-        feed::list, feed::subscriptions, feed::dead, feed::resend,
-        actions::purge, actions::raise, actions::suspend, actions::resume, actions::terminate,
-        actions::restart, actions::rewind,
-    ),
-    components(schemas(ProblemBody)),
-    modifiers(&Errors, &Bounds, &ForGenerators),
+    components(schemas(ProblemBody))
 )]
 struct Api;
+
+fn build() -> utoipa::openapi::OpenApi {
+    routes::TABLE.describe(Api::openapi(), &[&Errors, &Bounds, &ForGenerators])
+}
 
 /// Every operation may answer with a problem.
 pub(super) struct Errors;
@@ -186,7 +160,7 @@ fn bound(path: &str, name: &str, schema: &mut Object) {
 }
 
 static DOCUMENT: LazyLock<String> =
-    LazyLock::new(|| Api::openapi().to_pretty_json().expect("the description has only plain values"));
+    LazyLock::new(|| build().to_pretty_json().expect("the description has only plain values"));
 
 /// The description as JSON.
 pub fn document() -> &'static str {
@@ -206,7 +180,7 @@ static PASSED_OVER: LazyLock<BTreeMap<(&str, String), PassesOver>> = LazyLock::n
     let is_of_query =
         |it: &RefOr<Parameter>| matches!(it, RefOr::T(it) if it.parameter_in == ParameterIn::Query);
     let mut found = BTreeMap::new();
-    for (path, item) in Api::openapi().paths.paths {
+    for (path, item) in build().paths.paths {
         for (method, operation) in [("POST", item.post), ("PUT", item.put), ("DELETE", item.delete)] {
             let Some(operation) = operation else { continue };
             let query = !operation.parameters.iter().flatten().any(is_of_query);
@@ -225,15 +199,12 @@ pub(super) fn passes_over(method: &'static str, route: &str) -> PassesOver {
 
 /// The description as a page without scripts.
 pub(super) fn page() -> String {
-    let api = Api::openapi();
+    let api = build();
     let mut page = "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>Outlast API</title>\
         <h1>Outlast API</h1><p>The full description, for tools: <a href=\"openapi.json\">openapi.json</a>.</p><dl>"
         .to_owned();
     for (path, item) in &api.paths.paths {
-        for (method, operation) in
-            [("GET", &item.get), ("POST", &item.post), ("PUT", &item.put), ("DELETE", &item.delete)]
-        {
-            let Some(operation) = operation else { continue };
+        for (method, operation) in operations(item) {
             let summary = operation.summary.as_deref().unwrap_or("");
             let _infallible =
                 write!(page, "<dt><code>{method} {}</code></dt><dd>{}</dd>", escaped(path), escaped(summary));

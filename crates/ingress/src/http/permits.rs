@@ -3,16 +3,17 @@
 //! A route that is not here lets nobody in, and a test fails. The handlers ask again (`App::allow`), about
 //! exactly what they touch. Not here: what a role may do (`server::auth`).
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::extract::{MatchedPath, Request};
 use server::auth::{Action, Denied, Principal, Resource, authorize};
 use server::node::credentials::AuthError;
 use server::observe::codes;
 
+use self::Need::{Hub, HubOr, Node, Nothing, Somewhere};
 use super::extract::path_values;
-use super::functions;
 use super::problem::Problem;
+use super::{functions, routes};
 use crate::auth::ClientConnection;
 
 /// What a route needs.
@@ -30,111 +31,11 @@ pub(crate) enum Need {
     Somewhere(Action),
 }
 
-use Action::{Administer, Purge, Read, Recover, Secure, Write};
-use Need::{Hub, HubOr, Node, Nothing, Somewhere};
-
-/// Method, path and need of each route.
-#[rustfmt::skip]
-pub(crate) const PERMITS: &[(&str, &str, Need)] = &[
-    ("GET", "/healthz", Nothing),
-    ("GET", "/readyz", Nothing),
-    ("GET", "/api/v1/openapi.json", Nothing),
-    ("GET", "/api/v1/docs", Nothing),
-    ("GET", "/api/v1/errors/{code}", Nothing),
-    ("GET", "/metrics", Node(Read)),
-    ("GET", "/api/v1/status", Node(Read)),
-    ("GET", "/api/v1/health", Node(Read)),
-    ("PUT", "/api/v1/health/report", Node(Administer)),
-    ("DELETE", "/api/v1/health/report", Node(Administer)),
-    ("GET", "/api/v1/queued", Somewhere(Read)),
-    ("DELETE", "/api/v1/queued/{number}", Somewhere(Administer)),
-    ("POST", "/api/v1/queued/{number}/send", Somewhere(Administer)),
-    ("GET", "/api/v1/hubs", Node(Read)),
-    ("GET", "/api/v1/cluster/plan", Node(Read)),
-    ("POST", "/api/v1/cluster/apply", Node(Administer)),
-    ("POST", "/api/v1/cluster/break-lock", Node(Recover)),
-    ("GET", "/api/v1/nodes", Node(Read)),
-    ("GET", "/api/v1/nodes/{node}", Node(Read)),
-    ("DELETE", "/api/v1/nodes/{node}", Node(Administer)),
-    ("PUT", "/api/v1/nodes/{node}/capacity", Node(Administer)),
-    ("POST", "/api/v1/nodes/{node}/drain", Node(Administer)),
-    ("POST", "/api/v1/nodes/{node}/resume", Node(Administer)),
-    ("GET", "/api/v1/credentials", Somewhere(Secure)),
-    ("POST", "/api/v1/credentials", Somewhere(Secure)),
-    ("DELETE", "/api/v1/credentials/{name}", Somewhere(Secure)),
-    ("GET", "/api/v1/approvals", Node(Recover)),
-    ("POST", "/api/v1/approvals/{number}", Node(Recover)),
-    ("GET", "/api/v1/audit", Node(Secure)),
-    ("POST", "/api/v1/hubs", Somewhere(Administer)),
-    ("GET", "/api/v1/hubs/{hub}", Hub(Read)),
-    ("DELETE", "/api/v1/hubs/{hub}", HubOr(Administer, Recover)),
-    ("POST", "/api/v1/hubs/{hub}/undelete", Hub(Administer)),
-    ("GET", "/api/v1/hubs/{hub}/lease", Hub(Read)),
-    ("GET", "/api/v1/hubs/{hub}/lease/changes", Hub(Read)),
-    ("POST", "/api/v1/hubs/{hub}/lease/move", Hub(Administer)),
-    ("DELETE", "/api/v1/hubs/{hub}/lease/move", Hub(Administer)),
-    ("POST", "/api/v1/hubs/{hub}/lease/policy", Hub(Administer)),
-    ("POST", "/api/v1/hubs/{hub}/lease/approve", Hub(Administer)),
-    ("PUT", "/api/v1/hubs/{hub}/placement", Hub(Administer)),
-    ("PUT", "/api/v1/hubs/{hub}/replication", Hub(Administer)),
-    ("GET", "/api/v1/hubs/{hub}/resolve", Hub(Read)),
-    ("GET", "/api/v1/hubs/{hub}/partitions", Hub(Read)),
-    ("GET", "/api/v1/hubs/{hub}/partitions/{partition}", Hub(Read)),
-    ("POST", "/api/v1/hubs/{hub}/partitions/{partition}/move-leader", Hub(Administer)),
-    ("POST", "/api/v1/hubs/{hub}/partitions/{partition}/add-replica", Hub(Administer)),
-    ("POST", "/api/v1/hubs/{hub}/partitions/{partition}/rebuild", Hub(Administer)),
-    ("GET", "/api/v1/hubs/{hub}/singletons/{id}", Hub(Read)),
-    ("POST", "/api/v1/hubs/{hub}/singletons/{id}", Hub(Write)),
-    ("DELETE", "/api/v1/hubs/{hub}/singletons/{id}", Hub(Write)),
-    ("GET", "/api/v1/hubs/{hub}/schedules", Hub(Read)),
-    ("GET", "/api/v1/hubs/{hub}/schedules/{name}", Hub(Read)),
-    ("POST", "/api/v1/hubs/{hub}/schedules/{name}", Hub(Write)),
-    ("PUT", "/api/v1/hubs/{hub}/schedules/{name}", Hub(Write)),
-    ("DELETE", "/api/v1/hubs/{hub}/schedules/{name}", Hub(Write)),
-    ("POST", "/api/v1/hubs/{hub}/schedules/{name}/pause", Hub(Write)),
-    ("POST", "/api/v1/hubs/{hub}/schedules/{name}/resume", Hub(Write)),
-    ("POST", "/api/v1/hubs/{hub}/schedules/{name}/trigger", Hub(Write)),
-    ("GET", "/api/v1/hubs/{hub}/events", Hub(Read)),
-    ("GET", "/api/v1/hubs/{hub}/events/subscriptions", Hub(Read)),
-    ("GET", "/api/v1/hubs/{hub}/events/dead", Hub(Read)),
-    ("POST", "/api/v1/hubs/{hub}/events/resend", Hub(Administer)),
-    ("GET", "/api/v1/hubs/{hub}/entities", Hub(Read)),
-    ("GET", "/api/v1/hubs/{hub}/entities/{id}", Hub(Read)),
-    ("DELETE", "/api/v1/hubs/{hub}/entities/{id}", Hub(Purge)),
-    ("POST", "/api/v1/hubs/{hub}/entities/{id}/signals/{name}", Hub(Write)),
-    ("POST", "/api/v1/hubs/{hub}/entities/{id}/resume", Hub(Write)),
-    ("GET", "/api/v1/hubs/{hub}/instances", Hub(Read)),
-    ("POST", "/api/v1/hubs/{hub}/instances", Hub(Write)),
-    ("GET", "/api/v1/hubs/{hub}/instances/{id}", Hub(Read)),
-    ("DELETE", "/api/v1/hubs/{hub}/instances/{id}", Hub(Purge)),
-    ("GET", "/api/v1/hubs/{hub}/instances/{id}/history", Hub(Read)),
-    ("GET", "/api/v1/hubs/{hub}/instances/{id}/wait", Hub(Read)),
-    ("POST", "/api/v1/hubs/{hub}/instances/{id}/events/{name}", Hub(Write)),
-    ("POST", "/api/v1/hubs/{hub}/instances/{id}/suspend", Hub(Write)),
-    ("POST", "/api/v1/hubs/{hub}/instances/{id}/resume", Hub(Write)),
-    ("POST", "/api/v1/hubs/{hub}/instances/{id}/terminate", Hub(Write)),
-    ("POST", "/api/v1/hubs/{hub}/instances/{id}/restart", Hub(Write)),
-    ("POST", "/api/v1/hubs/{hub}/instances/{id}/rewind", Hub(Write)),
-    ("GET", "/runtime/webhooks/durabletask/openapi.json", Nothing),
-    ("POST", "/runtime/webhooks/durabletask/makeprimary", Hub(Administer)),
-    ("POST", "/runtime/webhooks/durabletask/orchestrators/{name}", Hub(Write)),
-    ("POST", "/runtime/webhooks/durabletask/orchestrators/{name}/{id}", Hub(Write)),
-    ("GET", "/runtime/webhooks/durabletask/instances", Hub(Read)),
-    ("DELETE", "/runtime/webhooks/durabletask/instances", Hub(Purge)),
-    ("GET", "/runtime/webhooks/durabletask/instances/{id}", Hub(Read)),
-    ("DELETE", "/runtime/webhooks/durabletask/instances/{id}", Hub(Purge)),
-    ("POST", "/runtime/webhooks/durabletask/instances/{id}/raiseEvent/{event}", Hub(Write)),
-    ("POST", "/runtime/webhooks/durabletask/instances/{id}/terminate", Hub(Write)),
-    ("POST", "/runtime/webhooks/durabletask/instances/{id}/suspend", Hub(Write)),
-    ("POST", "/runtime/webhooks/durabletask/instances/{id}/resume", Hub(Write)),
-    ("POST", "/runtime/webhooks/durabletask/instances/{id}/rewind", Hub(Write)),
-    ("POST", "/runtime/webhooks/durabletask/instances/{id}/restart", Hub(Write)),
-    ("GET", "/runtime/webhooks/durabletask/entities", Hub(Read)),
-    ("GET", "/runtime/webhooks/durabletask/entities/{name}", Hub(Read)),
-    ("GET", "/runtime/webhooks/durabletask/entities/{name}/{key}", Hub(Read)),
-    ("POST", "/runtime/webhooks/durabletask/entities/{name}/{key}", Hub(Write)),
-    ("DELETE", "/runtime/webhooks/durabletask/entities/{name}/{key}", Hub(Write)),
-];
+/// Method, path and required permission of every declared route.
+pub(crate) static PERMITS: LazyLock<Vec<(&str, &str, Need)>> = LazyLock::new(|| {
+    let all = routes::TABLE.permits.iter().chain(&functions::TABLE.permits);
+    all.map(|(method, path, need)| (*method, path.as_str(), *need)).collect()
+});
 
 /// Who makes a request, if its route asks, and the request.
 pub(super) async fn admit(request: Request) -> Result<(Option<Principal>, Request), Problem> {

@@ -4,6 +4,7 @@
 //! step follow from the code, so that the same thing is said in the log, on the command line and
 //! here.
 
+use api::ProblemBody;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
@@ -11,7 +12,6 @@ use serde::Serialize;
 use server::auth::Denied;
 use server::observe::codes::{self, Code};
 use server::partition::messages::Unavailable;
-use utoipa::ToSchema;
 
 /// An error answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,32 +82,13 @@ impl Problem {
     fn body(&self) -> ProblemBody {
         ProblemBody {
             kind: format!("/api/v1/errors/{}", self.code.id),
-            title: self.code.title,
+            title: self.code.title.to_owned(),
             status: self.status().as_u16(),
-            code: self.code.id,
+            code: self.code.id.to_owned(),
             detail: self.detail.clone(),
-            next: self.code.next,
+            next: self.code.next.to_owned(),
         }
     }
-}
-
-/// The body of an error answer.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Problem)]
-pub(crate) struct ProblemBody {
-    /// Where the code is explained.
-    #[serde(rename = "type")]
-    kind: String,
-    /// What kind of problem it is: the same for each occurrence of a code.
-    title: &'static str,
-    /// The HTTP status.
-    status: u16,
-    /// A code of the register, such as `OL-2010`.
-    code: &'static str,
-    /// What happened in this case.
-    detail: String,
-    /// What to do next.
-    next: &'static str,
 }
 
 impl From<Denied> for Problem {

@@ -2,6 +2,7 @@
 //!
 //! Not here: mistakes in a request (`extract`).
 
+use server::admin::AdminError;
 use server::node::HubError;
 use server::node::access::barred;
 use server::observe::codes;
@@ -43,4 +44,22 @@ pub(super) fn from_hub(error: &HubError) -> Problem {
         HubError::Open(..) => &codes::PARTITION_HALTED,
     };
     Problem::new(code, error.to_string())
+}
+
+impl From<Unavailable> for Problem {
+    fn from(error: Unavailable) -> Self {
+        unavailable(error)
+    }
+}
+
+impl From<HubError> for Problem {
+    fn from(error: HubError) -> Self {
+        from_hub(&error)
+    }
+}
+
+impl From<AdminError> for Problem {
+    fn from(error: AdminError) -> Self {
+        Self::new(error.code(), error.to_string())
+    }
 }

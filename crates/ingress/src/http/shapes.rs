@@ -6,7 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::catalog::{HubView, Lease, Mode, Survive};
+use api::{
+    Failure, HistoryEvent, Hub, HubMode, HubOwner, HubState, HubWorkers, Instance, LockSummary, Status,
+    WorkerState,
+};
+use engine::catalog::{HubView, Lease, Mode};
 use engine::event::{EventKind, FailureDetails, HistoryEvent as Event, Value, ValueKind};
 use engine::limits;
 use engine::partition::StatusName;
@@ -14,22 +18,14 @@ use engine::partition::command::Moment;
 use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
 use serde_json::value::RawValue;
+use server::admin::convert::{survive, time};
+use server::admin::placement;
 use server::dispatch::{ItemStatus, Whose};
 use server::node;
 use server::observe::rfc3339;
 
-use super::cluster::constraints::HubPlacement;
 use super::leases::ownership;
-use super::model::{
-    Failure, HistoryEvent, Hub, HubMode, HubOwner, HubState, HubSurvive, HubWorkers, Instance, Status,
-    WorkersStanding, stored_json,
-};
 use super::waiting::waiting_for;
-
-/// A time of the engine as text.
-pub(super) fn time(at: Timestamp) -> String {
-    rfc3339::format(at.seconds(), at.nanos())
-}
 
 /// The API's word for a status of the engine.
 pub(super) fn status(name: StatusName) -> Status {
@@ -55,32 +51,6 @@ pub(super) fn status_name(status: Status) -> StatusName {
     }
 }
 
-/// The engine's word for a hub's mode.
-pub(super) fn mode_of(mode: HubMode) -> Mode {
-    match mode {
-        HubMode::Conservative => Mode::Conservative,
-        HubMode::Speculative => Mode::Speculative,
-    }
-}
-
-/// The engine's word for the loss that a hub survives.
-pub(super) fn survive_of(survive: HubSurvive) -> Survive {
-    match survive {
-        HubSurvive::Host => Survive::Host,
-        HubSurvive::Zone => Survive::Zone,
-        HubSurvive::Region => Survive::Region,
-    }
-}
-
-/// The API's word for it.
-pub(super) fn survive(survive: Survive) -> HubSurvive {
-    match survive {
-        Survive::Host => HubSurvive::Host,
-        Survive::Zone => HubSurvive::Zone,
-        Survive::Region => HubSurvive::Region,
-    }
-}
-
 /// A hub; `instances` where it is open.
 pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> Hub {
     let state = if view.deleted.is_some() { HubState::Deleted } else { HubState::Active };
@@ -95,7 +65,7 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
         survive: survive(view.survive),
         replicas: view.replicas_target,
         replicas_min: view.replicas_min,
-        placement: HubPlacement::of(&view.placement),
+        placement: placement::from_policy(&view.placement),
         created_at: Some(time(view.created)),
         deleted_at: view.deleted.map(time),
         kept_until: view.kept_until().map(time),
@@ -104,7 +74,7 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
         instances,
         stuck: None,
         stuck_entities: None,
-        locks: super::HubLocks::Unknown,
+        locks: LockSummary::Unknown,
         as_of: None,
     }
 }
@@ -114,20 +84,20 @@ pub(super) fn workers(hub: &node::Hub, lease: &Lease, now: Duration) -> Vec<HubW
     let owner = Whose::from(lease.party());
     let is_everybodys = lease.is_every_sites();
     let connected = hub.dispatch().parties().into_iter().map(|((site, app), connected)| {
-        let standing = if is_everybodys || owner.includes(&site, &app) {
-            WorkersStanding::Works
+        let state = if is_everybodys || owner.includes(&site, &app) {
+            WorkerState::Works
         } else if lease.runs_activities(&site, &app) {
-            WorkersStanding::RunsActivities
+            WorkerState::RunsActivities
         } else {
-            WorkersStanding::StandsBy
+            WorkerState::StandsBy
         };
-        HubWorkers { site, app, connected, standing }
+        HubWorkers { site, app, connected, state }
     });
     let refused = hub.strangers().lately(now).into_iter().map(|((site, app), _)| HubWorkers {
         site,
         app,
         connected: 0,
-        standing: WorkersStanding::Refused,
+        state: WorkerState::Refused,
     });
     connected.chain(refused).collect()
 }
@@ -221,7 +191,7 @@ fn number(value: f64) -> serde_json::Value {
 pub(super) fn recorded(number: u64, stored: &engine::partition::view::RecordedEvent) -> HistoryEvent {
     let shown = event(number, prost::Message::decode(stored.event.clone()).unwrap_or_default());
     let is_unread = !stored.visible && shown.kind == "EventRaised";
-    if is_unread { HistoryEvent { kind: "EventUnread", ..shown } } else { shown }
+    if is_unread { HistoryEvent { kind: "EventUnread".to_owned(), ..shown } } else { shown }
 }
 
 /// An event of a history; `number` is its place, from 1.
@@ -232,7 +202,13 @@ pub(super) fn event(number: u64, event: Event) -> HistoryEvent {
     let text =
         |at: Timestamp| if is_turn { rfc3339::format_exact(at.seconds(), at.nanos()) } else { time(at) };
     let at = event.timestamp.map(|at| text(at.into())).unwrap_or_default();
-    let blank = |kind| HistoryEvent { number, at: at.clone(), kind, task, ..HistoryEvent::default() };
+    let blank = |kind: &str| HistoryEvent {
+        number,
+        at: at.clone(),
+        kind: kind.to_owned(),
+        task,
+        ..HistoryEvent::default()
+    };
     match event.kind {
         Some(kind) => told(kind, blank),
         None => blank("Unknown"),
@@ -386,6 +362,18 @@ fn unlocked(blank: HistoryEvent, event: engine::event::EntityUnlockSent) -> Hist
     HistoryEvent { request: Some(event.critical_section_id), instance: event.target_instance_id, ..blank }
 }
 
+/// Stored JSON text as it goes out; text that is no JSON becomes a JSON string.
+pub fn stored_json(text: &str) -> Box<RawValue> {
+    let as_string = |text: &str| {
+        let quoted = serde_json::Value::from(text).to_string();
+        RawValue::from_string(quoted).expect("a quoted string is JSON")
+    };
+    match serde_json::from_str::<&RawValue>(text) {
+        Ok(value) => value.to_owned(),
+        Err(_) => as_string(text),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use engine::event::{TaskCompleted, TimerFired};
@@ -419,7 +407,7 @@ mod tests {
             site: "east".to_owned(),
         });
         let shown = event(7, Event { event_id: -1, timestamp: None, kind: Some(kind) });
-        assert_eq!((shown.number, shown.kind, shown.task), (7, "TaskCompleted", Some(3)));
+        assert_eq!((shown.number, shown.kind.as_str(), shown.task), (7, "TaskCompleted", Some(3)));
         assert_eq!(shown.site.as_deref(), Some("east"));
         assert_eq!(shown.value.map(|value| value.get().to_owned()), Some("[1]".to_owned()));
         let kind = EventKind::TimerFired(TimerFired { fire_at: None, timer_id: 4 });

@@ -2,67 +2,27 @@
 //!
 //! Not here: who gets it (`engine::partition::singletons`).
 
+use api::{NewHolder, ReleaseSingletonQuery, SCHEMA, Singleton};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::partition::command::{Command, HoldSingleton};
 use engine::partition::singletons;
 use http::StatusCode;
-use serde::{Deserialize, Serialize};
+use server::admin::convert::time;
 use server::auth::{Action, Resource};
 use server::observe::codes;
-use utoipa::{IntoParams, ToSchema};
 
 use super::App;
 use super::extract::{InstancePath, Json, Params, Repeat};
-use super::model::{SCHEMA, required_whole_number};
+use super::permits::Need;
 use super::problem::Problem;
+use super::route_table::{Route, declare_routes};
 use super::routes::actions::Idempotency;
-use super::shapes::time;
 
 /// Longer than this nobody holds one without saying so again: a day.
 const SECONDS_MAX: u32 = 24 * 60 * 60;
 /// Bytes of a holder's name.
 const HOLDER_CHARS_MAX: usize = 256;
-
-/// Who holds a singleton.
-#[derive(Debug, Clone, Serialize, ToSchema)]
-pub struct Singleton {
-    /// Version of this shape.
-    pub schema: u32,
-    /// Its name.
-    pub name: String,
-    /// Who.
-    pub holder: String,
-    /// Higher than that of every holder before. Give it along wherever the holder writes, and refuse lower ones.
-    pub number: u64,
-    /// Since when.
-    pub since: String,
-    /// Until when, unless it is held for longer.
-    pub until: String,
-}
-
-/// Who wants a singleton.
-#[derive(Debug, Clone, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct NewHolder {
-    /// A name that no other program has.
-    #[schema(min_length = 1, max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]+$")]
-    pub holder: String,
-    /// For how many seconds from now on.
-    #[schema(minimum = 1, maximum = 86_400)]
-    #[serde(deserialize_with = "required_whole_number")]
-    pub seconds: u32,
-}
-
-/// Who lets a singleton go.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct Holder {
-    /// Who holds it.
-    #[param(min_length = 1, max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]+$")]
-    holder: String,
-}
 
 fn checked(holder: String, code: &'static codes::Code) -> Result<String, Problem> {
     let is_name =
@@ -71,9 +31,17 @@ fn checked(holder: String, code: &'static codes::Code) -> Result<String, Problem
     is_name.then_some(holder).ok_or_else(invalid)
 }
 
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        show => Need::Hub(Action::Read),
+        hold => Need::Hub(Action::Write),
+        release => Need::Hub(Action::Write),
+    }
+}
+
 /// Who holds a singleton now.
 #[utoipa::path(get, path = "/api/v1/hubs/{hub}/singletons/{id}", tag = "singletons", operation_id = "showSingleton", params(("hub" = String, Path), ("id" = String, Path)), responses((status = 200, body = Singleton)))]
-pub(super) async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Singleton>, Problem> {
+async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Singleton>, Problem> {
     app.allow(Action::Read, Resource::Hub(&path.hub))?;
     let name = path.id.as_str().to_owned();
     let held = app.backend.singleton(path.hub, path.id).await?;
@@ -83,7 +51,7 @@ pub(super) async fn show(State(app): State<App>, path: InstancePath) -> Result<J
 
 /// Holds a singleton if nobody else does, or for longer. Ask again well before its time is over.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/singletons/{id}", tag = "singletons", operation_id = "holdSingleton", params(("hub" = String, Path), ("id" = String, Path), Idempotency), request_body = NewHolder, responses((status = 200, body = Singleton)))]
-pub(super) async fn hold(
+async fn hold(
     State(app): State<App>,
     path: InstancePath,
     repeat: Repeat,
@@ -114,11 +82,11 @@ pub(super) async fn hold(
 }
 
 /// Lets a singleton go before its time is over.
-#[utoipa::path(delete, path = "/api/v1/hubs/{hub}/singletons/{id}", tag = "singletons", operation_id = "releaseSingleton", params(("hub" = String, Path), ("id" = String, Path), Holder), responses((status = 204, description = "Whoever was named does not hold it")))]
-pub(super) async fn release(
+#[utoipa::path(delete, path = "/api/v1/hubs/{hub}/singletons/{id}", tag = "singletons", operation_id = "releaseSingleton", params(("hub" = String, Path), ("id" = String, Path), ReleaseSingletonQuery), responses((status = 204, description = "Whoever was named does not hold it")))]
+async fn release(
     State(app): State<App>,
     path: InstancePath,
-    Params(who): Params<Holder>,
+    Params(who): Params<ReleaseSingletonQuery>,
     repeat: Repeat,
 ) -> Result<StatusCode, Problem> {
     app.allow(Action::Write, Resource::Hub(&path.hub))?;

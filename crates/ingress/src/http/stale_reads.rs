@@ -5,53 +5,30 @@
 
 use std::time::Duration;
 
+use api::AsOf;
 use axum::extract::FromRequestParts;
 use http::request::Parts;
-use serde::Serialize;
+use server::admin::convert::{parse_span, time};
 use server::observe::codes;
 use server::partition::replica::stale_reads::{StaleRead, StaleReadError, StaleReads};
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 
 use super::backend::{Answer, Backend};
-use super::extract::parse_span;
 use super::problem::Problem;
-use super::shapes::time;
 
 /// The header.
 const AGE_MAX: &str = "outlast-age-max";
 /// The longest age that is read at all.
 const AGE_READABLE: Duration = Duration::from_secs(100_000_000);
 
-/// How far the data was that an answer was made from, where the leader was not asked.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
-pub struct AsOf {
-    /// For how long at most it can have lacked something; absent where no leader has said so since the node
-    /// started.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub age_ms: Option<u64>,
-    /// The partition that it is of; of several the one whose data is oldest.
-    pub partition: u32,
-    /// The consensus term of the last entry in it.
-    pub term: u64,
-    /// The place of that entry in the partition's log.
-    pub index: u64,
-    /// When the entry was written, by its leader's clock.
-    pub written_at: String,
-    /// Partitions of which the node has no replica: a list or a count is without what is in them.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub missing: Vec<u32>,
-}
-
-impl From<StaleRead> for AsOf {
-    fn from(StaleRead { as_of, age, missing }: StaleRead) -> Self {
-        Self {
-            age_ms: age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
-            partition: as_of.partition.0,
-            term: as_of.entry.term,
-            index: as_of.entry.index,
-            written_at: time(as_of.written_at),
-            missing: missing.into_iter().map(|partition| partition.0).collect(),
-        }
+fn staleness(StaleRead { as_of, age, missing }: StaleRead) -> AsOf {
+    AsOf {
+        age_ms: age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+        partition: as_of.partition.0,
+        term: as_of.entry.term,
+        index: as_of.entry.index,
+        written_at: time(as_of.written_at),
+        missing: missing.into_iter().map(|partition| partition.0).collect(),
     }
 }
 
@@ -82,7 +59,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Looks {
         let Some(value) = parts.headers.get(AGE_MAX) else { return Ok(Self::Asks) };
         match value.to_str().unwrap_or("") {
             "any" => Ok(Self::Here(None)),
-            text => parse_span("Outlast-Age-Max", text, AGE_READABLE).map(Some).map(Self::Here),
+            text => Ok(Self::Here(Some(parse_span("Outlast-Age-Max", text, AGE_READABLE)?))),
         }
     }
 }
@@ -97,7 +74,7 @@ impl Looks {
         let Self::Here(age_max) = self else { return Ok((read.await?, None)) };
         let looked = StaleReads::new(backend.clock(), age_max).around(read).await;
         let (found, seen) = looked.map_err(unseen)?;
-        Ok((found?, seen.map(AsOf::from)))
+        Ok((found?, seen.map(staleness)))
     }
 }
 

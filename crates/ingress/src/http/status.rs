@@ -6,21 +6,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{LockSummary, NodeStatus, SCHEMA, Warning};
 use engine::catalog::{HubView, Lease, Lock};
+use server::admin::locks;
+use server::admin::warnings::{
+    catalog_silent, clock_wrong, degraded, ending, in_doubt, misnamed, not_serving, of_locks, of_others,
+    of_queue, of_work, one_domain, owner_missed, removed, silent, slow, stuck, stuck_entities, warning,
+};
 use server::health;
 use server::observe::{codes, rfc3339};
 use server::partition::messages::Unavailable;
 
 use super::backend::Backend as _;
-use super::entities::{self, HubLocks};
-use super::model::{self, NodeStatus, SCHEMA, Warning};
 use super::node::NodeApi;
-use super::queued::of_queue;
 use super::shapes;
-use super::warnings::{
-    catalog_silent, clock_wrong, degraded, ending, in_doubt, misnamed, not_serving, of_locks, of_others,
-    of_work, one_domain, owner_missed, removed, silent, slow, stuck, stuck_entities, warning,
-};
 
 /// How long one part of the status may take; there are two, one after the other.
 pub(super) const SOON: Duration = Duration::from_millis(800);
@@ -28,7 +27,7 @@ pub(super) const SOON: Duration = Duration::from_millis(800);
 impl NodeApi {
     /// All hubs, soon, whoever is down: what does not answer in time is shown as it was heard last or left
     /// out, and warnings say so.
-    async fn hubs_soon(&self) -> (Vec<model::Hub>, Vec<Warning>) {
+    async fn hubs_soon(&self) -> (Vec<api::Hub>, Vec<Warning>) {
         let Ok(node) = self.node() else { return Default::default() };
         let mut warnings = Vec::new();
         // All at once: each may take its time.
@@ -79,14 +78,14 @@ impl NodeApi {
     }
 
     /// A hub with its counts, and then with what is wrong with its locks, as far as that comes in time.
-    async fn hub_soon(&self, view: &HubView, leases: &[Lease]) -> model::Hub {
+    async fn hub_soon(&self, view: &HubView, leases: &[Lease]) -> api::Hub {
         let mut shown = shapes::hub(view, None);
         let looking = Box::pin(async {
             shown = self.with_counts(view, leases).await;
             let open = self.node.get().and_then(|node| node.open_hub_of(view.id));
-            if shown.locks == HubLocks::Held
+            if shown.locks == LockSummary::Held
                 && let Some(hub) = open
-                && let Ok(judged) = entities::judge(&hub, self.wall()).await
+                && let Ok(judged) = locks::check(&hub, self.wall()).await
             {
                 shown.locks = judged;
             }

@@ -2,13 +2,12 @@
 //!
 //! Not here: finding either. An operator who reads this should know what to do next.
 
+use api::{WaitingFor, WaitingKind};
 use engine::catalog::Party;
 use engine::partition::view::{InstanceView, OpenTasks, Waiting};
+use server::admin::convert::time;
 use server::dispatch::{ItemStatus, Kind, Stage};
 use server::observe::codes;
-
-use super::model::{WaitingFor, WaitingKind};
-use super::shapes::time;
 
 /// What an open instance waits for; `standings`: its work that is on the board.
 pub(super) fn waiting_for(view: &InstanceView, standings: &[ItemStatus]) -> Option<WaitingFor> {
@@ -33,7 +32,7 @@ pub(super) fn waiting_for(view: &InstanceView, standings: &[ItemStatus]) -> Opti
             }
         }
     };
-    Some(WaitingFor { kind, detail, code })
+    Some(WaitingFor { kind, detail, code: code.map(str::to_owned) })
 }
 
 /// What a turn or an activity waits for, with a code where somebody should do something about it.

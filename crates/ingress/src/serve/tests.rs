@@ -33,7 +33,7 @@ const UNMOVED: &[(&str, &str)] = &[
     ("outlast_up_since_timestamp_seconds", "set once, at the start"),
     ("outlast_instances_stuck", "this run's worker can take all: `ingress/src/http/routes/node.rs`"),
     ("outlast_entities_stuck", "as above: below one gets stuck"),
-    ("outlast_entity_locks_troubled", "lost or restored data: `ingress/src/http/entities/locks_tests.rs`"),
+    ("outlast_entity_locks_troubled", "lost or restored data: `ingress/src/http/node_tests/locks.rs`"),
     ("outlast_instances_expired_total", "this run keeps everything: `retention/tests.rs`"),
     ("outlast_lifecycle_events_total", "nobody has subscribed: `suites/events.rs` has receivers"),
     ("outlast_lifecycle_posts_failed_total", "as above, with receivers that fail"),

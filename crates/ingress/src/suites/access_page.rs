@@ -1,6 +1,4 @@
-//! The page of who may do what, written from the tables that decide it.
-//!
-//! Not here: that a node keeps to those tables (`serve`).
+//! Generates the roles reference from the permission tables.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +9,11 @@ use crate::grpc::Rpc;
 use crate::http::permits::{Need, PERMITS};
 
 fn access_page() -> String {
-    let mut page = "# Who may do what
+    let mut page = "# Roles
 
-<!-- Written from `crates/ingress/src/`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-ingress fresh` writes it again. -->
+<!-- Generated from `crates/ingress/src/`; do not edit. `UPDATE_DOCS=1 cargo test -p outlast-ingress fresh` regenerates it. -->
 
-Where an address asks for a proof, each call and route needs one of these roles. A credential for some task hubs counts there, and for nothing that belongs to no task hub. At loopback addresses everybody may do everything, unless `security.trust_loopback` is off or they are of `grpc.listen_guarded` or `http.listen_guarded`.
+On a listener that requires authentication, each call and route needs one of the listed roles. A credential that is limited to some task hubs is valid only for those hubs, and not for cluster-wide operations. Loopback listeners allow everything, unless `security.trust_loopback` is off or the address is in `grpc.listen_tls` or `http.listen_tls`.
 ".to_owned();
     let roles = |needs: &dyn Fn(Role) -> bool| {
         let named: Vec<&str> = ROLES.into_iter().filter(|role| needs(*role)).map(role_name).collect();
@@ -27,11 +25,11 @@ Where an address asks for a proof, each call and route needs one of these roles.
     }
     page += "\n## gRPC\n\n| call | roles |\n|---|---|\n";
     by_call.iter().for_each(|(call, roles)| page.push_str(&format!("| `{call}` | {roles} |\n")));
-    page += "\n`CreateTaskHub` with `recreateIfExists` takes recovery-admin too: it removes what was there for good.\n";
+    page += "\n`CreateTaskHub` with `recreateIfExists` also requires recovery-admin, because it permanently removes the existing hub.\n";
     page += "\n## HTTP\n\n| route | roles |\n|---|---|\n";
-    for (method, path, need) in PERMITS {
+    for (method, path, need) in PERMITS.iter() {
         let roles = match need {
-            Need::Nothing => "anybody, without a proof".to_owned(),
+            Need::Nothing => "no authentication required".to_owned(),
             Need::Node(action) => roles(&|role| grants(role).contains(action)) + ", for all task hubs",
             Need::Hub(action) | Need::Somewhere(action) => roles(&|role| grants(role).contains(action)),
             Need::HubOr(one, other) => {

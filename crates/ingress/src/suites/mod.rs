@@ -5,6 +5,7 @@
 mod access_page;
 mod cluster;
 mod events;
+mod http_api_page;
 mod schedules;
 
 use std::net::SocketAddr;

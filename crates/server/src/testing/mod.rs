@@ -7,3 +7,4 @@ pub mod cable;
 pub mod clock;
 pub mod cluster;
 pub mod docs;
+pub mod layout;

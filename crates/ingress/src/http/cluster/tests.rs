@@ -2,85 +2,23 @@
 //!
 //! Not here: what the catalog does about a change (`engine`).
 
-use std::collections::BTreeMap;
-
 use axum::body::Body;
-use bytes::Bytes;
-use engine::catalog::placement::{Absence, Absent};
-use engine::catalog::{
-    ClusterSettings, Command, HubView, Mode, NodeState, NodeView, PlacementView, Refusal, ReplicaView, Reply,
-    Survive,
-};
+use engine::catalog::placement::Absence;
+use engine::catalog::{ClusterSettings, Command, NodeState, NodeView, Refusal, Reply, Survive};
 use engine::id::{HubId, NodeId, PartitionId};
-use engine::time::Timestamp;
 use serde_json::{Value, json};
+use server::admin::lookup::find;
+use server::admin::tolerance;
 use server::node::layout::Layout;
+use server::testing::layout::layout;
 
-use super::super::tests::{Api, Fake, request};
-use super::shaped::plan;
-
-/// Three nodes in two zones; of the hub `orders` partition 0 is on all three, partition 1 and the catalog
-/// on the first.
-pub(in super::super) fn layout() -> Layout {
-    let node = |id: u64, zone: &str| NodeView {
-        id: NodeId(id),
-        name: format!("n{id}"),
-        address: format!("10.0.0.{id}:4003"),
-        incarnation: 1,
-        fault_domain: format!("/eu/{zone}"),
-        upgrade_domain: String::new(),
-        site: String::new(),
-        labels: BTreeMap::new(),
-        state: NodeState::Active,
-        joined: Timestamp::ZERO,
-        witness: false,
-        capacity: None,
-    };
-    let placement = |hub, partition, nodes: &[u64]| PlacementView {
-        hub: HubId(hub),
-        partition: PartitionId(partition),
-        first: vec![1],
-        replicas: (1..).zip(nodes).map(|(replica, id)| ReplicaView { replica, node: NodeId(*id) }).collect(),
-        version: 0,
-        left: Vec::new(),
-    };
-    let hub = HubView {
-        id: HubId(1),
-        name: "orders".to_owned(),
-        partitions: 2,
-        key: Bytes::new(),
-        created: Timestamp::ZERO,
-        deleted: None,
-        mode: Mode::Conservative,
-        survive: Survive::Zone,
-        replicas_target: 3,
-        replicas_min: 2,
-        placement: Default::default(),
-        backup: Default::default(),
-        origin: None,
-    };
-    Layout {
-        charter: ClusterSettings::default(),
-        heard_at: std::time::Duration::ZERO,
-        absent: Absent::default(),
-        planned: Vec::new(),
-        is_kept: false,
-        voters: [((HubId(1), PartitionId(1)), vec![1])].into(),
-        joint: BTreeMap::new(),
-        lags: [((HubId(1), PartitionId(1)), [(1, 0)].into())].into(),
-        queued: BTreeMap::new(),
-        nodes: vec![node(1, "a"), node(2, "b"), node(3, "b")],
-        hubs: vec![hub],
-        placements: vec![placement(0, 0, &[1]), placement(1, 0, &[1, 2, 3]), placement(1, 1, &[1])],
-        leaders: [((HubId(1), PartitionId(1)), NodeId(1))].into(),
-    }
-}
+use crate::http::tests::{Api, Fake, request};
 
 /// A version of the charter that the catalog has always left behind.
 const OUTDATED: u64 = 7;
 
 /// What the catalog would say.
-pub(in super::super) fn changed(layout: &Layout, command: &Command) -> Reply {
+pub(in crate::http) fn changed(layout: &Layout, command: &Command) -> Reply {
     let Command::Audited(audited) = command else { panic!("{command:?} comes without a name") };
     let (id, state) = match audited.command.as_ref().expect("it is a command") {
         Command::SetNodeState(set) if set.version == Some(OUTDATED) => {
@@ -254,7 +192,7 @@ fn a_replica_that_does_not_vote_yet_saves_nothing() {
     layout.placements[0].replicas = layout.placements[1].replicas.clone();
     for (voters, losses) in [(vec![1, 2, 3], 2), (vec![1, 3], 1)] {
         layout.voters.insert((HubId(0), PartitionId(0)), voters);
-        let catalog = plan(&layout).hubs.into_iter().find(|hub| hub.hub.is_none());
+        let catalog = tolerance::plan(&layout).hubs.into_iter().find(|hub| hub.hub.is_none());
         assert_eq!(catalog.map(|it| it.losses), Some(losses));
     }
 }
@@ -264,7 +202,7 @@ fn a_replica_on_a_full_disk_saves_nothing() {
     let mut layout = layout();
     layout.placements[0].replicas = layout.placements[1].replicas.clone();
     layout.absent.full.insert(NodeId(3));
-    let catalog = plan(&layout).hubs.into_iter().find(|hub| hub.hub.is_none());
+    let catalog = tolerance::plan(&layout).hubs.into_iter().find(|hub| hub.hub.is_none());
     assert_eq!(catalog.map(|it| it.losses), Some(1));
 }
 
@@ -275,7 +213,7 @@ fn a_loss_is_fatal_that_leaves_too_few_seeds_whoever_votes() {
     layout.placements.truncate(1);
     layout.voters.insert((HubId(0), PartitionId(0)), vec![1]);
     layout.absent.nodes.insert(NodeId(3), Absence { since: std::time::Duration::ZERO, replaced_at: None });
-    let stops: Vec<usize> = plan(&layout).levels[0].domains.iter().map(|it| it.stops).collect();
+    let stops: Vec<usize> = tolerance::plan(&layout).levels[0].domains.iter().map(|it| it.stops).collect();
     assert_eq!(stops, [1, 1, 0]);
 }
 
@@ -292,7 +230,7 @@ fn no_loss_is_promised_to_be_survived_while_voters_change_or_are_not_known() {
         layout.placements[0].replicas = layout.placements[1].replicas.clone();
         layout.voters.extend(voters.map(|voters| (catalog, voters)));
         layout.joint.extend(is_joint.then(|| (catalog, vec![vec![1, 2, 3], vec![1, 2]])));
-        let plan = plan(&layout);
+        let plan = tolerance::plan(&layout);
         assert_eq!(plan.hubs.iter().find(|hub| hub.hub.is_none()).map(|it| it.losses), Some(losses));
         assert_eq!(plan.warnings.iter().any(|it| it.starts_with("the catalog: who votes")), losses == 1);
     }
@@ -328,14 +266,14 @@ fn a_domain_may_be_lost_only_if_each_set_of_voters_keeps_a_majority() {
         (vec![vec![1, 4], vec![4]], [1, 1, 1]),
     ];
     for (sets, stops) in cases {
-        let plan = plan(&with_voters(&sets, None));
+        let plan = tolerance::plan(&with_voters(&sets, None));
         let nodes = &plan.levels[0];
         let found: Vec<usize> = nodes.domains.iter().map(|it| it.stops).collect();
         assert_eq!(found, stops, "{sets:?}");
         assert_eq!(nodes.pairs_survived, 0, "{sets:?}");
         assert_eq!(nodes.domains[0].replicas, 1, "{sets:?}");
     }
-    assert_eq!(plan(&with_voters(&[vec![1, 2, 3], vec![1]], Some(1))).hubs[0].losses, 0);
+    assert_eq!(tolerance::plan(&with_voters(&[vec![1, 2, 3], vec![1]], Some(1))).hubs[0].losses, 0);
 }
 
 /// What health finds of a subject, in words.
@@ -433,7 +371,7 @@ async fn the_plan_says_what_is_survived_and_how_near_the_end_is() {
 fn a_text_that_is_one_nodes_number_and_anothers_name_finds_neither() {
     let mut layout = layout();
     layout.nodes[2].name = "2".to_owned();
-    let found = |text| super::routes::find(&layout, text).ok().map(|node| node.id.0);
+    let found = |text| find(&layout, text).ok().map(|node| node.id.0);
     assert_eq!(["2", "02", "03", "n2"].map(found), [None, Some(2), Some(3), Some(2)]);
 }
 

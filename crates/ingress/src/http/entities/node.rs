@@ -2,23 +2,25 @@
 //!
 //! Not here: how a page is bounded (`server::lists`).
 
+use api::{Entity, EntityLock, LockSummary};
 use engine::id::EntityId;
 use engine::partition::entities::waits;
 use engine::partition::view::{EntityView, LockedEntity};
+use server::admin::convert::time;
+use server::admin::locks;
 use server::lists::{self, Place};
 use server::node::Hub;
 use server::partition::messages::Unavailable;
 use server::peers::bulk;
 
-use super::super::cursor;
-use super::super::model::stored_json;
-use super::super::problem::Problem;
-use super::super::refused::unavailable;
-use super::super::shapes::time;
-use super::{Entity, EntityFilter, EntityLock, EntityPage, LockTrouble};
+use super::{EntityFilter, EntityPage};
+use crate::http::cursor;
+use crate::http::problem::Problem;
+use crate::http::refused::unavailable;
+use crate::http::shapes::stored_json;
 
 /// A page of entities after a place that an earlier page named.
-pub(in super::super) async fn list(
+pub(in crate::http) async fn list(
     hub: &Hub,
     filter: EntityFilter,
     after: Option<String>,
@@ -69,15 +71,15 @@ async fn with_troubles(
     let Some(mut shown) = view.map(|view| shaped(hub, view)) else { return Ok(None) };
     if let Some(lock) = &mut shown.locked_by {
         lock.waiting = waiters.iter().map(|waiter| waiter.section.instance.clone()).collect();
-        lock.troubles.extend(is_orphaned.then_some(LockTrouble::Orphaned));
-        lock.troubles.extend(is_in_circle.then_some(LockTrouble::Deadlock));
-        lock.codes = lock.troubles.iter().map(|trouble| trouble.code().id.to_owned()).collect();
+        let summary = LockSummary::Checked { orphaned: is_orphaned.into(), deadlocked: is_in_circle.into() };
+        let found = locks::issues(summary).into_iter().filter(|(_, _, count)| *count == Some(1));
+        (lock.issues, lock.codes) = found.map(|(issue, code, _)| (issue, code.id.to_owned())).unzip();
     }
     Ok(Some(shown))
 }
 
 /// An entity with its state.
-pub(in super::super) async fn show(hub: &Hub, id: &EntityId) -> Result<Option<Entity>, Problem> {
+pub(in crate::http) async fn show(hub: &Hub, id: &EntityId) -> Result<Option<Entity>, Problem> {
     Ok(hub.entity(id, true).await.map_err(unavailable)?.map(|view| shaped(hub, view)))
 }
 
@@ -94,7 +96,7 @@ fn shaped(hub: &Hub, view: EntityView) -> Entity {
             execution: lock.section.execution,
             since: time(lock.since),
             waiting: Vec::new(),
-            troubles: Vec::new(),
+            issues: Vec::new(),
             codes: Vec::new(),
         }),
         stuck: view.stuck,

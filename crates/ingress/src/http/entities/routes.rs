@@ -3,6 +3,7 @@
 //! Not here: shapes (`super`), and asking the partitions (`node`). A signal is kept in the entity's
 //! mailbox, durably, when it is answered; what comes of it nobody is told.
 
+use api::{Done, Entity, EntityList, EntityQuery, Purged, SCHEMA, SignalQuery, WriteQueued};
 use axum::Json as JsonBody;
 use axum::extract::{FromRequestParts, State};
 use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent, TraceContext};
@@ -12,26 +13,23 @@ use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{EntitiesFilter, EntitiesKind};
 use engine::time::Timestamp;
 use http::request::Parts;
-use serde::Deserialize;
+use server::admin::convert::parse_time;
 use server::auth::{Action, Resource};
 use server::lists::States;
 use server::observe::codes;
-use utoipa::IntoParams;
 
-use super::super::extract::{
-    AnyJson, HubPath, NamePath, Params, Repeat, parse_time, parse_value, path_values,
-};
-use super::super::model::{Done, Purged, SCHEMA};
-use super::super::problem::Problem;
-use super::super::queued::{WhenUnreachable, WriteQueued};
-use super::super::routes::actions::{Idempotency, refused};
-use super::super::routes::instances::page_size;
-use super::super::{App, cursor};
-use super::{Entity, EntityFilter, EntityList, not_found};
+use super::{EntityFilter, not_found};
+use crate::http::extract::{AnyJson, HubPath, NamePath, Params, Repeat, page_size, parse_value, path_values};
+use crate::http::permits::Need;
+use crate::http::problem::Problem;
+use crate::http::queued::WhenUnreachable;
+use crate::http::route_table::{Route, declare_routes};
+use crate::http::routes::actions::{Idempotency, refused};
+use crate::http::{App, cursor};
 
 /// `{hub}` and `{id}` of a path, the id an entity's.
 #[derive(Debug)]
-pub(in super::super) struct EntityPath {
+pub(in crate::http) struct EntityPath {
     hub: String,
     id: EntityId,
 }
@@ -47,71 +45,44 @@ impl<S: Send + Sync> FromRequestParts<S> for EntityPath {
 }
 
 /// An entity's id.
-pub(in super::super) fn parse_entity(text: &str) -> Result<EntityId, Problem> {
+pub(in crate::http) fn parse_entity(text: &str) -> Result<EntityId, Problem> {
     EntityId::parse(text).map_err(|invalid| Problem::new(&codes::ID_INVALID, invalid.to_string()))
 }
 
-/// Which entities, and which page of them.
-#[expect(clippy::struct_excessive_bools, reason = "parameters of a query")]
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in super::super) struct Listing {
-    /// Beginning of the id.
-    #[param(example = "@counter@")]
-    prefix: Option<String>,
-    /// Changed then or later: RFC 3339.
-    #[param(format = DateTime)]
-    modified_from: Option<String>,
-    /// Changed before: RFC 3339.
-    #[param(format = DateTime)]
-    modified_before: Option<String>,
-    /// Only those that no worker can run.
-    #[serde(default)]
-    #[param(required = false)]
-    stuck: bool,
-    /// Only those that are locked, with who waits and what is wrong; no other filter but `prefix` counts then.
-    #[serde(default)]
-    #[param(required = false)]
-    locked: bool,
-    /// Whether their states are wanted.
-    #[serde(default)]
-    #[param(required = false)]
-    values: bool,
-    /// Entities on the page, 1 to 1000; 100 where absent.
-    #[param(minimum = 1, maximum = 1000)]
-    limit: Option<usize>,
-    /// `next` of the page before, with the same filter.
-    cursor: Option<String>,
+fn parse_filter(query: &EntityQuery) -> Result<EntityFilter, Problem> {
+    let time = |field, text: &Option<String>| text.as_deref().map(|text| parse_time(field, text)).transpose();
+    let entities = EntitiesFilter {
+        prefix: query.prefix.clone().unwrap_or_default(),
+        modified_from: time("modified_from", &query.modified_from)?,
+        modified_to: time("modified_before", &query.modified_before)?,
+        kind: if query.stuck { EntitiesKind::Stuck } else { EntitiesKind::All },
+    };
+    Ok(EntityFilter {
+        entities,
+        states: if query.values { States::Shown } else { States::Left },
+        locked: query.locked,
+    })
 }
 
-impl Listing {
-    fn filter(&self) -> Result<EntityFilter, Problem> {
-        let time =
-            |field, text: &Option<String>| text.as_deref().map(|text| parse_time(field, text)).transpose();
-        let entities = EntitiesFilter {
-            prefix: self.prefix.clone().unwrap_or_default(),
-            modified_from: time("modified_from", &self.modified_from)?,
-            modified_to: time("modified_before", &self.modified_before)?,
-            kind: if self.stuck { EntitiesKind::Stuck } else { EntitiesKind::All },
-        };
-        Ok(EntityFilter {
-            entities,
-            states: if self.values { States::Shown } else { States::Left },
-            locked: self.locked,
-        })
+pub(in crate::http) fn routes() -> Vec<Route> {
+    declare_routes! {
+        list => Need::Hub(Action::Read),
+        show => Need::Hub(Action::Read),
+        signal => Need::Hub(Action::Write),
+        resume => Need::Hub(Action::Write),
+        delete => Need::Hub(Action::Purge),
     }
 }
 
 /// A page of a task hub's entities.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/entities", tag = "entities", operation_id = "listEntities", params(("hub" = String, Path), Listing), responses((status = 200, body = EntityList)))]
-pub(in super::super) async fn list(
+#[utoipa::path(get, path = "/api/v1/hubs/{hub}/entities", tag = "entities", operation_id = "listEntities", params(("hub" = String, Path), EntityQuery), responses((status = 200, body = EntityList)))]
+async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
-    Params(listing): Params<Listing>,
+    Params(listing): Params<EntityQuery>,
 ) -> Result<JsonBody<EntityList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let filter = listing.filter()?;
+    let filter = parse_filter(&listing)?;
     let limit = page_size(listing.limit)?;
     let name = format!("entities of {hub}: {filter:?}");
     let after = listing.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
@@ -122,31 +93,18 @@ pub(in super::super) async fn list(
 
 /// An entity with its state.
 #[utoipa::path(get, path = "/api/v1/hubs/{hub}/entities/{id}", tag = "entities", operation_id = "showEntity", params(("hub" = String, Path), ("id" = String, Path)), responses((status = 200, body = Entity)))]
-pub(in super::super) async fn show(
-    State(app): State<App>,
-    path: EntityPath,
-) -> Result<JsonBody<Entity>, Problem> {
+async fn show(State(app): State<App>, path: EntityPath) -> Result<JsonBody<Entity>, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, path.id.as_instance()))?;
     let found = app.backend.entity(path.hub, path.id.clone()).await?;
     found.map(JsonBody).ok_or_else(|| not_found(&path.id))
 }
 
-/// When a signal is put into the mailbox.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in super::super) struct Signaling {
-    /// Not before this time: RFC 3339; now where absent.
-    #[param(format = DateTime)]
-    at: Option<String>,
-}
-
 /// Signals an entity: it does the operation when its turn comes, and nobody is told what comes of it.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/entities/{id}/signals/{name}", tag = "entities", operation_id = "signalEntity", params(("hub" = String, Path), ("id" = String, Path), ("name" = String, Path), Signaling, Idempotency, WhenUnreachable), request_body(content = Option<serde_json::Value>, description = "The operation's input: any JSON"), responses((status = 200, body = Done), (status = 202, body = WriteQueued)))]
-pub(in super::super) async fn signal(
+#[utoipa::path(post, path = "/api/v1/hubs/{hub}/entities/{id}/signals/{name}", tag = "entities", operation_id = "signalEntity", params(("hub" = String, Path), ("id" = String, Path), ("name" = String, Path), SignalQuery, Idempotency, WhenUnreachable), request_body(content = Option<serde_json::Value>, description = "The operation's input: any JSON"), responses((status = 200, body = Done), (status = 202, body = WriteQueued)))]
+async fn signal(
     State(app): State<App>,
     (path, NamePath(name)): (EntityPath, NamePath),
-    Params(signaling): Params<Signaling>,
+    Params(signaling): Params<SignalQuery>,
     repeat: Repeat,
     AnyJson(input): AnyJson,
 ) -> Result<JsonBody<Done>, Problem> {
@@ -157,7 +115,7 @@ pub(in super::super) async fn signal(
 }
 
 /// Puts an operation into an entity's mailbox, at a time if it has one.
-pub(in super::super) fn signal_command(
+pub(in crate::http) fn signal_command(
     app: &App,
     id: &EntityId,
     operation: String,
@@ -179,11 +137,7 @@ pub(in super::super) fn signal_command(
 
 /// Lets an entity go on that no worker could run.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/entities/{id}/resume", tag = "entities", operation_id = "resumeEntity", params(("hub" = String, Path), ("id" = String, Path), Idempotency), responses((status = 200, body = Done)))]
-pub(in super::super) async fn resume(
-    State(app): State<App>,
-    path: EntityPath,
-    repeat: Repeat,
-) -> Result<JsonBody<Done>, Problem> {
+async fn resume(State(app): State<App>, path: EntityPath, repeat: Repeat) -> Result<JsonBody<Done>, Problem> {
     let entity = path.id.as_str().to_owned();
     let command = Command::ResumeEntity(ResumeEntity { entity, request: repeat.request });
     done(&app, path, command).await
@@ -191,7 +145,7 @@ pub(in super::super) async fn resume(
 
 /// Removes an entity's state; what waits for it finds it without one.
 #[utoipa::path(delete, path = "/api/v1/hubs/{hub}/entities/{id}", tag = "entities", operation_id = "deleteEntity", params(("hub" = String, Path), ("id" = String, Path), Idempotency), responses((status = 200, body = Purged, description = "`purged` is 0 where it had no state")))]
-pub(in super::super) async fn delete(
+async fn delete(
     State(app): State<App>,
     path: EntityPath,
     repeat: Repeat,
@@ -223,6 +177,6 @@ async fn done(app: &App, path: EntityPath, command: Command) -> Result<JsonBody<
 }
 
 /// A refusal of the partition as a problem.
-pub(in super::super) fn refused_of(refusal: Refusal, id: &EntityId) -> Problem {
+pub(in crate::http) fn refused_of(refusal: Refusal, id: &EntityId) -> Problem {
     if refusal == Refusal::InstanceNotFound { not_found(id) } else { refused(refusal, id.as_instance()) }
 }

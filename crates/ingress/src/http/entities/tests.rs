@@ -2,6 +2,7 @@
 //!
 //! Not here: the paths of Durable Functions, whose transcripts have their own.
 
+use api::Entity;
 use engine::event::EventKind;
 use engine::partition::command::Command;
 use engine::partition::effect::{Refusal, Reply};
@@ -10,12 +11,12 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use server::lists::States;
 
-use super::super::model::stored_json;
-use super::super::tests::{Api, Fake};
-use super::{Entity, EntityFilter, EntityPage};
+use super::{EntityFilter, EntityPage};
+use crate::http::shapes::stored_json;
+use crate::http::tests::{Api, Fake};
 
 /// An entity as somebody sees who asked for its state.
-pub(in super::super) fn entity(key: &str, state: Option<&str>) -> Entity {
+pub(in crate::http) fn entity(key: &str, state: Option<&str>) -> Entity {
     Entity {
         id: format!("@counter@{key}"),
         name: "counter".to_owned(),
@@ -31,7 +32,7 @@ pub(in super::super) fn entity(key: &str, state: Option<&str>) -> Entity {
 }
 
 /// A page of `all`, as the made-up node gives it.
-pub(in super::super) fn page(
+pub(in crate::http) fn page(
     all: &[Entity],
     filter: &EntityFilter,
     after: Option<String>,

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use api::{DeadLetter, Resend, SubscriptionStatus};
 use engine::id::PartitionId;
 use engine::limits::CASCADE_ROWS_MAX;
 use engine::partition::command::Command;
@@ -13,6 +14,7 @@ use engine::partition::feed::command::ResendEvents;
 use engine::partition::feed::{FeedStatus, LifecycleEvent};
 use engine::time::Timestamp;
 use serde_json::Value;
+use server::admin::convert::time;
 use server::lists;
 use server::node::Hub;
 use server::observe::codes;
@@ -20,11 +22,9 @@ use server::partition::messages::Unavailable;
 use server::peers::bulk;
 use server::webhook::envelope::cloud_event;
 
-use super::super::cursor;
-use super::super::problem::Problem;
-use super::super::refused::unavailable;
-use super::super::shapes::time;
-use super::{Letter, Resend, SubscriptionStatus};
+use crate::http::cursor;
+use crate::http::problem::Problem;
+use crate::http::refused::unavailable;
 
 async fn of_each<T, A, Asked: Future<Output = Result<A, Unavailable>>>(
     hub: &Hub,
@@ -44,7 +44,7 @@ async fn standings(hub: &Hub) -> Result<Vec<FeedStatus>, Problem> {
 }
 
 /// A page of events beyond a place, and the place behind it.
-pub(in super::super) async fn page(
+pub(in crate::http) async fn page(
     hub: &Hub,
     after: Option<String>,
     limit: usize,
@@ -102,7 +102,7 @@ fn read_places(text: &str, of: &str, count: usize) -> Result<Vec<u64>, Problem> 
 }
 
 /// How far each subscription is, over all partitions.
-pub(in super::super) async fn standing(hub: &Hub) -> Result<Vec<SubscriptionStatus>, Problem> {
+pub(in crate::http) async fn standing(hub: &Hub) -> Result<Vec<SubscriptionStatus>, Problem> {
     let mut sums: BTreeMap<String, SubscriptionStatus> = BTreeMap::new();
     for standing in standings(hub).await? {
         for known in standing.subscriptions {
@@ -118,12 +118,12 @@ pub(in super::super) async fn standing(hub: &Hub) -> Result<Vec<SubscriptionStat
 }
 
 /// A page of letters beyond a place, and where the next begins.
-pub(in super::super) async fn letters(
+pub(in crate::http) async fn letters(
     hub: &Hub,
     subscription: &str,
     after: Option<String>,
     limit: usize,
-) -> Result<(Vec<Letter>, Option<String>), Problem> {
+) -> Result<(Vec<DeadLetter>, Option<String>), Problem> {
     let standings = standings(hub).await?;
     must_be_known(&standings, subscription)?;
     let from = cursor::list_place(after, str::parse)?;
@@ -131,7 +131,7 @@ pub(in super::super) async fn letters(
     let letters = page.items.into_iter().map(|(partition, letter)| {
         let lineage = usize::try_from(partition.0).ok().and_then(|at| standings.get(at));
         let origin = hub.event_origin(partition, lineage.map_or(0, |standing| standing.lineage));
-        Letter {
+        DeadLetter {
             id: origin.id(&letter.event),
             event: cloud_event(&origin, &letter.event),
             why: letter.why,
@@ -153,7 +153,7 @@ fn must_be_known(standings: &[FeedStatus], subscription: &str) -> Result<(), Pro
 }
 
 /// Marks letters as wanted again; whether there was any that was not.
-pub(in super::super) async fn resend(hub: &Hub, resend: Resend) -> Result<bool, Problem> {
+pub(in crate::http) async fn resend(hub: &Hub, resend: Resend) -> Result<bool, Problem> {
     must_be_known(&standings(hub).await?, &resend.subscription)?;
     let mut by_partition: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
     for id in &resend.ids {

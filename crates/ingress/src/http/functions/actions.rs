@@ -2,6 +2,7 @@
 //!
 //! 202 says that it is done durably, 410 that there is nobody any more to do it to.
 
+use api::Instance;
 use axum::extract::State;
 use axum::response::Response;
 use engine::id::InstanceId;
@@ -13,25 +14,32 @@ use http::StatusCode;
 use server::auth::{Action, Resource};
 use server::observe::codes;
 
-use super::super::App;
-use super::super::extract::{parse_id, parse_value};
-use super::super::leases;
-use super::super::model::Instance;
-use super::super::problem::Problem;
-use super::super::routes::actions::refused;
-use super::super::routes::instances::not_found;
-use super::Refused;
 use super::call::{Call, Content};
 use super::payload::quoted;
-use super::start;
+use super::{Refused, start};
+use crate::http::extract::{parse_id, parse_value};
+use crate::http::permits::Need;
+use crate::http::problem::Problem;
+use crate::http::route_table::{Route, declare_routes};
+use crate::http::routes::actions::refused;
+use crate::http::routes::instances::not_found;
+use crate::http::{App, leases};
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        raise => Need::Hub(Action::Write),
+        terminate => Need::Hub(Action::Write),
+        suspend => Need::Hub(Action::Write),
+        resume => Need::Hub(Action::Write),
+        rewind => Need::Hub(Action::Write),
+        restart => Need::Hub(Action::Write),
+        claim => Need::Hub(Action::Administer),
+    }
+}
 
 /// Delivers an external event; the body is its data.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/raiseEvent/{event}", tag = "instances", operation_id = "raiseEvent", params(("id" = String, Path), ("event" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing), request_body(content = serde_json::Value), responses((status = 202, description = "It is kept until the instance awaits it")))]
-pub(super) async fn raise(
-    State(app): State<App>,
-    call: Call,
-    content: Content,
-) -> Result<StatusCode, Refused> {
+async fn raise(State(app): State<App>, call: Call, content: Content) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     let data = match content.json_only() {
@@ -53,7 +61,7 @@ pub(super) async fn raise(
 
 /// Ends an instance; its sub-orchestrations go on.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/terminate", tag = "instances", operation_id = "terminate", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why), responses((status = 202, description = "It ends")))]
-pub(super) async fn terminate(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
+async fn terminate(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let output = call.reason()?.map(|reason| quoted(&reason));
     let instance = id.as_str().to_owned();
@@ -63,7 +71,7 @@ pub(super) async fn terminate(State(app): State<App>, call: Call) -> Result<Stat
 
 /// Holds an instance.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/suspend", tag = "instances", operation_id = "suspend", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why), responses((status = 202, description = "It is held")))]
-pub(super) async fn suspend(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
+async fn suspend(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
     let command = Command::Suspend(Suspend { instance, request: None, reason: call.reason()? });
@@ -72,7 +80,7 @@ pub(super) async fn suspend(State(app): State<App>, call: Call) -> Result<Status
 
 /// Lets a held instance go on.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/resume", tag = "instances", operation_id = "resume", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why), responses((status = 202, description = "It goes on")))]
-pub(super) async fn resume(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
+async fn resume(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
     let command = Command::Resume(Resume { instance, request: None, reason: call.reason()? });
@@ -81,7 +89,7 @@ pub(super) async fn resume(State(app): State<App>, call: Call) -> Result<StatusC
 
 /// Runs the failed parts of a failed instance again.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/rewind", tag = "instances", operation_id = "rewind", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why), responses((status = 202, description = "It goes on")))]
-pub(super) async fn rewind(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
+async fn rewind(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
     let command = Command::Rewind(Rewind { instance, reason: call.reason()?, ..Rewind::default() });
@@ -90,7 +98,7 @@ pub(super) async fn rewind(State(app): State<App>, call: Call) -> Result<StatusC
 
 /// Starts an instance again with its input, under a new id unless its own is asked for.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/restart", tag = "instances", operation_id = "restart", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Restarting, super::openapi::Waiting), responses((status = 202, body = super::payload::CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
-pub(super) async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused> {
+async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let id = call.id()?;
     app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     let renamed = call.flag("restartWithNewInstanceId")?.unwrap_or(true);
@@ -116,7 +124,7 @@ pub(super) async fn restart(State(app): State<App>, call: Call) -> Result<Respon
 
 /// Moves the task hub to the site of the node that is asked, and answers when it is there.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/makeprimary", tag = "site", operation_id = "makeprimary", params(super::openapi::Addressing), responses((status = 200, description = "This site owns the task hub")))]
-pub(super) async fn claim(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
+async fn claim(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     app.allow(Action::Administer, Resource::Hub(&call.hub()))?;
     let taken = leases::take_over(&app, &call.hub(), "makeprimary").await;
     taken.map(|()| StatusCode::OK).map_err(|problem| match problem.code().id == codes::OUTCOME_UNKNOWN.id {
@@ -145,6 +153,6 @@ async fn must_go_on(app: &App, call: &Call, id: &InstanceId) -> Result<(), Refus
     if !found.status.is_final() {
         return Ok(());
     }
-    let detail = format!("instance {:?} is {}", id.as_str(), found.status.word());
+    let detail = format!("instance {:?} is {}", id.as_str(), found.status.as_str());
     Err(Problem::new(&codes::INSTANCE_FINISHED, detail).into())
 }

@@ -17,11 +17,11 @@ use http::{HeaderMap, Uri, header};
 use serde_json::value::RawValue;
 use server::observe::{codes, rfc3339};
 
-use super::super::extract::{is_json, parse_id, parse_name, path_values, read};
-use super::super::problem::Problem;
 use super::Refused;
 use super::payload::quoted;
 use crate::auth::ClientConnection;
+use crate::http::extract::{is_json, parse_id, parse_name, path_values, read};
+use crate::http::problem::Problem;
 
 /// The task hub of a call that names none, as in gRPC.
 const HUB: &str = "default";

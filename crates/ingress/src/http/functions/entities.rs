@@ -2,6 +2,7 @@
 //!
 //! `$` in a path stands for the empty key. An entity is shown where it has a state, and only then.
 
+use api::Entity;
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -15,13 +16,15 @@ use server::auth::{Action, Resource};
 use server::lists::States;
 use utoipa::ToSchema;
 
-use super::super::entities::routes::{parse_entity, refused_of, signal_command};
-use super::super::entities::{Entity, EntityFilter, not_found};
-use super::super::extract::{parse_name, parse_value};
-use super::super::{App, cursor};
 use super::Refused;
 use super::call::{Call, Content};
 use super::instances::{CONTINUATION, just_after, page_size};
+use crate::http::entities::routes::{parse_entity, refused_of, signal_command};
+use crate::http::entities::{EntityFilter, not_found};
+use crate::http::extract::{parse_name, parse_value};
+use crate::http::permits::Need;
+use crate::http::route_table::{Route, declare_routes};
+use crate::http::{App, cursor};
 
 /// The operation of a `DELETE`.
 const DELETE: &str = "delete";
@@ -55,15 +58,25 @@ impl EntityStatus {
     }
 }
 
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        list => Need::Hub(Action::Read),
+        list_named => Need::Hub(Action::Read),
+        show => Need::Hub(Action::Read),
+        signal => Need::Hub(Action::Write),
+        delete => Need::Hub(Action::Write),
+    }
+}
+
 /// Entities of all names.
 #[utoipa::path(get, path = "/runtime/webhooks/durabletask/entities", tag = "entities", operation_id = "listEntities", params(super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation), responses((status = 200, body = Vec<EntityStatus>, headers(("x-ms-continuation-token" = String, description = "Where the next page begins; absent on the last one")))))]
-pub(super) async fn list(State(app): State<App>, call: Call) -> Result<Response, Refused> {
+async fn list(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     listed(&app, &call, "@".to_owned()).await
 }
 
 /// Entities of one name.
 #[utoipa::path(get, path = "/runtime/webhooks/durabletask/entities/{name}", tag = "entities", operation_id = "listEntitiesNamed", params(("name" = String, Path), super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation), responses((status = 200, body = Vec<EntityStatus>, headers(("x-ms-continuation-token" = String, description = "Where the next page begins; absent on the last one")))))]
-pub(super) async fn list_named(State(app): State<App>, call: Call) -> Result<Response, Refused> {
+async fn list_named(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let any = parse_entity(&format!("@{}@", call.name("name")?))?;
     listed(&app, &call, any.as_str().to_owned()).await
 }
@@ -96,7 +109,7 @@ async fn listed(app: &App, call: &Call, prefix: String) -> Result<Response, Refu
 
 /// An entity's state.
 #[utoipa::path(get, path = "/runtime/webhooks/durabletask/entities/{name}/{key}", tag = "entities", operation_id = "showEntity", params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing), responses((status = 200, body = serde_json::Value)))]
-pub(super) async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
+async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let (hub, id) = (call.hub(), entity(&call)?);
     app.allow(Action::Read, Resource::Instance(&hub, id.as_instance()))?;
     let state = app.backend.entity(hub, id.clone()).await?.and_then(|entity| entity.state);
@@ -105,11 +118,7 @@ pub(super) async fn show(State(app): State<App>, call: Call) -> Result<Response,
 
 /// Signals an entity. A body that is not sent as JSON is a text.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/entities/{name}/{key}", tag = "entities", operation_id = "signalEntity", params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing, super::openapi::Operation), request_body(content = Option<serde_json::Value>), responses((status = 202, description = "The signal is kept")))]
-pub(super) async fn signal(
-    State(app): State<App>,
-    call: Call,
-    content: Content,
-) -> Result<StatusCode, Refused> {
+async fn signal(State(app): State<App>, call: Call, content: Content) -> Result<StatusCode, Refused> {
     // An operation may be without a name; the entity's code sees that.
     let operation = call.get("op").map(|op| parse_name("op", op)).transpose()?.unwrap_or_default();
     let input = parse_value("the operation's input", content.json_or_text()?)?;
@@ -118,7 +127,7 @@ pub(super) async fn signal(
 
 /// Signals an entity to delete itself.
 #[utoipa::path(delete, path = "/runtime/webhooks/durabletask/entities/{name}/{key}", tag = "entities", operation_id = "deleteEntity", params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing), responses((status = 202, description = "The signal is kept")))]
-pub(super) async fn delete(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
+async fn delete(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     signaled(&app, &call, DELETE.to_owned(), None).await
 }
 

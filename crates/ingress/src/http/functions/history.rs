@@ -5,18 +5,19 @@
 
 use std::collections::HashMap;
 
+use api::{HistoryEvent, Instance, Status};
 use engine::id::InstanceId;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use server::observe::codes;
 use utoipa::ToSchema;
 
-use super::super::App;
-use super::super::model::{HistoryEvent, Instance, Status, stored_json};
-use super::super::problem::Problem;
-use super::super::routes::instances::not_found;
 use super::Refused;
 use super::payload::{quoted, runtime_status};
+use crate::http::App;
+use crate::http::problem::Problem;
+use crate::http::routes::instances::not_found;
+use crate::http::shapes::stored_json;
 
 /// Events that are told in one answer.
 pub(super) const EVENTS_MAX: usize = 10_000;
@@ -28,7 +29,7 @@ const PAGE: usize = 1_000;
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct HistoryItem {
-    event_type: &'static str,
+    event_type: String,
     #[serde(skip)]
     task: Option<i32>,
     /// The activity or orchestration whose outcome or start it is.
@@ -102,23 +103,27 @@ fn too_large(limit: &str) -> Refused {
 }
 
 /// A task by kind of its scheduling event and number.
-type Tasks = HashMap<(&'static str, Option<i32>), usize>;
+type Tasks = HashMap<(String, Option<i32>), usize>;
 
 fn told(events: Vec<HistoryItem>, status: Status) -> Vec<HistoryItem> {
     let mut items: Vec<Option<HistoryItem>> = Vec::with_capacity(events.len());
     let mut open = Tasks::new();
     for mut item in events {
-        let (kind, task) = (item.event_type, item.task);
-        match kind {
+        let (kind, task) = (item.event_type.clone(), item.task);
+        match kind.as_str() {
             "OrchestratorStarted" | "OrchestratorCompleted" | "EventUnread" => continue,
             "TaskScheduled" | "SubOrchestrationInstanceCreated" => {
                 open.insert((kind, task), items.len());
             }
             "TaskCompleted" | "TaskFailed" => {
-                join(&mut item, &mut items, open.remove(&("TaskScheduled", task)));
+                join(&mut item, &mut items, open.remove(&("TaskScheduled".to_owned(), task)));
             }
             "SubOrchestrationInstanceCompleted" | "SubOrchestrationInstanceFailed" => {
-                join(&mut item, &mut items, open.remove(&("SubOrchestrationInstanceCreated", task)));
+                join(
+                    &mut item,
+                    &mut items,
+                    open.remove(&("SubOrchestrationInstanceCreated".to_owned(), task)),
+                );
             }
             "ExecutionCompleted" => item.orchestration_status = Some(runtime_status(status)),
             "ExecutionStarted" => item.function_name = item.name.take(),
@@ -139,9 +144,11 @@ fn join(item: &mut HistoryItem, items: &mut [Option<HistoryItem>], scheduled: Op
 }
 
 fn plain(event: HistoryEvent, results: bool) -> HistoryItem {
-    let outcome =
-        matches!(event.kind, "TaskCompleted" | "SubOrchestrationInstanceCompleted" | "ExecutionCompleted");
-    let said = matches!(event.kind, "ExecutionSuspended" | "ExecutionResumed");
+    let outcome = matches!(
+        event.kind.as_str(),
+        "TaskCompleted" | "SubOrchestrationInstanceCompleted" | "ExecutionCompleted"
+    );
+    let said = matches!(event.kind.as_str(), "ExecutionSuspended" | "ExecutionResumed");
     let (reason, details) = match event.failure {
         Some(failure) => (Some(failure.message), failure.stack_trace),
         None if said => (event.value.as_deref().map(words), None),
@@ -174,7 +181,8 @@ mod tests {
     fn a_reason_is_told_also_where_it_looks_like_json() {
         for reason in ["ticket 4711", "4711", "true"] {
             let value = Some(stored_json(reason));
-            let event = HistoryEvent { kind: "ExecutionSuspended", value, ..HistoryEvent::default() };
+            let event =
+                HistoryEvent { kind: "ExecutionSuspended".to_owned(), value, ..HistoryEvent::default() };
             assert_eq!(plain(event, false).reason.as_deref(), Some(reason));
         }
     }

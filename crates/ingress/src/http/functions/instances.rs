@@ -3,6 +3,7 @@
 //! Not here: histories (`history`). 202 means "not finished, ask again": clients follow `Location`
 //! until it changes.
 
+use api::Status;
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -11,16 +12,16 @@ use http::{HeaderName, HeaderValue, StatusCode, header};
 use server::auth::{Action, Resource};
 use server::observe::codes;
 
-use super::super::backend::{Filter, Wanted};
-use super::super::model::Status;
-use super::super::problem::Problem;
-use super::super::refused::unavailable;
-use super::super::routes::instances::not_found;
-use super::super::{App, cursor};
-use super::Refused;
 use super::call::{Call, unreadable};
-use super::history;
 use super::payload::{InstanceStatus, runtime_status};
+use super::{Refused, history};
+use crate::http::backend::{Filter, Wanted};
+use crate::http::permits::Need;
+use crate::http::problem::Problem;
+use crate::http::refused::unavailable;
+use crate::http::route_table::{Route, declare_routes};
+use crate::http::routes::instances::not_found;
+use crate::http::{App, cursor};
 
 /// Carries the place in a list, both ways.
 pub(super) const CONTINUATION: HeaderName = HeaderName::from_static("x-ms-continuation-token");
@@ -32,9 +33,16 @@ const STATUS_RETRY: &str = "5";
 /// How often an instance is read that begins anew before its history is.
 const READS_MAX: usize = 5;
 
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        show => Need::Hub(Action::Read),
+        list => Need::Hub(Action::Read),
+    }
+}
+
 /// The status of an instance: 202 while it goes on, 200 when it has ended.
 #[utoipa::path(get, path = "/runtime/webhooks/durabletask/instances/{id}", tag = "instances", operation_id = "status", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Showing), responses((status = 200, body = InstanceStatus), (status = 202, body = InstanceStatus, description = "It goes on"), (status = 500, body = InstanceStatus, description = "It failed, and `returnInternalServerErrorOnFailure` was asked for")))]
-pub(super) async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
+async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let (hub, id) = (call.hub(), call.id()?);
     app.allow(Action::Read, Resource::Instance(&hub, &id))?;
     let input = call.flag("showInput")?.unwrap_or(true);
@@ -75,7 +83,7 @@ fn answered(call: &Call, status: StatusCode, body: InstanceStatus) -> Response {
 
 /// Instances that pass a filter, page by page; `x-ms-continuation-token` goes back unchanged.
 #[utoipa::path(get, path = "/runtime/webhooks/durabletask/instances", tag = "instances", operation_id = "list", params(super::openapi::Addressing, super::openapi::Filtering, super::openapi::Paging, super::openapi::Continuation), responses((status = 200, body = Vec<InstanceStatus>, headers(("x-ms-continuation-token" = String, description = "Where the next page begins; absent on the last one")))))]
-pub(super) async fn list(State(app): State<App>, call: Call) -> Result<Response, Refused> {
+async fn list(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let hub = call.hub();
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let input = call.flag("showInput")?.unwrap_or(true);

@@ -18,47 +18,30 @@ mod start;
 #[cfg(test)]
 mod tests;
 
+use std::sync::LazyLock;
+
 use axum::extract::FromRequestParts as _;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, delete, get, post};
 use http::StatusCode;
 use http::request::Parts;
 
-use super::App;
 use super::problem::Problem;
+use super::route_table::RouteTable;
 
 /// Where the API begins.
 pub(super) const BASE: &str = "/runtime/webhooks/durabletask";
 
-macro_rules! at {
-    ($path:literal) => {
-        concat!("/runtime/webhooks/durabletask", $path)
-    };
-}
-
-/// Every path with its methods.
-pub(super) fn table() -> Vec<(&'static str, MethodRouter<App>)> {
-    vec![
-        (at!("/openapi.json"), get(openapi::show)),
-        (at!("/orchestrators/{name}"), post(start::start)),
-        (at!("/orchestrators/{name}/{id}"), post(start::start_as)),
-        (at!("/instances"), get(instances::list).delete(purge::many)),
-        (at!("/instances/{id}"), get(instances::show).delete(purge::one)),
-        (at!("/instances/{id}/raiseEvent/{event}"), post(actions::raise)),
-        (at!("/instances/{id}/terminate"), post(actions::terminate)),
-        (at!("/instances/{id}/suspend"), post(actions::suspend)),
-        (at!("/instances/{id}/resume"), post(actions::resume)),
-        (at!("/instances/{id}/rewind"), post(actions::rewind)),
-        (at!("/instances/{id}/restart"), post(actions::restart)),
-        (at!("/entities"), get(entities::list)),
-        (at!("/entities/{name}"), get(entities::list_named)),
-        (
-            at!("/entities/{name}/{key}"),
-            get(entities::show).post(entities::signal).merge(delete(entities::delete)),
-        ),
-        (at!("/makeprimary"), post(actions::claim)),
-    ]
-}
+/// The routes of the Durable Functions API.
+pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
+    RouteTable::new([
+        actions::routes(),
+        entities::routes(),
+        instances::routes(),
+        openapi::routes(),
+        purge::routes(),
+        start::routes(),
+    ])
+});
 
 /// The task hub that a request is about.
 pub(super) async fn hub_of(parts: &mut Parts) -> Result<String, Problem> {

@@ -5,15 +5,16 @@
 
 use std::sync::LazyLock;
 
+use api::ProblemBody;
 use axum::response::{IntoResponse, Response};
 use http::header;
 use utoipa::openapi::schema::{AnyOfBuilder, ObjectBuilder, Type};
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{IntoParams, Modify, OpenApi};
 
-use super::super::openapi::{Bounds, Errors, ForGenerators, parameters_of};
-use super::super::problem::ProblemBody;
-use super::{actions, entities, instances, purge, start};
+use crate::http::openapi::{Bounds, Errors, ForGenerators, parameters_of};
+use crate::http::permits::Need;
+use crate::http::route_table::{Route, declare_routes};
 
 /// What every call may say.
 #[derive(Debug, IntoParams)]
@@ -171,16 +172,13 @@ pub(super) struct Operation {
         description = "Paths, payloads and status codes of Durable Functions. Errors are RFC 9457 problems with a stable code.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
-    paths(
-        show, start::start, start::start_as, instances::list, instances::show, purge::one, purge::many,
-        actions::raise, actions::terminate, actions::suspend, actions::resume, actions::rewind,
-        actions::restart, actions::claim,
-        entities::list, entities::list_named, entities::show, entities::signal, entities::delete,
-    ),
-    components(schemas(ProblemBody)),
-    modifiers(&Errors, &Bounds, &EmptyIsAbsent, &ForGenerators),
+    components(schemas(ProblemBody))
 )]
 struct Api;
+
+fn build() -> utoipa::openapi::OpenApi {
+    super::TABLE.describe(Api::openapi(), &[&Errors, &Bounds, &EmptyIsAbsent, &ForGenerators])
+}
 
 /// A flag or a number may be empty, and is absent then. Texts say that in their patterns.
 struct EmptyIsAbsent;
@@ -199,15 +197,21 @@ impl Modify for EmptyIsAbsent {
 }
 
 static DOCUMENT: LazyLock<String> =
-    LazyLock::new(|| Api::openapi().to_pretty_json().expect("the description has only plain values"));
+    LazyLock::new(|| build().to_pretty_json().expect("the description has only plain values"));
 
 /// The description as JSON.
-pub(in super::super) fn document() -> &'static str {
+pub(in crate::http) fn document() -> &'static str {
     &DOCUMENT
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        show => Need::Nothing,
+    }
 }
 
 /// This description.
 #[utoipa::path(get, path = "/runtime/webhooks/durabletask/openapi.json", tag = "description", operation_id = "openapi", responses((status = 200, body = serde_json::Value)))]
-pub(super) async fn show() -> Response {
+async fn show() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], document()).into_response()
 }

@@ -2,6 +2,7 @@
 //!
 //! Not here: histories (`history`). Times have no fractions and values are the stored JSON.
 
+use api::{Instance, Status, percent_encode};
 use axum::Json as JsonBody;
 use axum::response::{IntoResponse, Response};
 use engine::id::InstanceId;
@@ -10,11 +11,10 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::super::model::{Instance, Status, stored_json};
-use super::super::routes::instances::percent_encoded;
 use super::BASE;
 use super::call::Call;
 use super::history::HistoryItem;
+use crate::http::shapes::stored_json;
 
 /// The connection of a call that names none.
 const CONNECTION: &str = "Storage";
@@ -39,7 +39,7 @@ pub(crate) struct CheckStatus {
 impl CheckStatus {
     /// The addresses of an instance, for the caller of `call`.
     pub(super) fn of(call: &Call, id: &InstanceId) -> Self {
-        let instance = format!("{}{BASE}/instances/{}", call.origin(), percent_encoded(id.as_str()));
+        let instance = format!("{}{BASE}/instances/{}", call.origin(), percent_encode(id.as_str()));
         let query = common_query(call);
         let plain = || format!("{instance}?{query}");
         let act = |operation: &str| format!("{instance}/{operation}?reason={{text}}&{query}");
@@ -59,10 +59,10 @@ impl CheckStatus {
 fn common_query(call: &Call) -> String {
     let connection = call.get("connection").unwrap_or(CONNECTION);
     let mut query =
-        format!("taskHub={}&connection={}", percent_encoded(&call.hub()), percent_encoded(connection));
+        format!("taskHub={}&connection={}", percent_encode(&call.hub()), percent_encode(connection));
     if let Some(code) = call.get("code") {
         query.push_str("&code=");
-        query.push_str(&percent_encoded(code));
+        query.push_str(&percent_encode(code));
     }
     query
 }

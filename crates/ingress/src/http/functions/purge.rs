@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{Instance, Status};
 use axum::Json as JsonBody;
 use axum::extract::{Request, State};
 use engine::id::InstanceId;
@@ -15,18 +16,19 @@ use server::auth::{Action, Resource};
 use server::observe::codes;
 use server::peers::bulk;
 
-use super::super::backend::Wanted;
-use super::super::extract::parse_id;
-use super::super::model::{Instance, Status};
-use super::super::problem::Problem;
-use super::super::refused::unavailable;
-use super::super::routes::actions::refused;
-use super::super::routes::instances::not_found;
-use super::super::{App, guard};
 use super::Refused;
 use super::call::Call;
 use super::instances::filter;
 use super::payload::PurgeResult;
+use crate::http::backend::Wanted;
+use crate::http::extract::parse_id;
+use crate::http::permits::Need;
+use crate::http::problem::Problem;
+use crate::http::refused::unavailable;
+use crate::http::route_table::{Route, declare_routes};
+use crate::http::routes::actions::refused;
+use crate::http::routes::instances::not_found;
+use crate::http::{App, guard};
 
 /// Purges of one request that are under way together.
 const AT_ONCE: usize = 64;
@@ -34,13 +36,16 @@ const AT_ONCE: usize = 64;
 /// request up at some time, and then nobody knows. The same request goes on.
 const TIME_MAX: Duration = Duration::from_secs(20);
 
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        one => Need::Hub(Action::Purge),
+        many => Need::Hub(Action::Purge),
+    }
+}
+
 /// Removes a finished instance and its history.
 #[utoipa::path(delete, path = "/runtime/webhooks/durabletask/instances/{id}", tag = "instances", operation_id = "purge", params(("id" = String, Path), super::openapi::Addressing), responses((status = 200, body = PurgeResult)))]
-pub(super) async fn one(
-    State(app): State<App>,
-    call: Call,
-    request: Request,
-) -> Result<JsonBody<PurgeResult>, Refused> {
+async fn one(State(app): State<App>, call: Call, request: Request) -> Result<JsonBody<PurgeResult>, Refused> {
     let (hub, id) = (call.hub(), call.id()?);
     app.allow(Action::Purge, Resource::Instance(&hub, &id))?;
     call.has_only(&["taskHub", "connection", "code"])?;
@@ -71,7 +76,7 @@ const PARAMETERS: [&str; 7] = [
 
 /// Removes the finished instances that pass a filter.
 #[utoipa::path(delete, path = "/runtime/webhooks/durabletask/instances", tag = "instances", operation_id = "purgeMany", params(super::openapi::Addressing, super::openapi::Purging), responses((status = 200, body = PurgeResult, description = "How many went; where there are more than could be removed in time, ask again")))]
-pub(super) async fn many(
+async fn many(
     State(app): State<App>,
     call: Call,
     request: Request,

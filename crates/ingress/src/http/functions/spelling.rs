@@ -3,12 +3,10 @@
 //! Its client libraries list and purge at `instances/`, and take a 404 for "nothing to purge". Not here: parameters,
 //! whose names `call` reads in any case.
 
-use std::sync::LazyLock;
-
 use axum::extract::Request;
 use http::{Method, Uri};
 
-use super::{BASE, table};
+use super::{BASE, TABLE};
 
 /// A request with its path as the router knows it, where it is one of this API.
 pub(in crate::http) async fn as_routed(mut request: Request) -> Request {
@@ -19,8 +17,6 @@ pub(in crate::http) async fn as_routed(mut request: Request) -> Request {
 }
 
 fn respelt(method: &Method, uri: &Uri) -> Option<Uri> {
-    static ROUTES: LazyLock<Vec<&str>> =
-        LazyLock::new(|| table().into_iter().map(|(path, _)| path).collect());
     let path = uri.path();
     path.get(..BASE.len()).filter(|base| base.eq_ignore_ascii_case(BASE))?;
     let mut said: Vec<&str> = path.strip_suffix('/').unwrap_or(path).split('/').collect();
@@ -31,7 +27,11 @@ fn respelt(method: &Method, uri: &Uri) -> Option<Uri> {
     {
         said.push("$");
     }
-    let mut routed = ROUTES.iter().find_map(|route| filled(route, &said)).filter(|routed| routed != path)?;
+    let mut routed = TABLE
+        .permits
+        .iter()
+        .find_map(|(_, route, _)| filled(route, &said))
+        .filter(|routed| routed != path)?;
     routed.extend(uri.query().into_iter().flat_map(|query| ["?", query]));
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(routed.parse().ok()?);

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use api::Status;
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -15,29 +16,33 @@ use http::StatusCode;
 use server::auth::{Action, Resource};
 use server::node::queued::QueueRequest;
 
-use super::super::App;
-use super::super::extract::{parse_id, parse_name, parse_new_id, parse_value};
-use super::super::model::Status;
-use super::super::routes::actions::refused;
-use super::super::routes::instances::wire_number;
 use super::Refused;
 use super::call::{Call, Content, unreadable};
 use super::payload::{CheckStatus, InstanceStatus, started};
+use crate::http::App;
+use crate::http::extract::{parse_id, parse_name, parse_new_id, parse_value};
+use crate::http::permits::Need;
+use crate::http::route_table::{Route, declare_routes};
+use crate::http::routes::actions::refused;
+use crate::http::routes::instances::wire_number;
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        start => Need::Hub(Action::Write),
+        start_as => Need::Hub(Action::Write),
+    }
+}
 
 /// Starts an instance under an id of the server's choice. The body is its input: JSON, or nothing.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/orchestrators/{name}", tag = "orchestrators", operation_id = "start", params(("name" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting), request_body(content = Option<serde_json::Value>), responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
-pub(super) async fn start(State(app): State<App>, call: Call, content: Content) -> Result<Response, Refused> {
+async fn start(State(app): State<App>, call: Call, content: Content) -> Result<Response, Refused> {
     let id = parse_id(&app.backend.fresh_id())?;
     begin(app, call, id, content).await
 }
 
 /// Starts an instance under an id of the caller's choice.
 #[utoipa::path(post, path = "/runtime/webhooks/durabletask/orchestrators/{name}/{id}", tag = "orchestrators", operation_id = "startAs", params(("name" = String, Path, min_length = 1, max_length = 1024), ("id" = String, Path), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting), request_body(content = Option<serde_json::Value>), responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
-pub(super) async fn start_as(
-    State(app): State<App>,
-    call: Call,
-    content: Content,
-) -> Result<Response, Refused> {
+async fn start_as(State(app): State<App>, call: Call, content: Content) -> Result<Response, Refused> {
     let id = parse_new_id(call.part("id"))?;
     begin(app, call, id, content).await
 }

@@ -6,17 +6,18 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use api::{Failure, HistoryEvent, Instance, Status};
 use axum::body::Body;
 use engine::event::EventKind;
 use engine::partition::StatusName;
 use engine::partition::command::Command;
 use serde_json::Value;
 
-use super::super::entities::tests::entity;
-use super::super::model::{Failure, HistoryEvent, Instance, Status, stored_json};
-use super::super::tests::{Api, Fake, Reached, instance, request};
 use super::openapi::document;
 use super::*;
+use crate::http::entities::tests::entity;
+use crate::http::shapes::stored_json;
+use crate::http::tests::{Api, Fake, Reached, instance, request};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/functions");
 /// Headers that are part of the contract.
@@ -26,7 +27,7 @@ const HEADERS: [&str; 4] = ["content-type", "location", "retry-after", "x-ms-con
 fn node() -> Fake {
     let mut instances: std::collections::BTreeMap<String, Instance> = Status::ALL
         .into_iter()
-        .map(|status| (status.word().to_owned(), with_events(status.word(), status, history().len())))
+        .map(|status| (status.as_str().to_owned(), with_events(status.as_str(), status, history().len())))
         .collect();
     for open in ["pending", "running", "suspended"] {
         instances.get_mut(open).expect("it is there").output = None;
@@ -45,10 +46,10 @@ fn with_events(id: &str, status: Status, count: usize) -> Instance {
 
 fn history() -> Vec<HistoryEvent> {
     let at = |second: u64| format!("2026-01-01T00:00:{second:02}.000000Z");
-    let event = |number: u64, kind, task| HistoryEvent {
+    let event = |number: u64, kind: &str, task| HistoryEvent {
         number,
         at: at(number),
-        kind,
+        kind: kind.to_owned(),
         task,
         ..HistoryEvent::default()
     };
@@ -186,7 +187,7 @@ async fn the_description_and_the_routes_agree() {
     let api = Api::new(node());
     let document: Value = serde_json::from_str(document()).expect("the description is JSON");
     let described = document["paths"].as_object().expect("there are paths");
-    assert_eq!(described.len(), table().len());
+    assert!(TABLE.permits.iter().all(|(_, path, _)| described.contains_key(path)));
     for (path, item) in described {
         let concrete = path.replace("{name}", "Order").replace("{id}", "running").replace("{event}", "go");
         let concrete = concrete.replace("{key}", "k");
@@ -245,7 +246,7 @@ async fn a_history_is_shown_whole_up_to_its_limit() {
 #[tokio::test]
 async fn results_in_a_history_count_towards_its_limit_only_where_they_are_shown() {
     let half = Some(stored_json(&format!("{:?}", "x".repeat(history::BYTES_MAX / 2 - 2))));
-    let event = HistoryEvent { kind: "TaskCompleted", value: half, ..history().swap_remove(0) };
+    let event = HistoryEvent { kind: "TaskCompleted".to_owned(), value: half, ..history().swap_remove(0) };
     for (count, shows, status) in [(2, true, 200), (3, true, 413), (3, false, 200)] {
         let instances = [("a".to_owned(), with_events("a", Status::Completed, count))].into();
         let api = Api::new(Fake::natural(instances, vec![event.clone(); count]));

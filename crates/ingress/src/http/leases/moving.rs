@@ -5,92 +5,46 @@
 
 use std::time::Duration;
 
+use api::{LeaseMoved, MoveMode, NewLeaseMove, SCHEMA};
 use engine::catalog::{Command, Lease, LeaseCause, LeaseChange, MoveLease, Party};
 use engine::id::HubId;
-use serde::{Deserialize, Serialize};
+use server::admin::handover::{self, describe_owner};
 use server::auth::Principal;
 use server::node::access::audited;
 use server::node::cluster::leases::status::LeaseStatus;
 use server::observe::codes;
-use utoipa::ToSchema;
 
-use super::super::App;
-use super::super::model::{SCHEMA, whole_number};
-use super::super::problem::Problem;
-use super::plan::{judge, named, plan, successors};
-use super::{LeaseMoved, shaped};
+use super::shaped;
+use crate::http::App;
+use crate::http::problem::Problem;
 
 /// After which time a move goes back, where nobody says.
 const SECONDS_MAX: u32 = 30;
 /// How often the catalog is asked whether a move has ended.
 const LOOK_AFTER: Duration = Duration::from_millis(50);
 
-/// What is to become of a lease.
-#[derive(Debug, Clone, Default, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct NewLeaseMove {
-    /// The site. Absent: with `release`, one that can have it; with `app`, where it is; else that of the node
-    /// that is asked.
-    pub to: Option<String>,
-    /// The app whose workers are given work from then on, as their credentials say; empty: every app's.
-    /// Absent: it stays the same.
-    #[schema(max_length = 64, pattern = "^[A-Za-z0-9._-]*$")]
-    pub app: Option<String>,
-    /// The owner is to have it no more, whoever has it then.
-    pub release: bool,
-    /// It is refused unless this site owns it, in every mode. Absent: whichever does.
-    pub from: Option<String>,
-    /// Who wants it.
-    #[schema(max_length = 256)]
-    pub by: String,
-    /// After so many seconds it goes back; 30 where absent.
-    #[schema(minimum = 1, maximum = 3600)]
-    #[serde(default, deserialize_with = "whole_number")]
-    pub seconds_max: Option<u32>,
-    /// What to do about what speaks against it.
-    pub mode: MoveMode,
-}
-
-/// What to do about what speaks against a move.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum MoveMode {
-    /// Refuse.
-    #[default]
-    Checked,
-    /// Move all the same.
-    Forced,
-    /// Change nothing either way, only say what would be.
-    DryRun,
-}
-
 /// Moves a lease, or says what a move would be.
 pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Result<LeaseMoved, Problem> {
     let sight = app.backend.sight_of_lease(hub.to_owned()).await?;
-    if let Some(from) = new.from.as_ref().filter(|from| **from != sight.lease.owner) {
-        let detail = format!("{hub} is not at site {from:?}: its owner is {}", named(sight.lease.party()));
-        return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
-    }
-    let (cause, to) = match (new.to, new.release) {
-        (Some(to), false) => (LeaseCause::HandOver, Some(to)),
-        (None, false) if new.app.is_some() => (LeaseCause::HandOver, Some(sight.lease.owner.clone())),
-        (None, false) => (LeaseCause::TakeOver, Some(sight.here.clone())),
-        (None, true) => (LeaseCause::Release, successor(app, hub, &sight).await?),
-        (Some(_), true) => {
-            return Err(Problem::new(&codes::BODY_INVALID, "`to` and `release` contradict each other"));
+    let (cause, target) = handover::choose_target(&sight, hub, &new)?;
+    let to = match target {
+        handover::Target::Site(site) => Some(site),
+        handover::Target::BestOf(sites) => {
+            app.backend.first_with_workers(hub.to_owned(), sites, sight.lease.app.clone()).await?
         }
     };
     let Some(to) = to else {
-        let detail = format!("{hub} stays at {}: no other site can have it", named(sight.lease.party()));
+        let detail =
+            format!("{hub} stays at {}: no other site can have it", describe_owner(sight.lease.party()));
         return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
     };
     let app_after = new.app.as_ref().unwrap_or(&sight.lease.app).clone();
     let party = Party { site: &to, app: &app_after };
-    let mut found = plan(&sight, party);
+    let mut found = handover::check_site_eligible(&sight, party);
     // Where nobody is there, partitions need not be asked.
-    let prospect = if found.against.is_empty() && new.mode != MoveMode::Forced {
+    let preflight = if found.blockers.is_empty() && new.mode != MoveMode::Forced {
         let prospect = app.backend.prospect(hub.to_owned(), (to.clone(), app_after.clone())).await?;
-        judge(&prospect, &named(party), &mut found);
+        handover::check_partitions(&prospect, &describe_owner(party), &mut found);
         let (_, changes) = app.backend.lease_and_changes(HubId(sight.lease.hub)).await?;
         Some(shaped::prospect(&prospect, &changes))
     } else {
@@ -101,23 +55,28 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
         from: sight.lease.owner.clone(),
         to: to.clone(),
         app: app_after.clone(),
-        go: found.against.is_empty(),
-        against: found.against,
+        allowed: found.blockers.is_empty(),
+        blockers: found.blockers.iter().map(ToString::to_string).collect(),
         notes: found.notes,
-        prospect,
+        preflight,
         lease: shaped::lease(&sight.lease, hub),
         receipt: None,
     };
     if new.mode == MoveMode::DryRun {
         return Ok(moved);
     }
-    if !moved.go && new.mode == MoveMode::Checked {
-        let detail = format!("{hub} does not go to {}: {}", named(party), moved.against.join("; "));
+    if !moved.allowed && new.mode == MoveMode::Checked {
+        let detail = format!("{hub} does not go to {}: {}", describe_owner(party), moved.blockers.join("; "));
         return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
     }
     // Partitions have not been asked then, so more may speak against it than is known.
     if new.mode == MoveMode::Forced {
-        app.note("force-lease", hub, format!("{} to {}", named(sight.lease.party()), named(party))).await?;
+        app.note(
+            "force-lease",
+            hub,
+            format!("{} to {}", describe_owner(sight.lease.party()), describe_owner(party)),
+        )
+        .await?;
     }
     let command = MoveLease {
         hub: sight.lease.hub,
@@ -134,11 +93,6 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
     moved.lease = shaped::lease(&lease, hub);
     moved.receipt = receipt.as_ref().map(shaped::receipt);
     Ok(moved)
-}
-
-/// Where a lease goes that is released: to a site with workers, if one of those that can have it has some.
-async fn successor(app: &App, hub: &str, sight: &LeaseStatus) -> Result<Option<String>, Problem> {
-    app.backend.first_with_workers(hub.to_owned(), successors(sight), sight.lease.app.clone()).await
 }
 
 /// Who asks: as was proved, or as he says where no proof is asked for.
@@ -161,14 +115,15 @@ async fn carry_out(app: &App, command: MoveLease) -> Result<(Lease, Option<Lease
         Ok(LeaseCause::GivenUp | LeaseCause::Expired) => {
             let why =
                 if receipt.cause() == LeaseCause::Expired { "it took too long" } else { "it was given up" };
-            let detail = format!("{why}; the owner is {}, epoch {}", named(lease.party()), lease.epoch);
+            let detail =
+                format!("{why}; the owner is {}, epoch {}", describe_owner(lease.party()), lease.epoch);
             Err(Problem::new(&codes::LEASE_WENT_BACK, detail))
         }
         // A move that takes the place of another ends what that had begun.
         Ok(_) | Err(_)
             if receipt.to != to || app_wanted.as_ref().is_some_and(|app| receipt.to_app != *app) =>
         {
-            let detail = format!("it was lost on the way; the owner is {}", named(lease.party()));
+            let detail = format!("it was lost on the way; the owner is {}", describe_owner(lease.party()));
             Err(Problem::new(&codes::LEASE_WENT_BACK, detail))
         }
         Ok(_) | Err(_) => Ok((lease, Some(receipt))),
@@ -183,7 +138,8 @@ async fn until_ended(app: &App, hub: HubId, operation: &str) -> Result<(Lease, L
             if let Some(receipt) = changes.into_iter().rfind(|change| change.operation == operation) {
                 return Ok((lease, receipt));
             }
-            let detail = format!("another move took its place; the lease is at {}", named(lease.party()));
+            let detail =
+                format!("another move took its place; the lease is at {}", describe_owner(lease.party()));
             return Err(Problem::new(&codes::LEASE_WENT_BACK, detail));
         }
         tokio::time::sleep(LOOK_AFTER).await;
@@ -194,7 +150,7 @@ async fn until_ended(app: &App, hub: HubId, operation: &str) -> Result<(Lease, L
 pub(super) async fn give_up(app: &App, hub: &str, by: String) -> Result<Lease, Problem> {
     let LeaseStatus { lease, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;
     if lease.moving.is_none() {
-        let detail = format!("{hub} is not on its way: its owner is {}", named(lease.party()));
+        let detail = format!("{hub} is not on its way: its owner is {}", describe_owner(lease.party()));
         return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
     }
     let command = MoveLease {
@@ -214,7 +170,7 @@ pub(super) async fn change(app: &App, command: Command) -> Result<Lease, Problem
 }
 
 /// Brings a hub to the site of this node, and answers when it is there.
-pub(in super::super) async fn take_over(app: &App, hub: &str, by: &str) -> Result<(), Problem> {
+pub(in crate::http) async fn take_over(app: &App, hub: &str, by: &str) -> Result<(), Problem> {
     let new = NewLeaseMove { by: by.to_owned(), ..NewLeaseMove::default() };
     let unended = || Problem::new(&codes::OUTCOME_UNKNOWN, "it is still on its way");
     let failed = match move_lease(app, hub, new).await {

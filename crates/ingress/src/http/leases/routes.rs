@@ -2,34 +2,44 @@
 //!
 //! Not here: shapes (`super`), and what speaks against a move (`plan`).
 
+use api::{HubLease, LeaseMoved, LeaseReceiptList, MoveMode, NewLeaseMove, NewLeasePolicy, SCHEMA};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use engine::catalog::{Command, Lease, LeasePolicy, NoteReturn};
 use engine::id::HubId;
 use http::StatusCode;
+use server::admin::lease_policy::{check_new_sites, check_site, merged, setting};
+use server::admin::planner::check_unlocked;
 use server::auth::{Action, Resource};
 use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::Layout;
 use server::observe::codes;
 
-use super::super::App;
-use super::super::extract::{HubPath, Json, OptionalJson};
-use super::super::model::SCHEMA;
-use super::super::problem::Problem;
-use super::super::specification::routes::check_unlocked;
-use super::policy::{check_new_sites, check_site, merged, setting};
-use super::{HubLease, LeaseMoved, LeaseReceiptList, MoveMode, NewLeaseMove, NewLeasePolicy, moving, shaped};
+use super::{moving, shaped};
+use crate::http::App;
+use crate::http::extract::{HubPath, Json, OptionalJson};
+use crate::http::permits::Need;
+use crate::http::problem::Problem;
+use crate::http::route_table::{Route, declare_routes};
 
 /// How often a policy is given to the catalog where the lease moves on meanwhile.
 const POLICY_TRIES_MAX: usize = 5;
 
+pub(in crate::http) fn routes() -> Vec<Route> {
+    declare_routes! {
+        show => Need::Hub(Action::Read),
+        changes => Need::Hub(Action::Read),
+        start => Need::Hub(Action::Administer),
+        give_up => Need::Hub(Action::Administer),
+        policy => Need::Hub(Action::Administer),
+        approve => Need::Hub(Action::Administer),
+    }
+}
+
 /// Which site owns a task hub.
 #[utoipa::path(get, path = "/api/v1/hubs/{hub}/lease", tag = "lease", operation_id = "showLease", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
-pub(in super::super) async fn show(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-) -> Result<JsonBody<HubLease>, Problem> {
+async fn show(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let sight = app.backend.sight_of_lease(hub.clone()).await?;
     Ok(JsonBody(shaped::lease(&sight.lease, &hub)))
@@ -37,7 +47,7 @@ pub(in super::super) async fn show(
 
 /// The receipts of a task hub's changes of owner.
 #[utoipa::path(get, path = "/api/v1/hubs/{hub}/lease/changes", tag = "lease", operation_id = "listLeaseChanges", params(("hub" = String, Path)), responses((status = 200, body = LeaseReceiptList)))]
-pub(in super::super) async fn changes(
+async fn changes(
     State(app): State<App>,
     HubPath(hub): HubPath,
 ) -> Result<JsonBody<LeaseReceiptList>, Problem> {
@@ -50,7 +60,7 @@ pub(in super::super) async fn changes(
 
 /// Moves a task hub to another site or app, and answers when it is there; 202 where it is still on its way.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/lease/move", tag = "lease", operation_id = "moveLease", request_body = NewLeaseMove, params(("hub" = String, Path)), responses((status = 200, body = LeaseMoved), (status = 202, body = LeaseMoved)))]
-pub(in super::super) async fn start(
+async fn start(
     State(app): State<App>,
     HubPath(hub): HubPath,
     OptionalJson(new): OptionalJson<NewLeaseMove>,
@@ -67,10 +77,7 @@ pub(in super::super) async fn start(
 
 /// Gives up a move that is under way: the task hub goes back to its owner.
 #[utoipa::path(delete, path = "/api/v1/hubs/{hub}/lease/move", tag = "lease", operation_id = "giveUpLeaseMove", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
-pub(in super::super) async fn give_up(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-) -> Result<JsonBody<HubLease>, Problem> {
+async fn give_up(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let lease = moving::give_up(&app, &hub, String::new()).await?;
     Ok(JsonBody(shaped::lease(&lease, &hub)))
@@ -78,7 +85,7 @@ pub(in super::super) async fn give_up(
 
 /// Says what a task hub's operators want of its lease; what is left out stays as it is.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/lease/policy", tag = "lease", operation_id = "setLeasePolicy", request_body = NewLeasePolicy, params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
-pub(in super::super) async fn policy(
+async fn policy(
     State(app): State<App>,
     HubPath(hub): HubPath,
     Json(new): Json<NewLeasePolicy>,
@@ -145,10 +152,7 @@ async fn set_policy(
 
 /// Approves that a task hub goes back to the site that it prefers. It goes as soon as every other gate is open.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/lease/approve", tag = "lease", operation_id = "approveLeaseReturn", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
-pub(in super::super) async fn approve(
-    State(app): State<App>,
-    HubPath(hub): HubPath,
-) -> Result<JsonBody<HubLease>, Problem> {
+async fn approve(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let lease = app.backend.sight_of_lease(hub.clone()).await?.lease;
     let by = app.caller()?.name().to_owned();

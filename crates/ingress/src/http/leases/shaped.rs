@@ -2,23 +2,22 @@
 //!
 //! Not here: what the shapes mean (`super`).
 
+use api::{
+    HubLease, HubLeaseMove, HubOtherApps, HubOwnership, HubWorkerGrant, LeaseLogPosition, LeaseReceipt,
+    MovePreflight, PendingFailback, SCHEMA, UnknownWrite,
+};
 use engine::catalog::{
     self, Lease, LeaseCause, LeaseChange, LeaseMove, LogPosition, OtherApps, Ownership, Refusal, Reply,
 };
 use engine::time::Timestamp;
-use server::dispatch::{Needed, NeededKind};
+use server::admin::convert::time;
+use server::admin::{handover, lease_policy};
 use server::node::access::barred;
 use server::node::cluster::leases::preflight::Preflight;
 use server::observe::codes;
 use server::webhook::envelope::cause;
 
-use super::super::model::SCHEMA;
-use super::super::problem::Problem;
-use super::super::shapes::time;
-use super::{
-    HubLease, HubLeaseMove, HubOtherApps, HubOwnership, HubReturn, HubWorkerGrant, LeaseLogPosition,
-    LeaseReceipt, MoveProspect, UnsettledWrite, policy,
-};
+use crate::http::problem::Problem;
 
 pub(super) fn lease(lease: &Lease, hub: &str) -> HubLease {
     let wanted = &lease.policy;
@@ -29,7 +28,7 @@ pub(super) fn lease(lease: &Lease, hub: &str) -> HubLease {
         app: lease.app.clone(),
         epoch: lease.epoch,
         since: time(lease.since.into()),
-        cause: cause(lease.cause),
+        cause: cause(lease.cause).to_owned(),
         by: lease.by.clone(),
         moving: lease.moving.as_ref().map(moving),
         preferred: wanted.preferred.clone(),
@@ -40,21 +39,26 @@ pub(super) fn lease(lease: &Lease, hub: &str) -> HubLease {
         },
         unowned_since: lease.unowned_since.map(|since| time(since.into())),
         failover_paused_until: wanted.failover_paused_until.map(|until| time(until.into())),
-        activities: policy::places(wanted),
-        grants: wanted.grants.iter().cloned().map(HubWorkerGrant::from).collect(),
-        fail_back: wanted.fail_back.as_ref().map(policy::fail_back),
-        returning: lease.returning.as_ref().map(|proposed| HubReturn {
+        activities: lease_policy::places(wanted),
+        grants: wanted
+            .grants
+            .iter()
+            .cloned()
+            .map(|grant| HubWorkerGrant { site: grant.site, app: grant.app })
+            .collect(),
+        fail_back: wanted.fail_back.as_ref().map(lease_policy::fail_back),
+        pending_failback: lease.returning.as_ref().map(|proposed| PendingFailback {
             since: time(proposed.since.into()),
             expires_at: time(proposed.expires.into()),
             approved_by: proposed.approved_by.clone(),
         }),
         drained: wanted.drained.clone(),
-        silence_ms: Some(wanted.silence_ms).filter(|silence| *silence > 0),
+        failure_timeout_ms: Some(wanted.silence_ms).filter(|silence| *silence > 0),
     }
 }
 
 /// Whose workers are given a hub's work.
-pub(in super::super) fn ownership(lease: &Lease) -> HubOwnership {
+pub(in crate::http) fn ownership(lease: &Lease) -> HubOwnership {
     match lease.policy.ownership() {
         Ownership::OneSite => HubOwnership::OneSite,
         Ownership::EverySite => HubOwnership::EverySite,
@@ -66,7 +70,7 @@ fn moving(moving: &LeaseMove) -> HubLeaseMove {
         to: moving.to.clone(),
         app: moving.app.clone(),
         epoch: moving.epoch,
-        cause: cause(moving.cause),
+        cause: cause(moving.cause).to_owned(),
         by: moving.by.clone(),
         operation: moving.operation.clone(),
         began_at: time(moving.began.into()),
@@ -83,7 +87,7 @@ pub(super) fn receipt(change: &LeaseChange) -> LeaseReceipt {
         to: change.to.clone(),
         from_app: change.from_app.clone(),
         to_app: change.to_app.clone(),
-        cause: cause(change.cause),
+        cause: cause(change.cause).to_owned(),
         by: change.by.clone(),
         operation: change.operation.clone(),
         began_at: time(began),
@@ -92,7 +96,7 @@ pub(super) fn receipt(change: &LeaseChange) -> LeaseReceipt {
         activities_open: change.open.map(|open| open.activities),
         timers_open: change.open.map(|open| open.timers),
         log_positions: (0..).zip(&change.positions).map(position).collect(),
-        unsettled: change.unsettled.iter().map(unsettled).collect(),
+        unknown_writes: change.unsettled.iter().map(unsettled).collect(),
         took_ms: u64::try_from(ended.since(began).as_millis()).unwrap_or(u64::MAX),
     }
 }
@@ -101,40 +105,28 @@ fn position((partition, at): (u32, &LogPosition)) -> LeaseLogPosition {
     LeaseLogPosition { partition, term: at.term, index: at.index }
 }
 
-fn unsettled(write: &catalog::UnknownWrite) -> UnsettledWrite {
+fn unsettled(write: &catalog::UnknownWrite) -> UnknownWrite {
     let catalog::UnknownWrite { verb, instance, at, node } = write.clone();
-    UnsettledWrite { verb, instance, at: time(at.into()), node }
+    UnknownWrite { verb, instance, at: time(at.into()), node }
 }
 
 /// What a hub would find at another site; `changes`: those before.
-pub(super) fn prospect(prospect: &Preflight, changes: &[LeaseChange]) -> MoveProspect {
+pub(super) fn prospect(prospect: &Preflight, changes: &[LeaseChange]) -> MovePreflight {
     let by_hand = |change: &&LeaseChange| {
         use LeaseCause::{FailBack, HandOver, Release, TakeOver};
         matches!(change.cause(), HandOver | TakeOver | Release | FailBack)
     };
-    MoveProspect {
+    MovePreflight {
         entries_behind: prospect.behind,
         activities: prospect.activities,
         has_workers: prospect.has_workers,
-        without_worker: prospect.untaken.iter().map(work).collect(),
+        without_worker: prospect.untaken.iter().map(handover::describe_work).collect(),
         pause_ms: changes.iter().rev().find(by_hand).and_then(|change| change.pause_ms),
     }
 }
 
-/// Work of a name and version, in words.
-pub(super) fn work(needed: &Needed) -> String {
-    let kind = match needed.kind() {
-        NeededKind::Orchestration => "orchestration",
-        NeededKind::Activity => "activity",
-        NeededKind::Entity => "entity",
-    };
-    let version = Some(&needed.version).filter(|version| !version.is_empty());
-    let version = version.map_or_else(String::new, |version| format!(" version {version:?}"));
-    format!("{kind} {:?}{version}", needed.name)
-}
-
 /// What came of a change of a lease.
-pub(in super::super) fn changed(reply: Reply) -> Result<Lease, Problem> {
+pub(in crate::http) fn changed(reply: Reply) -> Result<Lease, Problem> {
     let refusal = match reply {
         Reply::Lease(lease) => return Ok(lease),
         Reply::Refused(refusal) => refusal,

@@ -11,26 +11,26 @@ use engine::catalog::{
 };
 use engine::id::NodeId;
 use serde_json::{Value, json};
+use server::admin::handover::{self, successors};
 use server::dispatch::{Needed, NeededKind};
 use server::node::cluster::leases::preflight::Preflight;
 use server::node::cluster::leases::status::LeaseStatus;
+use server::testing::layout::layout;
 
-use super::super::cluster;
-use super::super::tests::{Api, Fake, request};
-use super::plan::{plan, successors};
+use crate::http::tests::{Api, Fake, request};
 
 /// The lease of `orders`, and of `default`, which the first node's site `east` owns; the node that is asked is at `west`.
 #[derive(Debug)]
-pub(in super::super) struct Leased {
+pub(in crate::http) struct Leased {
     now: Mutex<(Lease, Vec<LeaseChange>)>,
     /// What the next looks find of the lease: the move ends between that and the receipts being read.
     on_its_way: Mutex<Vec<Lease>>,
     /// How a move ends, if it does not arrive.
     ends: Option<LeaseCause>,
     /// What partitions say.
-    pub(in super::super) prospect: Preflight,
+    pub(in crate::http) prospect: Preflight,
     /// The site at which leaders see workers, when one is chosen.
-    pub(in super::super) workers_at: Option<&'static str>,
+    pub(in crate::http) workers_at: Option<&'static str>,
     /// The nodes that answer.
     up: BTreeSet<NodeId>,
     /// The site whose node is a witness.
@@ -54,13 +54,13 @@ impl Default for Leased {
 }
 
 impl Leased {
-    pub(in super::super) fn now(&self) -> (Lease, Vec<LeaseChange>) {
+    pub(in crate::http) fn now(&self) -> (Lease, Vec<LeaseChange>) {
         let (lease, changes) = self.now.lock().expect("no test panics with the lock").clone();
         (self.on_its_way.lock().expect("no test panics with the lock").pop().unwrap_or(lease), changes)
     }
 
-    pub(in super::super) fn sight(&self, hub: &str) -> Option<LeaseStatus> {
-        let mut layout = cluster::tests::layout();
+    pub(in crate::http) fn sight(&self, hub: &str) -> Option<LeaseStatus> {
+        let mut layout = layout();
         for (node, site) in layout.nodes.iter_mut().zip(["east", "west", "north"]) {
             site.clone_into(&mut node.site);
             node.witness = self.witness_at == Some(site);
@@ -76,7 +76,7 @@ impl Leased {
     }
 
     /// What the catalog would say, and a controller that is done while somebody looks.
-    pub(in super::super) fn change(&self, command: &Command) -> Reply {
+    pub(in crate::http) fn change(&self, command: &Command) -> Reply {
         let Command::Audited(audited) = command else { panic!("{command:?} comes without a name") };
         let command = audited.command.as_ref().expect("it is a command");
         let mut now = self.now.lock().expect("no test panics with the lock");
@@ -195,10 +195,10 @@ fn a_replica_on_a_node_that_does_not_answer_leads_nothing_although_its_site_does
     let empty = NodeView { id: NodeId(9), ..sight.layout.nodes[2].clone() };
     sight.layout.nodes.push(empty);
     sight.up.insert(NodeId(9));
-    let told = r#"1 partitions have no replica at site "north" on a node that answers"#;
-    assert_eq!(plan(&sight, to).against, [told]);
+    let told = handover::Blocker::ReplicasUnreachable { site: r#"site "north""#.to_owned(), partitions: 1 };
+    assert_eq!(handover::check_site_eligible(&sight, to).blockers, [told]);
     sight.up.insert(NodeId(3));
-    assert!(plan(&sight, to).against.is_empty());
+    assert!(handover::check_site_eligible(&sight, to).blockers.is_empty());
 }
 
 #[tokio::test]
@@ -442,7 +442,7 @@ fn one_move_at_a_time() {
     let mut sight = Leased::default().sight("orders").expect("a hub");
     sight.lease.moving = Some(LeaseMove { to: "north".to_owned(), ..LeaseMove::default() });
     assert_eq!(
-        plan(&sight, Party { site: "west", app: "" }).against,
-        [r#"it is on its way to site "north" already"#]
+        handover::check_site_eligible(&sight, Party { site: "west", app: "" }).blockers,
+        [handover::Blocker::MoveInProgress(r#"site "north""#.to_owned())]
     );
 }

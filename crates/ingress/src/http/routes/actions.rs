@@ -3,36 +3,49 @@
 //! Each is one command, answered once it is durable. Doing what is done already is no error:
 //! `changed` says whether this request did it.
 
+use api::{Done, PurgeQuery, Purged, Reason, RewindQuery, SCHEMA, Termination, WriteQueued};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::id::InstanceId;
 use engine::limits::{REWIND_BYTES_MAX, SCHEDULES_MAX};
 use engine::partition::command::{Command, Purge, RaiseEvent, Restart, Resume, Rewind, Suspend, Terminate};
 use engine::partition::effect::{Refusal, Reply};
-use serde::Deserialize;
 use server::auth::{Action, Resource};
 use server::observe::codes;
 use utoipa::IntoParams;
 
-use super::super::App;
-use super::super::extract::{AnyJson, InstancePath, NamePath, OptionalJson, Params, Repeat, parse_value};
-use super::super::model::{Done, Purged, Reason, SCHEMA, Termination};
-use super::super::problem::Problem;
-use super::super::queued::{WhenUnreachable, WriteQueued};
+use crate::http::App;
+use crate::http::extract::{AnyJson, InstancePath, NamePath, OptionalJson, Params, Repeat, parse_value};
+use crate::http::permits::Need;
+use crate::http::problem::Problem;
+use crate::http::queued::WhenUnreachable;
+use crate::http::route_table::{Route, declare_routes};
 
 /// The parameters that `Idempotency-Key` becomes.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(in super::super) struct Idempotency {
+pub(in crate::http) struct Idempotency {
     /// Repeats of a request with the same key are carried out once; remembered for 10 minutes.
     #[param(rename = "Idempotency-Key", min_length = 1, max_length = 128, pattern = "^[!-~]([ -~]*[!-~])?$")]
     #[expect(dead_code, reason = "describes the header; `extract::Repeat` reads it")]
     key: Option<String>,
 }
 
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        raise => Need::Hub(Action::Write),
+        suspend => Need::Hub(Action::Write),
+        resume => Need::Hub(Action::Write),
+        restart => Need::Hub(Action::Write),
+        rewind => Need::Hub(Action::Write),
+        terminate => Need::Hub(Action::Write),
+        purge => Need::Hub(Action::Purge),
+    }
+}
+
 /// Delivers an external event. It is kept until the instance's code awaits it.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/events/{name}", tag = "instances", operation_id = "raiseEvent", params(("hub" = String, Path), ("id" = String, Path), ("name" = String, Path), Idempotency, WhenUnreachable), request_body(content = Option<serde_json::Value>, description = "The event's data: any JSON"), responses((status = 200, body = Done), (status = 202, body = WriteQueued)))]
-pub(in super::super) async fn raise(
+async fn raise(
     State(app): State<App>,
     path: InstancePath,
     NamePath(name): NamePath,
@@ -50,7 +63,7 @@ pub(in super::super) async fn raise(
 
 /// Holds an instance: its code takes no more turns until it is resumed.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/suspend", tag = "instances", operation_id = "suspendInstance", params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable), request_body = Option<Reason>, responses((status = 200, body = Done), (status = 202, body = WriteQueued)))]
-pub(in super::super) async fn suspend(
+async fn suspend(
     State(app): State<App>,
     path: InstancePath,
     repeat: Repeat,
@@ -66,7 +79,7 @@ pub(in super::super) async fn suspend(
 
 /// Lets a suspended or stuck instance go on.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/resume", tag = "instances", operation_id = "resumeInstance", params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable), request_body = Option<Reason>, responses((status = 200, body = Done), (status = 202, body = WriteQueued)))]
-pub(in super::super) async fn resume(
+async fn resume(
     State(app): State<App>,
     path: InstancePath,
     repeat: Repeat,
@@ -82,7 +95,7 @@ pub(in super::super) async fn resume(
 
 /// Begins a finished instance anew: same id, name, version, input and tags.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/restart", tag = "instances", operation_id = "restartInstance", params(("hub" = String, Path), ("id" = String, Path), Idempotency), responses((status = 200, body = Done)))]
-pub(in super::super) async fn restart(
+async fn restart(
     State(app): State<App>,
     path: InstancePath,
     repeat: Repeat,
@@ -95,23 +108,12 @@ pub(in super::super) async fn restart(
     done(&app, path, command).await
 }
 
-/// Which steps are tried again.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in super::super) struct Rewinding {
-    /// Also those that failed while other branches went on. If one of them was caught, only a restart helps afterwards.
-    #[serde(default)]
-    #[param(required = false)]
-    all_failures: bool,
-}
-
 /// Lets a failed instance try its failed steps again; what succeeded is not done again.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/rewind", tag = "instances", operation_id = "rewindInstance", params(("hub" = String, Path), ("id" = String, Path), Rewinding, Idempotency), request_body = Option<Reason>, responses((status = 200, body = Done)))]
-pub(in super::super) async fn rewind(
+#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/rewind", tag = "instances", operation_id = "rewindInstance", params(("hub" = String, Path), ("id" = String, Path), RewindQuery, Idempotency), request_body = Option<Reason>, responses((status = 200, body = Done)))]
+async fn rewind(
     State(app): State<App>,
     path: InstancePath,
-    Params(Rewinding { all_failures }): Params<Rewinding>,
+    Params(RewindQuery { all_failures }): Params<RewindQuery>,
     repeat: Repeat,
     OptionalJson(body): OptionalJson<Option<Reason>>,
 ) -> Result<JsonBody<Done>, Problem> {
@@ -126,7 +128,7 @@ pub(in super::super) async fn rewind(
 
 /// Ends an instance, and its sub-orchestrations unless `recursive` is false.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/terminate", tag = "instances", operation_id = "terminateInstance", params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable), request_body = Option<Termination>, responses((status = 200, body = Done), (status = 202, body = WriteQueued)))]
-pub(in super::super) async fn terminate(
+async fn terminate(
     State(app): State<App>,
     path: InstancePath,
     repeat: Repeat,
@@ -142,23 +144,12 @@ pub(in super::super) async fn terminate(
     done(&app, path, command).await
 }
 
-/// How to purge.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in super::super) struct Purging {
-    /// Sub-orchestrations too.
-    #[serde(default)]
-    #[param(required = false)]
-    recursive: bool,
-}
-
 /// Removes a finished instance and its history.
-#[utoipa::path(delete, path = "/api/v1/hubs/{hub}/instances/{id}", tag = "instances", operation_id = "purgeInstance", params(("hub" = String, Path), ("id" = String, Path), Purging, WhenUnreachable), responses((status = 200, body = Purged), (status = 202, body = WriteQueued)))]
-pub(in super::super) async fn purge(
+#[utoipa::path(delete, path = "/api/v1/hubs/{hub}/instances/{id}", tag = "instances", operation_id = "purgeInstance", params(("hub" = String, Path), ("id" = String, Path), PurgeQuery, WhenUnreachable), responses((status = 200, body = Purged), (status = 202, body = WriteQueued)))]
+async fn purge(
     State(app): State<App>,
     path: InstancePath,
-    Params(purging): Params<Purging>,
+    Params(purging): Params<PurgeQuery>,
     repeat: Repeat,
 ) -> Result<JsonBody<Purged>, Problem> {
     app.allow(Action::Purge, Resource::Instance(&path.hub, &path.id))?;
@@ -200,7 +191,7 @@ async fn done(app: &App, path: InstancePath, command: Command) -> Result<JsonBod
 }
 
 /// A refusal of the partition as a problem.
-pub(in super::super) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
+pub(in crate::http) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
     let id = id.as_str();
     match refusal {
         Refusal::InstanceNotFound => {

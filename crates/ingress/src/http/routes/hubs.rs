@@ -3,41 +3,49 @@
 //! Deleting is two steps on purpose: the first keeps everything and can be undone,
 //! the second needs the name once more.
 
+use api::{DeleteHubQuery, Hub, HubList, NewHub, SCHEMA};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
-use serde::Deserialize;
+use server::admin::placement;
 use server::auth::{Action, Resource};
 use server::observe::codes;
-use utoipa::IntoParams;
 
-use super::super::App;
-use super::super::extract::{HubPath, Json, Params};
-use super::super::model::{Hub, HubList, NewHub, SCHEMA};
-use super::super::problem::Problem;
-use super::super::stale_reads::{AgeMax, Looks};
+use crate::http::App;
+use crate::http::extract::{HubPath, Json, Params};
+use crate::http::permits::Need;
+use crate::http::problem::Problem;
+use crate::http::route_table::{Route, declare_routes};
+use crate::http::stale_reads::{AgeMax, Looks};
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        list => Need::Node(Action::Read),
+        create => Need::Somewhere(Action::Administer),
+        show => Need::Hub(Action::Read),
+        delete => Need::HubOr(Action::Administer, Action::Recover),
+        undelete => Need::Hub(Action::Administer),
+    }
+}
 
 /// All task hubs.
 #[utoipa::path(get, path = "/api/v1/hubs", tag = "hubs", operation_id = "listHubs", responses((status = 200, body = HubList)))]
-pub(in super::super) async fn list(State(app): State<App>) -> Result<JsonBody<HubList>, Problem> {
+async fn list(State(app): State<App>) -> Result<JsonBody<HubList>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     Ok(JsonBody(HubList { schema: SCHEMA, hubs: app.backend.hubs().await? }))
 }
 
 /// Creates a task hub.
 #[utoipa::path(post, path = "/api/v1/hubs", tag = "hubs", operation_id = "createHub", request_body = NewHub, responses((status = 201, body = Hub)))]
-pub(in super::super) async fn create(
-    State(app): State<App>,
-    Json(new): Json<NewHub>,
-) -> Result<Response, Problem> {
+async fn create(State(app): State<App>, Json(new): Json<NewHub>) -> Result<Response, Problem> {
     app.allow(Action::Administer, Resource::Hub(&new.name))?;
     if new.partitions.is_some_and(|partitions| !(1..=1_024).contains(&partitions)) {
         return Err(Problem::new(&codes::BODY_INVALID, "partitions is not 1 to 1024"));
     }
-    new.validate_replicas().map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
-    if let Some(placement) = &new.placement {
-        placement.validate(&app.backend.layout().await?)?;
+    placement::check_new_hub_replicas(&new)?;
+    if let Some(constraints) = &new.placement {
+        placement::check_new_policy(constraints, &app.backend.layout().await?)?;
     }
     let hub = app.backend.create_hub(new, app.caller()?.name().to_owned()).await?;
     // A hub's name has only letters that need no encoding.
@@ -47,7 +55,7 @@ pub(in super::super) async fn create(
 
 /// A task hub.
 #[utoipa::path(get, path = "/api/v1/hubs/{hub}", tag = "hubs", operation_id = "showHub", params(("hub" = String, Path), AgeMax), responses((status = 200, body = Hub)))]
-pub(in super::super) async fn show(
+async fn show(
     State(app): State<App>,
     HubPath(name): HubPath,
     looks: Looks,
@@ -61,28 +69,15 @@ pub(in super::super) async fn show(
     found.map(JsonBody).ok_or_else(|| not_found(&name))
 }
 
-/// How to delete a task hub.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in super::super) struct Deletion {
-    /// Remove a hub that is deleted already, for good.
-    #[serde(default, rename = "final")]
-    #[param(required = false)]
-    last: bool,
-    /// The hub's name once more; needed with `final=true`.
-    confirm: Option<String>,
-}
-
 /// Deletes a task hub; it can be brought back. With `final=true`, removes a deleted one for good.
-#[utoipa::path(delete, path = "/api/v1/hubs/{hub}", tag = "hubs", operation_id = "deleteHub", params(("hub" = String, Path), Deletion), responses((status = 200, body = Hub), (status = 204, description = "Removed for good")))]
-pub(in super::super) async fn delete(
+#[utoipa::path(delete, path = "/api/v1/hubs/{hub}", tag = "hubs", operation_id = "deleteHub", params(("hub" = String, Path), DeleteHubQuery), responses((status = 200, body = Hub), (status = 204, description = "Removed for good")))]
+async fn delete(
     State(app): State<App>,
     HubPath(name): HubPath,
-    Params(deletion): Params<Deletion>,
+    Params(deletion): Params<DeleteHubQuery>,
 ) -> Result<Response, Problem> {
     let by = app.caller()?.name().to_owned();
-    if !deletion.last {
+    if !deletion.permanent {
         app.allow(Action::Administer, Resource::Hub(&name))?;
         return Ok(JsonBody(app.backend.delete_hub(name, by).await?).into_response());
     }
@@ -97,10 +92,7 @@ pub(in super::super) async fn delete(
 
 /// Brings a deleted task hub back.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/undelete", tag = "hubs", operation_id = "undeleteHub", params(("hub" = String, Path)), responses((status = 200, body = Hub)))]
-pub(in super::super) async fn undelete(
-    State(app): State<App>,
-    HubPath(name): HubPath,
-) -> Result<JsonBody<Hub>, Problem> {
+async fn undelete(State(app): State<App>, HubPath(name): HubPath) -> Result<JsonBody<Hub>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&name))?;
     app.backend.undelete_hub(name, app.caller()?.name().to_owned()).await.map(JsonBody)
 }

@@ -2,6 +2,10 @@
 //!
 //! Waiting is pushed by the node, never polled; a request holds nothing but itself.
 
+use api::{
+    History, Instance, InstanceList, InstanceQuery, NewInstance, PageQuery, SCHEMA, StartedInstance, Status,
+    WaitQuery, WriteQueued, percent_encode,
+};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -9,36 +13,41 @@ use engine::id::InstanceId;
 use engine::partition::command::{Command, RequestId, ReusePolicy, StartOrchestration};
 use engine::partition::effect::Reply;
 use http::{StatusCode, header};
-use serde::Deserialize;
+use server::admin::convert::{parse_span, parse_time};
 use server::auth::{Action, Resource};
 use server::observe::codes;
-use utoipa::IntoParams;
 
-use super::super::backend::{Filter, Wanted};
-use super::super::extract::{
-    HubPath, InstancePath, Json, Params, Repeat, parse_id, parse_name, parse_new_id, parse_span, parse_tags,
-    parse_time, parse_value,
-};
-use super::super::model::{History, Instance, InstanceList, NewInstance, SCHEMA, StartedInstance, Status};
-use super::super::problem::Problem;
-use super::super::queued::{WhenUnreachable, WriteQueued};
-use super::super::stale_reads::{AgeMax, Looks};
-use super::super::{App, cursor};
 use super::actions::{Idempotency, refused};
+use crate::http::backend::{Filter, Wanted};
+use crate::http::extract::{
+    HubPath, InstancePath, Json, Params, Repeat, page_size, parse_id, parse_name, parse_new_id, parse_tags,
+    parse_value,
+};
+use crate::http::permits::Need;
+use crate::http::problem::Problem;
+use crate::http::queued::WhenUnreachable;
+use crate::http::route_table::{Route, declare_routes};
+use crate::http::stale_reads::{AgeMax, Looks};
+use crate::http::{App, cursor};
 use crate::request_id;
-
-/// Instances or events on a page where the caller does not say.
-const PAGE: usize = 100;
-/// Instances or events on a page at most.
-const PAGE_MAX: usize = 1_000;
 
 /// The longest time to wait that is read at all.
 const WAIT_READABLE: std::time::Duration = std::time::Duration::from_secs(1_000_000);
 
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        start => Need::Hub(Action::Write),
+        list => Need::Hub(Action::Read),
+        show => Need::Hub(Action::Read),
+        wait => Need::Hub(Action::Read),
+        history => Need::Hub(Action::Read),
+    }
+}
+
 /// Starts an instance. Without an id one is minted: the same for repeats with the same key, which are answered as the
 /// first was.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances", tag = "instances", operation_id = "startInstance", params(("hub" = String, Path), Idempotency, WhenUnreachable), request_body = NewInstance, responses((status = 201, body = StartedInstance), (status = 202, body = WriteQueued)))]
-pub(in super::super) async fn start(
+async fn start(
     State(app): State<App>,
     HubPath(hub): HubPath,
     repeat: Repeat,
@@ -55,7 +64,7 @@ pub(in super::super) async fn start(
     if let Reply::Refused(refusal) = app.backend.ask(hub.clone(), id.clone(), command).await? {
         return Err(refused(refusal, &id));
     }
-    let place = format!("/api/v1/hubs/{hub}/instances/{}", percent_encoded(id.as_str()));
+    let place = format!("/api/v1/hubs/{hub}/instances/{}", percent_encode(id.as_str()));
     let body = StartedInstance { schema: SCHEMA, id: id.as_str().to_owned(), created: true };
     Ok((StatusCode::CREATED, [(header::LOCATION, place)], JsonBody(body)).into_response())
 }
@@ -92,7 +101,7 @@ fn start_command(
 }
 
 /// The wire's `OrchestrationStatus`.
-pub(in super::super) fn wire_number(status: Status) -> i32 {
+pub(in crate::http) fn wire_number(status: Status) -> i32 {
     match status {
         Status::Running => 0,
         Status::Completed => 1,
@@ -103,84 +112,36 @@ pub(in super::super) fn wire_number(status: Status) -> i32 {
     }
 }
 
-/// A text as one segment of a path, or a value of a query.
-pub(in super::super) fn percent_encoded(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~');
-    text.bytes()
-        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
-}
-
-/// Which instances, and which page of them.
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in super::super) struct Listing {
-    /// Statuses, separated by commas; `stuck`: those that no worker can take.
-    #[param(example = "running,failed", pattern = "^([a-z]+(,[a-z]+)*)?$")]
-    status: Option<String>,
-    /// Beginning of the id.
-    prefix: Option<String>,
-    /// Created then or later: RFC 3339.
-    #[param(format = DateTime)]
-    created_from: Option<String>,
-    /// Created before: RFC 3339.
-    #[param(format = DateTime)]
-    created_before: Option<String>,
-    /// Whether inputs, outputs and custom statuses are wanted.
-    #[serde(default)]
-    #[param(required = false)]
-    values: bool,
-    /// Instances on the page, 1 to 1000; 100 where absent.
-    #[param(minimum = 1, maximum = 1000)]
-    limit: Option<usize>,
-    /// `next` of the page before, with the same filter.
-    cursor: Option<String>,
-}
-
-impl Listing {
-    fn filter(&self) -> Result<Filter, Problem> {
-        let words = self.status.as_deref().unwrap_or("").split(',').filter(|word| !word.is_empty());
-        let time =
-            |field, text: &Option<String>| text.as_deref().map(|text| parse_time(field, text)).transpose();
-        Ok(Filter {
-            statuses: words.map(parse_status).collect::<Result<_, _>>()?,
-            prefix: self.prefix.clone().unwrap_or_default(),
-            created_from: time("created_from", &self.created_from)?,
-            created_before: time("created_before", &self.created_before)?,
-            values: self.values,
-        })
-    }
+fn parse_filter(query: &InstanceQuery) -> Result<Filter, Problem> {
+    let words = query.status.as_deref().unwrap_or("").split(',').filter(|word| !word.is_empty());
+    let time = |field, text: &Option<String>| text.as_deref().map(|text| parse_time(field, text)).transpose();
+    Ok(Filter {
+        statuses: words.map(parse_status).collect::<Result<_, _>>()?,
+        prefix: query.prefix.clone().unwrap_or_default(),
+        created_from: time("created_from", &query.created_from)?,
+        created_before: time("created_before", &query.created_before)?,
+        values: query.values,
+    })
 }
 
 fn parse_status(word: &str) -> Result<Wanted, Problem> {
     Wanted::parse(word).ok_or_else(|| {
-        let words: Vec<&str> = Status::ALL.into_iter().map(Status::word).chain([Wanted::STUCK]).collect();
+        let words: Vec<&str> = Status::ALL.into_iter().map(Status::as_str).chain([Wanted::STUCK]).collect();
         let shown: String = word.chars().take(32).collect();
         Problem::new(&codes::PARAMETER_INVALID, format!("status: {shown:?} is none of {}", words.join(", ")))
     })
 }
 
-/// How many are wanted on a page.
-pub(in super::super) fn page_size(limit: Option<usize>) -> Result<usize, Problem> {
-    match limit.unwrap_or(PAGE) {
-        limit if (1..=PAGE_MAX).contains(&limit) => Ok(limit),
-        limit => {
-            Err(Problem::new(&codes::PARAMETER_INVALID, format!("limit: {limit} is not 1 to {PAGE_MAX}")))
-        }
-    }
-}
-
 /// A page of a task hub's instances.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/instances", tag = "instances", operation_id = "listInstances", params(("hub" = String, Path), Listing, AgeMax), responses((status = 200, body = InstanceList)))]
-pub(in super::super) async fn list(
+#[utoipa::path(get, path = "/api/v1/hubs/{hub}/instances", tag = "instances", operation_id = "listInstances", params(("hub" = String, Path), InstanceQuery, AgeMax), responses((status = 200, body = InstanceList)))]
+async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
-    Params(listing): Params<Listing>,
+    Params(listing): Params<InstanceQuery>,
     looks: Looks,
 ) -> Result<JsonBody<InstanceList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let filter = listing.filter()?;
+    let filter = parse_filter(&listing)?;
     let limit = page_size(listing.limit)?;
     let name = format!("instances of {hub}: {filter:?}");
     let after = listing.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
@@ -191,7 +152,7 @@ pub(in super::super) async fn list(
 
 /// An instance with its input, output and custom status.
 #[utoipa::path(get, path = "/api/v1/hubs/{hub}/instances/{id}", tag = "instances", operation_id = "showInstance", params(("hub" = String, Path), ("id" = String, Path), AgeMax), responses((status = 200, body = Instance)))]
-pub(in super::super) async fn show(
+async fn show(
     State(app): State<App>,
     path: InstancePath,
     looks: Looks,
@@ -201,23 +162,12 @@ pub(in super::super) async fn show(
     found.map(|instance| JsonBody(Instance { as_of, ..instance })).ok_or_else(|| not_found(&path.id))
 }
 
-/// How long to wait.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in super::super) struct Waiting {
-    /// Seconds, or a number with a unit like `500ms`; 30 seconds where absent, never longer than
-    /// `http.wait_max`.
-    #[param(example = "30", pattern = "^[0-9]{1,6}(ms|s)?$")]
-    timeout: Option<String>,
-}
-
 /// Waits until an instance has finished: 200 then, 202 with the instance as it is after the timeout.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/instances/{id}/wait", tag = "instances", operation_id = "waitForInstance", params(("hub" = String, Path), ("id" = String, Path), Waiting), responses((status = 200, body = Instance), (status = 202, body = Instance, description = "Not finished yet; ask again")))]
-pub(in super::super) async fn wait(
+#[utoipa::path(get, path = "/api/v1/hubs/{hub}/instances/{id}/wait", tag = "instances", operation_id = "waitForInstance", params(("hub" = String, Path), ("id" = String, Path), WaitQuery), responses((status = 200, body = Instance), (status = 202, body = Instance, description = "Not finished yet; ask again")))]
+async fn wait(
     State(app): State<App>,
     path: InstancePath,
-    Params(waiting): Params<Waiting>,
+    Params(waiting): Params<WaitQuery>,
 ) -> Result<Response, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, &path.id))?;
     let timeout = match &waiting.timeout {
@@ -230,24 +180,12 @@ pub(in super::super) async fn wait(
     Ok((status, JsonBody(instance)).into_response())
 }
 
-/// Which page of a history.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in super::super) struct HistoryPaging {
-    /// Events on the page, 1 to 1000; 100 where absent.
-    #[param(minimum = 1, maximum = 1000)]
-    limit: Option<usize>,
-    /// `next` of the page before.
-    cursor: Option<String>,
-}
-
 /// A page of an instance's history.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/instances/{id}/history", tag = "instances", operation_id = "showHistory", params(("hub" = String, Path), ("id" = String, Path), HistoryPaging, AgeMax), responses((status = 200, body = History)))]
-pub(in super::super) async fn history(
+#[utoipa::path(get, path = "/api/v1/hubs/{hub}/instances/{id}/history", tag = "instances", operation_id = "showHistory", params(("hub" = String, Path), ("id" = String, Path), PageQuery, AgeMax), responses((status = 200, body = History)))]
+async fn history(
     State(app): State<App>,
     path: InstancePath,
-    Params(paging): Params<HistoryPaging>,
+    Params(paging): Params<PageQuery>,
     looks: Looks,
 ) -> Result<JsonBody<History>, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, &path.id))?;
@@ -270,7 +208,7 @@ pub(in super::super) async fn history(
 }
 
 /// There is no such instance.
-pub(in super::super) fn not_found(id: &InstanceId) -> Problem {
+pub(in crate::http) fn not_found(id: &InstanceId) -> Problem {
     Problem::new(
         &codes::INSTANCE_NOT_FOUND,
         format!("there is no instance {:?} in this task hub", id.as_str()),

@@ -2,28 +2,42 @@
 //!
 //! `/healthz` says that the process answers; `/readyz` that queries work.
 
+use api::{NodeStatus, Status};
 use axum::Json as JsonBody;
 use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Response};
 use http::{HeaderMap, header};
+use server::admin::locks;
 use server::auth::{Action, Resource};
 use server::observe::codes;
 use server::observe::metrics::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
 
-use super::super::entities::LockTrouble;
-use super::super::model::{NodeStatus, Status};
-use super::super::problem::Problem;
-use super::super::{App, openapi};
+use crate::http::permits::Need;
+use crate::http::problem::Problem;
+use crate::http::route_table::{Route, declare_routes};
+use crate::http::{App, openapi};
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        healthz => Need::Nothing,
+        readyz => Need::Nothing,
+        metrics => Need::Node(Action::Read),
+        status => Need::Node(Action::Read),
+        openapi => Need::Nothing,
+        docs => Need::Nothing,
+        explain => Need::Nothing,
+    }
+}
 
 /// Whether the process answers.
 #[utoipa::path(get, path = "/healthz", tag = "node", operation_id = "health", responses((status = 200, body = String, content_type = "text/plain")))]
-pub(in super::super) async fn healthz() -> &'static str {
+async fn healthz() -> &'static str {
     "ok\n"
 }
 
 /// Whether the node is ready: queries and commands work.
 #[utoipa::path(get, path = "/readyz", tag = "node", operation_id = "ready", responses((status = 200, body = String, content_type = "text/plain")))]
-pub(in super::super) async fn readyz(State(app): State<App>) -> Result<&'static str, Problem> {
+async fn readyz(State(app): State<App>) -> Result<&'static str, Problem> {
     match (app.backend.is_ready(), app.backend.serves()) {
         (true, true) if app.backend.has_halted() => {
             Err(Problem::new(&codes::LOG_POISONED, "the node's log has failed"))
@@ -36,10 +50,7 @@ pub(in super::super) async fn readyz(State(app): State<App>) -> Result<&'static 
 
 /// Metrics for Prometheus.
 #[utoipa::path(get, path = "/metrics", tag = "node", operation_id = "metrics", responses((status = 200, body = String, content_type = "text/plain")))]
-pub(in super::super) async fn metrics(
-    State(app): State<App>,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
+async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     // A scrape of a node that is not ready still gets everything else.
     if app.backend.is_ready()
@@ -58,16 +69,16 @@ pub(in super::super) async fn metrics(
 fn set_instances(app: &App, status: &NodeStatus) {
     for hub in &status.hubs {
         app.metrics.set_stuck(&hub.name, hub.stuck, hub.stuck_entities);
-        for trouble in LockTrouble::ALL {
-            app.metrics.set_troubled_locks(&hub.name, trouble.word(), hub.locks.with(trouble));
+        for (issue, _, count) in locks::issues(hub.locks) {
+            app.metrics.set_troubled_locks(&hub.name, issue.as_str(), count);
         }
         for word in Status::ALL {
             match &hub.instances {
                 Some(counts) => {
                     let count = counts.get(&word).copied().unwrap_or(0);
-                    app.metrics.set_instances(&hub.name, word.word(), count);
+                    app.metrics.set_instances(&hub.name, word.as_str(), count);
                 }
-                None => app.metrics.forget_instances(&hub.name, word.word()),
+                None => app.metrics.forget_instances(&hub.name, word.as_str()),
             }
         }
     }
@@ -75,26 +86,26 @@ fn set_instances(app: &App, status: &NodeStatus) {
 
 /// The node's state.
 #[utoipa::path(get, path = "/api/v1/status", tag = "node", operation_id = "status", responses((status = 200, body = NodeStatus)))]
-pub(in super::super) async fn status(State(app): State<App>) -> Result<JsonBody<NodeStatus>, Problem> {
+async fn status(State(app): State<App>) -> Result<JsonBody<NodeStatus>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     app.backend.status().await.map(JsonBody)
 }
 
 /// This description.
 #[utoipa::path(get, path = "/api/v1/openapi.json", tag = "node", operation_id = "openapi", responses((status = 200, body = serde_json::Value)))]
-pub(in super::super) async fn openapi() -> Response {
+async fn openapi() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], openapi::document()).into_response()
 }
 
 /// The description as a page.
 #[utoipa::path(get, path = "/api/v1/docs", tag = "node", operation_id = "docs", responses((status = 200, body = String, content_type = "text/html")))]
-pub(in super::super) async fn docs() -> Html<String> {
+async fn docs() -> Html<String> {
     Html(openapi::page())
 }
 
 /// What a code means.
 #[utoipa::path(get, path = "/api/v1/errors/{code}", tag = "node", operation_id = "explainCode", params(("code" = String, Path)), responses((status = 200, body = String, content_type = "text/plain")))]
-pub(in super::super) async fn explain(code: Option<Path<String>>) -> Result<String, Problem> {
+async fn explain(code: Option<Path<String>>) -> Result<String, Problem> {
     let text = code.map(|Path(text)| text).unwrap_or_default();
     let found = codes::find(&text).map(codes::Code::explain);
     found.ok_or_else(|| Problem::new(&codes::ROUTE_NOT_FOUND, "there is no such code"))
@@ -104,7 +115,7 @@ pub(in super::super) async fn explain(code: Option<Path<String>>) -> Result<Stri
 mod tests {
     use http::StatusCode;
 
-    use crate::http::Status;
+    use super::Status;
     use crate::http::tests::{Api, Fake};
 
     #[tokio::test]

@@ -3,6 +3,7 @@
 //!
 //! Not here: refusals and shapes, which are the same for all routes (`super::super::tests`).
 
+use api::Status;
 use axum::body::Body;
 use engine::id::{InstanceId, LogId};
 use engine::partition::command::Command;
@@ -10,8 +11,7 @@ use engine::partition::effect::Reply;
 use http::{Request, StatusCode};
 use serde_json::json;
 
-use super::super::model::Status;
-use super::super::tests::{Api, request};
+use crate::http::tests::{Api, request};
 
 #[tokio::test]
 async fn a_start_is_one_command_with_the_input_as_it_was_sent() {

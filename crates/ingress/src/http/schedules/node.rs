@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use api::Schedule;
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::command::Command;
 use engine::partition::effect::{Refusal, Reply};
@@ -15,12 +16,12 @@ use server::node::Hub;
 use server::observe::codes;
 use server::schedules::plan;
 
-use super::super::cursor;
-use super::super::problem::Problem;
-use super::super::refused::unavailable;
-use super::super::routes::actions::refused;
+use super::parse;
 use super::routes::not_found;
-use super::{Schedule, parse};
+use crate::http::cursor;
+use crate::http::problem::Problem;
+use crate::http::refused::unavailable;
+use crate::http::routes::actions::refused;
 
 /// A first tick later than this is taken for a mistake.
 const HORIZON: Duration = Duration::from_secs(3_653 * 24 * 3_600);
@@ -34,13 +35,13 @@ fn id(name: &str) -> Result<InstanceId, Problem> {
 }
 
 /// One schedule.
-pub(in super::super) async fn show(hub: &Hub, name: &str) -> Result<Option<Schedule>, Problem> {
+pub(in crate::http) async fn show(hub: &Hub, name: &str) -> Result<Option<Schedule>, Problem> {
     let found = hub.schedule(home(hub, name)?, name.to_owned()).await.map_err(unavailable)?;
     Ok(found.map(parse::shown))
 }
 
 /// A page of schedules beyond a place, and where the next begins.
-pub(in super::super) async fn list(
+pub(in crate::http) async fn list(
     hub: &Hub,
     after: Option<String>,
     limit: usize,
@@ -52,7 +53,7 @@ pub(in super::super) async fn list(
 }
 
 /// Creates or changes a schedule.
-pub(in super::super) async fn put(hub: &Hub, now: Timestamp, command: PutSchedule) -> Result<(), Problem> {
+pub(in crate::http) async fn put(hub: &Hub, now: Timestamp, command: PutSchedule) -> Result<(), Problem> {
     let invalid = |why: &str| Problem::new(&codes::SCHEDULE_INVALID, why);
     let name = command.name.clone();
     let next = match command.spec.as_ref().and_then(|spec| plan::next_after(spec, now)) {
@@ -82,7 +83,7 @@ fn counts_after_its_end(command: &PutSchedule, found: &ScheduleView) -> bool {
 }
 
 /// Does something to a schedule.
-pub(in super::super) async fn change(
+pub(in crate::http) async fn change(
     hub: &Hub,
     now: Timestamp,
     command: ChangeSchedule,

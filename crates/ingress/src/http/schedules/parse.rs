@@ -4,19 +4,19 @@
 
 use std::time::Duration;
 
+use api::{CatchUp, NewSchedule, Overlap, Schedule, ScheduleState};
 use engine::catalog::is_node_name;
-use engine::partition::schedules::ScheduleView;
-use engine::partition::schedules::command::{self as stored, Spec};
+use engine::partition::schedules::command::Spec;
+use engine::partition::schedules::{ScheduleView, command as stored};
 use engine::time::Timestamp;
+use server::admin::convert::{parse_span, parse_time, time};
 use server::observe::codes;
 use server::schedules::cron::Cron;
 use server::schedules::plan;
 
-use super::super::extract::{parse_name, parse_span, parse_tags, parse_time, parse_value};
-use super::super::model::stored_json;
-use super::super::problem::Problem;
-use super::super::shapes::time;
-use super::{CatchUp, NewSchedule, Overlap, Schedule, ScheduleState};
+use crate::http::extract::{parse_name, parse_tags, parse_value};
+use crate::http::problem::Problem;
+use crate::http::shapes::stored_json;
 
 /// Bytes of an input: it is stored with the schedule, which each tick writes.
 const INPUT_BYTES_MAX: usize = 64 << 10;

@@ -2,6 +2,7 @@
 //!
 //! Not here: shapes (`super`), reading them (`parse`), and asking the partitions (`node`).
 
+use api::{NewSchedule, PageQuery, Reason, SCHEMA, Schedule, ScheduleList, Triggered, UpdateScheduleQuery};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -10,56 +11,39 @@ use engine::partition::schedules::command::{
     Change, ChangeSchedule, DeleteSchedule, PauseSchedule, PutSchedule, ResumeSchedule, Run,
 };
 use http::StatusCode;
-use serde::Deserialize;
 use server::auth::{Action, Resource};
 use server::observe::codes;
-use utoipa::IntoParams;
 
-use super::super::extract::{HubPath, Json, NamePath, OptionalJson, Params, Repeat};
-use super::super::model::{Reason, SCHEMA};
-use super::super::problem::Problem;
-use super::super::routes::actions::Idempotency;
-use super::super::{App, cursor};
-use super::{NewSchedule, Schedule, ScheduleList, Triggered, parse};
+use super::parse;
+use crate::http::extract::{HubPath, Json, NamePath, OptionalJson, Params, Repeat, page_size};
+use crate::http::permits::Need;
+use crate::http::problem::Problem;
+use crate::http::route_table::{Route, declare_routes};
+use crate::http::routes::actions::Idempotency;
+use crate::http::{App, cursor};
 
-/// Schedules on a page where the caller does not say, and at most.
-const PAGE: usize = 100;
-const PAGE_MAX: usize = 1_000;
-
-/// Which page.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in super::super) struct Paging {
-    /// `next` of the page before.
-    cursor: Option<String>,
-    /// Schedules on the page, 1 to 1000; 100 where absent.
-    #[param(minimum = 1, maximum = 1000)]
-    limit: Option<usize>,
-}
-
-/// What must hold for an update.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in super::super) struct Precondition {
-    /// As the schedule was read: where it has another by now, nothing is changed and the status is 409.
-    generation: Option<u64>,
+pub(in crate::http) fn routes() -> Vec<Route> {
+    declare_routes! {
+        list => Need::Hub(Action::Read),
+        show => Need::Hub(Action::Read),
+        create => Need::Hub(Action::Write),
+        update => Need::Hub(Action::Write),
+        delete => Need::Hub(Action::Write),
+        pause => Need::Hub(Action::Write),
+        resume => Need::Hub(Action::Write),
+        trigger => Need::Hub(Action::Write),
+    }
 }
 
 /// A task hub's schedules.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/schedules", tag = "schedules", operation_id = "listSchedules", params(("hub" = String, Path), Paging), responses((status = 200, body = ScheduleList)))]
-pub(in super::super) async fn list(
+#[utoipa::path(get, path = "/api/v1/hubs/{hub}/schedules", tag = "schedules", operation_id = "listSchedules", params(("hub" = String, Path), PageQuery), responses((status = 200, body = ScheduleList)))]
+async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
-    Params(paging): Params<Paging>,
+    Params(paging): Params<PageQuery>,
 ) -> Result<JsonBody<ScheduleList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let limit = paging.limit.unwrap_or(PAGE);
-    if !(1..=PAGE_MAX).contains(&limit) {
-        let detail = format!("limit: {limit} is not 1 to {PAGE_MAX}");
-        return Err(Problem::new(&codes::PARAMETER_INVALID, detail));
-    }
+    let limit = page_size(paging.limit)?;
     let name = format!("schedules of {hub}");
     let after = paging.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
     let (schedules, next) = app.backend.schedules(hub, after, limit).await?;
@@ -69,7 +53,7 @@ pub(in super::super) async fn list(
 
 /// A schedule.
 #[utoipa::path(get, path = "/api/v1/hubs/{hub}/schedules/{name}", tag = "schedules", operation_id = "showSchedule", params(("hub" = String, Path), ("name" = String, Path)), responses((status = 200, body = Schedule)))]
-pub(in super::super) async fn show(
+async fn show(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,
@@ -91,7 +75,7 @@ pub(super) fn not_found(name: &str) -> Problem {
 
 /// Creates a schedule.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/schedules/{name}", tag = "schedules", operation_id = "createSchedule", params(("hub" = String, Path), ("name" = String, Path), Idempotency), request_body = NewSchedule, responses((status = 201, body = Schedule)))]
-pub(in super::super) async fn create(
+async fn create(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,
@@ -105,11 +89,11 @@ pub(in super::super) async fn create(
 }
 
 /// Changes what a schedule starts and when; what it has done so far stays.
-#[utoipa::path(put, path = "/api/v1/hubs/{hub}/schedules/{name}", tag = "schedules", operation_id = "updateSchedule", params(("hub" = String, Path), ("name" = String, Path), Precondition, Idempotency), request_body = NewSchedule, responses((status = 200, body = Schedule)))]
-pub(in super::super) async fn update(
+#[utoipa::path(put, path = "/api/v1/hubs/{hub}/schedules/{name}", tag = "schedules", operation_id = "updateSchedule", params(("hub" = String, Path), ("name" = String, Path), UpdateScheduleQuery, Idempotency), request_body = NewSchedule, responses((status = 200, body = Schedule)))]
+async fn update(
     State(app): State<App>,
     (HubPath(hub), NamePath(name)): (HubPath, NamePath),
-    Params(Precondition { generation }): Params<Precondition>,
+    Params(UpdateScheduleQuery { generation }): Params<UpdateScheduleQuery>,
     repeat: Repeat,
     Json(new): Json<NewSchedule>,
 ) -> Result<JsonBody<Schedule>, Problem> {
@@ -132,7 +116,7 @@ fn put_command(name: &str, repeat: Repeat, new: NewSchedule, create: bool) -> Re
 
 /// Removes a schedule; instances that it started go on.
 #[utoipa::path(delete, path = "/api/v1/hubs/{hub}/schedules/{name}", tag = "schedules", operation_id = "deleteSchedule", params(("hub" = String, Path), ("name" = String, Path)), responses((status = 204, description = "It is gone")))]
-pub(in super::super) async fn delete(
+async fn delete(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,
@@ -150,7 +134,7 @@ fn change_command(name: &str, request: Option<RequestId>, change: Change) -> Res
 
 /// Stops a schedule's ticks until it is resumed.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/schedules/{name}/pause", tag = "schedules", operation_id = "pauseSchedule", params(("hub" = String, Path), ("name" = String, Path), Idempotency), request_body = Option<Reason>, responses((status = 200, body = Schedule)))]
-pub(in super::super) async fn pause(
+async fn pause(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,
@@ -169,7 +153,7 @@ pub(in super::super) async fn pause(
 
 /// Lets a paused schedule tick again, from now on.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/schedules/{name}/resume", tag = "schedules", operation_id = "resumeSchedule", params(("hub" = String, Path), ("name" = String, Path), Idempotency), responses((status = 200, body = Schedule)))]
-pub(in super::super) async fn resume(
+async fn resume(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,
@@ -183,7 +167,7 @@ pub(in super::super) async fn resume(
 
 /// Starts a run now, beside the ticks.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/schedules/{name}/trigger", tag = "schedules", operation_id = "triggerSchedule", params(("hub" = String, Path), ("name" = String, Path), Idempotency), responses((status = 202, body = Triggered)))]
-pub(in super::super) async fn trigger(
+async fn trigger(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,

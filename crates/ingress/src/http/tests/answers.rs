@@ -2,13 +2,16 @@
 //!
 //! Not here: what it holds, and the tests (`tests`).
 
-use server::peers::bulk::Bulk;
-
 use engine::partition::command::StartOrchestration;
+use server::peers::bulk::Bulk;
 
 use super::*;
 
 impl Backend for Fake {
+    fn node(&self) -> Result<&Arc<Node>, Problem> {
+        Err(Problem::new(&codes::NOT_READY, "the fake backend has no node"))
+    }
+
     fn is_ready(&self) -> bool {
         self.lacks != "data"
     }
@@ -92,7 +95,7 @@ impl Backend for Fake {
         answer(Vec::new())
     }
 
-    fn locks(&self) -> Answer<'_, Vec<(HubId, HubLocks)>> {
+    fn locks(&self) -> Answer<'_, Vec<(HubId, LockSummary)>> {
         answer(Vec::new())
     }
 
@@ -102,14 +105,6 @@ impl Backend for Fake {
 
     fn findings(&self) -> Result<(NodeId, Vec<catalog::health::Finding>), Problem> {
         Ok((NodeId(1), Vec::new()))
-    }
-
-    fn approvals(&self) -> Answer<'_, Vec<catalog::Approval>> {
-        answer(Vec::new())
-    }
-
-    fn deeds(&self, _after: u64, _limit: usize) -> Answer<'_, AuditPage> {
-        answer(AuditPage { deeds: Vec::new(), last: catalog::Link::default() })
     }
 
     fn layout(&self) -> Answer<'_, Layout> {
@@ -252,7 +247,7 @@ impl Backend for Fake {
         _subscription: String,
         _after: Option<String>,
         _limit: usize,
-    ) -> Answer<'_, (Vec<Letter>, Option<String>)> {
+    ) -> Answer<'_, (Vec<DeadLetter>, Option<String>)> {
         answer((Vec::new(), None))
     }
 

@@ -3,13 +3,18 @@
 //! Not here: the real node behind it; the black-box tests talk to the binary.
 
 mod answers;
+mod client;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use api::{
+    DeadLetter, Entity, History, HistoryEvent, Hub, HubMode, HubState, HubSurvive, LockSummary, NewHub,
+    NodeStatus, Resend, SCHEMA, Schedule, Status, SubscriptionStatus,
+};
 use axum::body::Body;
-use engine::catalog::{self, AuditPage, CredentialView, Lease, LeaseChange};
+use engine::catalog::{self, CredentialView, Lease, LeaseChange};
 use engine::id::{EntityId, HubId, InstanceId, LogId, NodeId, PartitionId};
 use engine::partition::command::Command;
 use engine::partition::effect::{Refusal, Reply};
@@ -23,8 +28,10 @@ use server::node::cluster::leases::preflight::Preflight;
 use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::{Layout, VotersOf};
 use server::node::queued::Queued;
+use server::testing::layout::layout;
 use tonic::codegen::Service as _;
 
+use super::shapes::stored_json;
 use super::*;
 
 /// A made-up node: one hub `orders` and the instances it is given.
@@ -47,7 +54,7 @@ impl Default for Fake {
     fn default() -> Self {
         let (instances, history) = (BTreeMap::new(), (1..=5).map(event).collect());
         let (entities, asked) = (Vec::new(), Mutex::default());
-        let (layout, leased) = (cluster::tests::layout(), leases::tests::Leased::default());
+        let (layout, leased) = (layout(), leases::tests::Leased::default());
         let clock = Arc::new(platform::fault::SimClock::new(Duration::ZERO));
         let queued = Queued::open(Arc::new(platform::fault::SimDisk::new(1)), "".as_ref(), clock);
         let (lacks, reply, queued) = ("", Some(Reply::Done), Arc::new(queued));
@@ -70,7 +77,7 @@ fn event(number: u64) -> HistoryEvent {
     HistoryEvent {
         number,
         at: "2026-01-01T00:00:01.500000Z".to_owned(),
-        kind: "TaskCompleted",
+        kind: "TaskCompleted".to_owned(),
         task: None,
         ..HistoryEvent::default()
     }
@@ -135,7 +142,7 @@ fn hub(name: &str, state: HubState) -> Hub {
         kept_until: None,
         stuck: instances.as_ref().map(|_| 2),
         stuck_entities: None,
-        locks: HubLocks::Unknown,
+        locks: LockSummary::Unknown,
         instances,
         as_of: None,
     }
@@ -249,7 +256,7 @@ async fn the_description_and_the_routes_agree() {
     let document: Value = serde_json::from_str(document()).expect("the description is JSON");
     assert_eq!(document["openapi"].as_str().map(|version| &version[..3]), Some("3.1"));
     let described = document["paths"].as_object().expect("there are paths");
-    for (path, _) in routes::table() {
+    for (_, path, _) in &routes::TABLE.permits {
         assert!(described.contains_key(path), "{path} is not described");
     }
     for (path, item) in described {

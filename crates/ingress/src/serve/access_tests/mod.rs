@@ -266,7 +266,7 @@ async fn each_role_may_do_what_the_table_says_on_its_own_hubs_and_nothing_elsewh
                     wrong.push(format!("{name} {rpc:?} {hub}: denied {is_denied}"));
                 }
             }
-            for (method, path, need) in PERMITS {
+            for (method, path, need) in PERMITS.iter() {
                 let expected = match need {
                     Need::Nothing => true,
                     // Whoever is let in for some hubs is for nothing else.

@@ -43,7 +43,7 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
 
 #[test]
 fn each_route_about_the_whole_cluster_is_written_down_here() {
-    for (method, path, need) in PERMITS {
+    for (method, path, need) in PERMITS.iter() {
         let is_here = WHO_MAY.iter().any(|line| (line.0, line.1) == (*method, *path));
         assert!(is_here || !matches!(need, Need::Node(_)), "{method} {path}");
     }

@@ -5,6 +5,7 @@
 
 use clap::Subcommand;
 use serde::Serialize;
+use server::admin::audit::verify_next;
 use server::observe::codes;
 
 use crate::cli::Global;
@@ -108,15 +109,6 @@ async fn verify(
             return Err(tampered(&format!("the log ends early, at event {}", reached.number)));
         }
     }
-}
-
-fn verify_next(
-    before: &api::AuditCheckpoint,
-    event: &api::AuditEvent,
-) -> anyhow::Result<api::AuditCheckpoint> {
-    let before = ingress::http::DeedMark { number: before.number, hash: before.hash.clone() };
-    let next = before.follow(&serde_json::from_value(serde_json::to_value(event)?)?)?;
-    Ok(api::AuditCheckpoint { number: next.number, hash: next.hash })
 }
 
 fn parse_checkpoint(text: &str) -> Result<api::AuditCheckpoint, Failed> {

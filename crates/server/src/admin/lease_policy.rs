@@ -1,126 +1,40 @@
-//! What a task hub's operators want of its lease, as people write it and as the catalog keeps it.
+//! Merges and validates changes to a lease policy.
 //!
-//! What is left out of a request stays as it is. Not here: what contradicts itself (`engine::catalog`).
+//! The catalog checks the resulting policy for contradictions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use api::{HubFailBack, HubOtherApps, HubOwnership, HubWorkerGrant, NewLeasePolicy};
 use engine::catalog::{
     ActivityPlace, FailBack, Lease, LeasePolicy, NodeView, OtherApps, Ownership, PlaceRule, SetLeasePolicy,
     Window, WorkerGrant,
 };
 use engine::time::Timestamp;
-use serde::{Deserialize, Serialize};
-use server::config::parse_receiver;
-use server::node::layout::Layout;
-use server::observe::codes;
-use utoipa::ToSchema;
 
-use super::super::extract::parse_span;
-use super::super::model::required_whole_number;
-use super::super::problem::Problem;
-use super::{HubOtherApps, HubOwnership};
+use super::AdminError;
+use super::convert::parse_span;
+use crate::config::parse_receiver;
+use crate::node::layout::Layout;
 
 /// A failover is paused for a repair, not for ever: 30 days.
-pub(in super::super) const PAUSE_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
+pub const PAUSE_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// What the API's description allows, and the catalog.
 const STABLE_SECONDS_MAX: u32 = 7 * 24 * 60 * 60;
 const TIMES_MAX: u32 = 24;
 /// As of the setting `lease.silence_max`.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
 
-/// What a task hub's operators want of its lease. What is absent stays as it is.
-#[derive(Debug, Clone, Default, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct NewLeasePolicy {
-    /// The site where it should be if there is a choice; empty: none.
-    pub preferred: Option<String>,
-    /// Whose workers are given work.
-    pub ownership: Option<HubOwnership>,
-    /// What becomes of workers of other apps.
-    pub other_apps: Option<HubOtherApps>,
-    /// How long it stays at its site even if that is gone: seconds, or a number with a unit like `1h`. `0`: no
-    /// longer.
-    pub failover_paused_for: Option<String>,
-    /// After how long without a word its site counts as gone, such as `5s`, from 1 second to 10 minutes. `0`: as
-    /// each node's settings say.
-    pub silence_max: Option<String>,
-    /// Where activities run, by name; `*`: every one that is not named. `owner`, `prefer-owner`, `every-site` or
-    /// `site=NAME`. Names that are left out stay as they are.
-    pub activities: BTreeMap<String, String>,
-    /// These workers may run such activities away from the owner's site.
-    pub grant: Option<HubWorkerGrant>,
-    /// These may not any more.
-    pub revoke: Option<HubWorkerGrant>,
-    /// When it goes back to the preferred site by itself.
-    pub fail_back: Option<HubFailBack>,
-    /// This site is not to have it until it is resumed.
-    pub drain: Option<String>,
-    /// This site may have it again.
-    pub resume: Option<String>,
-    /// Change nothing, only say what would be.
-    pub dry_run: bool,
-}
-
-/// Workers that are trusted with activities away from the owner's site. At least one of the two is named.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct HubWorkerGrant {
-    /// Those at this site; absent: at every site.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub site: String,
-    /// Those of this app, as their credentials say; absent: of every app that may have the hub's work.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub app: String,
-}
-
-impl From<WorkerGrant> for HubWorkerGrant {
-    fn from(WorkerGrant { site, app }: WorkerGrant) -> Self {
-        Self { site, app }
-    }
-}
-
-impl From<HubWorkerGrant> for WorkerGrant {
-    fn from(HubWorkerGrant { site, app }: HubWorkerGrant) -> Self {
-        Self { site, app }
-    }
-}
-
-/// When a task hub goes back to the preferred site by itself: once that has been there for long enough, its
-/// replicas have everything, its workers take all that the hub has to do, and whoever is to be asked agrees.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct HubFailBack {
-    /// For so many seconds the site must have been there without a gap.
-    #[schema(minimum = 0, maximum = 604_800)]
-    #[serde(deserialize_with = "required_whole_number")]
-    pub stable_seconds: u32,
-    /// How often a day at most; 0: it does not go back by itself.
-    #[schema(minimum = 0, maximum = 24)]
-    #[serde(deserialize_with = "required_whole_number")]
-    pub times_a_day: u32,
-    /// Only in this part of a day, UTC, such as `22:00-04:00`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub window: Option<String>,
-    /// Asked by POST whether the site is fine; only an answer of 200 to 299 lets the hub go. By `https`, or by
-    /// `http` to the node's machine. Only an operator of all task hubs names a new one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ask: Option<String>,
-    /// Whether somebody has to approve it each time.
-    #[serde(default)]
-    pub approved_first: bool,
+pub(super) fn to_grant(HubWorkerGrant { site, app }: HubWorkerGrant) -> WorkerGrant {
+    WorkerGrant { site, app }
 }
 
 /// What holds after a request.
-pub(in super::super) fn merged(
-    before: LeasePolicy,
-    new: NewLeasePolicy,
-    now: Timestamp,
-) -> Result<LeasePolicy, Problem> {
+pub fn merged(before: LeasePolicy, new: NewLeasePolicy, now: Timestamp) -> Result<LeasePolicy, AdminError> {
     let pause = |text: String| parse_span("failover_paused_for", &text, PAUSE_MAX);
     let pause = new.failover_paused_for.map(pause).transpose()?;
     let silence = |text: String| parse_span("silence_max", &text, SILENCE_MAX);
-    let silence = new.silence_max.map(silence).transpose()?;
+    let silence = new.failure_timeout.map(silence).transpose()?;
     let ownership = new.ownership.map(|ownership| match ownership {
         HubOwnership::OneSite => Ownership::OneSite.into(),
         HubOwnership::EverySite => Ownership::EverySite.into(),
@@ -151,7 +65,7 @@ pub(in super::super) fn merged(
         },
         elsewhere: before.elsewhere,
         activities,
-        grants: changed(revoked(before.grants, new.revoke.map(Into::into))?, new.grant.map(Into::into), None),
+        grants: changed(revoked(before.grants, new.revoke.map(to_grant))?, new.grant.map(to_grant), None),
         fail_back,
         other_apps: other_apps.unwrap_or(before.other_apps),
         drained: changed(before.drained, new.drain, new.resume.as_ref()),
@@ -161,17 +75,17 @@ pub(in super::super) fn merged(
 }
 
 /// What puts a policy in the place of a lease's. A site that has lost its last node stands in the way of no change.
-pub(in super::super) fn setting(layout: &Layout, lease: &Lease, policy: LeasePolicy) -> SetLeasePolicy {
+pub fn setting(layout: &Layout, lease: &Lease, policy: LeasePolicy) -> SetLeasePolicy {
     let keeps_sites = layout.charter.edition() >= engine::catalog::KEEPS_SITES_SINCE;
     SetLeasePolicy { hub: lease.hub, version: lease.version, policy, keeps_sites }
 }
 
 /// Names a site that a policy newly counts on, and where no node could lead. The catalog would refuse it without that.
-pub(in super::super) fn check_new_sites(
+pub fn check_new_sites(
     layout: &Layout,
     before: &LeasePolicy,
     policy: &LeasePolicy,
-) -> Result<(), Problem> {
+) -> Result<(), AdminError> {
     let leaders = || layout.nodes.iter().filter(|node| !node.witness);
     policy
         .sites_beyond(Some(before))
@@ -179,11 +93,11 @@ pub(in super::super) fn check_new_sites(
 }
 
 /// A site that no node has is one that was mistyped: nothing would be kept from it.
-pub(in super::super) fn check_site(layout: &Layout, site: &str) -> Result<(), Problem> {
+pub fn check_site(layout: &Layout, site: &str) -> Result<(), AdminError> {
     is_among(layout.nodes.iter(), site, "no node")
 }
 
-fn is_among<'a>(nodes: impl Iterator<Item = &'a NodeView>, site: &str, none: &str) -> Result<(), Problem> {
+fn is_among<'a>(nodes: impl Iterator<Item = &'a NodeView>, site: &str, none: &str) -> Result<(), AdminError> {
     let known: BTreeSet<&str> = nodes.map(|node| node.site.as_str()).collect();
     // A node alone need not have said who it is.
     if known.is_empty() || known.contains(site) {
@@ -191,16 +105,16 @@ fn is_among<'a>(nodes: impl Iterator<Item = &'a NodeView>, site: &str, none: &st
     }
     let known: Vec<String> = known.into_iter().map(|site| format!("{site:?}")).collect();
     let detail = format!("{none} is at site {site:?}; there are {}", known.join(", "));
-    Err(Problem::new(&codes::BODY_INVALID, detail))
+    Err(AdminError::InvalidRequest(detail))
 }
 
 /// Grants without those that are for these workers, or for some of them. One that is for others too cannot go.
-fn revoked(mut grants: Vec<WorkerGrant>, of: Option<WorkerGrant>) -> Result<Vec<WorkerGrant>, Problem> {
+fn revoked(mut grants: Vec<WorkerGrant>, of: Option<WorkerGrant>) -> Result<Vec<WorkerGrant>, AdminError> {
     let Some(of) = of else { return Ok(grants) };
     grants.retain(|grant| !of.includes(&grant.site, &grant.app));
     if grants.iter().any(|grant| grant.includes(&of.site, &of.app)) {
         let detail = "a wider grant includes these workers: revoke that, and grant the others anew";
-        return Err(Problem::new(&codes::BODY_INVALID, detail));
+        return Err(AdminError::InvalidRequest(detail.to_owned()));
     }
     Ok(grants)
 }
@@ -215,7 +129,7 @@ fn changed<T: Ord>(mut list: Vec<T>, more: Option<T>, less: Option<&T>) -> Vec<T
 }
 
 /// Where activities run, by name.
-pub(super) fn places(policy: &LeasePolicy) -> BTreeMap<String, String> {
+pub fn places(policy: &LeasePolicy) -> BTreeMap<String, String> {
     let names = policy.elsewhere.iter().chain(policy.activities.iter().map(|place| &place.activity));
     let told = |name: &String| {
         let place = match policy.place_of(name) {
@@ -230,7 +144,7 @@ pub(super) fn places(policy: &LeasePolicy) -> BTreeMap<String, String> {
 }
 
 /// Reads where activities of a name run.
-fn read_place(activity: &str, text: &str) -> Result<ActivityPlace, Problem> {
+fn read_place(activity: &str, text: &str) -> Result<ActivityPlace, AdminError> {
     let (rule, site) = match (text, text.strip_prefix("site=")) {
         ("owner", _) => (PlaceRule::Owner, ""),
         ("prefer-owner", _) => (PlaceRule::PreferOwner, ""),
@@ -238,13 +152,14 @@ fn read_place(activity: &str, text: &str) -> Result<ActivityPlace, Problem> {
         (_, Some(site)) => (PlaceRule::OneSite, site),
         (_, None) => {
             let detail = format!("{activity:?} is at `owner`, `prefer-owner`, `every-site` or `site=NAME`");
-            return Err(Problem::new(&codes::BODY_INVALID, detail));
+            return Err(AdminError::InvalidRequest(detail));
         }
     };
     Ok(ActivityPlace { activity: activity.to_owned(), rule: rule.into(), site: site.to_owned() })
 }
 
-pub(super) fn fail_back(of: &FailBack) -> HubFailBack {
+/// Converts a failback policy to its API form.
+pub fn fail_back(of: &FailBack) -> HubFailBack {
     let minute = |minute: u32| format!("{:02}:{:02}", minute / 60, minute % 60);
     HubFailBack {
         stable_seconds: of.stable_seconds,
@@ -256,8 +171,8 @@ pub(super) fn fail_back(of: &FailBack) -> HubFailBack {
 }
 
 /// Reads when a hub goes back by itself.
-fn read_fail_back(of: HubFailBack) -> Result<FailBack, Problem> {
-    let invalid = |detail: String| Problem::new(&codes::BODY_INVALID, detail);
+fn read_fail_back(of: HubFailBack) -> Result<FailBack, AdminError> {
+    let invalid = AdminError::InvalidRequest;
     if of.stable_seconds > STABLE_SECONDS_MAX || of.times_a_day > TIMES_MAX {
         return Err(invalid("`fail_back` waits for 7 days at most, and goes 24 times".to_owned()));
     }

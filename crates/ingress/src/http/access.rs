@@ -2,54 +2,59 @@
 //!
 //! Not here: shapes (`super`). A token is made here, shown once, and kept as a hash alone.
 
+use api::{
+    Approval, ApprovalList, AuditEventList, AuditQuery, AuthMethod, Credential, CredentialCreated,
+    CredentialList, NewCredential, RoleName, SCHEMA,
+};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use engine::catalog::{
-    Approve, CREDENTIALS_MAX, Command, CreateCredential, CredentialView, Refusal, RemoveCredential, Reply,
+    self, Approve, CREDENTIALS_MAX, Command, CreateCredential, CredentialView, Refusal, RemoveCredential,
+    Reply, Role,
 };
 use engine::time::Timestamp;
 use http::StatusCode;
-use serde::Deserialize;
-use server::auth::{Action, ROLES, Resource, authorize_credential};
+use server::admin::audit;
+use server::admin::convert::time;
+use server::auth::{Action, ROLES, Resource, authorize_credential, role_name};
 use server::node::access::{audited, barred};
 use server::node::credentials::{TOKEN_PREFIX, token_hash};
 use server::observe::{codes, rfc3339};
-use utoipa::IntoParams;
 
-use super::super::App;
-use super::super::extract::{Json, NamePath, NumberPath, Params};
-use super::super::model::SCHEMA;
-use super::super::permits::{Need, permit};
-use super::super::problem::Problem;
-use super::{
-    ApprovalList, CredentialCreated, CredentialList, DeedList, DeedMark, NewCredential, Proof, approval,
-    credential, deed,
-};
+use super::App;
+use super::extract::{Json, NamePath, NumberPath, Params, page_size};
+use super::permits::{Need, permit};
+use super::problem::Problem;
+use super::route_table::{Route, declare_routes};
 
 /// What the audit log calls callers at loopback, nodes, the cluster itself, and whoever has the token to join.
 const NAMES_OF_NOBODY: [&str; 4] = ["local", "node", "outlast", "join-token"];
 
-/// Deeds on a page where the caller does not say, and at most.
-const PAGE: usize = 100;
-const PAGE_MAX: usize = 1_000;
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        list => Need::Somewhere(Action::Secure),
+        create => Need::Somewhere(Action::Secure),
+        revoke => Need::Somewhere(Action::Secure),
+        approvals => Need::Node(Action::Recover),
+        approve => Need::Node(Action::Recover),
+        audit => Need::Node(Action::Secure),
+    }
+}
 
 /// Everybody who may come in. Who has a say on some task hubs sees those who are let in for no others.
 #[utoipa::path(get, path = "/api/v1/credentials", tag = "access", operation_id = "listCredentials", responses((status = 200, body = CredentialList)))]
-pub(in super::super) async fn list(State(app): State<App>) -> Result<JsonBody<CredentialList>, Problem> {
+async fn list(State(app): State<App>) -> Result<JsonBody<CredentialList>, Problem> {
     let credentials = within_reach(&app).await?;
     Ok(JsonBody(CredentialList { schema: SCHEMA, credentials: credentials.iter().map(credential).collect() }))
 }
 
 /// Lets somebody in. The answer has his token, which nobody can be told again.
 #[utoipa::path(post, path = "/api/v1/credentials", tag = "access", operation_id = "createCredential", request_body = NewCredential, responses((status = 201, body = CredentialCreated)))]
-pub(in super::super) async fn create(
-    State(app): State<App>,
-    Json(new): Json<NewCredential>,
-) -> Result<Response, Problem> {
+async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Result<Response, Problem> {
     // A certificate may have several names, and counts as the first credential that has one: another for it could take
     // from its holder what he may do on other hubs.
-    let touched = if new.proof == Proof::Certificate { &[] } else { new.hubs.as_slice() };
+    let touched = if new.proof == AuthMethod::Certificate { &[] } else { new.hubs.as_slice() };
     authorize_credential(&app.caller()?, touched)?;
     if new.roles.len() > ROLES.len() {
         return Err(Problem::new(&codes::BODY_INVALID, "a role is named more than once"));
@@ -69,12 +74,12 @@ pub(in super::super) async fn create(
         time.ok_or_else(|| Problem::new(&codes::BODY_INVALID, "expires_at is no time of RFC 3339"))
     });
     // Two ids are 256 random bits.
-    let token = (new.proof == Proof::Token)
+    let token = (new.proof == AuthMethod::Token)
         .then(|| format!("{TOKEN_PREFIX}{}{}", app.backend.fresh_id(), app.backend.fresh_id()));
     let command = Command::CreateCredential(CreateCredential {
         name: new.name.clone(),
         secret_hash: token.as_deref().map(|token| token_hash(token).to_vec()).unwrap_or_default().into(),
-        roles: new.roles.into_iter().map(|role| engine::catalog::Role::from(role).into()).collect(),
+        roles: new.roles.into_iter().map(|name| role(name).into()).collect(),
         hubs: new.hubs,
         app: new.app.unwrap_or_default(),
         expires: expires.transpose()?.map(Into::into),
@@ -86,10 +91,7 @@ pub(in super::super) async fn create(
 
 /// Lets somebody in no more, on every node within seconds; what he has open ends.
 #[utoipa::path(delete, path = "/api/v1/credentials/{name}", tag = "access", operation_id = "revokeCredential", params(("name" = String, Path)), responses((status = 204, description = "Revoked")))]
-pub(in super::super) async fn revoke(
-    State(app): State<App>,
-    NamePath(name): NamePath,
-) -> Result<StatusCode, Problem> {
+async fn revoke(State(app): State<App>, NamePath(name): NamePath) -> Result<StatusCode, Problem> {
     let is_for_all = authorize_credential(&app.caller()?, &[]).is_ok();
     if !is_for_all && within_reach(&app).await?.iter().all(|known| known.name != name) {
         return Err(refused(Refusal::NotFound, &name, 0));
@@ -134,20 +136,17 @@ fn refused(refusal: Refusal, name: &str, count: usize) -> Problem {
 
 /// Deeds that need a second person, and have not been done.
 #[utoipa::path(get, path = "/api/v1/approvals", tag = "access", operation_id = "listApprovals", responses((status = 200, body = ApprovalList)))]
-pub(in super::super) async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Problem> {
+async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     let now = app.backend.wall();
-    let mut waiting = app.backend.approvals().await?;
+    let mut waiting = app.node()?.approvals().await?;
     waiting.retain(|row| Timestamp::from(row.expires) > now);
     Ok(JsonBody(ApprovalList { schema: SCHEMA, approvals: waiting.into_iter().map(approval).collect() }))
 }
 
 /// Approves what somebody else wants to do. It is done when that person asks again.
 #[utoipa::path(post, path = "/api/v1/approvals/{number}", tag = "access", operation_id = "approve", params(("number" = u64, Path)), responses((status = 204, description = "Approved")))]
-pub(in super::super) async fn approve(
-    State(app): State<App>,
-    NumberPath(number): NumberPath,
-) -> Result<StatusCode, Problem> {
+async fn approve(State(app): State<App>, NumberPath(number): NumberPath) -> Result<StatusCode, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     let approve = audited(app.caller()?.name(), Command::Approve(Approve { number }));
     match app.backend.change_access(approve).await? {
@@ -160,38 +159,51 @@ pub(in super::super) async fn approve(
     }
 }
 
-/// Which page of the audit log.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(in super::super) struct Auditing {
-    /// Deeds after this number; from the first on where absent.
-    after: Option<u64>,
-    /// Deeds on the page, 1 to 1000; 100 where absent.
-    #[param(minimum = 1, maximum = 1000)]
-    limit: Option<usize>,
-}
-
 /// Who did what. Each deed has a hash over itself and the one before.
-#[utoipa::path(get, path = "/api/v1/audit", tag = "access", operation_id = "listDeeds", params(Auditing), responses((status = 200, body = DeedList)))]
-pub(in super::super) async fn audit(
+#[utoipa::path(get, path = "/api/v1/audit", tag = "access", operation_id = "listDeeds", params(AuditQuery), responses((status = 200, body = AuditEventList)))]
+async fn audit(
     State(app): State<App>,
-    Params(auditing): Params<Auditing>,
-) -> Result<JsonBody<DeedList>, Problem> {
+    Params(auditing): Params<AuditQuery>,
+) -> Result<JsonBody<AuditEventList>, Problem> {
     app.allow(Action::Secure, Resource::Node)?;
-    let (after, limit) = (auditing.after.unwrap_or(0), auditing.limit.unwrap_or(PAGE));
-    let wrong = |what: String| Err(Problem::new(&codes::PARAMETER_INVALID, what));
-    if !(1..=PAGE_MAX).contains(&limit) {
-        return wrong(format!("limit: {limit} is not 1 to {PAGE_MAX}"));
-    }
+    let (after, limit) = (auditing.after.unwrap_or(0), page_size(auditing.limit)?);
     if i64::try_from(after).is_err() {
-        return wrong(format!("after: {after} is no number that a deed could have"));
+        return Err(Problem::new(&codes::PARAMETER_INVALID, format!("after: {after} is out of range")));
     }
-    let page = app.backend.deeds(after, limit).await?;
+    let page = app.node()?.deeds(after, limit).await?;
     // Names are a help: the log is shown without them too.
     let layout = app.backend.layout().await.unwrap_or_default();
-    let deeds = page.deeds.iter().map(|view| deed(view, &layout)).collect();
-    Ok(JsonBody(DeedList { schema: SCHEMA, deeds, last: DeedMark::from(&page.last) }))
+    let events = page.deeds.iter().map(|view| audit::to_event(view, &layout)).collect();
+    Ok(JsonBody(AuditEventList { schema: SCHEMA, events, last: audit::to_checkpoint(&page.last) }))
+}
+
+fn role(name: RoleName) -> Role {
+    match name {
+        RoleName::Viewer => Role::Viewer,
+        RoleName::Worker => Role::Worker,
+        RoleName::Client => Role::Client,
+        RoleName::Operator => Role::Operator,
+        RoleName::RecoveryAdmin => Role::RecoveryAdmin,
+        RoleName::SecurityAdmin => Role::SecurityAdmin,
+    }
+}
+
+fn credential(view: &CredentialView) -> Credential {
+    let has = |role: &Role| view.roles.contains(role);
+    Credential {
+        name: view.name.clone(),
+        proof: if view.secret_hash.is_empty() { "certificate" } else { "token" }.to_owned(),
+        roles: ROLES.into_iter().filter(has).map(|role| role_name(role).to_owned()).collect(),
+        hubs: view.hubs.clone(),
+        app: view.app.clone(),
+        created_at: time(view.created),
+        expires_at: view.expires.map(time),
+    }
+}
+
+fn approval(row: catalog::Approval) -> Approval {
+    let catalog::Approval { number, by, verb, on, detail, expires, approved_by } = row;
+    Approval { number, by, verb, on, detail, expires_at: time(expires.into()), approved_by }
 }
 
 #[cfg(test)]

@@ -1,17 +1,16 @@
-//! Whose majorities a partition needs, for the plan and for health: while its voters change, those of the old and
-//! of the new ones.
+//! Quorum analysis, including joint configurations.
 //!
-//! Not here: what a majority is ([`outlook`] is asked, of each set of voters as if it were a group). The one thing to
-//! know: the catalog does not say where a voter is that is placed no more, and often it is the one that was lost.
+//! During a membership change a partition needs a quorum of both the old and the new voters. The catalog does
+//! not record the node of a voter that is no longer placed, and that voter is often the one that failed, so
+//! the analysis does not count on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::catalog::placement::{FaultTolerance, outlook};
 use engine::catalog::{CATALOG, PlacementView, ReplicaView};
 use engine::id::{HubId, NodeId, PartitionId};
-use server::node::layout::Layout;
 
-use super::shaped::voting;
+use crate::node::layout::Layout;
 
 type Group = (HubId, PartitionId);
 
@@ -20,7 +19,7 @@ const NOWHERE: NodeId = NodeId(0);
 
 /// How a group lacks a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lack {
+pub enum Lack {
     /// Unless voters live that are placed no more.
     Perhaps,
     /// Even if they do.
@@ -54,7 +53,7 @@ fn sets(layout: &Layout, placement: &PlacementView) -> Vec<PlacementView> {
 }
 
 /// The replicas that vote, with one that does until another has taken its place.
-pub(super) fn with_leaving(layout: &Layout) -> Vec<PlacementView> {
+pub fn with_leaving(layout: &Layout) -> Vec<PlacementView> {
     let mut placements = voting(layout);
     for (now, placed) in placements.iter_mut().zip(&layout.placements) {
         if now.replicas.len() < placed.replicas.len() {
@@ -77,7 +76,7 @@ fn leaving(layout: &Layout, placement: &PlacementView) -> Option<ReplicaView> {
 }
 
 /// The groups that lack a majority now, of those whose voters are not one set of placed replicas.
-pub(super) fn lacking(layout: &Layout) -> BTreeMap<Group, Lack> {
+pub fn lacking(layout: &Layout) -> BTreeMap<Group, Lack> {
     let mut changing: Vec<PlacementView> = Vec::new();
     for placement in &layout.placements {
         let needed = sets(layout, placement);
@@ -102,7 +101,7 @@ fn not_counted_on(layout: &Layout) -> BTreeSet<NodeId> {
 }
 
 /// What the layout survives. A loss does only if it leaves each set of voters a majority of replicas that are placed.
-pub(super) fn survived(layout: &Layout) -> FaultTolerance {
+pub fn survived(layout: &Layout) -> FaultTolerance {
     let (mut down, lacks) = (not_counted_on(layout), lacking(layout));
     // A replica whose log finds no room acknowledges nothing.
     down.extend(&layout.absent.full);
@@ -125,4 +124,14 @@ pub(super) fn survived(layout: &Layout) -> FaultTolerance {
         level.fatal_pairs = if lacks.is_empty() { judged.fatal_pairs } else { Vec::new() };
     }
     seen
+}
+/// Placements without the replicas that do not vote yet, as far as that is known: they save nothing.
+pub fn voting(layout: &Layout) -> Vec<PlacementView> {
+    let mut placements = layout.placements.clone();
+    for placement in &mut placements {
+        if let Some(voters) = layout.voters.get(&(placement.hub, placement.partition)) {
+            placement.replicas.retain(|replica| voters.contains(&replica.replica));
+        }
+    }
+    placements
 }

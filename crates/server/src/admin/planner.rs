@@ -1,36 +1,69 @@
-//! Compares what is wanted of the cluster with what is.
+//! Computes the catalog commands that bring the cluster to a specification.
 //!
-//! Not here: shapes (`super`), and who may ask (`routes`).
+//! The catalog applies a plan atomically.
 
 use std::collections::BTreeSet;
 
+use api::{
+    ChangePlan, HubReplication, HubSpec, LeaseSpec, NewHub, NewLeasePolicy, NodeSpecState, PlannedChange,
+    SCHEMA, Specification,
+};
 use engine::catalog::placement::shortfall_of;
 use engine::catalog::{
-    ClusterSettings, Command, DeleteHub, HubView, Lease, LeasePolicy, Lock, Mode, NodeState, NodeView,
-    PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, Refusal, SetClusterSettings, SetNodeCapacity,
+    ClusterSettings, Command, CreateHub, DeleteHub, HubView, Lease, LeasePolicy, Lock, Mode, NodeState,
+    NodeView, PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, Refusal, SetClusterSettings, SetNodeCapacity,
     SetNodeState, SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
 };
 use engine::time::Timestamp;
-use server::node::access::deed;
-use server::node::cluster::leases::status::LeaseStatus;
-use server::node::layout::Layout;
-use server::observe::codes;
 
-use super::super::App;
-use super::super::cluster::constraints::{HubPlacement, HubReplication, objection, obstacle};
-use super::super::cluster::routes::{find, has_room};
-use super::super::extract::parse_time;
-use super::super::leases::{NewLeasePolicy, PAUSE_MAX, check_new_sites, check_site, merged, setting};
-use super::super::model::NewHub;
-use super::super::problem::Problem;
-use super::super::shapes;
-use super::{PlannedChange, Specification, WantedHub, WantedLease, WantedNodeState};
+use super::convert::{mode_of, parse_time};
+use super::lease_policy::{self, PAUSE_MAX, check_new_sites, check_site, merged, setting};
+use super::lookup::find;
+use super::placement::{self, objection, obstacle};
+use super::{AdminError, nodes};
+use crate::node::access::deed;
+use crate::node::cluster::leases::status::LeaseStatus;
+use crate::node::layout::Layout;
+
+/// What the planner needs beyond the layout.
+pub trait PlanContext: Sync {
+    /// A failed read, or an invalid specification.
+    type Error: From<AdminError> + Send;
+
+    /// The current wall-clock time.
+    fn now(&self) -> Timestamp;
+
+    /// Reads the lease of a hub, including a deleted one.
+    fn lease_status(&self, hub: String) -> impl Future<Output = Result<LeaseStatus, Self::Error>> + Send;
+
+    /// Builds the command that would create a hub in this layout.
+    fn new_hub(
+        &self,
+        new: NewHub,
+        layout: Layout,
+    ) -> impl Future<Output = Result<CreateHub, Self::Error>> + Send;
+}
+
+/// Hex digits of a plan's name.
+const NAME_DIGITS: usize = 32;
+
+/// Refuses what only a plan may do in a locked cluster, as the catalog would: a dry run does not ask it.
+pub fn check_unlocked(layout: &Layout) -> Result<(), AdminError> {
+    match layout.charter.lock() {
+        Lock::Locked => Err(AdminError::Locked),
+        Lock::Open | Lock::Broken => Ok(()),
+    }
+}
 
 /// A change for people, and the commands that make it.
-pub(super) type Step = (PlannedChange, Vec<Command>);
+pub type Step = (PlannedChange, Vec<Command>);
 
 /// What has to change so that everything is as it is wanted.
-pub(super) async fn plan(app: &App, layout: &Layout, wanted: &Specification) -> Result<Vec<Step>, Problem> {
+pub async fn plan<C: PlanContext>(
+    context: &C,
+    layout: &Layout,
+    wanted: &Specification,
+) -> Result<Vec<Step>, C::Error> {
     // A step is made, and what is dangerous about it is judged, with the room and the nodes that the others leave.
     let (mut after, mut of_nodes, mut steps) = (layout.clone(), Vec::new(), Vec::new());
     for (name, node) in &wanted.nodes {
@@ -45,7 +78,7 @@ pub(super) async fn plan(app: &App, layout: &Layout, wanted: &Specification) -> 
         after.nodes.iter_mut().filter(|it| it.id == known.id).for_each(|it| it.state = state_of(state).0);
     }
     for (name, hub) in &wanted.hubs {
-        steps.extend(plan_hub(app, &mut after, (name, hub)).await?);
+        steps.extend(plan_hub(context, &mut after, (name, hub)).await?);
     }
     of_nodes.extend(states.into_iter().filter_map(|(node, state)| plan_state(&after, node, state)));
     steps.extend(of_nodes);
@@ -54,14 +87,14 @@ pub(super) async fn plan(app: &App, layout: &Layout, wanted: &Specification) -> 
 }
 
 fn step((verb, on): (&'static str, &str), detail: String, danger: Option<String>, command: Command) -> Step {
-    (PlannedChange { verb, on: on.to_owned(), detail, danger }, vec![command])
+    (PlannedChange { verb: verb.to_owned(), on: on.to_owned(), detail, danger }, vec![command])
 }
 
-async fn plan_hub(
-    app: &App,
+async fn plan_hub<C: PlanContext>(
+    context: &C,
     layout: &mut Layout,
-    (name, wanted): (&String, &WantedHub),
-) -> Result<Vec<Step>, Problem> {
+    (name, wanted): (&String, &HubSpec),
+) -> Result<Vec<Step>, C::Error> {
     let known = layout.hubs.iter().find(|hub| hub.name == *name);
     let is_there = known.is_some_and(|hub| hub.deleted.is_none());
     if wanted.deleted {
@@ -72,20 +105,20 @@ async fn plan_hub(
             .into_iter()
             .collect());
     }
-    let Some(known) = known else { return Ok(vec![create(app, layout, (name, wanted)).await?]) };
+    let Some(known) = known else { return Ok(vec![create(context, layout, (name, wanted)).await?]) };
     stays_as_made(known, wanted)?;
     let mut steps = Vec::new();
     if !is_there || wanted.lease.is_some() {
-        let mut sight = app.backend.sight_of_lease(name.clone()).await?;
+        let mut sight = context.lease_status(name.clone()).await?;
         steps.extend((!is_there).then(|| undelete(name, &mut sight)));
         if let Some(wanted) = &wanted.lease {
-            steps.extend(plan_lease(app, layout, (name, &sight.lease), wanted)?);
+            steps.extend(plan_lease(context.now(), layout, (name, &sight.lease), wanted)?);
         }
     }
-    let WantedHub { survive, replicas, replicas_min, .. } = *wanted;
-    let replicated = HubReplication { survive, replicas, replicas_min }.applied_to(known)?;
+    let HubSpec { survive, replicas, replicas_min, .. } = *wanted;
+    let replicated = placement::with_replication(HubReplication { survive, replicas, replicas_min }, known)?;
     let policy =
-        wanted.placement.as_ref().map_or_else(|| Ok(known.placement.clone()), HubPlacement::parse)?;
+        wanted.placement.as_ref().map_or_else(|| Ok(known.placement.clone()), placement::parse_policy)?;
     // Each is judged with the other: fewer replicas fit in fewer domains.
     steps.extend(plan_placement(layout, &replicated, policy.clone()));
     let after = HubView { placement: policy, ..replicated };
@@ -123,12 +156,12 @@ fn plan_placement(layout: &Layout, hub: &HubView, policy: PlacementPolicy) -> Op
     Some(step(("set-placement", &hub.name), detail, danger, set))
 }
 
-async fn create(
-    app: &App,
+async fn create<C: PlanContext>(
+    context: &C,
     layout: &mut Layout,
-    (name, wanted): (&String, &WantedHub),
-) -> Result<Step, Problem> {
-    wanted.placement.iter().try_for_each(|placement| placement.validate(layout))?;
+    (name, wanted): (&String, &HubSpec),
+) -> Result<Step, C::Error> {
+    wanted.placement.iter().try_for_each(|constraints| placement::check_new_policy(constraints, layout))?;
     let new = NewHub {
         name: name.to_owned(),
         partitions: wanted.partitions,
@@ -139,8 +172,8 @@ async fn create(
         one_domain_is_fine: wanted.one_domain_is_fine,
         placement: wanted.placement.clone(),
     };
-    new.validate_replicas().map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
-    let mut hub = app.backend.new_hub(new, layout.clone()).await?;
+    placement::check_new_hub_replicas(&new)?;
+    let mut hub = context.new_hub(new, layout.clone()).await?;
     layout.planned.extend(hub.placements.iter().cloned());
     let mut detail = format!("{} partitions", hub.partitions);
     detail.extend((hub.mode() == Mode::Speculative).then(|| ", speculative".to_owned()));
@@ -155,7 +188,7 @@ async fn create(
     detail.extend(hub.placement.iter().map(|policy| format!(", {policy}")));
     if let Some(lease) = &wanted.lease {
         let before = hub.policy.take().unwrap_or_default();
-        hub.policy = Some(policy(layout, &before, lease, app.backend.wall())?);
+        hub.policy = Some(policy(layout, &before, lease, context.now())?);
         detail += &format!(", lease {}", told(lease));
     }
     let alone = (hub.replicas_target == 1).then(|| "one replica: it stops with its node".to_owned());
@@ -174,26 +207,26 @@ fn to_every_site(hub: &str, (mut change, mut commands): Step) -> Step {
 }
 
 /// A hub keeps these for all its life.
-fn stays_as_made(known: &HubView, wanted: &WantedHub) -> Result<(), Problem> {
+fn stays_as_made(known: &HubView, wanted: &HubSpec) -> Result<(), AdminError> {
     let others = [
         ("partitions", wanted.partitions.is_some_and(|wanted| wanted != known.partitions)),
-        ("mode", wanted.mode.is_some_and(|wanted| shapes::mode_of(wanted) != known.mode)),
+        ("mode", wanted.mode.is_some_and(|wanted| mode_of(wanted) != known.mode)),
     ];
     let others: Vec<&str> = others.into_iter().filter(|(_, is)| *is).map(|(what, _)| what).collect();
     if others.is_empty() {
         return Ok(());
     }
     let detail = format!("task hub {} was created with another value of: {}", known.name, others.join(", "));
-    Err(Problem::new(&codes::SPECIFICATION_CONTRADICTED, detail))
+    Err(AdminError::ImmutableField(detail))
 }
 
 fn plan_lease(
-    app: &App,
+    now: Timestamp,
     layout: &Layout,
     (hub, lease): (&str, &Lease),
-    wanted: &WantedLease,
-) -> Result<Option<Step>, Problem> {
-    let policy = policy(layout, &lease.policy, wanted, app.backend.wall())?;
+    wanted: &LeaseSpec,
+) -> Result<Option<Step>, AdminError> {
+    let policy = policy(layout, &lease.policy, wanted, now)?;
     if policy == lease.policy {
         return Ok(None);
     }
@@ -207,10 +240,10 @@ fn plan_lease(
 fn policy(
     layout: &Layout,
     before: &LeasePolicy,
-    wanted: &WantedLease,
+    wanted: &LeaseSpec,
     now: Timestamp,
-) -> Result<LeasePolicy, Problem> {
-    let WantedLease { preferred, ownership, other_apps, activities, fail_back, silence_max, .. } =
+) -> Result<LeasePolicy, AdminError> {
+    let LeaseSpec { preferred, ownership, other_apps, activities, fail_back, failure_timeout, .. } =
         wanted.clone();
     let new = NewLeasePolicy {
         preferred,
@@ -218,7 +251,7 @@ fn policy(
         other_apps,
         activities,
         fail_back,
-        silence_max,
+        failure_timeout,
         ..NewLeasePolicy::default()
     };
     let mut policy = merged(before.clone(), new, now)?;
@@ -227,25 +260,24 @@ fn policy(
         policy.drained = sites.iter().cloned().collect::<BTreeSet<String>>().into_iter().collect();
     }
     if let Some(grants) = &wanted.grants {
-        let grants = grants.iter().cloned().map(WorkerGrant::from);
+        let grants = grants.iter().cloned().map(lease_policy::to_grant);
         policy.grants = grants.collect::<BTreeSet<WorkerGrant>>().into_iter().collect();
     }
     if let Some(text) = &wanted.failover_paused_until {
         let until = if text.is_empty() { None } else { Some(parse_time("failover_paused_until", text)?) };
         if until.is_some_and(|until| until > now.plus(PAUSE_MAX)) {
             let detail = format!("failover_paused_until: {text} is more than 30 days ahead");
-            return Err(Problem::new(&codes::BODY_INVALID, detail));
+            return Err(AdminError::InvalidRequest(detail));
         }
         policy.failover_paused_until = until.filter(|until| *until > now).map(Into::into);
     }
     check_new_sites(layout, before, &policy)?;
-    let invalid =
-        |part| Problem::new(&codes::BODY_INVALID, format!("lease.{part}: {}", Refusal::LeaseInvalid));
+    let invalid = |part| AdminError::InvalidRequest(format!("lease.{part}: {}", Refusal::LeaseInvalid));
     policy.flaw().map(invalid).map_or(Ok(policy), Err)
 }
 
 /// What was written of a lease, in one line.
-fn told(wanted: &WantedLease) -> String {
+fn told(wanted: &LeaseSpec) -> String {
     let all = serde_json::json!(wanted);
     let said =
         all.as_object().into_iter().flatten().filter(|(_, value)| {
@@ -262,21 +294,23 @@ fn plan_capacity(node: &NodeView, capacity: Option<u32>) -> Option<Step> {
 }
 
 /// With the verb that leads to it.
-fn state_of(wanted: WantedNodeState) -> (NodeState, &'static str) {
+fn state_of(wanted: NodeSpecState) -> (NodeState, &'static str) {
     match wanted {
-        WantedNodeState::Active => (NodeState::Active, "resume-node"),
-        WantedNodeState::Draining => (NodeState::Draining, "drain-node"),
+        NodeSpecState::Active => (NodeState::Active, "resume-node"),
+        NodeSpecState::Draining => (NodeState::Draining, "drain-node"),
     }
 }
 
-fn plan_state(layout: &Layout, node: &NodeView, wanted: WantedNodeState) -> Option<Step> {
+fn plan_state(layout: &Layout, node: &NodeView, wanted: NodeSpecState) -> Option<Step> {
     let (state, verb) = state_of(wanted);
     if node.state == state {
         return None;
     }
     let danger = match wanted {
-        WantedNodeState::Active => None,
-        WantedNodeState::Draining => has_room(layout, node).err().map(|problem| problem.detail().to_owned()),
+        NodeSpecState::Active => None,
+        NodeSpecState::Draining => {
+            nodes::check_drain_safe(layout, node).err().map(|blocker| blocker.to_string())
+        }
     };
     let set = Command::SetNodeState(SetNodeState { node: node.id.0, state: state.into(), version: None });
     Some(step((verb, &node.name), String::new(), danger, set))
@@ -285,7 +319,7 @@ fn plan_state(layout: &Layout, node: &NodeView, wanted: WantedNodeState) -> Opti
 fn plan_charter(charter: &ClusterSettings, wanted: &Specification) -> Option<Step> {
     let was_locked = charter.lock() == Lock::Locked;
     let is_locked = wanted.locked.unwrap_or(was_locked);
-    let needs_approval = wanted.second_person.unwrap_or(charter.needs_approval);
+    let needs_approval = wanted.two_person_approval.unwrap_or(charter.needs_approval);
     // A broken lock is mended or taken off, whichever is wanted.
     let is_mended = charter.lock() == Lock::Broken && wanted.locked.is_some();
     if (is_locked, needs_approval) == (was_locked, charter.needs_approval) && !is_mended {
@@ -301,4 +335,20 @@ fn plan_charter(charter: &ClusterSettings, wanted: &Specification) -> Option<Ste
     let detail = format!("locked={is_locked} second_person={needs_approval}");
     let set = Command::SetClusterSettings(SetClusterSettings { lock: lock.into(), needs_approval });
     Some(step(("set-charter", "cluster"), detail, danger, set))
+}
+/// Describes a plan. Its ID hashes the specification, the changes and the catalog version, so planning again
+/// just before applying reveals any difference.
+pub fn summarize(layout: &Layout, wanted: &Specification, steps: &[Step]) -> ChangePlan {
+    let changes = steps.iter().map(|(change, _)| change.clone()).collect::<Vec<_>>();
+    let all = serde_json::json!([layout.charter.version, changes, wanted]).to_string();
+    let name: String = blake3::hash(all.as_bytes()).to_hex().chars().take(NAME_DIGITS).collect();
+    let is_there = |hub: &&HubView| hub.deleted.is_none();
+    let unnamed = layout.hubs.iter().filter(is_there).map(|hub| hub.name.clone());
+    ChangePlan {
+        schema: SCHEMA,
+        plan: name,
+        applied: false,
+        changes,
+        unnamed: unnamed.filter(|hub| !wanted.hubs.contains_key(hub)).collect(),
+    }
 }

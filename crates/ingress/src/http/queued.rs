@@ -5,21 +5,21 @@
 
 use std::sync::Arc;
 
+use api::{QueuedWrite, QueuedWriteList, SCHEMA, WriteQueued};
 use axum::Json as JsonBody;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode};
-use serde::Serialize;
 use server::auth::{Action, Resource};
 use server::node::queued::{Ended, QueueRequest, Queued, Receipt, Trouble, Write, WriteStatus};
 use server::observe::{codes, rfc3339};
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 
 use super::extract::NumberPath;
-use super::model::{SCHEMA, Warning};
+use super::permits::Need;
 use super::problem::Problem;
-use super::warnings::warning;
+use super::route_table::{Route, declare_routes};
 use super::{App, functions};
 
 /// The parameters that the header becomes.
@@ -32,49 +32,6 @@ pub(super) struct WhenUnreachable {
     #[param(rename = "Outlast-When-Unreachable", pattern = "^queue$")]
     #[expect(dead_code, reason = "describes the header; `wish` reads it")]
     when_unreachable: Option<String>,
-}
-
-/// A write is queued: it has not been carried out yet.
-#[derive(Debug, Serialize, ToSchema)]
-pub struct WriteQueued {
-    /// Version of this shape.
-    pub schema: u32,
-    /// The instance or entity.
-    pub id: String,
-    /// The write's number on the node that was asked.
-    pub queued: u64,
-}
-
-/// The writes that a node has queued.
-#[derive(Debug, Serialize, ToSchema)]
-pub struct QueuedWriteList {
-    /// Version of this shape.
-    pub schema: u32,
-    /// By number. Of those that have ended the last 1,000.
-    pub queued: Vec<QueuedWrite>,
-}
-
-/// A write that waits, or has ended.
-#[derive(Debug, Serialize, ToSchema)]
-pub struct QueuedWrite {
-    /// Its number on this node.
-    pub number: u64,
-    /// The task hub.
-    pub hub: String,
-    /// The instance or entity.
-    pub id: String,
-    /// What is done to it: `start`, `raise`, `suspend`, `resume`, `terminate`, `purge` or `signal`.
-    pub verb: String,
-    /// `waiting` for its partition; `undecided`: it may have been carried out, and somebody has to find out;
-    /// `done`, `refused` or `dropped`.
-    pub state: &'static str,
-    /// Why it was refused.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub refused: Option<String>,
-    /// When it was queued.
-    pub queued_at: String,
-    /// The size of what was asked.
-    pub bytes: u64,
 }
 
 /// Around all routes: queues what the request writes, where the caller wants that.
@@ -116,9 +73,17 @@ fn problem(trouble: &Trouble) -> Problem {
     Problem::new(code, trouble.to_string())
 }
 
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        list => Need::Somewhere(Action::Read),
+        send => Need::Somewhere(Action::Administer),
+        drop_write => Need::Somewhere(Action::Administer),
+    }
+}
+
 /// Writes that this node has queued, and what came of the last: those of task hubs that the caller may read.
 #[utoipa::path(get, path = "/api/v1/queued", tag = "node", operation_id = "listQueued", responses((status = 200, body = QueuedWriteList)))]
-pub(super) async fn list(State(app): State<App>) -> Result<JsonBody<QueuedWriteList>, Problem> {
+async fn list(State(app): State<App>) -> Result<JsonBody<QueuedWriteList>, Problem> {
     let known = app.backend.queued()?.list().into_iter();
     let may_see = |write: &Write| app.allow(Action::Read, Resource::Hub(&write.hub_name)).is_ok();
     let queued = known.filter(|(_, write, _)| may_see(write)).map(shaped).collect();
@@ -127,7 +92,7 @@ pub(super) async fn list(State(app): State<App>) -> Result<JsonBody<QueuedWriteL
 
 /// Sends a write that was surely not carried out, though its leader was lost before it answered.
 #[utoipa::path(post, path = "/api/v1/queued/{number}/send", tag = "node", operation_id = "sendQueued", params(("number" = u64, Path)), responses((status = 200, body = QueuedWrite)))]
-pub(super) async fn send(
+async fn send(
     State(app): State<App>,
     NumberPath(number): NumberPath,
 ) -> Result<JsonBody<QueuedWrite>, Problem> {
@@ -136,7 +101,7 @@ pub(super) async fn send(
 
 /// Sends a write no more.
 #[utoipa::path(delete, path = "/api/v1/queued/{number}", tag = "node", operation_id = "dropQueued", params(("number" = u64, Path)), responses((status = 200, body = QueuedWrite)))]
-pub(super) async fn drop_write(
+async fn drop_write(
     State(app): State<App>,
     NumberPath(number): NumberPath,
 ) -> Result<JsonBody<QueuedWrite>, Problem> {
@@ -194,19 +159,11 @@ fn shaped((number, write, standing): (u64, Write, WriteStatus)) -> QueuedWrite {
         hub: write.hub_name,
         id: write.instance,
         verb: write.verb,
-        state,
+        state: state.to_owned(),
         refused: Some(write.refused).filter(|why| !why.is_empty()),
         queued_at: rfc3339::since_1970(std::time::Duration::from_millis(write.queued_ms)),
         bytes: write.bytes,
     }
-}
-
-/// What somebody has to know of a node's queue.
-pub(super) fn of_queue(queued: &Queued) -> Vec<Warning> {
-    let broken = queued.trouble().map(|trouble| warning(&codes::QUEUE_BROKEN, trouble.to_string()));
-    let numbers: Vec<String> = queued.undecided().iter().map(ToString::to_string).collect();
-    let told = || warning(&codes::QUEUED_UNDECIDED, format!("on this node: {}", numbers.join(", ")));
-    broken.into_iter().chain((!numbers.is_empty()).then(told)).collect()
 }
 
 #[cfg(test)]

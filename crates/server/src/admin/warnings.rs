@@ -1,21 +1,21 @@
-//! Warnings of a node's status, each a code with the values of this case.
-//!
-//! Not here: finding out what is wrong (`node`).
+//! Builds the warnings in a node's status.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use api::{Degraded, Warning};
 use engine::catalog::health::{self, Health, Report};
 use engine::catalog::placement::{Absence, Absent, all_in_one};
 use engine::catalog::{CredentialView, HubView, Lease, NodeView, Party};
 use engine::id::NodeId;
 use engine::time::Timestamp;
-use server::config::Config;
-use server::dispatch::{AbandonedItem, Kind, Queue};
-use server::node::{Hub, Node};
-use server::observe::{codes, rfc3339};
 
-use super::model::{self, Degraded, Warning};
+use super::locks;
+use crate::config::Config;
+use crate::dispatch::{AbandonedItem, Kind, Queue};
+use crate::node::queued::Queued;
+use crate::node::{Hub, Node};
+use crate::observe::{codes, rfc3339};
 
 /// So long before its end a credential is worth a warning.
 const ENDS_SOON: Duration = Duration::from_secs(14 * 24 * 3_600);
@@ -24,7 +24,8 @@ const GIVEN_BACK_OFTEN: u32 = 3;
 /// Names of work that are warned of, for one hub and one reason. Callers make them up, and other warnings are to be seen.
 const NAMES_MAX: usize = 10;
 
-pub(super) fn warning(code: &codes::Code, detail: String) -> Warning {
+/// A warning with the recommended action of its code.
+pub fn warning(code: &codes::Code, detail: String) -> Warning {
     Warning { code: code.id.to_owned(), detail, next: code.next.to_owned() }
 }
 
@@ -48,14 +49,19 @@ const DEGRADED: [(&codes::Code, &str, &str); 3] = [
 ];
 
 /// What does not work because of what is warned of.
-pub(super) fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
+pub fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
     let is_told = |code: &codes::Code| warnings.iter().any(|warning| warning.code == code.id);
     let now = DEGRADED.into_iter().filter(|(code, ..)| is_told(code));
-    now.map(|(code, stops, goes_on)| Degraded { because: code.id, stops, goes_on }).collect()
+    now.map(|(code, stops, goes_on)| Degraded {
+        because: code.id.to_owned(),
+        stops: stops.to_owned(),
+        goes_on: goes_on.to_owned(),
+    })
+    .collect()
 }
 
 /// What waits although it could be done: nobody takes it, or workers keep giving it back; and who came in vain.
-pub(super) fn of_work(hub: &Hub, now: Duration) -> Vec<Warning> {
+pub fn of_work(hub: &Hub, now: Duration) -> Vec<Warning> {
     let queues = hub.dispatch().queues().into_iter().filter(|queue| !queue.taken);
     let untaken = largest(queues.collect(), |queue| queue.waiting, |queue| no_worker(hub.name(), queue));
     let returned = hub.dispatch().given_back(GIVEN_BACK_OFTEN);
@@ -98,12 +104,7 @@ fn given_back(hub: &str, returned: &AbandonedItem) -> Warning {
 }
 
 /// Errors that are reported of other nodes than `me`: behind a balancer nobody chooses which one he asks.
-pub(super) fn of_others(
-    reports: &[Report],
-    nodes: &[NodeView],
-    me: NodeId,
-    now: Timestamp,
-) -> Option<Warning> {
+pub fn of_others(reports: &[Report], nodes: &[NodeView], me: NodeId, now: Timestamp) -> Option<Warning> {
     let errors = reports.iter().filter(|report| report.health_at(now) == Health::Error);
     let mut named = errors.filter_map(|Report { about, .. }| {
         let node =
@@ -117,7 +118,7 @@ pub(super) fn of_others(
 }
 
 /// That instances of a hub are stuck, if any are.
-pub(super) fn stuck(hub: &model::Hub) -> Option<Warning> {
+pub fn stuck(hub: &api::Hub) -> Option<Warning> {
     let count = hub.stuck.filter(|count| *count > 0)?;
     let (name, are) = (&hub.name, if count == 1 { "instance is" } else { "instances are" });
     let listed = format!("`outlast instance list --status stuck --hub {name}`");
@@ -125,7 +126,7 @@ pub(super) fn stuck(hub: &model::Hub) -> Option<Warning> {
 }
 
 /// That entities of a hub are stuck, if any are.
-pub(super) fn stuck_entities(hub: &model::Hub) -> Option<Warning> {
+pub fn stuck_entities(hub: &api::Hub) -> Option<Warning> {
     let count = hub.stuck_entities.filter(|count| *count > 0)?;
     let (name, are) = (&hub.name, if count == 1 { "entity is" } else { "entities are" });
     let listed = format!("`outlast entity list --stuck --hub {name}`");
@@ -133,13 +134,13 @@ pub(super) fn stuck_entities(hub: &model::Hub) -> Option<Warning> {
 }
 
 /// That locks of a hub would never be given back, if that was found.
-pub(super) fn of_locks(hub: &model::Hub) -> Vec<Warning> {
-    let told = hub.locks.told(&hub.name).into_iter();
+pub fn of_locks(hub: &api::Hub) -> Vec<Warning> {
+    let told = locks::describe(hub.locks, &hub.name).into_iter();
     told.map(|(code, detail)| warning(code, format!("hub {}: {detail}", hub.name))).collect()
 }
 
 /// What is wrong with who owns a hub.
-pub(super) fn owner_missed(hub: &str, lease: &Lease) -> Vec<Warning> {
+pub fn owner_missed(hub: &str, lease: &Lease) -> Vec<Warning> {
     let unusual = if lease.is_every_sites() {
         Some(warning(&codes::OWNED_BY_EVERY_SITE, format!("hub {hub}")))
     } else {
@@ -153,7 +154,7 @@ pub(super) fn owner_missed(hub: &str, lease: &Lease) -> Vec<Warning> {
 }
 
 /// Settings that are about no hub. While there is none at all, no other can have been meant.
-pub(super) fn misnamed(config: &Config, hubs: &[HubView]) -> Vec<Warning> {
+pub fn misnamed(config: &Config, hubs: &[HubView]) -> Vec<Warning> {
     let kept = config.hubs.retention.names().map(|name| ("hubs.retention".to_owned(), name));
     let fed = config.events.hubs.iter().map(|name| ("events.hubs".to_owned(), name));
     let posted = config.events.subscriptions.iter().map(|it| (format!("events.{}.hub", it.name), &it.hub));
@@ -163,7 +164,7 @@ pub(super) fn misnamed(config: &Config, hubs: &[HubView]) -> Vec<Warning> {
 }
 
 /// That the catalog does not answer; what is shown was heard then, or never since the node began.
-pub(super) fn catalog_silent(heard_at: Duration) -> Warning {
+pub fn catalog_silent(heard_at: Duration) -> Warning {
     let detail = match heard_at {
         Duration::ZERO => "no hub is known yet".to_owned(),
         heard_at => format!("hubs are shown as of {}", rfc3339::since_1970(heard_at)),
@@ -172,20 +173,20 @@ pub(super) fn catalog_silent(heard_at: Duration) -> Warning {
 }
 
 /// That the others have taken a node out of the cluster, if they say so.
-pub(super) fn removed(node: &Node) -> Option<Warning> {
+pub fn removed(node: &Node) -> Option<Warning> {
     let detail = || "the other nodes say that it is this one, and do not speak with it".to_owned();
     node.gateway().is_removed().then(|| warning(&codes::PEER_REMOVED, detail()))
 }
 
 /// That replicas of a node are in doubt, if they are: it lasts only where nobody is elected, and may be why.
-pub(super) fn in_doubt(node: &Node) -> Option<Warning> {
+pub fn in_doubt(node: &Node) -> Option<Warning> {
     let count = node.metrics().partitions.in_doubt.get();
     let detail = || format!("{count} replicas of this node are in doubt: their votes count for less");
     (count > 0).then(|| warning(&codes::REPLICA_IN_DOUBT, detail()))
 }
 
 /// That a credential ends soon. One that was made for a short time is meant to.
-pub(super) fn ending(credential: &CredentialView, now: Timestamp) -> Option<Warning> {
+pub fn ending(credential: &CredentialView, now: Timestamp) -> Option<Warning> {
     let expires = credential.expires.filter(|expires| *expires > now)?;
     let left = expires.since(now);
     let is_short = expires < credential.created.plus(2 * ENDS_SOON);
@@ -194,13 +195,13 @@ pub(super) fn ending(credential: &CredentialView, now: Timestamp) -> Option<Warn
 }
 
 /// That one fault domain has all of a hub, if that is known to be so.
-pub(super) fn one_domain(hub: &HubView, nodes: &[NodeView]) -> Option<Warning> {
+pub fn one_domain(hub: &HubView, nodes: &[NodeView]) -> Option<Warning> {
     let level = all_in_one(nodes, hub.survive).filter(|_| hub.deleted.is_none())?;
     Some(warning(&codes::ONE_DOMAIN, format!("hub {}: all nodes are in one {level}", hub.name)))
 }
 
 /// That a node serves nobody, if that is so.
-pub(super) fn not_serving(node: &Node) -> Option<Warning> {
+pub fn not_serving(node: &Node) -> Option<Warning> {
     (!node.serves()).then(|| without_seeds(&node.seeds_missing()))
 }
 
@@ -213,14 +214,14 @@ fn without_seeds((missing, seeds): &(Vec<String>, usize)) -> Warning {
 }
 
 /// That a node's clock is wrong, if it is.
-pub(super) fn clock_wrong(node: &Node) -> Option<Warning> {
+pub fn clock_wrong(node: &Node) -> Option<Warning> {
     let (by, ahead) = node.clock_error()?;
     let way = if ahead { "ahead of" } else { "behind" };
     Some(warning(&codes::CLOCK_WRONG, format!("it is {} {way} that of most seeds", span(by))))
 }
 
 /// What is slow of a node.
-pub(super) fn slow(NodeView { id, name, .. }: &NodeView, absent: &Absent) -> impl Iterator<Item = Warning> {
+pub fn slow(NodeView { id, name, .. }: &NodeView, absent: &Absent) -> impl Iterator<Item = Warning> {
     let disk = absent.slow.get(id).map(|_| warning(&codes::SYNC_SLOW, format!("the disk of {name} is slow")));
     let links = absent
         .slow_links
@@ -230,7 +231,7 @@ pub(super) fn slow(NodeView { id, name, .. }: &NodeView, absent: &Absent) -> imp
 }
 
 /// A node that nobody hears, if it is one.
-pub(super) fn silent(node: &NodeView, absent: &Absent) -> Option<Warning> {
+pub fn silent(node: &NodeView, absent: &Absent) -> Option<Warning> {
     let Absence { since, replaced_at } = absent.nodes.get(&node.id)?;
     let then = match replaced_at {
         None => "its replicas stay, because half of all nodes or more are silent".to_owned(),
@@ -266,13 +267,21 @@ fn work_of(count: usize, kind: Kind, name: &str, version: &str) -> String {
     format!("{count} {what} {name:?}{version}")
 }
 
+/// What somebody has to know of a node's queue.
+pub fn of_queue(queued: &Queued) -> Vec<Warning> {
+    let broken = queued.trouble().map(|trouble| warning(&codes::QUEUE_BROKEN, trouble.to_string()));
+    let numbers: Vec<String> = queued.undecided().iter().map(ToString::to_string).collect();
+    let told = || warning(&codes::QUEUED_UNDECIDED, format!("on this node: {}", numbers.join(", ")));
+    broken.into_iter().chain((!numbers.is_empty()).then(told)).collect()
+}
+
 #[cfg(test)]
 mod tests {
+    use crate::config::{Loader, Profile};
     use engine::catalog::Ownership;
-    use server::config::{Loader, Profile};
 
-    use super::super::cluster::tests::layout;
     use super::*;
+    use crate::testing::layout::layout;
 
     #[test]
     fn of_many_names_those_with_most_work_are_told_and_the_rest_is_counted() {
@@ -294,7 +303,10 @@ mod tests {
         assert_eq!(degraded(&[]), []);
         let warnings = [&codes::NODE_SILENT, &codes::CATALOG_SILENT].map(|code| warning(code, String::new()));
         let found = degraded(&warnings);
-        assert_eq!(found.iter().map(|it| it.because).collect::<Vec<_>>(), [codes::CATALOG_SILENT.id]);
+        assert_eq!(
+            found.iter().map(|it| it.because.as_str()).collect::<Vec<_>>(),
+            [codes::CATALOG_SILENT.id]
+        );
         assert!(found[0].goes_on.contains("orchestrations"));
     }
 

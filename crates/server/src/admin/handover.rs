@@ -1,0 +1,214 @@
+//! Preflight checks and target selection for moving an app lease.
+//!
+//! The checks use one node's view and have no side effects, so a dry run reports exactly what would block a
+//! real move.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::NewLeaseMove;
+use engine::catalog::{LeaseCause, NodeState, NodeView, Party};
+use engine::id::{HubId, NodeId};
+
+use super::AdminError;
+use crate::dispatch::{Needed, NeededKind};
+use crate::node::cluster::leases::preflight::Preflight;
+use crate::node::cluster::leases::status::LeaseStatus;
+
+/// A replica that lacks more takes long to lead, and its partition would stand still meanwhile.
+const BEHIND_MAX: u64 = 10_000;
+/// Kinds of work that a message names.
+const UNTAKEN_TOLD: usize = 5;
+
+/// A condition that blocks a move. Sites and owners are formatted by [`describe_owner`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Blocker {
+    #[error("a move to {0} is already in progress")]
+    MoveInProgress(String),
+    #[error("it is at {0} already")]
+    AlreadyOwner(String),
+    #[error("no node is at {site}; the cluster has {known}")]
+    UnknownSite { site: String, known: String },
+    #[error("{0} has only witnesses, which cannot lead")]
+    OnlyWitnesses(String),
+    #[error("{site} is drained; run `outlast lease resume {name}` first")]
+    SiteDrained { site: String, name: String },
+    #[error("none of the {nodes} nodes at {site} is reachable")]
+    SiteUnreachable { site: String, nodes: usize },
+    #[error("every node at {0} is draining")]
+    NodesDraining(String),
+    #[error("{partitions} partitions have no reachable replica at {site}")]
+    ReplicasUnreachable { site: String, partitions: usize },
+    #[error("no partition has a replica at {0}")]
+    NoReplicas(String),
+    #[error("partitions {0} do not respond")]
+    PartitionsUnresponsive(String),
+    #[error("no worker at {site} handles {work}")]
+    NoWorker { site: String, work: String },
+    #[error("replicas at {site} are {entries} log entries behind")]
+    ReplicationLag { site: String, entries: u64 },
+}
+
+/// The result of the preflight checks.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Assessment {
+    /// The move is allowed if this is empty.
+    pub blockers: Vec<Blocker>,
+    /// Consequences that do not block the move.
+    pub notes: Vec<String>,
+}
+
+/// The site that a move request selects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Target {
+    /// Exactly this site.
+    Site(String),
+    /// The first of these sites that has workers, or else the first. Empty if no site is eligible.
+    BestOf(Vec<String>),
+}
+
+/// Checks the request's `from` precondition and determines the cause and target of the move.
+pub fn choose_target(
+    sight: &LeaseStatus,
+    hub: &str,
+    request: &NewLeaseMove,
+) -> Result<(LeaseCause, Target), AdminError> {
+    if let Some(from) = request.from.as_ref().filter(|from| **from != sight.lease.owner) {
+        let detail =
+            format!("{hub} is not at site {from:?}: its owner is {}", describe_owner(sight.lease.party()));
+        return Err(AdminError::LeaseMoveRejected(detail));
+    }
+    match (&request.to, request.release) {
+        (Some(to), false) => Ok((LeaseCause::HandOver, Target::Site(to.clone()))),
+        (None, false) if request.app.is_some() => {
+            Ok((LeaseCause::HandOver, Target::Site(sight.lease.owner.clone())))
+        }
+        (None, false) => Ok((LeaseCause::TakeOver, Target::Site(sight.here.clone()))),
+        (None, true) => Ok((LeaseCause::Release, Target::BestOf(successors(sight)))),
+        (Some(_), true) => {
+            Err(AdminError::InvalidRequest("`to` and `release` are mutually exclusive".to_owned()))
+        }
+    }
+}
+
+/// How messages call an owner, or a site alone where no app is named.
+pub fn describe_owner(party: Party<'_>) -> String {
+    let app = if party.app.is_empty() { String::new() } else { format!(", app {:?}", party.app) };
+    match party.site {
+        "" => format!("the site without a name{app}"),
+        site => format!("site {site:?}{app}"),
+    }
+}
+
+/// Checks a target against the catalog and node liveness, without querying partitions.
+pub fn check_site_eligible(sight: &LeaseStatus, party: Party<'_>) -> Assessment {
+    let mut plan = Assessment::default();
+    let at_site = |site| describe_owner(Party { site, app: "" });
+    let (to, site) = (party.site, at_site(party.site));
+    if let Some(moving) = &sight.lease.moving {
+        plan.blockers.push(Blocker::MoveInProgress(describe_owner(moving.party())));
+    } else if party == sight.lease.party() {
+        plan.blockers.push(Blocker::AlreadyOwner(describe_owner(party)));
+        return plan;
+    }
+    let nodes = nodes_at(sight, to);
+    if nodes.is_empty() {
+        // A node alone need not have said who it is.
+        if !(sight.layout.nodes.is_empty() && to == sight.here) {
+            let sites = sight.layout.nodes.iter().map(|node| &node.site).chain([&sight.here]);
+            let known: BTreeSet<String> = sites.map(|site| at_site(site)).collect();
+            let known = known.into_iter().collect::<Vec<String>>().join(", ");
+            plan.blockers.push(Blocker::UnknownSite { site, known });
+        }
+        return plan;
+    }
+    let nodes: Vec<&NodeView> = nodes.into_iter().filter(|node| !node.witness).collect();
+    if nodes.is_empty() {
+        plan.blockers.push(Blocker::OnlyWitnesses(site));
+        return plan;
+    }
+    let ids: BTreeSet<NodeId> = nodes.iter().map(|node| node.id).collect();
+    if sight.lease.policy.drained.iter().any(|drained| drained == to) {
+        plan.blockers.push(Blocker::SiteDrained { site: site.clone(), name: to.to_owned() });
+    }
+    if ids.is_disjoint(&sight.up) {
+        plan.blockers.push(Blocker::SiteUnreachable { site: site.clone(), nodes: nodes.len() });
+    }
+    if nodes.iter().all(|node| node.state == NodeState::Draining) {
+        plan.blockers.push(Blocker::NodesDraining(site.clone()));
+    }
+    let of_hub = sight.layout.placements.iter().filter(|it| it.hub == HubId(sight.lease.hub));
+    let (there, elsewhere): (Vec<_>, Vec<_>) =
+        of_hub.partition(|placement| placement.replicas.iter().any(|replica| ids.contains(&replica.node)));
+    let answers = |node: NodeId| ids.contains(&node) && sight.up.contains(&node);
+    let unheard = there.iter().filter(|it| !it.replicas.iter().any(|replica| answers(replica.node))).count();
+    if unheard > 0 && !ids.is_disjoint(&sight.up) {
+        plan.blockers.push(Blocker::ReplicasUnreachable { site: site.clone(), partitions: unheard });
+    }
+    if there.is_empty() {
+        plan.blockers.push(Blocker::NoReplicas(site));
+    } else if !elsewhere.is_empty() {
+        let (some, all) = (elsewhere.len(), there.len() + elsewhere.len());
+        plan.notes
+            .push(format!("{some} of {all} partitions have no replica at {site} and are led elsewhere"));
+    }
+    plan
+}
+
+/// Adds what the hub's partitions would find at a site.
+pub fn check_partitions(prospect: &Preflight, site: &str, plan: &mut Assessment) {
+    let Preflight { untaken, has_workers, activities, behind, silent, partial } = prospect;
+    if !silent.is_empty() {
+        let list: Vec<String> = silent.iter().map(ToString::to_string).collect();
+        plan.blockers.push(Blocker::PartitionsUnresponsive(list.join(", ")));
+    }
+    if !untaken.is_empty() {
+        let list: Vec<String> = untaken.iter().take(UNTAKEN_TOLD).map(describe_work).collect();
+        let more = untaken.len().saturating_sub(UNTAKEN_TOLD);
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        plan.blockers.push(Blocker::NoWorker { site: site.to_owned(), work: list.join(", ") + &more });
+    } else if !has_workers {
+        plan.notes.push(format!("no worker is connected at {site}; nothing needs one now"));
+    }
+    if *behind > BEHIND_MAX {
+        plan.blockers.push(Blocker::ReplicationLag { site: site.to_owned(), entries: *behind });
+    }
+    if *activities > 0 {
+        plan.notes.push(format!("{activities} activities go on where they are, and their results count"));
+    }
+    if !partial.is_empty() {
+        plan.notes.push("there are more open orchestrations than were looked at".to_owned());
+    }
+}
+
+fn nodes_at<'a>(sight: &'a LeaseStatus, site: &str) -> Vec<&'a NodeView> {
+    sight.layout.nodes.iter().filter(|node| node.site == site).collect()
+}
+
+/// Where a lease can go that its owner is not to have any more, the best first: the site that the hub prefers,
+/// then those with the most nodes that answer.
+pub fn successors(sight: &LeaseStatus) -> Vec<String> {
+    let mut sites: BTreeMap<&str, usize> = BTreeMap::new();
+    for node in sight.layout.nodes.iter().filter(|node| node.site != sight.lease.owner && !node.witness) {
+        *sites.entry(&node.site).or_default() += usize::from(sight.up.contains(&node.id));
+    }
+    let preferred = sight.lease.policy.preferred.as_deref();
+    let ranked: BTreeSet<(bool, usize, &str)> = sites
+        .into_iter()
+        .filter(|&(site, _)| {
+            check_site_eligible(sight, Party { site, app: &sight.lease.app }).blockers.is_empty()
+        })
+        .map(|(site, up)| (Some(site) == preferred, up, site))
+        .collect();
+    ranked.into_iter().rev().map(|(_, _, site)| site.to_owned()).collect()
+}
+/// Work of a name and version, in words.
+pub fn describe_work(needed: &Needed) -> String {
+    let kind = match needed.kind() {
+        NeededKind::Orchestration => "orchestration",
+        NeededKind::Activity => "activity",
+        NeededKind::Entity => "entity",
+    };
+    let version = Some(&needed.version).filter(|version| !version.is_empty());
+    let version = version.map_or_else(String::new, |version| format!(" version {version:?}"));
+    format!("{kind} {:?}{version}", needed.name)
+}

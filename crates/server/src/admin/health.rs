@@ -1,0 +1,232 @@
+//! Collects health findings and aggregates them with `engine::catalog::health`.
+//!
+//! If reports cannot be read, the catalog counts as in error, so a caller that waits for health keeps
+//! waiting.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::{ClusterHealth, HealthFinding, HealthState, LockSummary, SCHEMA, SubjectHealth};
+use engine::catalog::health::{self, Finding, Health, Kind, Policy, Report, Subject, Verdict};
+use engine::catalog::placement::Cluster;
+use engine::catalog::{EDITION, Lease};
+use engine::id::{HubId, NodeId, PartitionId};
+use engine::time::Timestamp;
+
+use super::convert::time;
+use super::locks;
+use super::lookup::hub_name;
+use super::quorum::{Lack, lacking, voting, with_leaving};
+use crate::node::layout::Layout;
+use crate::observe::{codes, rfc3339};
+
+/// Entries that a voter may lack: more than a busy partition writes in a round trip between regions.
+const LAG_MAX: u64 = 4_096;
+
+/// The state that one node has gathered for a health evaluation.
+#[derive(Debug)]
+pub struct HealthInputs {
+    /// The layout, with the voters of all partitions that responded.
+    pub layout: Layout,
+    /// When the layout was cached, if the catalog is unavailable.
+    pub cached_at: Option<Duration>,
+    /// Stored reports, or `None` if they could not be read.
+    pub reports: Option<Vec<Report>>,
+    /// Lock checks of the hubs that responded.
+    pub locks: Vec<(HubId, LockSummary)>,
+    /// Leases of the open hubs.
+    pub leases: Vec<Lease>,
+    /// The evaluating node.
+    pub node: NodeId,
+    /// That node's findings about itself.
+    pub node_findings: Vec<Finding>,
+}
+
+/// Evaluates the health of the cluster and each of its components.
+pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> ClusterHealth {
+    let HealthInputs { layout, cached_at, reports, locks, leases, node, node_findings } = inputs;
+    let (placements, changing) = (&with_leaving(&layout), BTreeSet::new());
+    let led = layout.leaders.keys().copied().collect();
+    let mut found = health::observed(Cluster { placements, ..layout.cluster(&changing) }, &led);
+    // Replicas that are placed count as voters there, which they may not be yet.
+    for (hub, partition) in layout.leaders.keys().filter(|group| !layout.voters.contains_key(*group)) {
+        if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(*hub, *partition))) {
+            let told = "it is not known which of its replicas vote".to_owned();
+            findings.push(Finding::own("voters", Health::Warning, told));
+        }
+    }
+    let lacks = lacking(&layout).into_iter().map(|(group, lack)| (group, of_lack(lack)));
+    for ((hub, partition), finding) in lacks.chain(far_behind(&layout)) {
+        if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(hub, partition))) {
+            findings.push(finding);
+        }
+    }
+    for (hub, summary) in locks {
+        if let Some(findings) = found.get_mut(&Subject::from(Kind::Hub(hub))) {
+            let name = hub_name(&layout, hub).unwrap_or_default();
+            findings.extend(locks::describe(summary, &name).into_iter().map(|(code, detail)| {
+                Finding::own(
+                    code.id,
+                    Health::Warning,
+                    format!("{detail}, `outlast explain {}` what to do", code.id),
+                )
+            }));
+        }
+    }
+    for lease in leases {
+        if let Some(findings) = found.get_mut(&Subject::from(Kind::Hub(HubId(lease.hub)))) {
+            findings.extend(of_lease(&layout, &lease, now));
+        }
+    }
+
+    let me = layout.node(node).map_or(Kind::Cluster, |node| Kind::Node(node.id));
+    found.entry(me.into()).or_default().extend(node_findings);
+    if reports.is_none() || cached_at.is_some() {
+        let told = "it does not answer, so what is reported is not known".to_owned();
+        found.entry(Kind::Catalog.into()).or_default().push(Finding::own(
+            codes::CATALOG_SILENT.id,
+            Health::Error,
+            told,
+        ));
+    }
+    if layout.charter.edition() < EDITION {
+        let told = "some nodes are of an older version: what this one brings is not used yet";
+        found.entry(Kind::Cluster.into()).or_default().push(Finding::own(
+            "versions",
+            Health::Warning,
+            told.to_owned(),
+        ));
+    }
+    let verdicts = health::judge(found, reports.unwrap_or_default(), policy, now);
+    let subjects: Vec<_> =
+        verdicts.into_iter().map(|(subject, verdict)| told(&layout, subject, verdict)).collect();
+    let health = subjects.first().map_or(HealthState::Error, |cluster| cluster.health);
+    ClusterHealth { schema: SCHEMA, health, subjects, cached_at: cached_at.map(rfc3339::since_1970) }
+}
+
+fn to_state(health: Health) -> HealthState {
+    match health {
+        Health::Ok => HealthState::Ok,
+        Health::Warning => HealthState::Warning,
+        Health::Error => HealthState::Error,
+    }
+}
+
+/// Voters that are heard and could not stand in for another at once.
+fn far_behind(layout: &Layout) -> Vec<((HubId, PartitionId), Finding)> {
+    let mut found = Vec::new();
+    for placement in voting(layout) {
+        let group = (placement.hub, placement.partition);
+        for voter in placement.replicas.iter().filter(|voter| !layout.absent.is_silent(voter.node)) {
+            let Some(lag) = layout.lag(group, voter.replica).filter(|lag| *lag > LAG_MAX) else { continue };
+            let node =
+                layout.node(voter.node).map_or_else(|| voter.node.to_string(), |node| node.name.clone());
+            let told = format!("its replica on {node} lacks {lag} entries");
+            found.push((group, Finding::own("lag", Health::Warning, told)));
+        }
+    }
+    found
+}
+
+/// That a hub has no owner, or would have none without its site although another has replicas of it.
+fn of_lease(layout: &Layout, lease: &Lease, now: Timestamp) -> Option<Finding> {
+    let owner = &lease.owner;
+    if lease.is_every_sites() {
+        return None;
+    }
+    if lease.unowned_since.is_some() {
+        let told = format!("site {owner:?} owns it and is gone: nobody brings it forward");
+        return Some(Finding::own(codes::LEASE_UNOWNED.id, Health::Error, told));
+    }
+    let placed = layout.placements.iter().filter(|it| it.hub.0 == lease.hub).flat_map(|it| &it.replicas);
+    let nodes = placed.filter_map(|replica| layout.node(replica.node)).filter(|node| !node.witness);
+    let others: BTreeSet<&String> = nodes.map(|node| &node.site).filter(|site| *site != owner).collect();
+    let why = if others.is_empty() {
+        return None;
+    } else if others.iter().all(|site| lease.policy.drained.contains(site)) {
+        "the other sites are drained"
+    } else if !lease.policy.fails_over(now) {
+        "its failover is paused"
+    } else {
+        return None;
+    };
+    Some(Finding::own("failover", Health::Warning, format!("it stops with site {owner:?}: {why}")))
+}
+
+fn of_lack(lack: Lack) -> Finding {
+    let (health, told) = match lack {
+        Lack::Perhaps => (Health::Warning, "it needs a replica that is to go, which may be lost"),
+        Lack::Surely => (Health::Error, "they are changing, and the old or the new have no majority"),
+    };
+    Finding::own("voters", health, told.to_owned())
+}
+
+fn told(layout: &Layout, subject: Subject, verdict: Verdict) -> SubjectHealth {
+    let hub = |id| hub_name(layout, id).unwrap_or_default();
+    let subject = match subject.kind() {
+        Kind::Cluster => "cluster".to_owned(),
+        Kind::Catalog => "catalog".to_owned(),
+        Kind::Node(id) => format!("node/{}", layout.node(id).map_or("", |node| &node.name)),
+        Kind::Hub(id) => format!("hub/{}", hub(id)),
+        Kind::Partition(id, partition) => format!("hub/{}/{partition}", hub(id)),
+    };
+    let findings =
+        verdict.findings.into_iter().map(|Finding { source, property, health, description, expires }| {
+            HealthFinding {
+                source,
+                property,
+                health: to_state(health),
+                description,
+                expires_at: expires.map(time),
+            }
+        });
+    SubjectHealth { subject, health: to_state(verdict.health), findings: findings.collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::catalog::{Ownership, PlacementView, ReplicaView};
+
+    use super::*;
+
+    #[test]
+    fn a_voter_that_is_far_behind_is_named_and_a_learner_is_not() {
+        let (hub, partition) = (HubId(1), PartitionId(0));
+        let replicas = (1..=4).map(|id| ReplicaView { replica: id, node: NodeId(id) }).collect();
+        let layout = Layout {
+            placements: vec![PlacementView {
+                hub,
+                partition,
+                first: vec![1],
+                replicas,
+                version: 1,
+                left: Vec::new(),
+            }],
+            voters: [((hub, partition), vec![1, 2, 3])].into(),
+            lags: [((hub, partition), [(2, LAG_MAX), (3, LAG_MAX + 1), (4, 9 * LAG_MAX)].into())].into(),
+            ..Layout::default()
+        };
+        let told: Vec<_> = far_behind(&layout).into_iter().map(|(_, finding)| finding.description).collect();
+        assert_eq!(told, ["its replica on 3 lacks 4097 entries"]);
+    }
+
+    #[test]
+    fn a_hub_without_an_owner_is_in_error_and_one_that_cannot_fail_over_has_a_warning() {
+        let mut layout = crate::testing::layout::layout();
+        layout
+            .nodes
+            .iter_mut()
+            .zip(["east", "west", "north"])
+            .for_each(|(it, site)| it.site = site.to_owned());
+        layout.nodes[2].witness = true;
+        let mut lease = Lease { hub: 1, owner: "east".to_owned(), ..Lease::default() };
+        let health = |lease: &Lease| of_lease(&layout, lease, Timestamp::ZERO).map(|it| it.health);
+        assert_eq!(health(&lease), None);
+        lease.policy.drained.push("west".to_owned());
+        assert_eq!(health(&lease), Some(Health::Warning));
+        lease.unowned_since = Some(Timestamp::ZERO.into());
+        assert_eq!(health(&lease), Some(Health::Error));
+        lease.policy.set_ownership(Ownership::EverySite);
+        assert_eq!(health(&lease), None, "workers of every site go on");
+    }
+}

@@ -1,0 +1,22 @@
+//! The decisions behind admin operations: validation, safety checks, plans and health.
+//!
+//! Most functions compute a result from a cluster layout and change nothing. Callers authorize the request,
+//! read the state and propose the resulting commands. Nothing here depends on HTTP.
+
+pub mod audit;
+pub mod convert;
+mod error;
+pub mod handover;
+pub mod health;
+pub mod lease_policy;
+pub mod locks;
+pub mod lookup;
+pub mod nodes;
+pub mod placement;
+pub mod planner;
+pub mod quorum;
+pub mod replicas;
+pub mod tolerance;
+pub mod warnings;
+
+pub use error::AdminError;

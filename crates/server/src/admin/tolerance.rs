@@ -1,0 +1,136 @@
+//! The fault-tolerance report of `outlast cluster plan`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{ClusterPlan, DomainLoss, HubTolerance, LevelTolerance, PlannedMove, SCHEMA, StuckReplica};
+use engine::catalog::PlacementView;
+use engine::catalog::placement::{
+    Blocked, FaultTolerance, GroupTolerance, Move, Requirements, Why, next_moves, warnings,
+};
+use engine::id::{HubId, NodeId};
+
+use super::convert::survive;
+use super::lookup::{called, hub_name};
+use super::quorum::survived;
+use crate::node::layout::Layout;
+
+/// Moves, and replicas that cannot move, that are named.
+const NAMED_MAX: usize = 100;
+
+/// Reports which failures the layout tolerates and which replicas move next.
+pub fn plan(layout: &Layout) -> ClusterPlan {
+    let seen = survived(layout);
+    let next = next_moves(layout.cluster(&BTreeSet::new()), NAMED_MAX);
+    let unsure = unsure(layout);
+    ClusterPlan {
+        schema: SCHEMA,
+        nodes: layout.nodes.len(),
+        levels: seen.levels.iter().map(level).collect(),
+        hubs: distances(layout, &seen, &unsure),
+        warnings: unsure.iter().map(|hub| doubt(layout, *hub)).chain(complaints(layout)).collect(),
+        moves: next.moves.iter().map(|step| planned(layout, step)).collect(),
+        blocked: next.blocked.iter().take(NAMED_MAX).map(|blocked| stuck(layout, blocked)).collect(),
+    }
+}
+
+/// Hubs that may survive less than [`voting`] says: the leader of a partition does not tell who votes, or it counts
+/// on other majorities than those of replicas that are placed.
+fn unsure(layout: &Layout) -> BTreeSet<HubId> {
+    let is_sure = |placement: &PlacementView| {
+        let group = (placement.hub, placement.partition);
+        let is_placed = |voter: &u64| placement.replicas.iter().any(|replica| replica.replica == *voter);
+        let are_placed = layout.voters.get(&group).is_some_and(|voters| voters.iter().all(is_placed));
+        layout.nodes.is_empty() || (are_placed && !layout.joint.contains_key(&group))
+    };
+    layout.placements.iter().filter(|placement| !is_sure(placement)).map(|placement| placement.hub).collect()
+}
+
+fn doubt(layout: &Layout, hub: HubId) -> String {
+    let who = called(hub_name(layout, hub));
+    format!("{who}: who votes is changing or not known, so a loss that counts as survived may stop it")
+}
+
+fn level(seen: &engine::catalog::placement::LevelTolerance) -> LevelTolerance {
+    let domains = seen.domains.iter().map(|loss| DomainLoss {
+        domain: loss.domain.clone(),
+        nodes: loss.nodes,
+        replicas: loss.replicas,
+        stops: loss.stops.len(),
+        fits_elsewhere: loss.fits_elsewhere,
+    });
+    LevelTolerance {
+        level: seen.level.to_string(),
+        survived: seen.domains.iter().filter(|loss| loss.stops.is_empty()).count(),
+        pairs: seen.pairs,
+        pairs_survived: seen.pairs_survived,
+        fatal_pairs: seen.fatal_pairs.iter().map(|(one, other)| [one.clone(), other.clone()]).collect(),
+        domains: domains.collect(),
+    }
+}
+
+/// For each hub the partition that is nearest to its end.
+fn distances(layout: &Layout, seen: &FaultTolerance, unsure: &BTreeSet<HubId>) -> Vec<HubTolerance> {
+    let mut nearest: BTreeMap<HubId, (usize, usize)> = BTreeMap::new();
+    for GroupTolerance { hub, replicas, losses, .. } in &seen.groups {
+        let losses = if unsure.contains(hub) { (*losses).min(1) } else { *losses };
+        let entry = nearest.entry(*hub).or_insert((*replicas, losses));
+        *entry = (entry.0.min(*replicas), entry.1.min(losses));
+    }
+    // Without most of the nodes that hold the catalog no node serves.
+    let seeds = nearest.get(&HubId(0)).map_or(usize::MAX, |(_, losses)| *losses);
+    let mut distances: Vec<HubTolerance> = nearest
+        .into_iter()
+        .map(|(id, (replicas, losses))| {
+            let hub = layout.hubs.iter().find(|hub| hub.id == id);
+            let (name, losses) = (hub.map(|hub| hub.name.clone()), losses.min(seeds));
+            HubTolerance { hub: name, survive: hub.map(|hub| survive(hub.survive)), replicas, losses }
+        })
+        .collect();
+    distances.sort_by(|a, b| (a.losses, &a.hub).cmp(&(b.losses, &b.hub)));
+    distances
+}
+
+/// What hubs want and do not have, each said once.
+fn complaints(layout: &Layout) -> Vec<String> {
+    if layout.nodes.is_empty() {
+        return vec!["this node is in no cluster: while it is down, nothing goes on".to_owned()];
+    }
+    let mut told: BTreeMap<String, usize> = BTreeMap::new();
+    for placement in &layout.placements {
+        let Some(hub) = layout.hubs.iter().find(|hub| hub.id == placement.hub) else { continue };
+        let on: Vec<NodeId> = placement.replicas.iter().map(|replica| replica.node).collect();
+        for warning in warnings(&layout.nodes, &on, Requirements::of(hub)) {
+            *told.entry(format!("hub {}: {warning}", hub.name)).or_default() += 1;
+        }
+    }
+    let times = |(text, count): (String, usize)| match count {
+        1 => text,
+        more => format!("{text} ({more} partitions)"),
+    };
+    told.into_iter().map(times).collect()
+}
+
+fn planned(layout: &Layout, step: &Move) -> PlannedMove {
+    PlannedMove {
+        hub: hub_name(layout, step.hub),
+        partition: step.partition.0,
+        nodes: step.nodes.iter().map(|node| node.0).collect(),
+        why: match step.why {
+            Why::Leaves => "leaves",
+            Why::Missing => "missing",
+            Why::TooMany => "too_many",
+            Why::Spread => "spread",
+            Why::Balance => "balance",
+        }
+        .to_owned(),
+    }
+}
+
+fn stuck(layout: &Layout, blocked: &Blocked) -> StuckReplica {
+    StuckReplica {
+        hub: hub_name(layout, blocked.hub),
+        partition: blocked.partition.0,
+        node: blocked.node.0,
+        why: blocked.why.to_string(),
+    }
+}
