@@ -29,7 +29,7 @@ use super::problem::Problem;
 use super::route_table::{Route, declare_routes};
 
 /// What the audit log calls callers at loopback, nodes, the cluster itself, and whoever has the token to join.
-const NAMES_OF_NOBODY: [&str; 4] = ["local", "node", "outlast", "join-token"];
+const RESERVED_NAMES: [&str; 4] = ["local", "node", "outlast", "join-token"];
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -45,7 +45,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Everybody who may come in. Who has a say on some task hubs sees those who are let in for no others.
 #[utoipa::path(get, path = "/api/v1/credentials", tag = "access", operation_id = "listCredentials", responses((status = 200, body = CredentialList)))]
 async fn list(State(app): State<App>) -> Result<JsonBody<CredentialList>, Problem> {
-    let credentials = within_reach(&app).await?;
+    let credentials = manageable_credentials(&app).await?;
     Ok(JsonBody(CredentialList { schema: SCHEMA, credentials: credentials.iter().map(credential).collect() }))
 }
 
@@ -59,7 +59,7 @@ async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Resul
     if new.roles.len() > ROLES.len() {
         return Err(Problem::new(&codes::BODY_INVALID, "a role is named more than once"));
     }
-    if NAMES_OF_NOBODY.contains(&new.name.as_str()) {
+    if RESERVED_NAMES.contains(&new.name.as_str()) {
         let detail = format!("the audit log says {:?} of deeds that no credential has done", new.name);
         return Err(Problem::new(&codes::BODY_INVALID, detail));
     }
@@ -93,7 +93,7 @@ async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Resul
 #[utoipa::path(delete, path = "/api/v1/credentials/{name}", tag = "access", operation_id = "revokeCredential", params(("name" = String, Path)), responses((status = 204, description = "Revoked")))]
 async fn revoke(State(app): State<App>, NamePath(name): NamePath) -> Result<StatusCode, Problem> {
     let is_for_all = authorize_credential(&app.caller()?, &[]).is_ok();
-    if !is_for_all && within_reach(&app).await?.iter().all(|known| known.name != name) {
+    if !is_for_all && manageable_credentials(&app).await?.iter().all(|known| known.name != name) {
         return Err(refused(Refusal::NotFound, &name, 0));
     }
     change(&app, Command::RemoveCredential(RemoveCredential { name: name.clone() }), &name).await?;
@@ -101,7 +101,7 @@ async fn revoke(State(app): State<App>, NamePath(name): NamePath) -> Result<Stat
 }
 
 /// The credentials on which the caller has a say.
-async fn within_reach(app: &App) -> Result<Vec<CredentialView>, Problem> {
+async fn manageable_credentials(app: &App) -> Result<Vec<CredentialView>, Problem> {
     let caller = app.caller()?;
     permit(&caller, Need::Somewhere(Action::Secure), "")?;
     let mut credentials = app.backend.credentials().await?;
@@ -163,10 +163,10 @@ async fn approve(State(app): State<App>, NumberPath(number): NumberPath) -> Resu
 #[utoipa::path(get, path = "/api/v1/audit", tag = "access", operation_id = "listDeeds", params(AuditQuery), responses((status = 200, body = AuditEventList)))]
 async fn audit(
     State(app): State<App>,
-    Params(auditing): Params<AuditQuery>,
+    Params(query): Params<AuditQuery>,
 ) -> Result<JsonBody<AuditEventList>, Problem> {
     app.allow(Action::Secure, Resource::Node)?;
-    let (after, limit) = (auditing.after.unwrap_or(0), page_size(auditing.limit)?);
+    let (after, limit) = (query.after.unwrap_or(0), page_size(query.limit)?);
     if i64::try_from(after).is_err() {
         return Err(Problem::new(&codes::PARAMETER_INVALID, format!("after: {after} is out of range")));
     }

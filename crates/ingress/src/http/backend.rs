@@ -31,9 +31,9 @@ use server::node::queued::Queued;
 use server::partition::clock::timestamp;
 use server::peers::bulk::Bulk;
 
+use super::convert::status_name;
 use super::entities::{EntityFilter, EntityPage};
 use super::problem::Problem;
-use super::shapes::status_name;
 
 /// An answer to come.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send + 'a>>;
@@ -42,7 +42,7 @@ pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filter {
     /// Any of these; empty: all.
-    pub statuses: Vec<Wanted>,
+    pub statuses: Vec<StatusFilter>,
     /// Beginning of the id.
     pub prefix: String,
     /// Created then or later.
@@ -55,7 +55,7 @@ pub struct Filter {
 
 /// What a list of instances may be asked for by the word of a status.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Wanted {
+pub enum StatusFilter {
     /// Those that are shown with it.
     Of(Status),
     /// Those that no worker can take; they are shown as what they were before.
@@ -63,7 +63,7 @@ pub enum Wanted {
 }
 
 /// As a status alone: cursors are bound to the filter's text, and older nodes read them too.
-impl fmt::Debug for Wanted {
+impl fmt::Debug for StatusFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Of(status) => fmt::Debug::fmt(status, f),
@@ -72,7 +72,7 @@ impl fmt::Debug for Wanted {
     }
 }
 
-impl Wanted {
+impl StatusFilter {
     /// The word for [`Self::Stuck`].
     pub const STUCK: &str = "stuck";
 
@@ -86,8 +86,8 @@ impl Filter {
     /// The statuses that are looked through; empty: all.
     pub fn shown(&self) -> Vec<Status> {
         let shown = self.statuses.iter().flat_map(|wanted| match wanted {
-            Wanted::Of(status) => vec![*status],
-            Wanted::Stuck => vec![Status::Pending, Status::Running],
+            StatusFilter::Of(status) => vec![*status],
+            StatusFilter::Stuck => vec![Status::Pending, Status::Running],
         });
         shown.collect()
     }
@@ -104,9 +104,9 @@ impl Filter {
 
     /// Whether an instance of this status is meant.
     pub fn includes(&self, status: Status, is_stuck: bool) -> bool {
-        let is = |wanted: &Wanted| match wanted {
-            Wanted::Of(wanted) => *wanted == status,
-            Wanted::Stuck => is_stuck,
+        let is = |wanted: &StatusFilter| match wanted {
+            StatusFilter::Of(wanted) => *wanted == status,
+            StatusFilter::Stuck => is_stuck,
         };
         self.statuses.is_empty() || self.statuses.iter().any(is)
     }
@@ -151,7 +151,7 @@ pub trait Backend: Send + Sync + 'static {
     /// All hubs by name, deleted ones too.
     fn hubs(&self) -> Answer<'_, Vec<Hub>>;
     /// A hub as the catalog said when it was heard last, with its instances counted.
-    fn hub_as_heard(&self, name: String) -> Answer<'_, Option<Hub>> {
+    fn cached_hub(&self, name: String) -> Answer<'_, Option<Hub>> {
         Box::pin(async move { Ok(self.hubs().await?.into_iter().find(|hub| hub.name == name)) })
     }
     /// Creates a hub; the node's settings say what `new` leaves open. `by`: who says so.
@@ -176,13 +176,13 @@ pub trait Backend: Send + Sync + 'static {
     /// The same, with the replicas that vote in some partitions, where their leaders answer soon.
     fn layout_with(&self, voters: VotersOf) -> Answer<'_, Layout>;
     /// The same, or what was heard last where the catalog does not answer soon; then also when that was.
-    fn layout_as_heard(&self, voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)>;
+    fn layout_or_cached(&self, voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)>;
     /// What is reported of health, if the catalog says so soon.
     fn reports(&self) -> Answer<'_, Vec<Report>>;
     /// What is wrong with the locks of each hub that says so in time.
     fn locks(&self) -> Answer<'_, Vec<(HubId, LockSummary)>>;
     /// The lease of each open hub, as the catalog told it last.
-    fn leases_heard(&self) -> Result<Vec<Lease>, Problem>;
+    fn cached_leases(&self) -> Result<Vec<Lease>, Problem>;
     /// Which node this is, and what is wrong with it.
     fn findings(&self) -> Result<(NodeId, Vec<Finding>), Problem>;
     /// What the catalog said last, where the node keeps that: one that is alone has no need to.
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn who_asks_for_stuck_instances_gets_those_alone_whatever_they_are_shown_as() {
         let filter = |words: &[&str]| {
-            let statuses = words.iter().map(|word| Wanted::parse(word).expect("a word")).collect();
+            let statuses = words.iter().map(|word| StatusFilter::parse(word).expect("a word")).collect();
             Filter { statuses, ..Filter::default() }
         };
         let stuck = filter(&["stuck"]);
@@ -290,6 +290,6 @@ mod tests {
         let either = filter(&["stuck", "failed"]);
         assert!(either.includes(Status::Failed, false) && !either.includes(Status::Pending, false));
         assert!(filter(&[]).includes(Status::Pending, false) && filter(&[]).shown().is_empty());
-        assert_eq!(Wanted::parse("sticky"), None);
+        assert_eq!(StatusFilter::parse("sticky"), None);
     }
 }

@@ -153,8 +153,8 @@ pub(super) async fn read<S: Send + Sync>(request: Request<Body>, state: &S) -> R
         .get::<Arc<ClientConnection>>()
         .map(|it| (Arc::clone(it), request.headers().clone()));
     let read = tokio::time::timeout(BODY_WAIT, Bytes::from_request(request, state)).await;
-    if let Some((visitor, headers)) = proof {
-        visitor.look(&headers).map_err(super::permits::unproved)?;
+    if let Some((client, headers)) = proof {
+        client.look(&headers).map_err(super::permits::auth_problem)?;
     }
     let late = || Problem::new(&codes::BODY_INVALID, "the body did not arrive within 30 seconds");
     read.map_err(|_| late())?.map_err(|rejection: BytesRejection| {
@@ -233,14 +233,14 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
 /// What an `Idempotency-Key` says: this request and its repeats are one. The same key with another
 /// method, path or query is another request.
 #[derive(Debug)]
-pub(super) struct Repeat {
+pub(super) struct IdempotencyKey {
     /// The key as it was sent.
     pub(super) key: Option<String>,
     /// The id under which repeats are recognised.
     pub(super) request: Option<RequestId>,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Repeat {
+impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {

@@ -39,7 +39,7 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     let method = method_label(request.method());
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str).to_owned();
     // A name that the certificate does not have is refused by the browser itself.
-    let hosts = app.porter.is_none().then_some(app.http.hosts_allowed.as_slice());
+    let hosts = app.authenticator.is_none().then_some(app.http.hosts_allowed.as_slice());
     // Balancers ask these under any name or none, and they tell a web page nothing.
     let checked = if ["/healthz", "/readyz"].contains(&route.as_str()) {
         Ok(())
@@ -47,7 +47,7 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
         check(request.headers(), hosts)
     };
     let mut response = match checked {
-        Ok(()) if app.porter.is_some() => match permits::admit(request).await {
+        Ok(()) if app.authenticator.is_some() => match permits::admit(request).await {
             Ok((Some(caller), request)) => CALLER.scope(caller, next.run(request)).await,
             Ok((None, request)) => next.run(request).await,
             Err(problem) => problem.into_response(),
@@ -68,22 +68,22 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
 }
 
 /// Refuses a query or a body that would be passed over: `dry_run` in the wrong one must not be carried out for real.
-pub(super) async fn passed_over(mut request: Request, next: Next) -> Result<Response, Problem> {
+pub(super) async fn reject_unused_input(mut request: Request, next: Next) -> Result<Response, Problem> {
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str);
-    let passes_over = openapi::passes_over(method_label(request.method()), route);
-    if passes_over.query && request.uri().query().is_some_and(|query| !query.is_empty()) {
+    let unused_input = openapi::unused_input(method_label(request.method()), route);
+    if unused_input.query && request.uri().query().is_some_and(|query| !query.is_empty()) {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "this operation takes no query"));
     }
-    if passes_over.body {
+    if unused_input.body {
         let (head, body) = request.into_parts();
-        says_nothing(Request::from_parts(head.clone(), body)).await?;
+        require_empty_body(Request::from_parts(head.clone(), body)).await?;
         request = Request::from_parts(head, Body::empty());
     }
     Ok(next.run(request).await)
 }
 
 /// Refuses a body, but for what clients send that have to send something.
-pub(super) async fn says_nothing(request: Request) -> Result<(), Problem> {
+pub(super) async fn require_empty_body(request: Request) -> Result<(), Problem> {
     match extract::read(request, &()).await?.trim_ascii() {
         b"" | b"{}" | b"null" => Ok(()),
         _ => Err(Problem::new(&codes::BODY_INVALID, "this operation takes no body")),
@@ -91,7 +91,7 @@ pub(super) async fn says_nothing(request: Request) -> Result<(), Problem> {
 }
 
 /// Has the large answer of a read wait for room. Not `/metrics`, which is needed most when there is none.
-pub(super) async fn room(request: Request, next: Next) -> Result<Response, Problem> {
+pub(super) async fn response_budget(request: Request, next: Next) -> Result<Response, Problem> {
     let waits = request.method() == http::Method::GET && request.uri().path() != "/metrics";
     let Some(unread) = request.extensions().get::<Arc<Unread>>().filter(|_| waits).cloned() else {
         return Ok(next.run(request).await);

@@ -9,8 +9,8 @@ use server::node::Hub;
 
 use super::backend::{Filter, Page};
 use super::problem::Problem;
-use super::refused::unavailable;
-use super::{cursor, shapes};
+use super::server_errors::unavailable;
+use super::{convert, cursor};
 
 pub(super) async fn list(
     hub: &Hub,
@@ -22,17 +22,17 @@ pub(super) async fn list(
         partitions: hub.partitions_shown(),
         filter: filter.of_partitions(),
         accepts: |view: &InstanceView| {
-            filter.includes(shapes::status(view.status), matches!(view.waiting, Waiting::Stuck { .. }))
+            filter.includes(convert::status(view.status), matches!(view.waiting, Waiting::Stuck { .. }))
         },
         detail: if filter.values { Detail::Values } else { Detail::Bare },
     };
     let from = cursor::list_place(after, InstanceId::parse)?;
     let page = lists::instances(hub, wanted, from, limit).await.map_err(unavailable)?;
-    let instances = page.items.into_iter().map(|(_, view)| shaped(hub, view)).collect();
+    let instances = page.items.into_iter().map(|(_, view)| to_api(hub, view)).collect();
     Ok(Page { instances, next: page.next.map(cursor::list_text) })
 }
 
-pub(super) fn shaped(hub: &Hub, view: InstanceView) -> api::Instance {
+pub(super) fn to_api(hub: &Hub, view: InstanceView) -> api::Instance {
     let standings = hub.dispatch().standings(&view.instance);
-    shapes::instance(view, hub.partitions(), &standings)
+    convert::instance(view, hub.partitions(), &standings)
 }

@@ -10,6 +10,7 @@
 mod access;
 mod backend;
 mod cluster;
+mod convert;
 mod cursor;
 mod entities;
 mod extract;
@@ -25,12 +26,11 @@ mod openapi;
 pub(crate) mod permits;
 mod problem;
 mod queued;
-mod refused;
 mod route_table;
 mod routes;
 mod schedules;
 mod serve;
-mod shapes;
+mod server_errors;
 mod singletons;
 mod specification;
 mod stale_reads;
@@ -59,7 +59,7 @@ use server::observe::metrics::Metrics;
 
 use crate::auth::{Authenticator, ListenerAuth};
 
-pub use backend::{Answer, Backend, Filter, Page, Wanted};
+pub use backend::{Answer, Backend, Filter, Page, StatusFilter};
 pub use entities::{EntityFilter, EntityPage};
 pub use node::{Addresses, NodeApi};
 pub use openapi::document;
@@ -73,7 +73,7 @@ struct App {
     metrics: Arc<Metrics>,
     http: Arc<config::Http>,
     /// Where callers must prove who they are.
-    porter: Option<Arc<Authenticator>>,
+    authenticator: Option<Arc<Authenticator>>,
 }
 
 tokio::task_local! {
@@ -95,7 +95,7 @@ impl App {
 
     /// Who makes this request.
     fn caller(&self) -> Result<Principal, Problem> {
-        if self.porter.is_none() {
+        if self.authenticator.is_none() {
             return Ok(Principal::Local);
         }
         let nobody = |_| Problem::new(&codes::NOT_AUTHENTICATED, AuthError::Missing.to_string());
@@ -110,12 +110,12 @@ impl App {
         timeout: Duration,
     ) -> Result<Option<Instance>, Problem> {
         let found = self.backend.wait(hub, id, timeout);
-        let (Some(porter), Principal::Known(known)) = (&self.porter, self.caller()?) else {
+        let (Some(authenticator), Principal::Known(known)) = (&self.authenticator, self.caller()?) else {
             return found.await;
         };
         tokio::select! {
             biased;
-            () = porter.until_over(&known) => {
+            () = authenticator.until_over(&known) => {
                 Err(Problem::new(&codes::NOT_AUTHENTICATED, "the credential was revoked, or has expired"))
             }
             found = found => found,
@@ -144,13 +144,13 @@ pub fn router(
     backend: Arc<dyn Backend>,
     metrics: Arc<Metrics>,
     settings: &config::Http,
-    door: &ListenerAuth,
+    auth: &ListenerAuth,
 ) -> Router {
-    let porter = match door {
+    let authenticator = match auth {
         ListenerAuth::Open => None,
-        ListenerAuth::Proof(porter) => Some(Arc::clone(porter)),
+        ListenerAuth::Proof(authenticator) => Some(Arc::clone(authenticator)),
     };
-    let app = App { backend, metrics, http: Arc::new(settings.clone()), porter };
+    let app = App { backend, metrics, http: Arc::new(settings.clone()), authenticator };
     let routed = Router::new()
         .merge(routes::TABLE.router.clone())
         .merge(functions::TABLE.router.clone())
@@ -159,9 +159,9 @@ pub fn router(
             Problem::new(&codes::METHOD_NOT_ALLOWED, "the resource at this path has no such method")
         })
         .layer(DefaultBodyLimit::max(settings.body_bytes_max))
-        .layer(from_fn_with_state(app.clone(), queued::wish))
-        .layer(from_fn(guard::room))
-        .layer(from_fn(guard::passed_over))
+        .layer(from_fn_with_state(app.clone(), queued::middleware))
+        .layer(from_fn(guard::response_budget))
+        .layer(from_fn(guard::reject_unused_input))
         .layer(from_fn_with_state(app.clone(), guard::guard))
         .with_state(app);
     // A router's own layers come after it has chosen a route.

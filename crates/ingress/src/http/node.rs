@@ -38,11 +38,11 @@ use tokio::sync::watch;
 
 use super::backend::{Answer, Backend, Filter, Page};
 use super::entities::{self, EntityFilter, EntityPage};
-use super::listing::{self, shaped};
+use super::listing::{self, to_api};
 use super::problem::Problem;
-use super::refused::{from_hub, unavailable};
+use super::server_errors::{from_hub, unavailable};
 use super::status::{SOON, soon};
-use super::{cursor, feed, leases, schedules, shapes};
+use super::{convert, cursor, feed, leases, schedules};
 
 /// How long the catalog may take to say what nodes and partitions there are, until what is known is shown.
 const LAYOUT_WITHIN: Duration = Duration::from_secs(2);
@@ -121,16 +121,16 @@ impl NodeApi {
             Some(hub) => tokio::time::timeout(COUNTS_WITHIN, counted(hub, view)).await.ok(),
             None => None,
         };
-        let shown = shown.and_then(Result::ok).unwrap_or_else(|| shapes::hub(view, None));
+        let shown = shown.and_then(Result::ok).unwrap_or_else(|| convert::hub(view, None));
         let lease = leases.iter().find(|lease| lease.hub == view.id.0);
         let now = self.platform.clock.monotonic();
-        let workers = open.zip(lease).map(|(hub, lease)| shapes::workers(&hub, lease, now));
-        let (owner, workers) = (lease.map(shapes::owner), workers.unwrap_or_default());
+        let workers = open.zip(lease).map(|(hub, lease)| convert::workers(&hub, lease, now));
+        let (owner, workers) = (lease.map(convert::owner), workers.unwrap_or_default());
         api::Hub { owner, workers, ..shown }
     }
 
     /// What the node's settings say of a new hub where nobody else does.
-    fn made_as(&self, new: &NewHub) -> ((u32, Mode), ReplicasWanted) {
+    fn with_defaults(&self, new: &NewHub) -> ((u32, Mode), ReplicasWanted) {
         let settings = &self.config.hubs;
         let partitions = new.partitions.unwrap_or(settings.partitions);
         let mode = new.mode.map_or(settings.mode, mode_of);
@@ -188,11 +188,11 @@ async fn counted(hub: &Hub, view: &HubView) -> Result<api::Hub, Unavailable> {
         stuck_entities += counts.stuck_entities;
         has_locks |= counts.has_locks;
         for (name, count) in counts.by_status {
-            *sums.entry(shapes::status(name)).or_default() += count;
+            *sums.entry(convert::status(name)).or_default() += count;
         }
     }
     let (stuck, stuck_entities, locks) = (Some(stuck), Some(stuck_entities), locks::unchecked(has_locks));
-    Ok(api::Hub { stuck, stuck_entities, locks, ..shapes::hub(view, Some(sums)) })
+    Ok(api::Hub { stuck, stuck_entities, locks, ..convert::hub(view, Some(sums)) })
 }
 
 impl Backend for NodeApi {
@@ -239,7 +239,7 @@ impl Backend for NodeApi {
         Box::pin(self.all_hubs())
     }
 
-    fn hub_as_heard(&self, name: String) -> Answer<'_, Option<api::Hub>> {
+    fn cached_hub(&self, name: String) -> Answer<'_, Option<api::Hub>> {
         Box::pin(async move {
             let node = self.node()?;
             let known = Arc::clone(&node.known().borrow());
@@ -256,7 +256,7 @@ impl Backend for NodeApi {
 
     fn create_hub(&self, new: NewHub, by: String) -> Answer<'_, api::Hub> {
         Box::pin(async move {
-            let (divided, wanted) = self.made_as(&new);
+            let (divided, wanted) = self.with_defaults(&new);
             let created = self.node()?.create_hub_with(&new.name, divided, wanted, &by).await;
             created.map_err(|error| from_hub(&error))?;
             self.shown(&new.name).await.map_err(Problem::after_change)
@@ -265,7 +265,7 @@ impl Backend for NodeApi {
 
     fn new_hub(&self, new: NewHub, layout: Layout) -> Answer<'_, catalog::CreateHub> {
         Box::pin(async move {
-            let (divided, wanted) = self.made_as(&new);
+            let (divided, wanted) = self.with_defaults(&new);
             self.node()?.new_hub(&new.name, divided, (wanted, &layout)).await.map_err(|it| from_hub(&it))
         })
     }
@@ -308,7 +308,7 @@ impl Backend for NodeApi {
         Box::pin(async move { self.node()?.layout_with_voters(&voters, SOON).await.map_err(unavailable) })
     }
 
-    fn layout_as_heard(&self, voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)> {
+    fn layout_or_cached(&self, voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)> {
         Box::pin(async move {
             let node = self.node()?;
             if let Ok(Ok(layout)) = tokio::time::timeout(LAYOUT_WITHIN, node.layout()).await {
@@ -360,7 +360,7 @@ impl Backend for NodeApi {
         })
     }
 
-    fn leases_heard(&self) -> Result<Vec<Lease>, Problem> {
+    fn cached_leases(&self) -> Result<Vec<Lease>, Problem> {
         Ok(self.node()?.open_hub_list().iter().filter_map(|hub| hub.lease().borrow().clone()).collect())
     }
 
@@ -373,8 +373,8 @@ impl Backend for NodeApi {
 
     fn sight_of_lease(&self, hub: String) -> Answer<'_, LeaseStatus> {
         Box::pin(async move {
-            let sight = self.node()?.sight_of_lease(&hub).await.map_err(unavailable)?;
-            sight.ok_or_else(|| from_hub(&HubError::NotFound(hub)))
+            let status = self.node()?.sight_of_lease(&hub).await.map_err(unavailable)?;
+            status.ok_or_else(|| from_hub(&HubError::NotFound(hub)))
         })
     }
 
@@ -419,7 +419,7 @@ impl Backend for NodeApi {
         Box::pin(async move {
             let hub = self.hub(&hub).await?;
             let found = hub.instance(&id, true).await.map_err(unavailable)?;
-            Ok(found.map(|view| shaped(&hub, view)))
+            Ok(found.map(|view| to_api(&hub, view)))
         })
     }
 
@@ -434,7 +434,7 @@ impl Backend for NodeApi {
         Box::pin(async move {
             let hub = self.hub(&hub).await?;
             let found = self.wait_until_ended(&hub, &id, timeout).await?;
-            Ok(found.map(|view| shaped(&hub, view)))
+            Ok(found.map(|view| to_api(&hub, view)))
         })
     }
 
@@ -532,7 +532,7 @@ impl Backend for NodeApi {
                 return Ok(None);
             };
             let numbered = (before + 1..).zip(&page.events);
-            let events: Vec<_> = numbered.map(|(number, event)| shapes::recorded(number, event)).collect();
+            let events: Vec<_> = numbered.map(|(number, event)| convert::recorded(number, event)).collect();
             let seen = events.last().map_or(before, |event| event.number);
             let next = page.next.map(|place| format!("{place} {seen}"));
             let execution = page.execution;

@@ -170,13 +170,13 @@ pub fn document() -> &'static str {
 /// What an operation that changes something would pass over.
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "either may be, and both")]
-pub(super) struct PassesOver {
+pub(super) struct UnusedInput {
     pub(super) query: bool,
     pub(super) body: bool,
 }
 
 /// By method and path.
-static PASSED_OVER: LazyLock<BTreeMap<(&str, String), PassesOver>> = LazyLock::new(|| {
+static UNUSED_INPUT: LazyLock<BTreeMap<(&str, String), UnusedInput>> = LazyLock::new(|| {
     let is_of_query =
         |it: &RefOr<Parameter>| matches!(it, RefOr::T(it) if it.parameter_in == ParameterIn::Query);
     let mut found = BTreeMap::new();
@@ -184,16 +184,18 @@ static PASSED_OVER: LazyLock<BTreeMap<(&str, String), PassesOver>> = LazyLock::n
         for (method, operation) in [("POST", item.post), ("PUT", item.put), ("DELETE", item.delete)] {
             let Some(operation) = operation else { continue };
             let query = !operation.parameters.iter().flatten().any(is_of_query);
-            found
-                .insert((method, path.clone()), PassesOver { query, body: operation.request_body.is_none() });
+            found.insert(
+                (method, path.clone()),
+                UnusedInput { query, body: operation.request_body.is_none() },
+            );
         }
     }
     found
 });
 
 /// Nothing, of a read and of what is not described here.
-pub(super) fn passes_over(method: &'static str, route: &str) -> PassesOver {
-    let found = (method != "GET").then(|| PASSED_OVER.get(&(method, route.to_owned())));
+pub(super) fn unused_input(method: &'static str, route: &str) -> UnusedInput {
+    let found = (method != "GET").then(|| UNUSED_INPUT.get(&(method, route.to_owned())));
     found.flatten().copied().unwrap_or_default()
 }
 

@@ -49,9 +49,9 @@ pub(super) async fn admit(request: Request) -> Result<(Option<Principal>, Reques
     if need == Nothing {
         return Ok((None, request));
     }
-    let visitor = request.extensions().get::<Arc<ClientConnection>>().cloned();
-    let visitor = visitor.ok_or_else(|| unproved(AuthError::Missing))?;
-    let caller = Principal::Known(visitor.identify(request.headers()).await.map_err(unproved)?);
+    let client = request.extensions().get::<Arc<ClientConnection>>().cloned();
+    let client = client.ok_or_else(|| auth_problem(AuthError::Missing))?;
+    let caller = Principal::Known(client.identify(request.headers()).await.map_err(auth_problem)?);
     let (mut parts, body) = request.into_parts();
     let hub = if path.as_str().starts_with(functions::BASE) {
         functions::hub_of(&mut parts).await?
@@ -62,7 +62,7 @@ pub(super) async fn admit(request: Request) -> Result<(Option<Principal>, Reques
     Ok((Some(caller), Request::from_parts(parts, body)))
 }
 
-pub(super) fn unproved(why: AuthError) -> Problem {
+pub(super) fn auth_problem(why: AuthError) -> Problem {
     let code = match why {
         AuthError::NotReady => &codes::NOT_READY,
         AuthError::Missing | AuthError::Unknown | AuthError::Expired => &codes::NOT_AUTHENTICATED,

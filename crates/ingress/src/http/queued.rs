@@ -35,7 +35,7 @@ pub(super) struct WhenUnreachable {
 }
 
 /// Around all routes: queues what the request writes, where the caller wants that.
-pub(super) async fn wish(State(app): State<App>, request: Request, next: Next) -> Response {
+pub(super) async fn middleware(State(app): State<App>, request: Request, next: Next) -> Response {
     let Some(value) = request.headers().get("outlast-when-unreachable") else {
         return next.run(request).await;
     };
@@ -86,7 +86,7 @@ pub(super) fn routes() -> Vec<Route> {
 async fn list(State(app): State<App>) -> Result<JsonBody<QueuedWriteList>, Problem> {
     let known = app.backend.queued()?.list().into_iter();
     let may_see = |write: &Write| app.allow(Action::Read, Resource::Hub(&write.hub_name)).is_ok();
-    let queued = known.filter(|(_, write, _)| may_see(write)).map(shaped).collect();
+    let queued = known.filter(|(_, write, _)| may_see(write)).map(to_api).collect();
     Ok(JsonBody(QueuedWriteList { schema: SCHEMA, queued }))
 }
 
@@ -143,10 +143,10 @@ async fn decide(
         return Err(missing());
     }
     note(outcome).await;
-    found().map(shaped).map(JsonBody)
+    found().map(to_api).map(JsonBody)
 }
 
-fn shaped((number, write, standing): (u64, Write, WriteStatus)) -> QueuedWrite {
+fn to_api((number, write, standing): (u64, Write, WriteStatus)) -> QueuedWrite {
     let state = match standing {
         WriteStatus::Waiting => "waiting",
         WriteStatus::Undecided => "undecided",

@@ -48,7 +48,7 @@ const UNWANTED_WAIT: Duration = Duration::from_secs(1);
 pub async fn serve(
     listener: TcpListener,
     router: Router,
-    door: ListenerAuth,
+    auth: ListenerAuth,
     stop: impl Future<Output = ()>,
 ) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
@@ -63,7 +63,7 @@ pub async fn serve(
             Some(_ended) = connections.join_next() => {}
             (stream, permit) = accept(&listener, &permits, Callers::Http) => {
                 let router = TowerToHyperService::new(router.clone());
-                connections.spawn(admit((stream, permit), room.share(), router, door.clone(), closed.clone()));
+                connections.spawn(admit((stream, permit), room.share(), router, auth.clone(), closed.clone()));
             }
         }
     }
@@ -77,22 +77,22 @@ async fn admit(
     (stream, _permit): (TcpStream, OwnedSemaphorePermit),
     unread: Arc<Unread>,
     router: TowerToHyperService<Router>,
-    door: ListenerAuth,
+    auth: ListenerAuth,
     closed: watch::Receiver<bool>,
 ) {
     let router = service_fn(|mut request: http::Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&unread));
         answer(&router, request)
     });
-    match door {
+    match auth {
         ListenerAuth::Open => unread.around(connection(stream, router, closed)).await,
-        ListenerAuth::Proof(porter) => {
-            if let Some((stream, visitor)) = porter.receive(stream).await {
+        ListenerAuth::Proof(authenticator) => {
+            if let Some((stream, client)) = authenticator.receive(stream).await {
                 let router = service_fn(|mut request: http::Request<Incoming>| {
-                    request.extensions_mut().insert(Arc::clone(&visitor));
+                    request.extensions_mut().insert(Arc::clone(&client));
                     router.call(request)
                 });
-                visitor.stay(unread.around(connection(stream, router, closed))).await;
+                client.stay(unread.around(connection(stream, router, closed))).await;
             }
         }
     }

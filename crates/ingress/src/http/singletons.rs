@@ -13,7 +13,7 @@ use server::auth::{Action, Resource};
 use server::observe::codes;
 
 use super::App;
-use super::extract::{InstancePath, Json, Params, Repeat};
+use super::extract::{IdempotencyKey, InstancePath, Json, Params};
 use super::permits::Need;
 use super::problem::Problem;
 use super::route_table::{Route, declare_routes};
@@ -46,7 +46,7 @@ async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Sin
     let name = path.id.as_str().to_owned();
     let held = app.backend.singleton(path.hub, path.id).await?;
     let nobody = || Problem::new(&codes::SINGLETON_FREE, format!("nobody holds {name:?}"));
-    held.map(|held| JsonBody(shaped(name.clone(), held))).ok_or_else(nobody)
+    held.map(|held| JsonBody(to_api(name.clone(), held))).ok_or_else(nobody)
 }
 
 /// Holds a singleton if nobody else does, or for longer. Ask again well before its time is over.
@@ -54,7 +54,7 @@ async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Sin
 async fn hold(
     State(app): State<App>,
     path: InstancePath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
     Json(new): Json<NewHolder>,
 ) -> Result<JsonBody<Singleton>, Problem> {
     app.allow(Action::Write, Resource::Hub(&path.hub))?;
@@ -71,7 +71,7 @@ async fn hold(
     app.backend.ask(path.hub.clone(), path.id.clone(), Command::HoldSingleton(command)).await?;
     // What the log says after it, whoever was first.
     match app.backend.singleton(path.hub, path.id).await.map_err(Problem::after_change)? {
-        Some(held) if held.holder == holder => Ok(JsonBody(shaped(name, held))),
+        Some(held) if held.holder == holder => Ok(JsonBody(to_api(name, held))),
         Some(held) => {
             let until = time(held.until.into());
             let detail = format!("{:?} holds {name:?} until {until}", held.holder);
@@ -87,7 +87,7 @@ async fn release(
     State(app): State<App>,
     path: InstancePath,
     Params(who): Params<ReleaseSingletonQuery>,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     app.allow(Action::Write, Resource::Hub(&path.hub))?;
     let command = HoldSingleton {
@@ -100,7 +100,7 @@ async fn release(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn shaped(name: String, held: singletons::Singleton) -> Singleton {
+fn to_api(name: String, held: singletons::Singleton) -> Singleton {
     let singletons::Singleton { holder, number, since, until } = held;
     Singleton { schema: SCHEMA, name, holder, number, since: time(since.into()), until: time(until.into()) }
 }

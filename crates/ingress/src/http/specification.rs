@@ -45,7 +45,7 @@ async fn apply(
         let (version, steps) =
             if given == name { (layout.charter.version, steps) } else { (u64::MAX, Vec::new()) };
         let by = app.caller()?.name().to_owned();
-        let steps = written_down(&by, &given, steps);
+        let steps = audited_commands(&by, &given, steps);
         let plan = ApplyPlan { token: given.clone().into(), version, steps, request: None };
         match app.backend.apply_plan(plan).await? {
             Reply::Refused(refusal) => {
@@ -63,7 +63,7 @@ async fn apply(
 }
 
 /// Each command with the name of who gives it, after that there is a plan.
-fn written_down(by: &str, plan: &str, steps: Vec<Step>) -> Vec<Audited> {
+fn audited_commands(by: &str, plan: &str, steps: Vec<Step>) -> Vec<Audited> {
     let begun = Command::RecordAuditEvent(deed("apply-plan", plan, &format!("{} changes", steps.len())));
     let commands = steps.into_iter().flat_map(|(_, commands)| commands);
     let step = |command| Audited { by: by.to_owned(), command: Some(command), request: None };

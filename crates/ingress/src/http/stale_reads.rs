@@ -45,41 +45,41 @@ pub(super) struct AgeMax {
 
 /// What a caller wants to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Looks {
+pub(super) enum ReadMode {
     /// The current state, from who leads.
-    Asks,
+    Leader,
     /// What is here, at most so old.
-    Here(Option<Duration>),
+    Local(Option<Duration>),
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Looks {
+impl<S: Send + Sync> FromRequestParts<S> for ReadMode {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
-        let Some(value) = parts.headers.get(AGE_MAX) else { return Ok(Self::Asks) };
+        let Some(value) = parts.headers.get(AGE_MAX) else { return Ok(Self::Leader) };
         match value.to_str().unwrap_or("") {
-            "any" => Ok(Self::Here(None)),
-            text => Ok(Self::Here(Some(parse_span("Outlast-Age-Max", text, AGE_READABLE)?))),
+            "any" => Ok(Self::Local(None)),
+            text => Ok(Self::Local(Some(parse_span("Outlast-Age-Max", text, AGE_READABLE)?))),
         }
     }
 }
 
-impl Looks {
+impl ReadMode {
     /// Reads, and says how old it is where the leader was not asked.
     pub(super) async fn read<T>(
         self,
         backend: &dyn Backend,
         read: Answer<'_, T>,
     ) -> Result<(T, Option<AsOf>), Problem> {
-        let Self::Here(age_max) = self else { return Ok((read.await?, None)) };
+        let Self::Local(age_max) = self else { return Ok((read.await?, None)) };
         let looked = StaleReads::new(backend.clock(), age_max).around(read).await;
-        let (found, seen) = looked.map_err(unseen)?;
+        let (found, seen) = looked.map_err(stale_read_problem)?;
         Ok((found?, seen.map(staleness)))
     }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "fits `map_err` as it is")]
-fn unseen(why: StaleReadError) -> Problem {
+fn stale_read_problem(why: StaleReadError) -> Problem {
     let code = match &why {
         StaleReadError::NoReplica(_) => &codes::NO_REPLICA_HERE,
         StaleReadError::TooOld { .. } => &codes::DATA_TOO_OLD,

@@ -10,16 +10,17 @@ use api::{LockSummary, NodeStatus, SCHEMA, Warning};
 use engine::catalog::{HubView, Lease, Lock};
 use server::admin::locks;
 use server::admin::warnings::{
-    catalog_silent, clock_wrong, degraded, ending, in_doubt, misnamed, not_serving, of_locks, of_others,
-    of_queue, of_work, one_domain, owner_missed, removed, silent, slow, stuck, stuck_entities, warning,
+    catalog_unavailable, clock_wrong, degraded, ending, in_doubt, not_serving, of_locks, of_others,
+    of_ownership, of_queue, of_work, one_domain, removed, silent, slow, stuck, stuck_entities, unknown_hubs,
+    warning,
 };
 use server::health;
 use server::observe::{codes, rfc3339};
 use server::partition::messages::Unavailable;
 
 use super::backend::Backend as _;
+use super::convert;
 use super::node::NodeApi;
-use super::shapes;
 
 /// How long one part of the status may take; there are two, one after the other.
 pub(super) const SOON: Duration = Duration::from_millis(800);
@@ -42,11 +43,11 @@ impl NodeApi {
             Some(views) => views,
             None => {
                 let known = Arc::clone(&node.known().borrow());
-                warnings.push(catalog_silent(known.heard_at));
+                warnings.push(catalog_unavailable(known.heard_at));
                 known.hubs.clone()
             }
         };
-        warnings.extend(misnamed(&self.config, &views));
+        warnings.extend(unknown_hubs(&self.config, &views));
         warnings.extend(removed(node));
         warnings.extend(in_doubt(node));
         warnings.extend(clock_wrong(node));
@@ -71,7 +72,7 @@ impl NodeApi {
         let leases = leases.unwrap_or_default();
         warnings.extend(leases.iter().flat_map(|lease| {
             let view = views.iter().find(|view| view.id.0 == lease.hub && view.deleted.is_none());
-            view.map(|view| owner_missed(&view.name, lease)).unwrap_or_default()
+            view.map(|view| of_ownership(&view.name, lease)).unwrap_or_default()
         }));
         let counted = views.iter().map(|view| self.hub_soon(view, &leases));
         (futures_util::future::join_all(counted).await, warnings)
@@ -79,7 +80,7 @@ impl NodeApi {
 
     /// A hub with its counts, and then with what is wrong with its locks, as far as that comes in time.
     async fn hub_soon(&self, view: &HubView, leases: &[Lease]) -> api::Hub {
-        let mut shown = shapes::hub(view, None);
+        let mut shown = convert::hub(view, None);
         let looking = Box::pin(async {
             shown = self.with_counts(view, leases).await;
             let open = self.node.get().and_then(|node| node.open_hub_of(view.id));

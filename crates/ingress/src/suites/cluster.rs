@@ -107,7 +107,7 @@ async fn what_a_node_has_is_listed_and_what_it_lacks_is_named() {
     let here: BTreeSet<String> = (0..12).map(|number| format!("order-{number}")).filter(is_here).collect();
     assert_eq!(page.instances.into_iter().map(|it| it.id).collect::<BTreeSet<_>>(), here);
 
-    let shown = looking().around(api.hub_as_heard("spread".to_owned())).await;
+    let shown = looking().around(api.cached_hub("spread".to_owned())).await;
     let (shown, seen) = shown.expect("some partitions are here");
     let counts = shown.expect("an answer").expect("it is known").instances.expect("they are counted");
     assert_eq!(counts.values().sum::<u64>(), here.len() as u64);

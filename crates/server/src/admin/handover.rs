@@ -17,7 +17,7 @@ use crate::node::cluster::leases::status::LeaseStatus;
 /// A replica that lacks more takes long to lead, and its partition would stand still meanwhile.
 const BEHIND_MAX: u64 = 10_000;
 /// Kinds of work that a message names.
-const UNTAKEN_TOLD: usize = 5;
+const LISTED_WORK_MAX: usize = 5;
 
 /// A condition that blocks a move. Sites and owners are formatted by [`describe_owner`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -68,22 +68,22 @@ pub enum Target {
 
 /// Checks the request's `from` precondition and determines the cause and target of the move.
 pub fn choose_target(
-    sight: &LeaseStatus,
+    status: &LeaseStatus,
     hub: &str,
     request: &NewLeaseMove,
 ) -> Result<(LeaseCause, Target), AdminError> {
-    if let Some(from) = request.from.as_ref().filter(|from| **from != sight.lease.owner) {
+    if let Some(from) = request.from.as_ref().filter(|from| **from != status.lease.owner) {
         let detail =
-            format!("{hub} is not at site {from:?}: its owner is {}", describe_owner(sight.lease.party()));
+            format!("{hub} is not at site {from:?}: its owner is {}", describe_owner(status.lease.party()));
         return Err(AdminError::LeaseMoveRejected(detail));
     }
     match (&request.to, request.release) {
         (Some(to), false) => Ok((LeaseCause::HandOver, Target::Site(to.clone()))),
         (None, false) if request.app.is_some() => {
-            Ok((LeaseCause::HandOver, Target::Site(sight.lease.owner.clone())))
+            Ok((LeaseCause::HandOver, Target::Site(status.lease.owner.clone())))
         }
-        (None, false) => Ok((LeaseCause::TakeOver, Target::Site(sight.here.clone()))),
-        (None, true) => Ok((LeaseCause::Release, Target::BestOf(successors(sight)))),
+        (None, false) => Ok((LeaseCause::TakeOver, Target::Site(status.here.clone()))),
+        (None, true) => Ok((LeaseCause::Release, Target::BestOf(successors(status)))),
         (Some(_), true) => {
             Err(AdminError::InvalidRequest("`to` and `release` are mutually exclusive".to_owned()))
         }
@@ -100,21 +100,21 @@ pub fn describe_owner(party: Party<'_>) -> String {
 }
 
 /// Checks a target against the catalog and node liveness, without querying partitions.
-pub fn check_site_eligible(sight: &LeaseStatus, party: Party<'_>) -> Assessment {
+pub fn check_site_eligible(status: &LeaseStatus, party: Party<'_>) -> Assessment {
     let mut plan = Assessment::default();
     let at_site = |site| describe_owner(Party { site, app: "" });
     let (to, site) = (party.site, at_site(party.site));
-    if let Some(moving) = &sight.lease.moving {
+    if let Some(moving) = &status.lease.moving {
         plan.blockers.push(Blocker::MoveInProgress(describe_owner(moving.party())));
-    } else if party == sight.lease.party() {
+    } else if party == status.lease.party() {
         plan.blockers.push(Blocker::AlreadyOwner(describe_owner(party)));
         return plan;
     }
-    let nodes = nodes_at(sight, to);
+    let nodes = nodes_at(status, to);
     if nodes.is_empty() {
         // A node alone need not have said who it is.
-        if !(sight.layout.nodes.is_empty() && to == sight.here) {
-            let sites = sight.layout.nodes.iter().map(|node| &node.site).chain([&sight.here]);
+        if !(status.layout.nodes.is_empty() && to == status.here) {
+            let sites = status.layout.nodes.iter().map(|node| &node.site).chain([&status.here]);
             let known: BTreeSet<String> = sites.map(|site| at_site(site)).collect();
             let known = known.into_iter().collect::<Vec<String>>().join(", ");
             plan.blockers.push(Blocker::UnknownSite { site, known });
@@ -127,21 +127,21 @@ pub fn check_site_eligible(sight: &LeaseStatus, party: Party<'_>) -> Assessment 
         return plan;
     }
     let ids: BTreeSet<NodeId> = nodes.iter().map(|node| node.id).collect();
-    if sight.lease.policy.drained.iter().any(|drained| drained == to) {
+    if status.lease.policy.drained.iter().any(|drained| drained == to) {
         plan.blockers.push(Blocker::SiteDrained { site: site.clone(), name: to.to_owned() });
     }
-    if ids.is_disjoint(&sight.up) {
+    if ids.is_disjoint(&status.up) {
         plan.blockers.push(Blocker::SiteUnreachable { site: site.clone(), nodes: nodes.len() });
     }
     if nodes.iter().all(|node| node.state == NodeState::Draining) {
         plan.blockers.push(Blocker::NodesDraining(site.clone()));
     }
-    let of_hub = sight.layout.placements.iter().filter(|it| it.hub == HubId(sight.lease.hub));
+    let of_hub = status.layout.placements.iter().filter(|it| it.hub == HubId(status.lease.hub));
     let (there, elsewhere): (Vec<_>, Vec<_>) =
         of_hub.partition(|placement| placement.replicas.iter().any(|replica| ids.contains(&replica.node)));
-    let answers = |node: NodeId| ids.contains(&node) && sight.up.contains(&node);
+    let answers = |node: NodeId| ids.contains(&node) && status.up.contains(&node);
     let unheard = there.iter().filter(|it| !it.replicas.iter().any(|replica| answers(replica.node))).count();
-    if unheard > 0 && !ids.is_disjoint(&sight.up) {
+    if unheard > 0 && !ids.is_disjoint(&status.up) {
         plan.blockers.push(Blocker::ReplicasUnreachable { site: site.clone(), partitions: unheard });
     }
     if there.is_empty() {
@@ -162,8 +162,8 @@ pub fn check_partitions(prospect: &Preflight, site: &str, plan: &mut Assessment)
         plan.blockers.push(Blocker::PartitionsUnresponsive(list.join(", ")));
     }
     if !untaken.is_empty() {
-        let list: Vec<String> = untaken.iter().take(UNTAKEN_TOLD).map(describe_work).collect();
-        let more = untaken.len().saturating_sub(UNTAKEN_TOLD);
+        let list: Vec<String> = untaken.iter().take(LISTED_WORK_MAX).map(describe_work).collect();
+        let more = untaken.len().saturating_sub(LISTED_WORK_MAX);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         plan.blockers.push(Blocker::NoWorker { site: site.to_owned(), work: list.join(", ") + &more });
     } else if !has_workers {
@@ -180,22 +180,22 @@ pub fn check_partitions(prospect: &Preflight, site: &str, plan: &mut Assessment)
     }
 }
 
-fn nodes_at<'a>(sight: &'a LeaseStatus, site: &str) -> Vec<&'a NodeView> {
-    sight.layout.nodes.iter().filter(|node| node.site == site).collect()
+fn nodes_at<'a>(status: &'a LeaseStatus, site: &str) -> Vec<&'a NodeView> {
+    status.layout.nodes.iter().filter(|node| node.site == site).collect()
 }
 
 /// Where a lease can go that its owner is not to have any more, the best first: the site that the hub prefers,
 /// then those with the most nodes that answer.
-pub fn successors(sight: &LeaseStatus) -> Vec<String> {
+pub fn successors(status: &LeaseStatus) -> Vec<String> {
     let mut sites: BTreeMap<&str, usize> = BTreeMap::new();
-    for node in sight.layout.nodes.iter().filter(|node| node.site != sight.lease.owner && !node.witness) {
-        *sites.entry(&node.site).or_default() += usize::from(sight.up.contains(&node.id));
+    for node in status.layout.nodes.iter().filter(|node| node.site != status.lease.owner && !node.witness) {
+        *sites.entry(&node.site).or_default() += usize::from(status.up.contains(&node.id));
     }
-    let preferred = sight.lease.policy.preferred.as_deref();
+    let preferred = status.lease.policy.preferred.as_deref();
     let ranked: BTreeSet<(bool, usize, &str)> = sites
         .into_iter()
         .filter(|&(site, _)| {
-            check_site_eligible(sight, Party { site, app: &sight.lease.app }).blockers.is_empty()
+            check_site_eligible(status, Party { site, app: &status.lease.app }).blockers.is_empty()
         })
         .map(|(site, up)| (Some(site) == preferred, up, site))
         .collect();

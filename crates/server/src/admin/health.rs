@@ -16,7 +16,7 @@ use engine::time::Timestamp;
 use super::convert::time;
 use super::locks;
 use super::lookup::hub_name;
-use super::quorum::{Lack, lacking, voting, with_leaving};
+use super::quorum::{QuorumLoss, quorum_losses, voting, with_leaving};
 use crate::node::layout::Layout;
 use crate::observe::{codes, rfc3339};
 
@@ -51,12 +51,12 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
     // Replicas that are placed count as voters there, which they may not be yet.
     for (hub, partition) in layout.leaders.keys().filter(|group| !layout.voters.contains_key(*group)) {
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(*hub, *partition))) {
-            let told = "it is not known which of its replicas vote".to_owned();
-            findings.push(Finding::own("voters", Health::Warning, told));
+            let detail = "it is not known which of its replicas vote".to_owned();
+            findings.push(Finding::own("voters", Health::Warning, detail));
         }
     }
-    let lacks = lacking(&layout).into_iter().map(|(group, lack)| (group, of_lack(lack)));
-    for ((hub, partition), finding) in lacks.chain(far_behind(&layout)) {
+    let lacks = quorum_losses(&layout).into_iter().map(|(group, lack)| (group, quorum_finding(lack)));
+    for ((hub, partition), finding) in lacks.chain(lag_findings(&layout)) {
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(hub, partition))) {
             findings.push(finding);
         }
@@ -75,31 +75,31 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
     }
     for lease in leases {
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Hub(HubId(lease.hub)))) {
-            findings.extend(of_lease(&layout, &lease, now));
+            findings.extend(lease_finding(&layout, &lease, now));
         }
     }
 
     let me = layout.node(node).map_or(Kind::Cluster, |node| Kind::Node(node.id));
     found.entry(me.into()).or_default().extend(node_findings);
     if reports.is_none() || cached_at.is_some() {
-        let told = "it does not answer, so what is reported is not known".to_owned();
+        let detail = "it does not answer, so what is reported is not known".to_owned();
         found.entry(Kind::Catalog.into()).or_default().push(Finding::own(
             codes::CATALOG_SILENT.id,
             Health::Error,
-            told,
+            detail,
         ));
     }
     if layout.charter.edition() < EDITION {
-        let told = "some nodes are of an older version: what this one brings is not used yet";
+        let detail = "some nodes are of an older version: what this one brings is not used yet";
         found.entry(Kind::Cluster.into()).or_default().push(Finding::own(
             "versions",
             Health::Warning,
-            told.to_owned(),
+            detail.to_owned(),
         ));
     }
     let verdicts = health::judge(found, reports.unwrap_or_default(), policy, now);
     let subjects: Vec<_> =
-        verdicts.into_iter().map(|(subject, verdict)| told(&layout, subject, verdict)).collect();
+        verdicts.into_iter().map(|(subject, verdict)| to_subject(&layout, subject, verdict)).collect();
     let health = subjects.first().map_or(HealthState::Error, |cluster| cluster.health);
     ClusterHealth { schema: SCHEMA, health, subjects, cached_at: cached_at.map(rfc3339::since_1970) }
 }
@@ -113,7 +113,7 @@ fn to_state(health: Health) -> HealthState {
 }
 
 /// Voters that are heard and could not stand in for another at once.
-fn far_behind(layout: &Layout) -> Vec<((HubId, PartitionId), Finding)> {
+fn lag_findings(layout: &Layout) -> Vec<((HubId, PartitionId), Finding)> {
     let mut found = Vec::new();
     for placement in voting(layout) {
         let group = (placement.hub, placement.partition);
@@ -121,22 +121,22 @@ fn far_behind(layout: &Layout) -> Vec<((HubId, PartitionId), Finding)> {
             let Some(lag) = layout.lag(group, voter.replica).filter(|lag| *lag > LAG_MAX) else { continue };
             let node =
                 layout.node(voter.node).map_or_else(|| voter.node.to_string(), |node| node.name.clone());
-            let told = format!("its replica on {node} lacks {lag} entries");
-            found.push((group, Finding::own("lag", Health::Warning, told)));
+            let detail = format!("its replica on {node} lacks {lag} entries");
+            found.push((group, Finding::own("lag", Health::Warning, detail)));
         }
     }
     found
 }
 
 /// That a hub has no owner, or would have none without its site although another has replicas of it.
-fn of_lease(layout: &Layout, lease: &Lease, now: Timestamp) -> Option<Finding> {
+fn lease_finding(layout: &Layout, lease: &Lease, now: Timestamp) -> Option<Finding> {
     let owner = &lease.owner;
     if lease.is_every_sites() {
         return None;
     }
     if lease.unowned_since.is_some() {
-        let told = format!("site {owner:?} owns it and is gone: nobody brings it forward");
-        return Some(Finding::own(codes::LEASE_UNOWNED.id, Health::Error, told));
+        let detail = format!("site {owner:?} owns it and is gone: nobody brings it forward");
+        return Some(Finding::own(codes::LEASE_UNOWNED.id, Health::Error, detail));
     }
     let placed = layout.placements.iter().filter(|it| it.hub.0 == lease.hub).flat_map(|it| &it.replicas);
     let nodes = placed.filter_map(|replica| layout.node(replica.node)).filter(|node| !node.witness);
@@ -153,15 +153,15 @@ fn of_lease(layout: &Layout, lease: &Lease, now: Timestamp) -> Option<Finding> {
     Some(Finding::own("failover", Health::Warning, format!("it stops with site {owner:?}: {why}")))
 }
 
-fn of_lack(lack: Lack) -> Finding {
-    let (health, told) = match lack {
-        Lack::Perhaps => (Health::Warning, "it needs a replica that is to go, which may be lost"),
-        Lack::Surely => (Health::Error, "they are changing, and the old or the new have no majority"),
+fn quorum_finding(lack: QuorumLoss) -> Finding {
+    let (health, detail) = match lack {
+        QuorumLoss::Possible => (Health::Warning, "it needs a replica that is to go, which may be lost"),
+        QuorumLoss::Certain => (Health::Error, "they are changing, and the old or the new have no majority"),
     };
-    Finding::own("voters", health, told.to_owned())
+    Finding::own("voters", health, detail.to_owned())
 }
 
-fn told(layout: &Layout, subject: Subject, verdict: Verdict) -> SubjectHealth {
+fn to_subject(layout: &Layout, subject: Subject, verdict: Verdict) -> SubjectHealth {
     let hub = |id| hub_name(layout, id).unwrap_or_default();
     let subject = match subject.kind() {
         Kind::Cluster => "cluster".to_owned(),
@@ -206,8 +206,9 @@ mod tests {
             lags: [((hub, partition), [(2, LAG_MAX), (3, LAG_MAX + 1), (4, 9 * LAG_MAX)].into())].into(),
             ..Layout::default()
         };
-        let told: Vec<_> = far_behind(&layout).into_iter().map(|(_, finding)| finding.description).collect();
-        assert_eq!(told, ["its replica on 3 lacks 4097 entries"]);
+        let detail: Vec<_> =
+            lag_findings(&layout).into_iter().map(|(_, finding)| finding.description).collect();
+        assert_eq!(detail, ["its replica on 3 lacks 4097 entries"]);
     }
 
     #[test]
@@ -220,7 +221,7 @@ mod tests {
             .for_each(|(it, site)| it.site = site.to_owned());
         layout.nodes[2].witness = true;
         let mut lease = Lease { hub: 1, owner: "east".to_owned(), ..Lease::default() };
-        let health = |lease: &Lease| of_lease(&layout, lease, Timestamp::ZERO).map(|it| it.health);
+        let health = |lease: &Lease| lease_finding(&layout, lease, Timestamp::ZERO).map(|it| it.health);
         assert_eq!(health(&lease), None);
         lease.policy.drained.push("west".to_owned());
         assert_eq!(health(&lease), Some(Health::Warning));

@@ -30,7 +30,11 @@ pub(super) fn to_grant(HubWorkerGrant { site, app }: HubWorkerGrant) -> WorkerGr
 }
 
 /// What holds after a request.
-pub fn merged(before: LeasePolicy, new: NewLeasePolicy, now: Timestamp) -> Result<LeasePolicy, AdminError> {
+pub fn merge_policy(
+    before: LeasePolicy,
+    new: NewLeasePolicy,
+    now: Timestamp,
+) -> Result<LeasePolicy, AdminError> {
     let pause = |text: String| parse_span("failover_paused_for", &text, PAUSE_MAX);
     let pause = new.failover_paused_for.map(pause).transpose()?;
     let silence = |text: String| parse_span("silence_max", &text, SILENCE_MAX);
@@ -75,7 +79,7 @@ pub fn merged(before: LeasePolicy, new: NewLeasePolicy, now: Timestamp) -> Resul
 }
 
 /// What puts a policy in the place of a lease's. A site that has lost its last node stands in the way of no change.
-pub fn setting(layout: &Layout, lease: &Lease, policy: LeasePolicy) -> SetLeasePolicy {
+pub fn set_policy_command(layout: &Layout, lease: &Lease, policy: LeasePolicy) -> SetLeasePolicy {
     let keeps_sites = layout.charter.edition() >= engine::catalog::KEEPS_SITES_SINCE;
     SetLeasePolicy { hub: lease.hub, version: lease.version, policy, keeps_sites }
 }

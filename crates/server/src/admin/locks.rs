@@ -21,7 +21,7 @@ const HOLDERS_MAX: usize = 100;
 /// For so long a look reads on: both have to end within the time of a status, and what some locks show is true of all.
 const READING_MAX: Duration = Duration::from_millis(150);
 /// Time for an execution that has just ended to give its locks back.
-const GIVING_BACK: Duration = Duration::from_millis(200);
+const RELEASE_DELAY: Duration = Duration::from_millis(200);
 
 const HEALTHY: LockSummary = LockSummary::Checked { orphaned: 0, deadlocked: 0 };
 
@@ -65,7 +65,7 @@ pub async fn check(hub: &Hub, now: Timestamp) -> Result<LockSummary, Unavailable
     if over.is_empty() && waits::circle(&locks).is_empty() {
         return Ok(HEALTHY);
     }
-    tokio::time::sleep(GIVING_BACK).await;
+    tokio::time::sleep(RELEASE_DELAY).await;
     let still = held_long(hub, now).await?;
     let circle = waits::circle(&still);
     Ok(LockSummary::Checked {

@@ -7,7 +7,7 @@ use super::AdminError;
 use crate::node::layout::Layout;
 
 /// Finds a node by ID or name. Text that matches two different nodes is an error.
-pub fn find<'a>(layout: &'a Layout, text: &str) -> Result<&'a NodeView, AdminError> {
+pub fn find_node<'a>(layout: &'a Layout, text: &str) -> Result<&'a NodeView, AdminError> {
     let number = text.parse().ok().map(NodeId);
     let by_number = layout.nodes.iter().find(|node| Some(node.id) == number);
     let by_name = layout.nodes.iter().find(|node| node.name == text);
@@ -34,6 +34,6 @@ pub fn hub_name(layout: &Layout, id: HubId) -> Option<String> {
 }
 
 /// What a sentence calls the hub of such a name.
-pub fn called(hub: Option<String>) -> String {
+pub fn describe_hub(hub: Option<String>) -> String {
     hub.map_or_else(|| "the catalog".to_owned(), |name| format!("hub {name}"))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use engine::catalog::placement::{blocked_by, weakened_by};
 use engine::catalog::{NodeView, PlacementView};
 
-use super::lookup::{called, hub_name};
+use super::lookup::{describe_hub, hub_name};
 use crate::node::layout::Layout;
 
 /// Reasons that an answer names.
@@ -50,13 +50,13 @@ pub fn check_drain_safe(layout: &Layout, view: &NodeView) -> Result<(), DrainBlo
     let (cluster, node) = (layout.cluster(&changing), view.name.clone());
     let blocked = blocked_by(cluster, view.id);
     if let Some(first) = blocked.first() {
-        let hub = called(hub_name(layout, first.hub));
+        let hub = describe_hub(hub_name(layout, first.hub));
         let example = format!("partition {} of {hub}: {}", first.partition, first.why);
         return Err(DrainBlocker::NoDestination { node, count: blocked.len(), example });
     }
     let weakened = weakened_by(cluster, view.id);
     let Some((hub, partition, warning)) = weakened.first() else { return Ok(()) };
-    let example = format!("partition {partition} of {}: {warning}", called(hub_name(layout, *hub)));
+    let example = format!("partition {partition} of {}: {warning}", describe_hub(hub_name(layout, *hub)));
     Err(DrainBlocker::LowersTolerance { node, count: weakened.len(), example })
 }
 
@@ -68,7 +68,7 @@ pub fn check_removal_safe(layout: &Layout, view: &NodeView, force: bool) -> Resu
     if !groups.is_empty() {
         return Err(RemovalBlocker::HostsReplicas { node, groups });
     }
-    if let Some(changing) = layout.placements.iter().find(|it| may_count_on_others(layout, it)) {
+    if let Some(changing) = layout.placements.iter().find(|it| may_have_unplaced_voter(layout, it)) {
         return Err(RemovalBlocker::MayHostVoter { node, group: group(layout, changing) });
     }
     match layout.queued.get(&view.id).copied() {
@@ -82,7 +82,7 @@ pub fn check_removal_safe(layout: &Layout, view: &NodeView, force: bool) -> Resu
 
 /// Whether replicas may vote in a partition that are not placed any more: one does, or nobody could be asked. Those
 /// of a deleted hub too: it can be brought back.
-fn may_count_on_others(layout: &Layout, placement: &PlacementView) -> bool {
+fn may_have_unplaced_voter(layout: &Layout, placement: &PlacementView) -> bool {
     let is_placed = |voter: &u64| placement.replicas.iter().any(|replica| replica.replica == *voter);
     let voters = layout.voters.get(&(placement.hub, placement.partition));
     !voters.is_some_and(|voters| voters.iter().all(is_placed))

@@ -46,16 +46,16 @@ fn mistyped(layout: &Layout, policy: &PlacementPolicy) -> Option<String> {
 }
 
 /// What speaks against another policy for a hub.
-pub fn objection(layout: &Layout, hub: &HubView, policy: &PlacementPolicy) -> Option<String> {
+pub fn policy_blocker(layout: &Layout, hub: &HubView, policy: &PlacementPolicy) -> Option<String> {
     if policy == PlacementPolicy::ANYWHERE {
         return None;
     }
     let wanted = HubView { placement: policy.clone(), ..hub.clone() };
-    mistyped(layout, policy).or_else(|| obstacle(layout, hub, &wanted))
+    mistyped(layout, policy).or_else(|| change_blocker(layout, hub, &wanted))
 }
 
 /// What speaks against a hub's becoming as it is wanted.
-pub fn obstacle(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<String> {
+pub fn change_blocker(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<String> {
     obstacle_to(layout.cluster(&BTreeSet::new()), hub, wanted)
 }
 

@@ -17,9 +17,9 @@ use engine::catalog::{
 use engine::time::Timestamp;
 
 use super::convert::{mode_of, parse_time};
-use super::lease_policy::{self, PAUSE_MAX, check_new_sites, check_site, merged, setting};
-use super::lookup::find;
-use super::placement::{self, objection, obstacle};
+use super::lease_policy::{self, PAUSE_MAX, check_new_sites, check_site, merge_policy, set_policy_command};
+use super::lookup::find_node;
+use super::placement::{self, change_blocker, policy_blocker};
 use super::{AdminError, nodes};
 use crate::node::access::deed;
 use crate::node::cluster::leases::status::LeaseStatus;
@@ -67,13 +67,13 @@ pub async fn plan<C: PlanContext>(
     // A step is made, and what is dangerous about it is judged, with the room and the nodes that the others leave.
     let (mut after, mut of_nodes, mut steps) = (layout.clone(), Vec::new(), Vec::new());
     for (name, node) in &wanted.nodes {
-        let (known, Some(capacity)) = (find(layout, name)?, node.capacity) else { continue };
+        let (known, Some(capacity)) = (find_node(layout, name)?, node.capacity) else { continue };
         of_nodes.extend(plan_capacity(known, capacity.replicas));
         after.nodes.iter_mut().filter(|it| it.id == known.id).for_each(|it| it.capacity = capacity.replicas);
     }
     let mut states = Vec::new();
     for (name, node) in &wanted.nodes {
-        let (known, Some(state)) = (find(layout, name)?, node.state) else { continue };
+        let (known, Some(state)) = (find_node(layout, name)?, node.state) else { continue };
         states.push((known, state));
         after.nodes.iter_mut().filter(|it| it.id == known.id).for_each(|it| it.state = state_of(state).0);
     }
@@ -82,7 +82,7 @@ pub async fn plan<C: PlanContext>(
     }
     of_nodes.extend(states.into_iter().filter_map(|(node, state)| plan_state(&after, node, state)));
     steps.extend(of_nodes);
-    steps.extend(plan_charter(&layout.charter, wanted));
+    steps.extend(plan_settings(&layout.charter, wanted));
     Ok(steps)
 }
 
@@ -106,13 +106,13 @@ async fn plan_hub<C: PlanContext>(
             .collect());
     }
     let Some(known) = known else { return Ok(vec![create(context, layout, (name, wanted)).await?]) };
-    stays_as_made(known, wanted)?;
+    check_immutable(known, wanted)?;
     let mut steps = Vec::new();
     if !is_there || wanted.lease.is_some() {
-        let mut sight = context.lease_status(name.clone()).await?;
-        steps.extend((!is_there).then(|| undelete(name, &mut sight)));
+        let mut status = context.lease_status(name.clone()).await?;
+        steps.extend((!is_there).then(|| undelete(name, &mut status)));
         if let Some(wanted) = &wanted.lease {
-            steps.extend(plan_lease(context.now(), layout, (name, &sight.lease), wanted)?);
+            steps.extend(plan_lease(context.now(), layout, (name, &status.lease), wanted)?);
         }
     }
     let HubSpec { survive, replicas, replicas_min, .. } = *wanted;
@@ -128,10 +128,10 @@ async fn plan_hub<C: PlanContext>(
 }
 
 /// Leaves the lease as the step will.
-fn undelete(name: &str, sight: &mut LeaseStatus) -> Step {
-    let (drained, mut detail) = (sight.drained_for_undelete(), String::new());
-    if let Some(lease) = sight.lease.kept_from(&drained) {
-        (sight.lease, detail) = (lease, format!("not to {}", drained.join(", ")));
+fn undelete(name: &str, status: &mut LeaseStatus) -> Step {
+    let (drained, mut detail) = (status.drained_for_undelete(), String::new());
+    if let Some(lease) = status.lease.kept_from(&drained) {
+        (status.lease, detail) = (lease, format!("not to {}", drained.join(", ")));
     }
     let undelete = Command::UndeleteHub(UndeleteHub { name: name.to_owned(), drained });
     step(("undelete-hub", name), detail, None, undelete)
@@ -143,7 +143,7 @@ fn plan_replication(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<
     if let Some((partition, found)) = shortfall_of(layout.cluster(&BTreeSet::new()), wanted) {
         detail += &format!("; not reached for now: partition {partition} finds nodes for {found}");
     }
-    let danger = obstacle(layout, hub, wanted);
+    let danger = change_blocker(layout, hub, wanted);
     Some(step(("set-replication", &hub.name), detail, danger, Command::SetReplication(set)))
 }
 
@@ -151,7 +151,7 @@ fn plan_placement(layout: &Layout, hub: &HubView, policy: PlacementPolicy) -> Op
     if policy == hub.placement {
         return None;
     }
-    let (detail, danger) = (policy.to_string(), objection(layout, hub, &policy));
+    let (detail, danger) = (policy.to_string(), policy_blocker(layout, hub, &policy));
     let set = Command::SetPlacementPolicy(SetPlacementPolicy { name: hub.name.clone(), policy });
     Some(step(("set-placement", &hub.name), detail, danger, set))
 }
@@ -189,7 +189,7 @@ async fn create<C: PlanContext>(
     if let Some(lease) = &wanted.lease {
         let before = hub.policy.take().unwrap_or_default();
         hub.policy = Some(policy(layout, &before, lease, context.now())?);
-        detail += &format!(", lease {}", told(lease));
+        detail += &format!(", lease {}", describe_lease(lease));
     }
     let alone = (hub.replicas_target == 1).then(|| "one replica: it stops with its node".to_owned());
     let is_opened = hub.policy.as_ref().is_some_and(LeasePolicy::is_every_sites);
@@ -207,7 +207,7 @@ fn to_every_site(hub: &str, (mut change, mut commands): Step) -> Step {
 }
 
 /// A hub keeps these for all its life.
-fn stays_as_made(known: &HubView, wanted: &HubSpec) -> Result<(), AdminError> {
+fn check_immutable(known: &HubView, wanted: &HubSpec) -> Result<(), AdminError> {
     let others = [
         ("partitions", wanted.partitions.is_some_and(|wanted| wanted != known.partitions)),
         ("mode", wanted.mode.is_some_and(|wanted| mode_of(wanted) != known.mode)),
@@ -231,8 +231,8 @@ fn plan_lease(
         return Ok(None);
     }
     let is_opened = policy.is_every_sites() && !lease.is_every_sites();
-    let set = Command::SetLeasePolicy(setting(layout, lease, policy));
-    let step = step(("set-lease-policy", hub), told(wanted), None, set);
+    let set = Command::SetLeasePolicy(set_policy_command(layout, lease, policy));
+    let step = step(("set-lease-policy", hub), describe_lease(wanted), None, set);
     Ok(Some(if is_opened { to_every_site(hub, step) } else { step }))
 }
 
@@ -254,7 +254,7 @@ fn policy(
         failure_timeout,
         ..NewLeasePolicy::default()
     };
-    let mut policy = merged(before.clone(), new, now)?;
+    let mut policy = merge_policy(before.clone(), new, now)?;
     if let Some(sites) = &wanted.drained {
         sites.iter().try_for_each(|site| check_site(layout, site))?;
         policy.drained = sites.iter().cloned().collect::<BTreeSet<String>>().into_iter().collect();
@@ -277,13 +277,13 @@ fn policy(
 }
 
 /// What was written of a lease, in one line.
-fn told(wanted: &LeaseSpec) -> String {
+fn describe_lease(wanted: &LeaseSpec) -> String {
     let all = serde_json::json!(wanted);
-    let said =
+    let specified =
         all.as_object().into_iter().flatten().filter(|(_, value)| {
             !value.is_null() && value.as_object().is_none_or(|object| !object.is_empty())
         });
-    said.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
+    specified.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
 }
 
 fn plan_capacity(node: &NodeView, capacity: Option<u32>) -> Option<Step> {
@@ -316,13 +316,13 @@ fn plan_state(layout: &Layout, node: &NodeView, wanted: NodeSpecState) -> Option
     Some(step((verb, &node.name), String::new(), danger, set))
 }
 
-fn plan_charter(charter: &ClusterSettings, wanted: &Specification) -> Option<Step> {
+fn plan_settings(charter: &ClusterSettings, wanted: &Specification) -> Option<Step> {
     let was_locked = charter.lock() == Lock::Locked;
     let is_locked = wanted.locked.unwrap_or(was_locked);
     let needs_approval = wanted.two_person_approval.unwrap_or(charter.needs_approval);
     // A broken lock is mended or taken off, whichever is wanted.
-    let is_mended = charter.lock() == Lock::Broken && wanted.locked.is_some();
-    if (is_locked, needs_approval) == (was_locked, charter.needs_approval) && !is_mended {
+    let clears_broken_lock = charter.lock() == Lock::Broken && wanted.locked.is_some();
+    if (is_locked, needs_approval) == (was_locked, charter.needs_approval) && !clears_broken_lock {
         return None;
     }
     let dangers = [

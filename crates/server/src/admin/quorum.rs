@@ -15,41 +15,42 @@ use crate::node::layout::Layout;
 type Group = (HubId, PartitionId);
 
 /// Stands for the node of a voter that is placed no more. No node has this number.
-const NOWHERE: NodeId = NodeId(0);
+const UNKNOWN_NODE: NodeId = NodeId(0);
 
 /// How a group lacks a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Lack {
+pub enum QuorumLoss {
     /// Unless voters live that are placed no more.
-    Perhaps,
+    Possible,
     /// Even if they do.
-    Surely,
+    Certain,
 }
 
 /// Each set of a group's voters of which it needs a majority; where nobody says who votes, all that are placed.
-fn sets(layout: &Layout, placement: &PlacementView) -> Vec<PlacementView> {
+fn voter_sets(layout: &Layout, placement: &PlacementView) -> Vec<PlacementView> {
     let group = (placement.hub, placement.partition);
     let located = |voter: &u64| {
         let placed = placement.replicas.iter().find(|it| it.replica == *voter);
-        placed.copied().unwrap_or(ReplicaView { replica: *voter, node: NOWHERE })
+        placed.copied().unwrap_or(ReplicaView { replica: *voter, node: UNKNOWN_NODE })
     };
     let of = |voters: &[u64]| PlacementView {
         replicas: voters.iter().map(located).collect(),
         ..placement.clone()
     };
-    let mut sets = match (layout.joint.get(&group), layout.voters.get(&group)) {
+    let mut voter_sets = match (layout.joint.get(&group), layout.voters.get(&group)) {
         (Some(halves), _) => halves.iter().map(|half| of(half.as_slice())).collect(),
         (None, Some(voters)) => vec![of(voters.as_slice())],
         (None, None) => vec![placement.clone()],
     };
     // Nodes serve while most of the seeds let them, and a node is one as soon as the catalog is placed on it.
     let is_placed = |set: &PlacementView| {
-        set.replicas.len() == placement.replicas.len() && set.replicas.iter().all(|it| it.node != NOWHERE)
+        set.replicas.len() == placement.replicas.len()
+            && set.replicas.iter().all(|it| it.node != UNKNOWN_NODE)
     };
-    if placement.hub == CATALOG && !sets.iter().any(is_placed) {
-        sets.push(placement.clone());
+    if placement.hub == CATALOG && !voter_sets.iter().any(is_placed) {
+        voter_sets.push(placement.clone());
     }
-    sets
+    voter_sets
 }
 
 /// The replicas that vote, with one that does until another has taken its place.
@@ -76,17 +77,17 @@ fn leaving(layout: &Layout, placement: &PlacementView) -> Option<ReplicaView> {
 }
 
 /// The groups that lack a majority now, of those whose voters are not one set of placed replicas.
-pub fn lacking(layout: &Layout) -> BTreeMap<Group, Lack> {
+pub fn quorum_losses(layout: &Layout) -> BTreeMap<Group, QuorumLoss> {
     let mut changing: Vec<PlacementView> = Vec::new();
     for placement in &layout.placements {
-        let needed = sets(layout, placement);
-        if needed.len() > 1 || needed.iter().flat_map(|set| &set.replicas).any(|it| it.node == NOWHERE) {
+        let needed = voter_sets(layout, placement);
+        if needed.len() > 1 || needed.iter().flat_map(|set| &set.replicas).any(|it| it.node == UNKNOWN_NODE) {
             changing.extend(needed);
         }
     }
     let silent: BTreeSet<NodeId> = layout.absent.nodes.keys().copied().collect();
     let mut found = BTreeMap::new();
-    for (down, lack) in [(not_counted_on(layout), Lack::Perhaps), (silent, Lack::Surely)] {
+    for (down, lack) in [(unavailable_nodes(layout), QuorumLoss::Possible), (silent, QuorumLoss::Certain)] {
         for group in outlook(&[], &[], &changing, &down).groups {
             if group.losses == 0 {
                 found.insert((group.hub, group.partition), lack);
@@ -96,21 +97,21 @@ pub fn lacking(layout: &Layout) -> BTreeMap<Group, Lack> {
     found
 }
 
-fn not_counted_on(layout: &Layout) -> BTreeSet<NodeId> {
-    layout.absent.nodes.keys().copied().chain([NOWHERE]).collect()
+fn unavailable_nodes(layout: &Layout) -> BTreeSet<NodeId> {
+    layout.absent.nodes.keys().copied().chain([UNKNOWN_NODE]).collect()
 }
 
 /// What the layout survives. A loss does only if it leaves each set of voters a majority of replicas that are placed.
-pub fn survived(layout: &Layout) -> FaultTolerance {
-    let (mut down, lacks) = (not_counted_on(layout), lacking(layout));
+pub fn fault_tolerance(layout: &Layout) -> FaultTolerance {
+    let (mut down, lacks) = (unavailable_nodes(layout), quorum_losses(layout));
     // A replica whose log finds no room acknowledges nothing.
     down.extend(&layout.absent.full);
-    let needed: Vec<PlacementView> = layout.placements.iter().flat_map(|it| sets(layout, it)).collect();
+    let needed: Vec<PlacementView> = layout.placements.iter().flat_map(|it| voter_sets(layout, it)).collect();
     let of_sets = outlook(&layout.nodes, &layout.hubs, &needed, &down);
     // Replicas and the room for them are counted here, where none is in two sets.
     let mut seen = outlook(&layout.nodes, &layout.hubs, &voting(layout), &down);
     for group in &mut seen.groups {
-        if lacks.get(&(group.hub, group.partition)) == Some(&Lack::Surely) {
+        if lacks.get(&(group.hub, group.partition)) == Some(&QuorumLoss::Certain) {
             group.losses = 0;
         }
     }

@@ -5,7 +5,7 @@ use engine::catalog::{HubView, Lease, NodeState, NodeView, Ownership, PlaceRepli
 use engine::id::{NodeId, PartitionId};
 
 use super::AdminError::{self, ReplicaChangeRejected};
-use super::lookup::{find, find_hub};
+use super::lookup::{find_hub, find_node};
 use crate::node::cluster::repair::without;
 use crate::node::layout::Layout;
 
@@ -18,9 +18,9 @@ pub fn plan_add(
     instead_of: Option<&str>,
 ) -> Result<PlaceReplicas, AdminError> {
     let (view, placement) = settled(layout, hub, number)?;
-    let gone = instead_of.map(|name| find(layout, name)).transpose()?;
-    let node = find(layout, on)?;
-    let nodes = with(layout, (view, placement), node, gone).map_err(ReplicaChangeRejected)?;
+    let gone = instead_of.map(|name| find_node(layout, name)).transpose()?;
+    let node = find_node(layout, on)?;
+    let nodes = nodes_after_add(layout, (view, placement), node, gone).map_err(ReplicaChangeRejected)?;
     let (partition, version) = (placement.partition.0, placement.version);
     Ok(PlaceReplicas { hub: view.id.0, partition, version, nodes })
 }
@@ -28,7 +28,7 @@ pub fn plan_add(
 /// Builds the placement that evicts the replica on a node, provided that the others can rebuild it.
 pub fn plan_rebuild(layout: &Layout, hub: &str, number: u32, on: &str) -> Result<PlaceReplicas, AdminError> {
     let (view, placement) = settled(layout, hub, number)?;
-    let node = find(layout, on)?;
+    let node = find_node(layout, on)?;
     let replica = placement.replicas.iter().find(|replica| replica.node == node.id);
     let replica =
         replica.ok_or_else(|| ReplicaChangeRejected(format!("{} has no replica of it", node.name)))?;
@@ -71,7 +71,7 @@ fn settled<'a>(
 }
 
 /// The nodes of a partition with another one among them, or why not.
-fn with(
+fn nodes_after_add(
     layout: &Layout,
     (hub, placement): (&HubView, &PlacementView),
     node: &NodeView,

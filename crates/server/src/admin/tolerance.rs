@@ -10,8 +10,8 @@ use engine::catalog::placement::{
 use engine::id::{HubId, NodeId};
 
 use super::convert::survive;
-use super::lookup::{called, hub_name};
-use super::quorum::survived;
+use super::lookup::{describe_hub, hub_name};
+use super::quorum::fault_tolerance;
 use crate::node::layout::Layout;
 
 /// Moves, and replicas that cannot move, that are named.
@@ -19,15 +19,19 @@ const NAMED_MAX: usize = 100;
 
 /// Reports which failures the layout tolerates and which replicas move next.
 pub fn plan(layout: &Layout) -> ClusterPlan {
-    let seen = survived(layout);
+    let seen = fault_tolerance(layout);
     let next = next_moves(layout.cluster(&BTreeSet::new()), NAMED_MAX);
     let unsure = unsure(layout);
     ClusterPlan {
         schema: SCHEMA,
         nodes: layout.nodes.len(),
         levels: seen.levels.iter().map(level).collect(),
-        hubs: distances(layout, &seen, &unsure),
-        warnings: unsure.iter().map(|hub| doubt(layout, *hub)).chain(complaints(layout)).collect(),
+        hubs: hub_tolerances(layout, &seen, &unsure),
+        warnings: unsure
+            .iter()
+            .map(|hub| uncertainty_warning(layout, *hub))
+            .chain(unmet_goals(layout))
+            .collect(),
         moves: next.moves.iter().map(|step| planned(layout, step)).collect(),
         blocked: next.blocked.iter().take(NAMED_MAX).map(|blocked| stuck(layout, blocked)).collect(),
     }
@@ -45,8 +49,8 @@ fn unsure(layout: &Layout) -> BTreeSet<HubId> {
     layout.placements.iter().filter(|placement| !is_sure(placement)).map(|placement| placement.hub).collect()
 }
 
-fn doubt(layout: &Layout, hub: HubId) -> String {
-    let who = called(hub_name(layout, hub));
+fn uncertainty_warning(layout: &Layout, hub: HubId) -> String {
+    let who = describe_hub(hub_name(layout, hub));
     format!("{who}: who votes is changing or not known, so a loss that counts as survived may stop it")
 }
 
@@ -69,7 +73,7 @@ fn level(seen: &engine::catalog::placement::LevelTolerance) -> LevelTolerance {
 }
 
 /// For each hub the partition that is nearest to its end.
-fn distances(layout: &Layout, seen: &FaultTolerance, unsure: &BTreeSet<HubId>) -> Vec<HubTolerance> {
+fn hub_tolerances(layout: &Layout, seen: &FaultTolerance, unsure: &BTreeSet<HubId>) -> Vec<HubTolerance> {
     let mut nearest: BTreeMap<HubId, (usize, usize)> = BTreeMap::new();
     for GroupTolerance { hub, replicas, losses, .. } in &seen.groups {
         let losses = if unsure.contains(hub) { (*losses).min(1) } else { *losses };
@@ -78,7 +82,7 @@ fn distances(layout: &Layout, seen: &FaultTolerance, unsure: &BTreeSet<HubId>) -
     }
     // Without most of the nodes that hold the catalog no node serves.
     let seeds = nearest.get(&HubId(0)).map_or(usize::MAX, |(_, losses)| *losses);
-    let mut distances: Vec<HubTolerance> = nearest
+    let mut hub_tolerances: Vec<HubTolerance> = nearest
         .into_iter()
         .map(|(id, (replicas, losses))| {
             let hub = layout.hubs.iter().find(|hub| hub.id == id);
@@ -86,12 +90,12 @@ fn distances(layout: &Layout, seen: &FaultTolerance, unsure: &BTreeSet<HubId>) -
             HubTolerance { hub: name, survive: hub.map(|hub| survive(hub.survive)), replicas, losses }
         })
         .collect();
-    distances.sort_by(|a, b| (a.losses, &a.hub).cmp(&(b.losses, &b.hub)));
-    distances
+    hub_tolerances.sort_by(|a, b| (a.losses, &a.hub).cmp(&(b.losses, &b.hub)));
+    hub_tolerances
 }
 
 /// What hubs want and do not have, each said once.
-fn complaints(layout: &Layout) -> Vec<String> {
+fn unmet_goals(layout: &Layout) -> Vec<String> {
     if layout.nodes.is_empty() {
         return vec!["this node is in no cluster: while it is down, nothing goes on".to_owned()];
     }

@@ -20,7 +20,7 @@ use crate::observe::{codes, rfc3339};
 /// So long before its end a credential is worth a warning.
 const ENDS_SOON: Duration = Duration::from_secs(14 * 24 * 3_600);
 /// So often given back, work is worth a warning: once or twice is a worker that stops.
-const GIVEN_BACK_OFTEN: u32 = 3;
+const ABANDONED_MIN: u32 = 3;
 /// Names of work that are warned of, for one hub and one reason. Callers make them up, and other warnings are to be seen.
 const NAMES_MAX: usize = 10;
 
@@ -64,7 +64,7 @@ pub fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
 pub fn of_work(hub: &Hub, now: Duration) -> Vec<Warning> {
     let queues = hub.dispatch().queues().into_iter().filter(|queue| !queue.taken);
     let untaken = largest(queues.collect(), |queue| queue.waiting, |queue| no_worker(hub.name(), queue));
-    let returned = hub.dispatch().given_back(GIVEN_BACK_OFTEN);
+    let returned = hub.dispatch().given_back(ABANDONED_MIN);
     let returned = largest(returned, |work| work.items, |work| given_back(hub.name(), work));
     let owner = hub.lease().borrow().as_ref().map_or_else(String::new, |lease| lease.party().to_string());
     let refused = hub.strangers().lately(now).into_iter().map(|((site, app), ago)| {
@@ -140,7 +140,7 @@ pub fn of_locks(hub: &api::Hub) -> Vec<Warning> {
 }
 
 /// What is wrong with who owns a hub.
-pub fn owner_missed(hub: &str, lease: &Lease) -> Vec<Warning> {
+pub fn of_ownership(hub: &str, lease: &Lease) -> Vec<Warning> {
     let unusual = if lease.is_every_sites() {
         Some(warning(&codes::OWNED_BY_EVERY_SITE, format!("hub {hub}")))
     } else {
@@ -154,7 +154,7 @@ pub fn owner_missed(hub: &str, lease: &Lease) -> Vec<Warning> {
 }
 
 /// Settings that are about no hub. While there is none at all, no other can have been meant.
-pub fn misnamed(config: &Config, hubs: &[HubView]) -> Vec<Warning> {
+pub fn unknown_hubs(config: &Config, hubs: &[HubView]) -> Vec<Warning> {
     let kept = config.hubs.retention.names().map(|name| ("hubs.retention".to_owned(), name));
     let fed = config.events.hubs.iter().map(|name| ("events.hubs".to_owned(), name));
     let posted = config.events.subscriptions.iter().map(|it| (format!("events.{}.hub", it.name), &it.hub));
@@ -164,7 +164,7 @@ pub fn misnamed(config: &Config, hubs: &[HubView]) -> Vec<Warning> {
 }
 
 /// That the catalog does not answer; what is shown was heard then, or never since the node began.
-pub fn catalog_silent(heard_at: Duration) -> Warning {
+pub fn catalog_unavailable(heard_at: Duration) -> Warning {
     let detail = match heard_at {
         Duration::ZERO => "no hub is known yet".to_owned(),
         heard_at => format!("hubs are shown as of {}", rfc3339::since_1970(heard_at)),
@@ -312,8 +312,8 @@ mod tests {
 
     #[test]
     fn a_node_that_has_just_begun_says_what_it_does_not_know_yet() {
-        assert_eq!(catalog_silent(Duration::ZERO).detail, "no hub is known yet");
-        let heard = catalog_silent(Duration::from_secs(1_700_000_000)).detail;
+        assert_eq!(catalog_unavailable(Duration::ZERO).detail, "no hub is known yet");
+        let heard = catalog_unavailable(Duration::from_secs(1_700_000_000)).detail;
         assert_eq!(heard, "hubs are shown as of 2023-11-14T22:13:20.000Z");
         assert_eq!(without_seeds(&(vec![], 0)).detail, "it does not know its seeds yet");
         let missing = vec!["n2".to_owned(), "n3".to_owned()];
@@ -362,7 +362,7 @@ mod tests {
     fn a_hub_of_every_site_misses_no_owner() {
         let mut lease = Lease { unowned_since: Some(Timestamp::ZERO.into()), ..Lease::default() };
         let told =
-            |lease: &Lease| owner_missed("orders", lease).into_iter().map(|it| it.code).collect::<Vec<_>>();
+            |lease: &Lease| of_ownership("orders", lease).into_iter().map(|it| it.code).collect::<Vec<_>>();
         assert_eq!(told(&lease), [codes::LEASE_UNOWNED.id]);
         lease.policy.set_ownership(Ownership::EverySite);
         assert_eq!(told(&lease), [codes::OWNED_BY_EVERY_SITE.id]);
@@ -373,8 +373,8 @@ mod tests {
         let file = "hubs.retention = ['Orders=forever', 'orders=2d', '*=1h']\nevents.hubs = ['*', 'ordres']";
         let loaded = Loader::new(Profile::Serve).file("o.toml", file).load().expect("it loads");
         let told: Vec<String> =
-            misnamed(&loaded.config, &layout().hubs).into_iter().map(|it| it.detail).collect();
+            unknown_hubs(&loaded.config, &layout().hubs).into_iter().map(|it| it.detail).collect();
         assert_eq!(told, ["hubs.retention names Orders", "events.hubs names ordres"]);
-        assert_eq!(misnamed(&loaded.config, &[]), []);
+        assert_eq!(unknown_hubs(&loaded.config, &[]), []);
     }
 }

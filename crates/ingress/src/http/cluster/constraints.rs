@@ -10,20 +10,20 @@ use engine::catalog::{
     Command, HubView, Refusal, Reply, SetNodeCapacity, SetPlacementPolicy, SetReplication,
 };
 use server::admin::AdminError;
-use server::admin::lookup::{find, find_hub};
-use server::admin::placement::{self, objection, obstacle};
+use server::admin::lookup::{find_hub, find_node};
+use server::admin::placement::{self, change_blocker, policy_blocker};
 use server::admin::planner::check_unlocked;
 use server::auth::{Action, Resource};
 use server::node::access::{audited, barred};
 use server::observe::codes;
 
-use super::routes::{JUDGEMENTS_MAX, NodePath};
-use super::shaped;
+use super::convert;
+use super::routes::{ATTEMPTS_MAX, NodePath};
+use crate::http::App;
 use crate::http::extract::{HubPath, Json, Params};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::route_table::{Route, declare_routes};
-use crate::http::{App, shapes};
 
 pub(in crate::http) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -44,7 +44,7 @@ async fn place(
     app.allow(Action::Administer, Resource::Hub(&name))?;
     let layout = app.backend.layout().await?;
     let (hub, policy) = (find_hub(&layout, &name)?, placement::parse_policy(&wanted)?);
-    if !force && let Some(why) = objection(&layout, hub, &policy) {
+    if !force && let Some(why) = policy_blocker(&layout, hub, &policy) {
         return Err(AdminError::PlacementRejected(why).into());
     }
     let after = HubView { placement: policy.clone(), ..hub.clone() };
@@ -53,7 +53,7 @@ async fn place(
         let command = Command::SetPlacementPolicy(SetPlacementPolicy { name, policy });
         change_hub(&app, command).await?.map_err(not_changed)?;
     }
-    Ok(JsonBody(shapes::hub(&after, None)))
+    Ok(JsonBody(crate::http::convert::hub(&after, None)))
 }
 
 async fn change_hub(app: &App, command: Command) -> Result<Result<(), Refusal>, Problem> {
@@ -75,11 +75,11 @@ async fn replicate(
     Json(wanted): Json<HubReplication>,
 ) -> Result<JsonBody<Hub>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&name))?;
-    for _ in 0..JUDGEMENTS_MAX {
+    for _ in 0..ATTEMPTS_MAX {
         let layout = app.backend.layout().await?;
         let hub = find_hub(&layout, &name)?;
         let after = placement::with_replication(wanted, hub)?;
-        if !force && let Some(why) = obstacle(&layout, hub, &after) {
+        if !force && let Some(why) = change_blocker(&layout, hub, &after) {
             return Err(AdminError::PlacementRejected(why).into());
         }
         check_unlocked(&layout)?;
@@ -87,7 +87,7 @@ async fn replicate(
         let command = SetReplication { version: Some(layout.charter.version), ..(&after).into() };
         let done = if dry_run { Ok(()) } else { change_hub(&app, Command::SetReplication(command)).await? };
         if done != Err(Refusal::PlanOutdated) {
-            return done.map(|()| JsonBody(shapes::hub(&after, None))).map_err(not_changed);
+            return done.map(|()| JsonBody(crate::http::convert::hub(&after, None))).map_err(not_changed);
         }
     }
     Err(not_changed(Refusal::PlanOutdated))
@@ -103,8 +103,10 @@ async fn limit(
 ) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
     let layout = app.backend.layout().await?;
-    let command =
-        Command::SetNodeCapacity(SetNodeCapacity { node: find(&layout, &node)?.id.0, capacity: replicas });
-    let changed = shaped::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
-    Ok(JsonBody(shaped::node(&changed, &layout, &loads(&layout.placements))))
+    let command = Command::SetNodeCapacity(SetNodeCapacity {
+        node: find_node(&layout, &node)?.id.0,
+        capacity: replicas,
+    });
+    let changed = convert::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
+    Ok(JsonBody(convert::node(&changed, &layout, &loads(&layout.placements))))
 }

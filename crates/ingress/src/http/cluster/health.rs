@@ -12,7 +12,7 @@ use engine::id::PartitionId;
 use http::StatusCode;
 use server::admin::convert::parse_span;
 use server::admin::health::{HealthInputs, evaluate_health};
-use server::admin::lookup::{find, find_hub};
+use server::admin::lookup::{find_hub, find_node};
 use server::auth::{Action, Resource};
 use server::node::layout::{Layout, VotersOf};
 use server::observe::codes;
@@ -52,9 +52,9 @@ async fn show(
     app.allow(Action::Read, Resource::Node)?;
     let policy = parse_tolerances(&policy)?;
     let (heard, reports, locks) =
-        tokio::join!(app.backend.layout_as_heard(VotersOf::All), app.backend.reports(), app.backend.locks());
+        tokio::join!(app.backend.layout_or_cached(VotersOf::All), app.backend.reports(), app.backend.locks());
     let (layout, heard_at) = heard?;
-    let (locks, leases) = (locks?, app.backend.leases_heard()?);
+    let (locks, leases) = (locks?, app.backend.cached_leases()?);
     let (node, node_findings) = app.backend.findings()?;
     let inputs = HealthInputs {
         layout,
@@ -84,7 +84,7 @@ fn parse_report_key(query: HealthReportQuery, layout: &Layout) -> Result<About, 
     let kind = match subject.split('/').collect::<Vec<_>>()[..] {
         ["cluster"] => Kind::Cluster,
         ["catalog"] => Kind::Catalog,
-        ["node", node] => Kind::Node(find(layout, node)?.id),
+        ["node", node] => Kind::Node(find_node(layout, node)?.id),
         ["hub", hub] => Kind::Hub(find_hub(layout, hub)?.id),
         ["hub", hub, number] => {
             Kind::Partition(find_hub(layout, hub)?.id, PartitionId(number.parse().map_err(|_| none())?))

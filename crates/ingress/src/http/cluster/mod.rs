@@ -6,9 +6,9 @@
 pub(super) mod constraints;
 pub(super) mod health;
 
-pub(super) mod naming;
+mod convert;
 pub(super) mod replicas;
+pub(super) mod resolve;
 pub(super) mod routes;
-mod shaped;
 #[cfg(test)]
 pub(super) mod tests;

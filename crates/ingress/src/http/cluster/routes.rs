@@ -12,7 +12,7 @@ use engine::catalog::placement::loads;
 use engine::catalog::{Command, NodeState, Refusal, RemoveNode, Reply, SetNodeState};
 use engine::id::{HubId, NodeId, PartitionId};
 use http::request::Parts;
-use server::admin::lookup::{find, find_hub};
+use server::admin::lookup::{find_hub, find_node};
 use server::admin::planner::check_unlocked;
 use server::admin::{AdminError, nodes, replicas, tolerance};
 use server::auth::{Action, Resource};
@@ -21,7 +21,7 @@ use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::{Layout, VotersOf};
 use server::observe::{codes, rfc3339};
 
-use super::shaped;
+use super::convert;
 use crate::http::App;
 use crate::http::extract::{HubPath, Params, path_values};
 use crate::http::permits::Need;
@@ -31,7 +31,7 @@ use crate::http::route_table::{Route, declare_routes};
 /// The edition from which on a drain names the version that it was judged at.
 const DRAIN_VERSION_SINCE: u32 = 3;
 /// How often a change is judged where others come in between.
-pub(super) const JUDGEMENTS_MAX: usize = 5;
+pub(super) const ATTEMPTS_MAX: usize = 5;
 
 /// `{node}` of a path: a number or a name.
 #[derive(Debug)]
@@ -79,9 +79,9 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 #[utoipa::path(get, path = "/api/v1/nodes", tag = "cluster", operation_id = "listNodes", responses((status = 200, body = ClusterNodeList)))]
 async fn list(State(app): State<App>) -> Result<JsonBody<ClusterNodeList>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    let (layout, cached_at) = app.backend.layout_as_heard(VotersOf::Catalog).await?;
+    let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::Catalog).await?;
     let loads = loads(&layout.placements);
-    let nodes = layout.nodes.iter().map(|node| shaped::node(node, &layout, &loads)).collect();
+    let nodes = layout.nodes.iter().map(|node| convert::node(node, &layout, &loads)).collect();
     let cached_at = cached_at.map(rfc3339::since_1970);
     Ok(JsonBody(ClusterNodeList { schema: SCHEMA, nodes, cached_at }))
 }
@@ -91,7 +91,7 @@ async fn list(State(app): State<App>) -> Result<JsonBody<ClusterNodeList>, Probl
 async fn show(State(app): State<App>, NodePath(node): NodePath) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     let layout = app.backend.layout().await?;
-    Ok(JsonBody(shaped::node(find(&layout, &node)?, &layout, &loads(&layout.placements))))
+    Ok(JsonBody(convert::node(find_node(&layout, &node)?, &layout, &loads(&layout.placements))))
 }
 
 /// Puts nothing more on a node and lets what it holds go elsewhere.
@@ -102,9 +102,9 @@ async fn drain(
     Params(draining): Params<DrainQuery>,
 ) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
-    for _ in 0..JUDGEMENTS_MAX {
+    for _ in 0..ATTEMPTS_MAX {
         let layout = app.backend.layout().await?;
-        let found = find(&layout, &node)?;
+        let found = find_node(&layout, &node)?;
         // One that is draining was judged, insisted on or planned.
         let is_draining = found.state == NodeState::Draining;
         if !is_draining {
@@ -114,14 +114,18 @@ async fn drain(
             }
         }
         if draining.dry_run || is_draining {
-            return Ok(JsonBody(shaped::node(found, &layout, &loads(&layout.placements))));
+            return Ok(JsonBody(convert::node(found, &layout, &loads(&layout.placements))));
         }
         // Another node that is drained meanwhile may be the room that was counted on.
         let is_judged = !draining.force && layout.charter.edition() >= DRAIN_VERSION_SINCE;
         let version = is_judged.then_some(layout.charter.version);
         let reply = set(&app, found.id, NodeState::Draining, version).await?;
         if reply != Reply::Refused(Refusal::PlanOutdated) {
-            return Ok(JsonBody(shaped::node(&shaped::changed(reply)?, &layout, &loads(&layout.placements))));
+            return Ok(JsonBody(convert::node(
+                &convert::changed(reply)?,
+                &layout,
+                &loads(&layout.placements),
+            )));
         }
     }
     Err(Problem::new(&codes::NODE_CANNOT_DRAIN, "the cluster has changed each time that it was looked at"))
@@ -132,8 +136,8 @@ async fn drain(
 async fn resume(State(app): State<App>, NodePath(node): NodePath) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
     let layout = app.backend.layout().await?;
-    let reply = set(&app, find(&layout, &node)?.id, NodeState::Active, None).await?;
-    Ok(JsonBody(shaped::node(&shaped::changed(reply)?, &layout, &loads(&layout.placements))))
+    let reply = set(&app, find_node(&layout, &node)?.id, NodeState::Active, None).await?;
+    Ok(JsonBody(convert::node(&convert::changed(reply)?, &layout, &loads(&layout.placements))))
 }
 
 async fn set(app: &App, node: NodeId, state: NodeState, version: Option<u64>) -> Result<Reply, Problem> {
@@ -150,11 +154,11 @@ async fn remove(
 ) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
     let layout = app.backend.layout_with(VotersOf::All).await?;
-    let found = find(&layout, &node)?;
+    let found = find_node(&layout, &node)?;
     nodes::check_removal_safe(&layout, found, force).map_err(AdminError::from)?;
     let command = Command::RemoveNode(RemoveNode { node: found.id.0 });
-    let removed = shaped::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
-    Ok(JsonBody(shaped::node(&removed, &layout, &loads(&layout.placements))))
+    let removed = convert::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
+    Ok(JsonBody(convert::node(&removed, &layout, &loads(&layout.placements))))
 }
 
 /// Where the replicas of a hub's partitions are to be.
@@ -164,7 +168,7 @@ async fn partitions(
     HubPath(hub): HubPath,
 ) -> Result<JsonBody<PartitionList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let (layout, cached_at) = app.backend.layout_as_heard(VotersOf::Hub(hub.clone())).await?;
+    let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::Hub(hub.clone())).await?;
     let (partitions, cached_at) = (of_hub(&layout, &hub)?, cached_at.map(rfc3339::since_1970));
     Ok(JsonBody(PartitionList { schema: SCHEMA, hub, partitions, cached_at }))
 }
@@ -195,7 +199,7 @@ async fn move_leader(
     let group = (HubId(lease.hub), PartitionId(number));
     let none = || Problem::new(&codes::PARTITION_NOT_FOUND, format!("{hub:?} has no partition {number}"));
     let placement = layout.placement(group.0, group.1).ok_or_else(none)?;
-    let node = find(&layout, &to)?;
+    let node = find_node(&layout, &to)?;
     let stays = |why: String| Problem::new(&codes::LEADER_STAYS, why);
     if let Some(why) = replicas::cannot_lead(&layout, placement, node, &lease) {
         return Err(stays(why));
@@ -215,7 +219,7 @@ async fn move_leader(
 fn of_hub(layout: &Layout, name: &str) -> Result<Vec<Partition>, Problem> {
     let hub = find_hub(layout, name)?;
     let placements = layout.placements.iter().filter(|placement| placement.hub == hub.id);
-    Ok(placements.map(|placement| shaped::partition(placement, layout)).collect())
+    Ok(placements.map(|placement| convert::partition(placement, layout)).collect())
 }
 
 /// Which failures the layout survives, and what would be changed next.

@@ -7,7 +7,7 @@ use engine::catalog::placement::Absence;
 use engine::catalog::{ClusterSettings, Command, NodeState, NodeView, Refusal, Reply, Survive};
 use engine::id::{HubId, NodeId, PartitionId};
 use serde_json::{Value, json};
-use server::admin::lookup::find;
+use server::admin::lookup::find_node;
 use server::admin::tolerance;
 use server::node::layout::Layout;
 use server::testing::layout::layout;
@@ -371,7 +371,7 @@ async fn the_plan_says_what_is_survived_and_how_near_the_end_is() {
 fn a_text_that_is_one_nodes_number_and_anothers_name_finds_neither() {
     let mut layout = layout();
     layout.nodes[2].name = "2".to_owned();
-    let found = |text| find(&layout, text).ok().map(|node| node.id.0);
+    let found = |text| find_node(&layout, text).ok().map(|node| node.id.0);
     assert_eq!(["2", "02", "03", "n2"].map(found), [None, Some(2), Some(3), Some(2)]);
 }
 

@@ -14,10 +14,10 @@ use server::partition::messages::Unavailable;
 use server::peers::bulk;
 
 use super::{EntityFilter, EntityPage};
+use crate::http::convert::stored_json;
 use crate::http::cursor;
 use crate::http::problem::Problem;
-use crate::http::refused::unavailable;
-use crate::http::shapes::stored_json;
+use crate::http::server_errors::unavailable;
 
 /// A page of entities after a place that an earlier page named.
 pub(in crate::http) async fn list(
@@ -32,7 +32,7 @@ pub(in crate::http) async fn list(
     } else {
         let page = lists::entities(hub, &filter.entities, from, limit, filter.states).await;
         let page = page.map_err(unavailable)?;
-        (page.items.into_iter().map(|(_, view)| shaped(hub, view)).collect(), page.next)
+        (page.items.into_iter().map(|(_, view)| to_api(hub, view)).collect(), page.next)
     };
     Ok(EntityPage { entities, next: next.map(cursor::list_text) })
 }
@@ -53,13 +53,13 @@ async fn locked(
     let is_wanted = |id: &EntityId| id.as_str().starts_with(prefix) && place(id) > from;
     let page: Vec<_> = locks.iter().filter(|lock| is_wanted(&lock.entity)).take(limit).collect();
     let last = page.last().filter(|_| page.len() == limit).map(|last| place(&last.entity));
-    let shown = bulk::each(page, |lock| with_troubles(hub, lock, circle.contains(&lock.holder.section)));
+    let shown = bulk::each(page, |lock| with_issues(hub, lock, circle.contains(&lock.holder.section)));
     let entities = hub.bulk().run(shown).await??.into_iter().flatten().collect();
     Ok((entities, last))
 }
 
 /// `None`: the lock is not held any more.
-async fn with_troubles(
+async fn with_issues(
     hub: &Hub,
     lock: &LockedEntity,
     is_in_circle: bool,
@@ -68,7 +68,7 @@ async fn with_troubles(
     let is_orphaned = hub.is_orphaned(&holder.section).await?;
     // Afterwards: one that was given back meanwhile was no orphan.
     let view = hub.entity(entity, false).await?.filter(|view| view.lock.as_ref() == Some(holder));
-    let Some(mut shown) = view.map(|view| shaped(hub, view)) else { return Ok(None) };
+    let Some(mut shown) = view.map(|view| to_api(hub, view)) else { return Ok(None) };
     if let Some(lock) = &mut shown.locked_by {
         lock.waiting = waiters.iter().map(|waiter| waiter.section.instance.clone()).collect();
         let summary = LockSummary::Checked { orphaned: is_orphaned.into(), deadlocked: is_in_circle.into() };
@@ -80,10 +80,10 @@ async fn with_troubles(
 
 /// An entity with its state.
 pub(in crate::http) async fn show(hub: &Hub, id: &EntityId) -> Result<Option<Entity>, Problem> {
-    Ok(hub.entity(id, true).await.map_err(unavailable)?.map(|view| shaped(hub, view)))
+    Ok(hub.entity(id, true).await.map_err(unavailable)?.map(|view| to_api(hub, view)))
 }
 
-fn shaped(hub: &Hub, view: EntityView) -> Entity {
+fn to_api(hub: &Hub, view: EntityView) -> Entity {
     Entity {
         id: view.entity.as_str().to_owned(),
         name: view.entity.name().to_owned(),

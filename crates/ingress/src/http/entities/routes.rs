@@ -19,7 +19,9 @@ use server::lists::States;
 use server::observe::codes;
 
 use super::{EntityFilter, not_found};
-use crate::http::extract::{AnyJson, HubPath, NamePath, Params, Repeat, page_size, parse_value, path_values};
+use crate::http::extract::{
+    AnyJson, HubPath, IdempotencyKey, NamePath, Params, page_size, parse_value, path_values,
+};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::queued::WhenUnreachable;
@@ -105,7 +107,7 @@ async fn signal(
     State(app): State<App>,
     (path, NamePath(name)): (EntityPath, NamePath),
     Params(signaling): Params<SignalQuery>,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
     AnyJson(input): AnyJson,
 ) -> Result<JsonBody<Done>, Problem> {
     let at = signaling.at.map(|at| parse_time("at", &at)).transpose()?;
@@ -137,7 +139,11 @@ pub(in crate::http) fn signal_command(
 
 /// Lets an entity go on that no worker could run.
 #[utoipa::path(post, path = "/api/v1/hubs/{hub}/entities/{id}/resume", tag = "entities", operation_id = "resumeEntity", params(("hub" = String, Path), ("id" = String, Path), Idempotency), responses((status = 200, body = Done)))]
-async fn resume(State(app): State<App>, path: EntityPath, repeat: Repeat) -> Result<JsonBody<Done>, Problem> {
+async fn resume(
+    State(app): State<App>,
+    path: EntityPath,
+    repeat: IdempotencyKey,
+) -> Result<JsonBody<Done>, Problem> {
     let entity = path.id.as_str().to_owned();
     let command = Command::ResumeEntity(ResumeEntity { entity, request: repeat.request });
     done(&app, path, command).await
@@ -148,7 +154,7 @@ async fn resume(State(app): State<App>, path: EntityPath, repeat: Repeat) -> Res
 async fn delete(
     State(app): State<App>,
     path: EntityPath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
 ) -> Result<JsonBody<Purged>, Problem> {
     app.allow(Action::Purge, Resource::Instance(&path.hub, path.id.as_instance()))?;
     let entity = path.id.as_str().to_owned();

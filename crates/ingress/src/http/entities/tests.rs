@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use server::lists::States;
 
 use super::{EntityFilter, EntityPage};
-use crate::http::shapes::stored_json;
+use crate::http::convert::stored_json;
 use crate::http::tests::{Api, Fake};
 
 /// An entity as somebody sees who asked for its state.

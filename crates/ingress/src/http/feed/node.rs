@@ -24,7 +24,7 @@ use server::webhook::envelope::cloud_event;
 
 use crate::http::cursor;
 use crate::http::problem::Problem;
-use crate::http::refused::unavailable;
+use crate::http::server_errors::unavailable;
 
 async fn of_each<T, A, Asked: Future<Output = Result<A, Unavailable>>>(
     hub: &Hub,

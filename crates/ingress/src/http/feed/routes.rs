@@ -32,12 +32,12 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
-    Params(feeding): Params<EventQuery>,
+    Params(query): Params<EventQuery>,
 ) -> Result<JsonBody<EventList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let limit = page_size(feeding.limit)?;
+    let limit = page_size(query.limit)?;
     let name = format!("events of {hub}");
-    let after = feeding.after.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
+    let after = query.after.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
     let (events, next) = app.backend.events(hub, after, limit).await?;
     Ok(JsonBody(EventList { schema: SCHEMA, events, next: cursor::write(&name, &next) }))
 }

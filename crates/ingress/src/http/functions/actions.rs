@@ -46,7 +46,7 @@ async fn raise(State(app): State<App>, call: Call, content: Content) -> Result<S
         Ok(data) => data,
         // An instance that is gone is told first, as Durable Functions does.
         Err(unreadable) => {
-            must_go_on(&app, &call, &id).await?;
+            require_unfinished(&app, &call, &id).await?;
             return Err(unreadable);
         }
     };
@@ -138,7 +138,7 @@ async fn accepted(app: &App, call: &Call, id: InstanceId, command: Command) -> R
     match app.backend.ask(call.hub(), id.clone(), command).await? {
         Reply::Refused(refusal) => Err(refused(refusal, &id).into()),
         // Nothing had to change: so already, or over.
-        Reply::Unchanged => must_go_on(app, call, &id).await.map(|()| StatusCode::ACCEPTED),
+        Reply::Unchanged => require_unfinished(app, call, &id).await.map(|()| StatusCode::ACCEPTED),
         _ => Ok(StatusCode::ACCEPTED),
     }
 }
@@ -148,7 +148,7 @@ async fn found(app: &App, call: &Call, id: &InstanceId) -> Result<Instance, Refu
 }
 
 /// 404 where there is no such instance, 410 where it has finished.
-async fn must_go_on(app: &App, call: &Call, id: &InstanceId) -> Result<(), Refused> {
+async fn require_unfinished(app: &App, call: &Call, id: &InstanceId) -> Result<(), Refused> {
     let found = found(app, call, id).await?;
     if !found.status.is_final() {
         return Ok(());

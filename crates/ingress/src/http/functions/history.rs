@@ -15,9 +15,9 @@ use utoipa::ToSchema;
 use super::Refused;
 use super::payload::{quoted, runtime_status};
 use crate::http::App;
+use crate::http::convert::stored_json;
 use crate::http::problem::Problem;
 use crate::http::routes::instances::not_found;
-use crate::http::shapes::stored_json;
 
 /// Events that are told in one answer.
 pub(super) const EVENTS_MAX: usize = 10_000;

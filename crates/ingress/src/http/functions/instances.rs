@@ -15,12 +15,12 @@ use server::observe::codes;
 use super::call::{Call, unreadable};
 use super::payload::{InstanceStatus, runtime_status};
 use super::{Refused, history};
-use crate::http::backend::{Filter, Wanted};
+use crate::http::backend::{Filter, StatusFilter};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::refused::unavailable;
 use crate::http::route_table::{Route, declare_routes};
 use crate::http::routes::instances::not_found;
+use crate::http::server_errors::unavailable;
 use crate::http::{App, cursor};
 
 /// Carries the place in a list, both ways.
@@ -130,7 +130,7 @@ pub(super) fn filter(call: &Call) -> Result<Option<Filter>, Refused> {
         let is_elsewhere =
             ["ContinuedAsNew", "Canceled"].iter().any(|other| other.eq_ignore_ascii_case(word));
         match known {
-            Some(status) => statuses.push(Wanted::Of(status)),
+            Some(status) => statuses.push(StatusFilter::Of(status)),
             None if is_elsewhere => {}
             None => return Err(unreadable("runtimeStatus", word, "a status of an instance")),
         }

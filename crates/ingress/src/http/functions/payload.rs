@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 use super::BASE;
 use super::call::Call;
 use super::history::HistoryItem;
-use crate::http::shapes::stored_json;
+use crate::http::convert::stored_json;
 
 /// The connection of a call that names none.
 const CONNECTION: &str = "Storage";

@@ -20,14 +20,14 @@ use super::Refused;
 use super::call::Call;
 use super::instances::filter;
 use super::payload::PurgeResult;
-use crate::http::backend::Wanted;
+use crate::http::backend::StatusFilter;
 use crate::http::extract::parse_id;
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::refused::unavailable;
 use crate::http::route_table::{Route, declare_routes};
 use crate::http::routes::actions::refused;
 use crate::http::routes::instances::not_found;
+use crate::http::server_errors::unavailable;
 use crate::http::{App, guard};
 
 /// Purges of one request that are under way together.
@@ -49,7 +49,7 @@ async fn one(State(app): State<App>, call: Call, request: Request) -> Result<Jso
     let (hub, id) = (call.hub(), call.id()?);
     app.allow(Action::Purge, Resource::Instance(&hub, &id))?;
     call.has_only(&["taskHub", "connection", "code"])?;
-    guard::says_nothing(request).await?;
+    guard::require_empty_body(request).await?;
     match purge(&app, hub.clone(), id.clone(), None).await? {
         0 => match app.backend.instance(hub, id.clone()).await? {
             Some(_) => {
@@ -84,7 +84,7 @@ async fn many(
     let hub = call.hub();
     app.allow(Action::Purge, Resource::Hub(&hub))?;
     call.has_only(&PARAMETERS)?;
-    guard::says_nothing(request).await?;
+    guard::require_empty_body(request).await?;
     if call.time("createdTimeFrom")?.is_none() {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "createdTimeFrom is missing").into());
     }
@@ -114,9 +114,9 @@ async fn many(
 async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> Result<u32, Problem> {
     filter.values = false;
     if filter.statuses.is_empty() {
-        filter.statuses = Status::ALL.map(Wanted::Of).to_vec();
+        filter.statuses = Status::ALL.map(StatusFilter::Of).to_vec();
     }
-    filter.statuses.retain(|wanted| matches!(wanted, Wanted::Of(status) if status.is_final()));
+    filter.statuses.retain(|wanted| matches!(wanted, StatusFilter::Of(status) if status.is_final()));
     if filter.statuses.is_empty() {
         return Ok(0);
     }

@@ -15,8 +15,8 @@ use serde_json::Value;
 
 use super::openapi::document;
 use super::*;
+use crate::http::convert::stored_json;
 use crate::http::entities::tests::entity;
-use crate::http::shapes::stored_json;
 use crate::http::tests::{Api, Fake, Reached, instance, request};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/functions");

@@ -4,13 +4,13 @@
 //! `policy` is what operators want.
 //! Not here: what may become of a lease (`engine::catalog`).
 
-mod moving;
+mod handover;
 
+mod convert;
 pub(super) mod routes;
-mod shaped;
 #[cfg(test)]
 pub(super) mod tests;
 
-pub(super) use moving::take_over;
+pub(super) use handover::take_over;
 
-pub(super) use shaped::{changed, ownership};
+pub(super) use convert::{changed, ownership};

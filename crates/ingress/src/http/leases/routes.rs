@@ -9,14 +9,14 @@ use axum::response::{IntoResponse, Response};
 use engine::catalog::{Command, Lease, LeasePolicy, NoteReturn};
 use engine::id::HubId;
 use http::StatusCode;
-use server::admin::lease_policy::{check_new_sites, check_site, merged, setting};
+use server::admin::lease_policy::{check_new_sites, check_site, merge_policy, set_policy_command};
 use server::admin::planner::check_unlocked;
 use server::auth::{Action, Resource};
 use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::Layout;
 use server::observe::codes;
 
-use super::{moving, shaped};
+use super::{convert, handover};
 use crate::http::App;
 use crate::http::extract::{HubPath, Json, OptionalJson};
 use crate::http::permits::Need;
@@ -31,7 +31,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
         show => Need::Hub(Action::Read),
         changes => Need::Hub(Action::Read),
         start => Need::Hub(Action::Administer),
-        give_up => Need::Hub(Action::Administer),
+        abort => Need::Hub(Action::Administer),
         policy => Need::Hub(Action::Administer),
         approve => Need::Hub(Action::Administer),
     }
@@ -41,8 +41,8 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 #[utoipa::path(get, path = "/api/v1/hubs/{hub}/lease", tag = "lease", operation_id = "showLease", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
 async fn show(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let sight = app.backend.sight_of_lease(hub.clone()).await?;
-    Ok(JsonBody(shaped::lease(&sight.lease, &hub)))
+    let status = app.backend.sight_of_lease(hub.clone()).await?;
+    Ok(JsonBody(convert::lease(&status.lease, &hub)))
 }
 
 /// The receipts of a task hub's changes of owner.
@@ -52,9 +52,9 @@ async fn changes(
     HubPath(hub): HubPath,
 ) -> Result<JsonBody<LeaseReceiptList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let sight = app.backend.sight_of_lease(hub.clone()).await?;
-    let (_, changes) = app.backend.lease_and_changes(HubId(sight.lease.hub)).await?;
-    let changes = changes.iter().map(shaped::receipt).collect();
+    let status = app.backend.sight_of_lease(hub.clone()).await?;
+    let (_, changes) = app.backend.lease_and_changes(HubId(status.lease.hub)).await?;
+    let changes = changes.iter().map(convert::receipt).collect();
     Ok(JsonBody(LeaseReceiptList { schema: SCHEMA, hub, changes }))
 }
 
@@ -70,17 +70,17 @@ async fn start(
         return Err(Problem::new(&codes::BODY_INVALID, "seconds_max is not 1 to 3600"));
     }
     let is_dry = new.mode == MoveMode::DryRun;
-    let moved = moving::move_lease(&app, &hub, new).await?;
+    let moved = handover::move_lease(&app, &hub, new).await?;
     let status = if is_dry || moved.receipt.is_some() { StatusCode::OK } else { StatusCode::ACCEPTED };
     Ok((status, JsonBody(moved)).into_response())
 }
 
 /// Gives up a move that is under way: the task hub goes back to its owner.
 #[utoipa::path(delete, path = "/api/v1/hubs/{hub}/lease/move", tag = "lease", operation_id = "giveUpLeaseMove", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
-async fn give_up(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
+async fn abort(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let lease = moving::give_up(&app, &hub, String::new()).await?;
-    Ok(JsonBody(shaped::lease(&lease, &hub)))
+    let lease = handover::abort(&app, &hub, String::new()).await?;
+    Ok(JsonBody(convert::lease(&lease, &hub)))
 }
 
 /// Says what a task hub's operators want of its lease; what is left out stays as it is.
@@ -96,7 +96,7 @@ async fn policy(
     let revoked = new.revoke.as_ref().map(|of| &of.site).filter(|site| !site.is_empty());
     let taken_back: Vec<String> = new.resume.iter().chain(revoked).cloned().collect();
     let is_dry = new.dry_run;
-    let wanted = merged(lease.policy.clone(), new, app.backend.wall())?;
+    let wanted = merge_policy(lease.policy.clone(), new, app.backend.wall())?;
     // A site that has lost its last node can still be taken out; a slip in a name would pass for done.
     if wanted == lease.policy {
         taken_back.iter().try_for_each(|site| check_site(&layout, site))?;
@@ -118,7 +118,7 @@ async fn policy(
         }
         lease = set_policy(&app, &layout, lease, wanted).await?;
     }
-    Ok(JsonBody(shaped::lease(&lease, &hub)))
+    Ok(JsonBody(convert::lease(&lease, &hub)))
 }
 
 fn asked_by(policy: &LeasePolicy) -> Option<&str> {
@@ -135,8 +135,8 @@ async fn set_policy(
 ) -> Result<Lease, Problem> {
     let mut tries = 1;
     loop {
-        let command = setting(layout, &read, wanted.clone());
-        let refused = match moving::change(app, Command::SetLeasePolicy(command)).await {
+        let command = set_policy_command(layout, &read, wanted.clone());
+        let refused = match handover::change(app, Command::SetLeasePolicy(command)).await {
             Err(refused) if tries < POLICY_TRIES_MAX && *refused.code() == codes::LEASE_CANNOT_MOVE => {
                 refused
             }
@@ -157,6 +157,6 @@ async fn approve(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBo
     let lease = app.backend.sight_of_lease(hub.clone()).await?.lease;
     let by = app.caller()?.name().to_owned();
     let command = NoteReturn { hub: lease.hub, version: lease.version, is_approved: true, by };
-    let lease = moving::change(&app, Command::NoteReturn(command)).await?;
-    Ok(JsonBody(shaped::lease(&lease, &hub)))
+    let lease = handover::change(&app, Command::NoteReturn(command)).await?;
+    Ok(JsonBody(convert::lease(&lease, &hub)))
 }

@@ -59,7 +59,7 @@ impl Leased {
         (self.on_its_way.lock().expect("no test panics with the lock").pop().unwrap_or(lease), changes)
     }
 
-    pub(in crate::http) fn sight(&self, hub: &str) -> Option<LeaseStatus> {
+    pub(in crate::http) fn status(&self, hub: &str) -> Option<LeaseStatus> {
         let mut layout = layout();
         for (node, site) in layout.nodes.iter_mut().zip(["east", "west", "north"]) {
             site.clone_into(&mut node.site);
@@ -190,15 +190,15 @@ async fn a_dry_run_says_what_speaks_against_a_move_and_changes_nothing() {
 
 #[test]
 fn a_replica_on_a_node_that_does_not_answer_leads_nothing_although_its_site_does() {
-    let mut sight = Leased::default().sight("orders").expect("it is there");
+    let mut status = Leased::default().status("orders").expect("it is there");
     let to = Party { site: "north", app: "" };
-    let empty = NodeView { id: NodeId(9), ..sight.layout.nodes[2].clone() };
-    sight.layout.nodes.push(empty);
-    sight.up.insert(NodeId(9));
+    let empty = NodeView { id: NodeId(9), ..status.layout.nodes[2].clone() };
+    status.layout.nodes.push(empty);
+    status.up.insert(NodeId(9));
     let told = handover::Blocker::ReplicasUnreachable { site: r#"site "north""#.to_owned(), partitions: 1 };
-    assert_eq!(handover::check_site_eligible(&sight, to).blockers, [told]);
-    sight.up.insert(NodeId(3));
-    assert!(handover::check_site_eligible(&sight, to).blockers.is_empty());
+    assert_eq!(handover::check_site_eligible(&status, to).blockers, [told]);
+    status.up.insert(NodeId(3));
+    assert!(handover::check_site_eligible(&status, to).blockers.is_empty());
 }
 
 #[tokio::test]
@@ -427,22 +427,22 @@ async fn what_a_policy_says_of_workers_gates_and_silence_is_read_and_shown() {
 
 #[test]
 fn who_gives_a_hub_up_gives_it_to_a_site_that_answers() {
-    let mut sight = Leased::default().sight("orders").expect("a hub");
-    assert_eq!(successors(&sight), ["west"]);
-    sight.lease.policy.preferred = Some("north".to_owned());
-    assert_eq!(successors(&sight), ["west"], "nobody answers in the north");
-    sight.up.insert(NodeId(3));
-    assert_eq!(successors(&sight), ["north", "west"]);
-    sight.up = BTreeSet::new();
-    assert!(successors(&sight).is_empty());
+    let mut status = Leased::default().status("orders").expect("a hub");
+    assert_eq!(successors(&status), ["west"]);
+    status.lease.policy.preferred = Some("north".to_owned());
+    assert_eq!(successors(&status), ["west"], "nobody answers in the north");
+    status.up.insert(NodeId(3));
+    assert_eq!(successors(&status), ["north", "west"]);
+    status.up = BTreeSet::new();
+    assert!(successors(&status).is_empty());
 }
 
 #[test]
 fn one_move_at_a_time() {
-    let mut sight = Leased::default().sight("orders").expect("a hub");
-    sight.lease.moving = Some(LeaseMove { to: "north".to_owned(), ..LeaseMove::default() });
+    let mut status = Leased::default().status("orders").expect("a hub");
+    status.lease.moving = Some(LeaseMove { to: "north".to_owned(), ..LeaseMove::default() });
     assert_eq!(
-        handover::check_site_eligible(&sight, Party { site: "west", app: "" }).blockers,
+        handover::check_site_eligible(&status, Party { site: "west", app: "" }).blockers,
         [handover::Blocker::MoveInProgress(r#"site "north""#.to_owned())]
     );
 }

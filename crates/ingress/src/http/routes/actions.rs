@@ -15,7 +15,9 @@ use server::observe::codes;
 use utoipa::IntoParams;
 
 use crate::http::App;
-use crate::http::extract::{AnyJson, InstancePath, NamePath, OptionalJson, Params, Repeat, parse_value};
+use crate::http::extract::{
+    AnyJson, IdempotencyKey, InstancePath, NamePath, OptionalJson, Params, parse_value,
+};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::queued::WhenUnreachable;
@@ -49,7 +51,7 @@ async fn raise(
     State(app): State<App>,
     path: InstancePath,
     NamePath(name): NamePath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
     AnyJson(data): AnyJson,
 ) -> Result<JsonBody<Done>, Problem> {
     let command = Command::RaiseEvent(RaiseEvent {
@@ -66,7 +68,7 @@ async fn raise(
 async fn suspend(
     State(app): State<App>,
     path: InstancePath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
     OptionalJson(body): OptionalJson<Option<Reason>>,
 ) -> Result<JsonBody<Done>, Problem> {
     let command = Command::Suspend(Suspend {
@@ -82,7 +84,7 @@ async fn suspend(
 async fn resume(
     State(app): State<App>,
     path: InstancePath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
     OptionalJson(body): OptionalJson<Option<Reason>>,
 ) -> Result<JsonBody<Done>, Problem> {
     let command = Command::Resume(Resume {
@@ -98,7 +100,7 @@ async fn resume(
 async fn restart(
     State(app): State<App>,
     path: InstancePath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
 ) -> Result<JsonBody<Done>, Problem> {
     let command = Command::Restart(Restart {
         instance: path.id.as_str().to_owned(),
@@ -114,7 +116,7 @@ async fn rewind(
     State(app): State<App>,
     path: InstancePath,
     Params(RewindQuery { all_failures }): Params<RewindQuery>,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
     OptionalJson(body): OptionalJson<Option<Reason>>,
 ) -> Result<JsonBody<Done>, Problem> {
     let command = Command::Rewind(Rewind {
@@ -131,7 +133,7 @@ async fn rewind(
 async fn terminate(
     State(app): State<App>,
     path: InstancePath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
     OptionalJson(body): OptionalJson<Option<Termination>>,
 ) -> Result<JsonBody<Done>, Problem> {
     let body = body.unwrap_or_default();
@@ -150,7 +152,7 @@ async fn purge(
     State(app): State<App>,
     path: InstancePath,
     Params(purging): Params<PurgeQuery>,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
 ) -> Result<JsonBody<Purged>, Problem> {
     app.allow(Action::Purge, Resource::Instance(&path.hub, &path.id))?;
     let command = Command::Purge(Purge {

@@ -17,7 +17,7 @@ use crate::http::extract::{HubPath, Json, Params};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::route_table::{Route, declare_routes};
-use crate::http::stale_reads::{AgeMax, Looks};
+use crate::http::stale_reads::{AgeMax, ReadMode};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -58,11 +58,11 @@ async fn create(State(app): State<App>, Json(new): Json<NewHub>) -> Result<Respo
 async fn show(
     State(app): State<App>,
     HubPath(name): HubPath,
-    looks: Looks,
+    read_mode: ReadMode,
 ) -> Result<JsonBody<Hub>, Problem> {
     app.allow(Action::Read, Resource::Hub(&name))?;
-    if let Looks::Here(_) = looks {
-        let (found, as_of) = looks.read(&*app.backend, app.backend.hub_as_heard(name.clone())).await?;
+    if let ReadMode::Local(_) = read_mode {
+        let (found, as_of) = read_mode.read(&*app.backend, app.backend.cached_hub(name.clone())).await?;
         return found.map(|hub| JsonBody(Hub { as_of, ..hub })).ok_or_else(|| not_found(&name));
     }
     let found = app.backend.hubs().await?.into_iter().find(|hub| hub.name == name);

@@ -18,16 +18,16 @@ use server::auth::{Action, Resource};
 use server::observe::codes;
 
 use super::actions::{Idempotency, refused};
-use crate::http::backend::{Filter, Wanted};
+use crate::http::backend::{Filter, StatusFilter};
 use crate::http::extract::{
-    HubPath, InstancePath, Json, Params, Repeat, page_size, parse_id, parse_name, parse_new_id, parse_tags,
-    parse_value,
+    HubPath, IdempotencyKey, InstancePath, Json, Params, page_size, parse_id, parse_name, parse_new_id,
+    parse_tags, parse_value,
 };
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::queued::WhenUnreachable;
 use crate::http::route_table::{Route, declare_routes};
-use crate::http::stale_reads::{AgeMax, Looks};
+use crate::http::stale_reads::{AgeMax, ReadMode};
 use crate::http::{App, cursor};
 use crate::request_id;
 
@@ -50,7 +50,7 @@ pub(super) fn routes() -> Vec<Route> {
 async fn start(
     State(app): State<App>,
     HubPath(hub): HubPath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
     Json(new): Json<NewInstance>,
 ) -> Result<Response, Problem> {
     let id = match &new.id {
@@ -124,9 +124,10 @@ fn parse_filter(query: &InstanceQuery) -> Result<Filter, Problem> {
     })
 }
 
-fn parse_status(word: &str) -> Result<Wanted, Problem> {
-    Wanted::parse(word).ok_or_else(|| {
-        let words: Vec<&str> = Status::ALL.into_iter().map(Status::as_str).chain([Wanted::STUCK]).collect();
+fn parse_status(word: &str) -> Result<StatusFilter, Problem> {
+    StatusFilter::parse(word).ok_or_else(|| {
+        let words: Vec<&str> =
+            Status::ALL.into_iter().map(Status::as_str).chain([StatusFilter::STUCK]).collect();
         let shown: String = word.chars().take(32).collect();
         Problem::new(&codes::PARAMETER_INVALID, format!("status: {shown:?} is none of {}", words.join(", ")))
     })
@@ -138,14 +139,15 @@ async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
     Params(listing): Params<InstanceQuery>,
-    looks: Looks,
+    read_mode: ReadMode,
 ) -> Result<JsonBody<InstanceList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let filter = parse_filter(&listing)?;
     let limit = page_size(listing.limit)?;
     let name = format!("instances of {hub}: {filter:?}");
     let after = listing.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
-    let (page, as_of) = looks.read(&*app.backend, app.backend.instances(hub, filter, after, limit)).await?;
+    let (page, as_of) =
+        read_mode.read(&*app.backend, app.backend.instances(hub, filter, after, limit)).await?;
     let next = page.next.map(|place| cursor::write(&name, &place));
     Ok(JsonBody(InstanceList { schema: SCHEMA, instances: page.instances, as_of, next }))
 }
@@ -155,10 +157,11 @@ async fn list(
 async fn show(
     State(app): State<App>,
     path: InstancePath,
-    looks: Looks,
+    read_mode: ReadMode,
 ) -> Result<JsonBody<Instance>, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, &path.id))?;
-    let (found, as_of) = looks.read(&*app.backend, app.backend.instance(path.hub, path.id.clone())).await?;
+    let (found, as_of) =
+        read_mode.read(&*app.backend, app.backend.instance(path.hub, path.id.clone())).await?;
     found.map(|instance| JsonBody(Instance { as_of, ..instance })).ok_or_else(|| not_found(&path.id))
 }
 
@@ -186,7 +189,7 @@ async fn history(
     State(app): State<App>,
     path: InstancePath,
     Params(paging): Params<PageQuery>,
-    looks: Looks,
+    read_mode: ReadMode,
 ) -> Result<JsonBody<History>, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, &path.id))?;
     let limit = page_size(paging.limit)?;
@@ -196,7 +199,7 @@ async fn history(
     let (execution, after) =
         (place.map(|(execution, _)| execution), place.map(|(_, after)| after.to_owned()));
     let read = app.backend.history(path.hub, path.id.clone(), after, limit);
-    let (found, as_of) = looks.read(&*app.backend, read).await?;
+    let (found, as_of) = read_mode.read(&*app.backend, read).await?;
     let mut page = found.ok_or_else(|| not_found(&path.id))?;
     page.as_of = as_of;
     if execution.is_some_and(|execution| execution != page.execution) {

@@ -22,7 +22,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         access::routes(),
         cluster::constraints::routes(),
         cluster::health::routes(),
-        cluster::naming::routes(),
+        cluster::resolve::routes(),
         cluster::replicas::routes(),
         cluster::routes::routes(),
         entities::routes::routes(),

@@ -20,8 +20,8 @@ use super::parse;
 use super::routes::not_found;
 use crate::http::cursor;
 use crate::http::problem::Problem;
-use crate::http::refused::unavailable;
 use crate::http::routes::actions::refused;
+use crate::http::server_errors::unavailable;
 
 /// A first tick later than this is taken for a mistake.
 const HORIZON: Duration = Duration::from_secs(3_653 * 24 * 3_600);

@@ -14,9 +14,9 @@ use server::observe::codes;
 use server::schedules::cron::Cron;
 use server::schedules::plan;
 
+use crate::http::convert::stored_json;
 use crate::http::extract::{parse_name, parse_tags, parse_value};
 use crate::http::problem::Problem;
-use crate::http::shapes::stored_json;
 
 /// Bytes of an input: it is stored with the schedule, which each tick writes.
 const INPUT_BYTES_MAX: usize = 64 << 10;

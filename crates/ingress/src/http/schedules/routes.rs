@@ -15,7 +15,7 @@ use server::auth::{Action, Resource};
 use server::observe::codes;
 
 use super::parse;
-use crate::http::extract::{HubPath, Json, NamePath, OptionalJson, Params, Repeat, page_size};
+use crate::http::extract::{HubPath, IdempotencyKey, Json, NamePath, OptionalJson, Params, page_size};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::route_table::{Route, declare_routes};
@@ -79,7 +79,7 @@ async fn create(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
     Json(new): Json<NewSchedule>,
 ) -> Result<Response, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
@@ -94,7 +94,7 @@ async fn update(
     State(app): State<App>,
     (HubPath(hub), NamePath(name)): (HubPath, NamePath),
     Params(UpdateScheduleQuery { generation }): Params<UpdateScheduleQuery>,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
     Json(new): Json<NewSchedule>,
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
@@ -103,7 +103,12 @@ async fn update(
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
-fn put_command(name: &str, repeat: Repeat, new: NewSchedule, create: bool) -> Result<PutSchedule, Problem> {
+fn put_command(
+    name: &str,
+    repeat: IdempotencyKey,
+    new: NewSchedule,
+    create: bool,
+) -> Result<PutSchedule, Problem> {
     let (name, request) = (parse::name(name)?, repeat.request);
     Ok(PutSchedule {
         name,
@@ -120,7 +125,7 @@ async fn delete(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = change_command(&name, repeat.request, Change::Delete(DeleteSchedule {}))?;
@@ -138,7 +143,7 @@ async fn pause(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
     OptionalJson(body): OptionalJson<Option<Reason>>,
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
@@ -157,7 +162,7 @@ async fn resume(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = change_command(&name, repeat.request, Change::Resume(ResumeSchedule::default()))?;
@@ -171,7 +176,7 @@ async fn trigger(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,
-    repeat: Repeat,
+    repeat: IdempotencyKey,
 ) -> Result<Response, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let name = parse::name(&name)?;

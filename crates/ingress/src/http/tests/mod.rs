@@ -2,8 +2,8 @@
 //!
 //! Not here: the real node behind it; the black-box tests talk to the binary.
 
-mod answers;
 mod client;
+mod fake_backend;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -31,7 +31,7 @@ use server::node::queued::Queued;
 use server::testing::layout::layout;
 use tonic::codegen::Service as _;
 
-use super::shapes::stored_json;
+use super::convert::stored_json;
 use super::*;
 
 /// A made-up node: one hub `orders` and the instances it is given.

@@ -14,52 +14,52 @@ use server::node::access::audited;
 use server::node::cluster::leases::status::LeaseStatus;
 use server::observe::codes;
 
-use super::shaped;
+use super::convert;
 use crate::http::App;
 use crate::http::problem::Problem;
 
 /// After which time a move goes back, where nobody says.
 const SECONDS_MAX: u32 = 30;
 /// How often the catalog is asked whether a move has ended.
-const LOOK_AFTER: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Moves a lease, or says what a move would be.
 pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Result<LeaseMoved, Problem> {
-    let sight = app.backend.sight_of_lease(hub.to_owned()).await?;
-    let (cause, target) = handover::choose_target(&sight, hub, &new)?;
+    let status = app.backend.sight_of_lease(hub.to_owned()).await?;
+    let (cause, target) = handover::choose_target(&status, hub, &new)?;
     let to = match target {
         handover::Target::Site(site) => Some(site),
         handover::Target::BestOf(sites) => {
-            app.backend.first_with_workers(hub.to_owned(), sites, sight.lease.app.clone()).await?
+            app.backend.first_with_workers(hub.to_owned(), sites, status.lease.app.clone()).await?
         }
     };
     let Some(to) = to else {
         let detail =
-            format!("{hub} stays at {}: no other site can have it", describe_owner(sight.lease.party()));
+            format!("{hub} stays at {}: no other site can have it", describe_owner(status.lease.party()));
         return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
     };
-    let app_after = new.app.as_ref().unwrap_or(&sight.lease.app).clone();
+    let app_after = new.app.as_ref().unwrap_or(&status.lease.app).clone();
     let party = Party { site: &to, app: &app_after };
-    let mut found = handover::check_site_eligible(&sight, party);
+    let mut found = handover::check_site_eligible(&status, party);
     // Where nobody is there, partitions need not be asked.
     let preflight = if found.blockers.is_empty() && new.mode != MoveMode::Forced {
         let prospect = app.backend.prospect(hub.to_owned(), (to.clone(), app_after.clone())).await?;
         handover::check_partitions(&prospect, &describe_owner(party), &mut found);
-        let (_, changes) = app.backend.lease_and_changes(HubId(sight.lease.hub)).await?;
-        Some(shaped::prospect(&prospect, &changes))
+        let (_, changes) = app.backend.lease_and_changes(HubId(status.lease.hub)).await?;
+        Some(convert::prospect(&prospect, &changes))
     } else {
         None
     };
     let mut moved = LeaseMoved {
         schema: SCHEMA,
-        from: sight.lease.owner.clone(),
+        from: status.lease.owner.clone(),
         to: to.clone(),
         app: app_after.clone(),
         allowed: found.blockers.is_empty(),
         blockers: found.blockers.iter().map(ToString::to_string).collect(),
         notes: found.notes,
         preflight,
-        lease: shaped::lease(&sight.lease, hub),
+        lease: convert::lease(&status.lease, hub),
         receipt: None,
     };
     if new.mode == MoveMode::DryRun {
@@ -74,29 +74,29 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
         app.note(
             "force-lease",
             hub,
-            format!("{} to {}", describe_owner(sight.lease.party()), describe_owner(party)),
+            format!("{} to {}", describe_owner(status.lease.party()), describe_owner(party)),
         )
         .await?;
     }
     let command = MoveLease {
-        hub: sight.lease.hub,
-        version: sight.lease.version,
+        hub: status.lease.hub,
+        version: status.lease.version,
         to,
         cause: cause.into(),
-        by: said_by(app, new.by)?,
+        by: requester(app, new.by)?,
         operation: app.backend.fresh_id(),
         seconds_max: new.seconds_max.unwrap_or(SECONDS_MAX),
         epoch_known: 0,
         app: new.app,
     };
-    let (lease, receipt) = carry_out(app, command).await?;
-    moved.lease = shaped::lease(&lease, hub);
-    moved.receipt = receipt.as_ref().map(shaped::receipt);
+    let (lease, receipt) = execute(app, command).await?;
+    moved.lease = convert::lease(&lease, hub);
+    moved.receipt = receipt.as_ref().map(convert::receipt);
     Ok(moved)
 }
 
 /// Who asks: as was proved, or as he says where no proof is asked for.
-fn said_by(app: &App, says: String) -> Result<String, Problem> {
+fn requester(app: &App, says: String) -> Result<String, Problem> {
     Ok(match app.caller()? {
         Principal::Local => says,
         proved @ (Principal::Node(_) | Principal::Known(_)) => proved.name().to_owned(),
@@ -104,7 +104,7 @@ fn said_by(app: &App, says: String) -> Result<String, Problem> {
 }
 
 /// Begins a move and waits for its end, for as long as a request may wait: no receipt, if it goes on then.
-async fn carry_out(app: &App, command: MoveLease) -> Result<(Lease, Option<LeaseChange>), Problem> {
+async fn execute(app: &App, command: MoveLease) -> Result<(Lease, Option<LeaseChange>), Problem> {
     let (hub, operation) = (HubId(command.hub), command.operation.clone());
     let (to, app_wanted) = (command.to.clone(), command.app.clone());
     let begun = change(app, Command::MoveLease(command)).await?;
@@ -142,12 +142,12 @@ async fn until_ended(app: &App, hub: HubId, operation: &str) -> Result<(Lease, L
                 format!("another move took its place; the lease is at {}", describe_owner(lease.party()));
             return Err(Problem::new(&codes::LEASE_WENT_BACK, detail));
         }
-        tokio::time::sleep(LOOK_AFTER).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Gives a move up: the lease goes back to its owner.
-pub(super) async fn give_up(app: &App, hub: &str, by: String) -> Result<Lease, Problem> {
+pub(super) async fn abort(app: &App, hub: &str, by: String) -> Result<Lease, Problem> {
     let LeaseStatus { lease, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;
     if lease.moving.is_none() {
         let detail = format!("{hub} is not on its way: its owner is {}", describe_owner(lease.party()));
@@ -191,7 +191,7 @@ async fn arrives(app: &App, hub: &str) -> Result<bool, Problem> {
     loop {
         let LeaseStatus { lease, here, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;
         match &lease.moving {
-            Some(moving) if moving.to == here => tokio::time::sleep(LOOK_AFTER).await,
+            Some(moving) if moving.to == here => tokio::time::sleep(POLL_INTERVAL).await,
             Some(_) => return Ok(false),
             None => return Ok(lease.owner == here),
         }

@@ -99,7 +99,7 @@ impl Backend for Fake {
         answer(Vec::new())
     }
 
-    fn leases_heard(&self) -> Result<Vec<Lease>, Problem> {
+    fn cached_leases(&self) -> Result<Vec<Lease>, Problem> {
         Ok(vec![self.leased.now().0])
     }
 
@@ -115,7 +115,7 @@ impl Backend for Fake {
         answer(self.layout.clone())
     }
 
-    fn layout_as_heard(&self, _voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)> {
+    fn layout_or_cached(&self, _voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)> {
         answer((self.layout.clone(), (self.lacks == "seeds").then_some(Duration::from_secs(1))))
     }
 
@@ -128,9 +128,9 @@ impl Backend for Fake {
     }
 
     fn sight_of_lease(&self, hub: String) -> Answer<'_, LeaseStatus> {
-        let sight = self.leased.sight(&hub);
+        let status = self.leased.status(&hub);
         let unknown = || Problem::new(&codes::HUB_NOT_FOUND, format!("there is no task hub {hub:?}"));
-        Box::pin(std::future::ready(sight.ok_or_else(unknown)))
+        Box::pin(std::future::ready(status.ok_or_else(unknown)))
     }
 
     fn prospect(&self, _hub: String, _to: (String, String)) -> Answer<'_, Preflight> {

@@ -8,12 +8,12 @@ use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::HubView;
 use engine::id::{EntityId, PartitionId};
-use server::admin::lookup::{find, find_hub};
+use server::admin::lookup::{find_hub, find_node};
 use server::auth::{Action, Resource};
 use server::node::layout::{Layout, VotersOf};
 use server::observe::{codes, rfc3339};
 
-use super::shaped;
+use super::convert;
 use crate::http::App;
 use crate::http::extract::{HubPath, Params, parse_id};
 use crate::http::permits::Need;
@@ -48,7 +48,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 async fn resolve(
     State(app): State<App>,
     HubPath(name): HubPath,
-    Params(sought): Params<ResolveQuery>,
+    Params(query): Params<ResolveQuery>,
 ) -> Result<JsonBody<ResolvedPartitions>, Problem> {
     app.allow(Action::Read, Resource::Hub(&name))?;
     let mut layout = match app.backend.layout_heard_last().filter(|layout| find_hub(layout, &name).is_ok()) {
@@ -57,16 +57,16 @@ async fn resolve(
         None => app.backend.layout().await?,
     };
     let hub = find_hub(&layout, &name)?;
-    let (id, meant) = (hub.id, selected_partitions(&sought, hub)?);
-    if let Some(node) = &sought.not_at {
-        let node = find(&layout, node)?.id;
+    let (id, meant) = (hub.id, selected_partitions(&query, hub)?);
+    if let Some(node) = &query.not_at {
+        let node = find_node(&layout, node)?.id;
         let others = meant.iter().map(|partition| app.backend.await_other_leader((id, *partition), node));
         futures_util::future::try_join_all(others).await?;
-        let (anew, heard_at) = app.backend.layout_as_heard(VotersOf::Catalog).await?;
+        let (anew, heard_at) = app.backend.layout_or_cached(VotersOf::Catalog).await?;
         layout = Layout { heard_at: heard_at.unwrap_or(anew.heard_at), ..anew };
     }
     let placements = meant.into_iter().filter_map(|partition| layout.placement(id, partition));
-    let partitions = placements.map(|placement| shaped::partition(placement, &layout)).collect();
+    let partitions = placements.map(|placement| convert::partition(placement, &layout)).collect();
     Ok(JsonBody(ResolvedPartitions {
         schema: SCHEMA,
         partitions,
